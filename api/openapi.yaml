@@ -341,6 +341,7 @@ paths:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
       - $ref: '#/components/parameters/atomic'
+      - $ref: '#/components/parameters/batch_dry_run'
       - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -785,6 +786,7 @@ paths:
       - messages
       summary: Sends up to 1024 messages to any channels.
       parameters:
+      - $ref: '#/components/parameters/batch_dry_run'
       - $ref: '#/components/parameters/pretty'
       requestBody:
         required: true
@@ -828,7 +830,7 @@ paths:
       description: >-
         Send `Connection: Upgrade` and `Upgrade: ndjson`, without a body. After the reply 101, both directions carry
         lines of JSON. Each line of the client is a message as in `POST /v1/messages:batch`. It cannot be a hole, or
-        have `message_seq`, `version`, `edited_at` or `expires_at`. Each line is answered in order,
+        have `message_seq`, `import_mark`, `version`, `edited_at` or `expires_at`. Each line is answered in order,
         with what its item in the reply of a batch would be, as soon as the message is stored or refused. The last line
         has `done`, and a `code` if the server ended the stream. Messages that are not answered before it were not
         stored.
@@ -3681,7 +3683,7 @@ components:
         timestamp_in_future: '422: the timestamp is in the future'
         seq_taken: '409: another message has this seq'
         seq_skipped: '409: this seq may have been used before'
-        batch_failed: '422: another message of the atomic batch failed'
+        batch_failed: '422: another message of the batch failed'
         user_blocked: '403: messages of this user are refused'
         needs_quorum: '412: a slot would lose its majority without this node'
         no_leader: '503: the slot has no leader at the moment'
@@ -3762,6 +3764,9 @@ components:
             duplicate, however long ago that was; for a deleted one, `message_id`, `timestamp` and `log_index` are 0. If
             it has another message or is skipped, this message and the later ones of its channel get 409. So do they
             if it is deleted, and `timestamp` is after that of every message that the channel has had.
+            A message of a blocked user becomes a hole: its result is `deleted`, but no duplicate.
+        import_mark:
+          $ref: '#/components/schemas/ImportMark'
         version:
           type: integer
           format: int64
@@ -3775,6 +3780,28 @@ components:
           type: integer
           format: int64
           description: In place of `ttl`. It must be whole seconds after `timestamp`.
+    ImportMark:
+      type: object
+      description: >-
+        The place of a message in the history that it is imported from. Marks are ordered by `timestamp`, then by `count`.
+        A channel keeps the highest one. A message with a mark and without `message_seq` is stored only if its mark is
+        higher; otherwise it is a duplicate with `message_seq` 0. If its time is too early, it gets that of the last
+        message. If its user is blocked, it becomes a hole. It gets 409 if a forgotten channel may have had the name, and
+        `batch_failed` after an invalid message of its batch. Not in atomic batches.
+      properties:
+        timestamp:
+          type: integer
+          format: int64
+          minimum: 0
+          description: The latest time of the history up to this message, or 0.
+        count:
+          type: integer
+          format: int64
+          minimum: 1
+          description: Of the messages since that time was reached, including this one.
+      required:
+      - timestamp
+      - count
     NewHole:
       type: object
       description: >-
@@ -3790,6 +3817,8 @@ components:
           type: integer
           format: int64
           description: The time of its last message.
+        import_mark:
+          $ref: '#/components/schemas/ImportMark'
     NewChannelMessage:
       allOf:
       - $ref: '#/components/schemas/NewMessage'
@@ -4271,6 +4300,8 @@ components:
         delete_version:
           type: integer
           format: int64
+        import_mark:
+          $ref: '#/components/schemas/ImportMark'
         retention:
           type: object
           description: The channel's own limits, if it has any. Only in lists.
@@ -7423,6 +7454,12 @@ components:
       name: dry_run
       in: query
       description: Returns the same reply without changing anything.
+      schema:
+        type: boolean
+    batch_dry_run:
+      name: dry_run
+      in: query
+      description: Checks only the form of the messages and the token, and stores nothing. A valid message gets `status` 200 and `message_seq` 0.
       schema:
         type: boolean
     clamp:

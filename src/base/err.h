@@ -45,7 +45,7 @@
     X(TIMESTAMP_IN_FUTURE, "timestamp_in_future", STATE, "the timestamp is in the future")                             \
     X(SEQ_TAKEN, "seq_taken", STATE, "another message has this seq")                                                   \
     X(SEQ_SKIPPED, "seq_skipped", STATE, "this seq may have been used before")                                         \
-    X(BATCH_FAILED, "batch_failed", STATE, "another message of the atomic batch failed")                               \
+    X(BATCH_FAILED, "batch_failed", STATE, "another message of the batch failed")                                      \
     X(USER_BLOCKED, "user_blocked", STATE, "messages of this user are refused")                                        \
     X(NEEDS_MAINTENANCE, "needs_quorum", STATE, "a slot would lose its majority without this node")                    \
     /* REFUSED: certainly not applied */                                                                               \

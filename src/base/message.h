@@ -29,6 +29,17 @@ struct message_body {
     uint64_t edited_ms; /* time of the last edit; 0: none */
 };
 
+/* The place of a message in the history that it is imported from. A channel keeps the highest one (msg/apply/original.c). */
+struct import_mark {
+    uint64_t time_ms; /* the latest time of the history up to this message; 0: none had a time */
+    uint64_t count;   /* of the messages since that time was reached, including this one; 0: there is no mark */
+};
+
+static inline bool import_mark_is_after(struct import_mark a, struct import_mark b)
+{
+    return a.time_ms != b.time_ms ? a.time_ms > b.time_ms : a.count > b.count;
+}
+
 static inline uint64_t message_version(const struct message_body *body)
 {
     return (uint64_t)body->edits + 1;

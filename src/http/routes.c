@@ -17,7 +17,7 @@
     "from_seq to_seq after_seq before_seq limit order cursor seqs client_msg_no from_uid since "   \
     "until position consistency max_staleness min_index wait redirect"
 #define MESSAGE_MEMBERS "payload payload_encoding from_uid client_msg_no expected_last_seq timestamp ttl"
-#define BATCH_MEMBERS MESSAGE_MEMBERS " message_seq version edited_at expires_at deleted skipped"
+#define BATCH_MEMBERS MESSAGE_MEMBERS " message_seq import_mark version edited_at expires_at deleted skipped"
 #define SELECTOR "from_uid channel_type channel_id channel_prefix before all"
 #define LISTED {MEDIA_JSON, MEDIA_NDJSON, MEDIA_CSV}
 #define JSON {MEDIA_JSON}
@@ -51,7 +51,7 @@ const struct route routes[] = {
     {"DELETE", CHANNEL "/messages", "delete_range", delete_range_run, ROLE_DELETE, .offers = JSON,
      .parameters = "start_seq end_seq " DELETE_OPTIONS " redirect", .takes_if_match = true},
     {"POST", CHANNEL "/messages:batch", "send_batch", batch_channel_run, ROLE_WRITE,
-     .offers = {MEDIA_JSON, MEDIA_NDJSON}, .parameters = "atomic redirect", .takes = TAKES_JSON | TAKES_NDJSON,
+     .offers = {MEDIA_JSON, MEDIA_NDJSON}, .parameters = "atomic dry_run redirect", .takes = TAKES_JSON | TAKES_NDJSON,
      .members = "messages", .message_members = BATCH_MEMBERS},
     {"GET", CHANNEL "/messages:tail", "tail", tail_run, ROLE_READ,
      .offers = {MEDIA_EVENTS, MEDIA_NDJSON}, .parameters = "position after_seq consistency max_staleness min_index redirect"},
@@ -86,7 +86,7 @@ const struct route routes[] = {
     {"POST", "/v1/channels:sync", "sync", sync_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON, .parameters = "wait",
      .takes = TAKES_JSON, .members = "channels newest"},
     {"POST", "/v1/messages:batch", "batch", batch_run, ROLE_WRITE | ACCESS_IN_BODY,
-     .offers = {MEDIA_JSON, MEDIA_NDJSON}, .takes = TAKES_JSON | TAKES_NDJSON,
+     .offers = {MEDIA_JSON, MEDIA_NDJSON}, .parameters = "dry_run", .takes = TAKES_JSON | TAKES_NDJSON,
      .members = "messages", .message_members = "channel_type channel_id " BATCH_MEMBERS},
     {"POST", "/v1/messages:stream", "send_stream", stream_run, ROLE_WRITE | ACCESS_IN_BODY, .offers = {MEDIA_NDJSON},
      .message_members = "channel_type channel_id " MESSAGE_MEMBERS},

@@ -263,7 +263,7 @@ static void channel_fields(struct codec *codec, struct msg_channel *channel)
     CODEC_NUMBERS(codec, &channel->first_seq, &channel->last_seq, &channel->message_count, &channel->deleted_count,
                   &channel->bytes, &channel->last_timestamp_ms, &channel->delete_version, &channel->created_ms,
                   &channel->retention_max_age_ms, &channel->retention_max_messages, &channel->retention_max_bytes,
-                  &channel->applied_index);
+                  &channel->applied_index, &channel->import_mark.time_ms, &channel->import_mark.count);
     codec_ranges(codec, &channel->skipped, &channel->skipped_count, DELETE_RANGES_MAX);
 }
 

@@ -24,7 +24,9 @@ struct msg_append_result {
      * stored message is OK even then, so check the results of all messages.
      * With SEQ_TAKEN and SEQ_SKIPPED, seq is the one that is in the way. With TIMESTAMP_TOO_EARLY and
      * TIMESTAMP_IN_FUTURE, timestamp_ms is the bound. With these errors, `deleted` means that it may be a deleted message.
-     * For a hole, and for a deleted message that was recognized by its seq, only seq and the flags are set. */
+     * For a hole, and for a deleted message that was recognized by its seq, only seq and the flags are set.
+     * A message that is not after the import mark is a duplicate with seq 0. The imported message of a blocked user is
+     * `deleted`, but no duplicate. */
     enum err err;
     uint64_t seq, message_id, timestamp_ms;
     uint64_t log_index;      /* of the entry that stored it; for a duplicate, an earlier one */
@@ -119,6 +121,7 @@ struct msg_channel {
     uint32_t slot;
     uint64_t first_seq, last_seq, message_count, deleted_count, bytes;
     uint64_t last_timestamp_ms, delete_version, created_ms;
+    struct import_mark import_mark;
     uint64_t retention_max_age_ms, retention_max_messages, retention_max_bytes;
     uint64_t applied_index;
     /* Seqs that were never used, because a restore continued after them; ascending */

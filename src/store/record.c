@@ -250,7 +250,7 @@ static void channel_fields(struct codec *codec, void *row)
     CODEC_NUMBERS(codec, &channel->log_index, &channel->created_ms, &channel->last_seq, &channel->last_timestamp_ms);
     totals_fields(codec, &channel->totals_at_last);
     CODEC_NUMBERS(codec, &channel->deleted_count, &channel->deleted_bytes, &channel->delete_version, &channel->number);
-    CODEC_NUMBERS(codec, &channel->edited_count);
+    CODEC_NUMBERS(codec, &channel->edited_count, &channel->import_mark.time_ms, &channel->import_mark.count);
     codec_block(codec, &channel->skipped, SIZE_MAX);
     codec_rest(codec, &channel->retention);
 }

@@ -107,8 +107,9 @@ struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const str
     add_number(&run, row->number);
     add_slice(&run, row->retention);
     add_slice(&run, row->skipped);
-    if (row->edited_count != 0)
-        add_number(&run, row->edited_count);
+    add_number(&run, row->edited_count);
+    add_number(&run, row->import_mark.time_ms);
+    add_number(&run, row->import_mark.count);
     return end(&run, KEY_CHANNEL);
 }
 

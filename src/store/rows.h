@@ -32,7 +32,7 @@ struct row_message {
     struct row_edit edit;
 };
 
-/* Written when a channel is created, at each delete and edit, and when its settings change, but not at sends. */
+/* Written when a channel is created, at each delete, edit and import, and when its settings change, but not at sends. */
 struct row_channel {
     uint64_t log_index;                   /* of the last write of this row */
     uint64_t created_ms;                  /* under max_idle, an import raises it (msg/apply/append.c) */
@@ -46,6 +46,7 @@ struct row_channel {
     struct bytes skipped;    /* encoded ranges of seqs that were never used; empty: none. They are in deleted
                               * intervals, and deleted_count includes them */
     uint64_t number;         /* unique in the slot, like a message id of the entry that created the channel */
+    struct import_mark import_mark;
 };
 
 /* An interval of deleted seqs. Adjacent intervals are merged. */

@@ -78,14 +78,16 @@ FIELDS_INLINE struct fields original_fields(const struct command_original *origi
         {"message_seq", FIELD_NUMBER, FIELD_AT(command_original, seq), ORIGINAL_SEQ_MAX},
         {"end_seq", FIELD_NUMBER, FIELD_AT(command_original, end_seq), ORIGINAL_SEQ_MAX},
         {"skipped", FIELD_NUMBER, FIELD_AT(command_original, is_skipped), 1},
+        {"mark_time", FIELD_NUMBER, FIELD_AT(command_original, mark.time_ms), INT64_MAX},
+        {"mark_count", FIELD_NUMBER, FIELD_AT(command_original, mark.count), ORIGINAL_SEQ_MAX},
     };
     return (struct fields){table, ARRAY_LEN(table), (void *)original};
 }
 
 static enum err check_original(const struct command *command, const struct command_original *original, struct why *why)
 {
-    if (original->seq != 0 && (command->flags & COMMAND_ATOMIC))
-        return why_set(why, ERR_BAD_PARAMETER, "a message of an atomic append has a seq");
+    if (command_original_is_import(original) && (command->flags & COMMAND_ATOMIC))
+        return why_set(why, ERR_BAD_PARAMETER, "a message of an atomic append has a seq or a mark");
     if (original->end_seq != 0 && (original->seq == 0 || original->seq > original->end_seq))
         return why_set(why, ERR_BAD_PARAMETER, "invalid hole %llu-%llu", (unsigned long long)original->seq,
                        (unsigned long long)original->end_seq);

@@ -55,11 +55,17 @@ enum command_flag {
 
 /* What an imported message keeps. All zero: nothing. */
 struct command_original {
-    uint64_t timestamp_ms; /* 0: the time of the command */
-    uint64_t seq;          /* 0: the next one. Must be 0 with COMMAND_ATOMIC */
-    uint64_t end_seq;      /* not 0: a hole from seq to end_seq. Its message is ignored */
-    bool is_skipped;       /* the seqs of the hole were never used; otherwise they are deleted */
+    uint64_t timestamp_ms;   /* 0: the time of the command */
+    uint64_t seq;            /* 0: the next one. Must be 0 with COMMAND_ATOMIC */
+    uint64_t end_seq;        /* not 0: a hole from seq to end_seq. Its message is ignored */
+    bool is_skipped;         /* the seqs of the hole were never used; otherwise they are deleted */
+    struct import_mark mark; /* without a seq, it decides whether the message is new. None with COMMAND_ATOMIC */
 };
+
+static inline bool command_original_is_import(const struct command_original *original)
+{
+    return original->seq != 0 || original->mark.count != 0;
+}
 
 /* Messages of one channel, in order. */
 struct command_part {

@@ -431,8 +431,8 @@ def test_import_of_its_own_export(daemon):
     """An export ends where the channel ended when it began."""
     client, channel = Client(daemon), (2, "loop")
     client.fill(channel, 3000)
-    code, out, err = lethectl(daemon, "lethectl export 2/loop -q | sed 's/\"timestamp\":[0-9]*,//' |"
-                                      " lethectl import -q --append --batch 100")
+    code, out, err = lethectl(daemon, "lethectl export 2/loop -q | sed 's/\"message_seq\":[0-9]*,//' |"
+                                      " lethectl import -q --batch 100")
     check(code == 0 and "stored 3,000 messages" in out, code, out, err)
     equal(client.page(channel, "limit=1")["last_seq"], 6000)
 
@@ -447,7 +447,7 @@ def test_import_continues_after_bad_lines(daemon):
 
 def test_tools_read_the_deepest_payload(daemon):
     Client(daemon).send((2, "deep"), json.loads("[" * 64 + "]" * 64), payload_encoding="json")
-    code, out, err = lethectl(daemon, "lethectl export 2/deep -q | lethectl import -q --append && lethectl get 2/deep")
+    code, out, err = lethectl(daemon, "lethectl export 2/deep -q | lethectl import -q --channel 2/deeper && lethectl get 2/deeper")
     check(code == 0 and "stored 1 " in out, code, out, err)
 
 
@@ -490,7 +490,7 @@ def test_import_of_deleted_messages(daemon):
     client.delete(f"{path_of(channel)}/messages?start_seq=2&end_seq=3", expect=200)
     code, out, err = lethectl(daemon, f"lethectl import {file}")
     check(code == 1 and "stored 0 messages" in out and "1 already existed" in out, code, out, err)
-    check("2 messages were not stored, because they were deleted" in err, err)
+    check("2 messages were not stored: deleted" in err, err)
     equal(seqs(client.page(channel)), [1])
     code, out, err = lethectl(daemon, f"lethectl import {file} --channel 2/import-elsewhere")
     check(code == 0 and "stored 3 messages" in out, code, out, err)

@@ -102,7 +102,7 @@ def test_seqs_need_roles(_daemon):
 def test_failed_lines_are_named(daemon):
     """A failed line stops its channel and nothing else, so the corrected file can be imported."""
     lines = [line_of(f"named-{n % 2}", str(n), timestamp=OLD + n) for n in range(12)]
-    broken = ["\ufeff" + json.dumps(lines[0]), "", *lines[1:5], lines[5] | {"timestamp": OLD}, *lines[6:], "{",
+    broken = ["\ufeff" + json.dumps(lines[0]), "", *lines[1:5], lines[5] | {"timestamp": OLD * 9}, *lines[6:], "{",
               line_of("named-2", "cut \ud83d"), line_of("named-2", "x" * 8388500), line_of("", "x"),
               {"channel_type": 2, "channel_id": "named-1", "retention": {"max_messages": 1}},
               {"block": {"from_uid": "named"}}]
@@ -112,15 +112,51 @@ def test_failed_lines_are_named(daemon):
     equal([one["payload"] for one in Client(daemon).page((2, "named-1"))["messages"]], ["1", "3", "5", "7", "9", "11"])
 
 
-def test_a_bad_line_moves_no_seq(daemon):
-    """Otherwise the corrected file would store a message again under the next seq, also after its delete."""
+def test_the_mark_passes_no_bad_line(daemon):
+    """Otherwise the corrected line could not be stored."""
     for name, bad in {"cut": {"payload": "cut \ud83d"}, "type": {"channel_type": "2"}, "member": {"rule": 1}}.items():
-        lines = [line_of(name, text) for text in "abcd"] + [line_of(f"{name}-seqs", "a", message_seq=1), line_of(f"{name}-seqs", "b")]
+        lines = [line_of(name, text, timestamp=OLD + at) for at, text in enumerate("abcd")]
+        lines.append(line_of(f"{name}-seqs", "a", message_seq=1, timestamp=OLD))
         broken = [lines[0], lines[1] | bad, *lines[2:]]
         code = 1 if name == "member" else 5
-        equal(load(daemon, text_of(broken), expect=code)[:2], ({"stored": 3, "failed": 3}, [2, 3, 4]))
-        equal(load(daemon, text_of(broken), "--from-line", "3", expect=1)[:2], ({"duplicates": 2, "failed": 2}, [3, 4]))
-        equal(load(daemon, text_of(lines))[0], {"stored": 3, "duplicates": 3})
+        equal(load(daemon, text_of(broken), "-c", "1", expect=code)[:2], ({"stored": 2, "failed": 3}, [2, 3, 4]))
+        equal(load(daemon, text_of(lines))[0], {"stored": 3, "duplicates": 2})
+
+
+def test_times_of_neighbours(daemon):
+    client, channel = Client(daemon), (2, "neighbours")
+    times = [{}, {"timestamp": OLD + 5}, {"timestamp": None}, {"timestamp": OLD, "version": 2, "edited_at": OLD + 1},
+             {"timestamp": OLD + 5}, {"timestamp": OLD + 9, "ttl": 4000000000}]
+    lines = [line_of("neighbours", str(at), **time) for at, time in enumerate(times)]
+    equal(load(daemon, text_of(lines[:5]))[0], {"stored": 5, "other_time": 3})
+    now = client.send(channel)["timestamp"]
+    equal(load(daemon, text_of(lines))[0], {"stored": 1, "other_time": 1, "duplicates": 5})
+    stored = client.page(channel)["messages"]
+    equal([one["timestamp"] for one in stored], [OLD + 5] * 5 + [now] * 2)
+    equal(stored[-1]["expires_at"] // 10000, (OLD + 9) // 10000 + 400000000)
+    equal(load(daemon, text_of([line_of("neighbours", "older", timestamp=OLD - 1)]), expect=1)[0], {"deleted": 1})
+
+
+def test_dry_run_and_blocked_users(_daemon):
+    with Daemon("--cluster-slot-count", "2") as daemon:
+        client = Client(daemon)
+        ctl(daemon, "user", "delete", "ann", "--block", "--yes")
+        good = [line_of(name, "x", from_uid=user, timestamp=OLD, **({"message_seq": at} if name == "seqs" else {}))
+                for name in ("marks", "seqs") for at, user in enumerate(["ann", "bob", "ann", "ann", "bob"], 1)]
+        good += [{"channel_type": 2, "channel_id": "marks", "retention": {"max_messages": 9}}, {"block": {"from_uid": "eve"}}]
+        bad = ["{", line_of("marks", 7), line_of("marks", "x", timestamp=OLD * 9), line_of("marks", "x", timestamp=1),
+               line_of("seqs", "x", message_seq=9), {"rule": {"name": "r", "all": True, "max_age": "soon"}}]
+        counts, failed, errors = load(daemon, text_of(good + bad), "--dry-run", expect=5)
+        wanted = {"stored": 4, "blocked": 6, "holes_and_settings": 2}
+        equal((counts, failed), (wanted | {"failed": 6}, list(range(13, 19))))
+        check("line 1 would be not stored: the sender is blocked" in errors, errors)
+        equal(client.get("/v1/channels", expect=200).json["channels"], [])
+        equal(load(daemon, text_of(good), "--batch", "1", expect=1)[0], wanted)
+        for name in ("marks", "seqs"):
+            equal(seqs(client.page((2, name))), [2, 5])
+        ctl(daemon, "user", "unblock", "ann")
+        equal(load(daemon, text_of(good), expect=1)[0], {"duplicates": 6, "deleted": 6})
+        ctl(daemon, "check")
 
 
 def test_a_number_can_return_after_a_delete(daemon):
@@ -128,18 +164,17 @@ def test_a_number_can_return_after_a_delete(daemon):
     load(daemon, text_of([first]))
     Client(daemon).delete(path_of((2, "twice")), expect=200)
     equal(load(daemon, text_of([first | {"message_seq": 2}]), expect=1)[0], {"deleted": 1})
-    equal(load(daemon, text_of([first, first | {"timestamp": OLD + 1}]), expect=1)[0], {"deleted": 1, "stored": 1})
+    equal(load(daemon, text_of([first | {"message_seq": 2, "timestamp": OLD + 1}]))[0], {"stored": 1})
 
 
 def test_other_messages_are_not_known(daemon):
     client, channel = Client(daemon), (2, "occupied")
     client.fill(channel, 2)
-    lines = text_of(line_of("occupied", text) for text in "abcde")
+    lines = text_of(line_of("occupied", text, message_seq=seq) for seq, text in enumerate("abcde", 1))
     for batch in ("1", "500"):
         counts, _, errors = load(daemon, lines, "--batch", batch, expect=1)
-        check(counts == {"failed": 5} and "seq_taken" in errors and "--append" in errors, counts, errors)
-    equal(load(daemon, lines, "--append")[0], {"stored": 5})
-    equal(seqs(client.page(channel)), list(range(1, 8)))
+        check(counts == {"failed": 5} and "seq_taken" in errors, counts, errors)
+    equal(seqs(client.page(channel)), [1, 2])
 
 
 def test_repeated_import_revives_nothing(daemon):
@@ -150,7 +185,7 @@ def test_repeated_import_revives_nothing(daemon):
     equal(load(daemon, lines)[0], {"stored": 4, "holes_and_settings": 1})
     client.ask("PUT", f"{path_of(channel)}/messages/1", {"payload": "new", "expected_version": 1}, expect=200)
     client.delete(f"{path_of(channel)}/messages?start_seq=3&end_seq=4", expect=200)
-    equal(load(daemon, lines, expect=1)[0], {"duplicates": 3, "deleted": 2})
+    equal(load(daemon, lines, expect=1)[0], {"duplicates": 2, "deleted": 3})
     equal([one["payload"] for one in client.page(channel)["messages"]], ["new", "same"])
     later = line_of("again", "same", timestamp=OLD, message_seq=2, version=2, edited_at=OLD)
     equal(load(daemon, text_of([later]), expect=1)[0], {"failed": 1})
@@ -171,9 +206,10 @@ def test_settings_and_ages(_daemon):
         client = Client(daemon)
         client.ask("PUT", "/v1/retention/idle", {"channel_prefix": "idle", "max_idle": "30d"}, expect=200)
         client.fill((2, "busy"), 2)
+        now = client.page((2, "busy"))["messages"][0]["timestamp"]
         rule = {"name": "year", "channel_prefix": "aged", "max_age": "8760h"}
-        lines = text_of([{"rule": rule}, line_of("aged", "old", timestamp=OLD), line_of("aged", "new"),
-                         line_of("ttl", "old", timestamp=OLD, ttl="24h"), line_of("ttl", "new", ttl="24h"),
+        lines = text_of([{"rule": rule}, line_of("aged", "old", timestamp=OLD), line_of("aged", "new", timestamp=now),
+                         line_of("ttl", "old", timestamp=OLD, ttl="24h"), line_of("ttl", "new", timestamp=now, ttl="24h"),
                          {"channel_type": 2, "channel_id": "idle", "deleted": {"start_seq": 1, "end_seq": 5}, "timestamp": OLD}])
         counts, failed, errors = load(daemon, lines, expect=1)
         check(failed == [1] and "would delete 1 messages" in errors, counts, errors)
@@ -204,16 +240,21 @@ def test_resume(daemon):
                 self.end_headers()
                 self.wfile.write(reply.body)
 
+        def do_GET(self):
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(Client(daemon, record=False).get(self.path, expect=200).body)
+
         def log_message(self, *_):
             pass
-    lines = text_of(line_of(f"resumed-{n % 3}", str(n)) for n in range(100))
+    lines = text_of(line_of(f"resumed-{n % 3}", str(n), timestamp=OLD) for n in range(100))
     with http.server.HTTPServer(("127.0.0.1", 0), Proxy) as proxy:
         proxy.address = f"127.0.0.1:{proxy.server_port}"
         threading.Thread(target=proxy.serve_forever, args=(0.02,), daemon=True).start()
         counts, _, errors = load(proxy, lines, "-c", "1", "--batch", "10", expect=1)
         proxy.shutdown()
-    check(counts == {"stored": 30, "duplicates": 10, "next_line": 41} and "--from-line 41" in errors, counts, errors)
-    equal(load(daemon, lines, "--from-line", "41")[0], {"stored": 60})
+    check(counts == {"stored": 30, "duplicates": 10} and "repeat the command" in errors, counts, errors)
+    equal(load(daemon, lines)[0], {"stored": 60, "duplicates": 40})
     equal(load(daemon, lines)[0], {"duplicates": 100})
 
 
@@ -290,10 +331,10 @@ def convert(*words, expect=0):
     return done
 
 
-def check_conversion(daemon, done, wanted, lost):
+def check_conversion(daemon, done, wanted, lost, other_time=0):
     """wanted: (sender, time, id, version, payload) of each message, by channel. lost: counts, by a part of their text"""
     count = sum(map(len, wanted.values()))
-    equal(load(daemon, done.stdout)[0], {"stored": count})
+    equal(load(daemon, done.stdout)[0], {"stored": count} | ({"other_time": other_time} if other_time else {}))
     equal(load(daemon, done.stdout)[0], {"duplicates": count})
     for channel, messages in wanted.items():
         equal([(one["from_uid"], one["timestamp"], one["client_msg_no"], one.get("version", 1), one["payload"])
@@ -314,7 +355,8 @@ def test_slack(daemon):
                  {"subtype": "message_changed", "ts": "1460090002.000000", "original_ts": "1460090000.000000",
                   "text": "new", "previous": {"text": "old"}},
                  {"subtype": "message_deleted", "ts": "1460090003.000000", "original_ts": "1460000001.000000"},
-                 {"subtype": "tombstone", "ts": "1460090004.000000"}, {"text": "no time"}, first],
+                 {"subtype": "tombstone", "ts": "1460090004.000000"}, 7, first,
+                 {"text": "no time", "attachments": [{"title": "card"}], "blocks": [{"type": "rich_text"}]}],
              "küche/2016-04-07.json": [first, {"user": "U1", "ts": "1460000001.000000", "text": "deleted"}],
              "D1/2016-04-07.json": [
                  {"subtype": "file_comment", "comment": {"user": "U2"}, "ts": "1460000002.000000", "text": "direct"},
@@ -326,12 +368,16 @@ def test_slack(daemon):
     equal(convert("slack", folder, "--prefix", "s-").stdout, done.stdout)
     check_conversion(daemon, done, {
         (2, "s-C1"): [("U1", OLD + 999, first["ts"], 1, {"text": "cut \ufffd"}),
+                      ("", OLD + 999, "", 1, {"text": "no time", "extra": {"attachments": [{"title": "card"}]}}),
                       ("B1", OLD + 90000000, "1460090000.000000", 2, {"text": "new", "kind": "bot_message"}),
                       ("U2", OLD + 90001000, "1460090001.000000", 2,
                        {"text": "reply", "reply_to": first["ts"], "files": ["a.png"]})],
-        (1, "s-D1"): [("U2", OLD + 2000, "1460000002.000000", 1, {"text": "direct", "kind": "file_comment"})]},
-        {"reactions": 2, "profiles": 2, "repetitions": 1, "without a valid time": 1, "contents of files": 1, "deletes": 2,
-         "export lacks": 1})
+        (1, "s-D1"): [("U2", OLD + 2000, "1460000002.000000", 1, {"text": "direct", "kind": "file_comment",
+                                                                    "extra": {"comment": {"user": "U2"}}})]},
+        {"reactions": 2, "profiles": 2, "repetitions": 1, "not objects": 1, "contents of files": 1, "deletes": 2,
+         "export lacks": 1}, other_time=1)
+    empty = write_files(daemon, "empty", {"channels.json": files["channels.json"], "küche/day.json": [first]})[1]
+    check("no messages" in convert("slack", empty, expect=1).stderr, "nothing was found")
     broken = write_files(daemon, "broken", files | {"D1/2016-04-09.json": "[{"})[1]
     check("D1/2016-04-09.json" in convert("slack", broken, expect=1).stderr, "the file is named")
 
@@ -342,9 +388,12 @@ def test_telegram(daemon):
          "text": ""},
         {"id": 9, "type": "message", "date_unixtime": "1460000000", "edited_unixtime": "1460000009", "from_id": "user2",
          "text": ["see ", {"type": "text_link", "text": "this", "href": "https://example.org/"}],
-         "reply_to_message_id": 3, "photo": "photos/a.jpg", "poll": {"question": "?"}}]}
-    local = {"id": 5, "type": "personal_chat", "messages": [  # the clocks went back at 03:00
-        {"id": number, "date": f"2016-10-30T{time_of_day}:00", "edited": "1970-01-01T01:00:00", "from_id": 1, "text": "a"}
+         "reply_to_message_id": 3, "photo": "photos/a.jpg", "poll": {"question": "?"}},
+        {"id": 10, "date_unixtime": "1459999999", "edited_unixtime": "1460000009", "from_id": "user2", "text": "back",
+         "reactions": [{"emoji": "+"}]}]}
+    local = {"id": 2**32 + 5, "type": "personal_chat", "messages": [  # the clocks went back at 03:00
+        {"id": number, "date": f"2016-10-30T{time_of_day}:00", "edited": "1970-01-01T01:00:00", "from_id": 1 + number // 2 * 2**32,
+         "text": "a"}
         for number, time_of_day in enumerate(["02:50", "02:10"], 1)]}
     folder, _ = write_files(daemon, "telegram", {
         "result.json": {"contacts": {}, "chats": {"list": [group]}, "left_chats": {"list": [local]}}, "chat.json": group})
@@ -355,13 +404,14 @@ def test_telegram(daemon):
     check_conversion(daemon, done, {
         (2, "77"): [("user1", OLD, "3", 1, {"text": "", "kind": "create_group"}),
                     ("user2", OLD, "9", 2, {"text": "see this", "reply_to": "3", "files": ["photos/a.jpg"],
-                                            "links": ["https://example.org/"]})],
-        (1, "5"): [("1", 1477788600000, "1", 1, {"text": "a"}), ("1", 1477789800000, "2", 1, {"text": "a"})] * has_zone},
-        {"poll": 1, "formats": 1})
+                                            "links": ["https://example.org/"], "extra": {"poll": {"question": "?"}}}),
+                    ("user2", OLD, "10", 1, {"text": "back"})],
+        (1, "5"): [("user1", 1477788600000, "1", 1, {"text": "a"}), ("user1", 1477789800000, "2", 1, {"text": "a"})] * has_zone},
+        {"marks of edits": 1, "formats": 1}, other_time=1)
     folder, _ = write_files(daemon, "escapes", {"result.json": r"""{"id": 78, "messages": [{"id": 1, "date_unixtime": "1460000000",
         "text": "\x1B \\x41 \\\x00", "photo": "(File not included. Change data exporting settings to download.)"}]}"""})
     check_conversion(daemon, convert("telegram", f"{folder}/result.json"),
-                     {(2, "78"): [("", OLD, "1", 1, {"text": "\x1b \\x41 \\\x00"})]}, {"contents of files": 1})
+                     {(2, "78"): [("", OLD, "1", 1, {"text": "\x1b \\x41 \\\x00", "files": ["photo"]})]}, {"contents of files": 1})
 
 
 def test_mattermost(daemon):
@@ -382,3 +432,34 @@ def test_mattermost(daemon):
                            ("eve", OLD + 9, f"{OLD + 9}", 2, {"text": "last", "reply_to": f"{OLD}"})],
         (1, "ann,bob"): [("bob", OLD + 1, f"{OLD + 1}", 1, {"text": "hi"})]}, {"reactions": 1, "type 'user'": 1})
     check("version 1" in convert("mattermost", f"{folder}/data/other", expect=1).stderr, "another file")
+
+
+def test_chatgpt(daemon):
+    def node(parent, role, after, *parts, **content):
+        return {"parent": parent, "message": {"author": {"role": role}, "create_time": after and OLD / 1000 + after,
+                                              "content": content or {"content_type": "text", "parts": parts}}}
+
+    def export(name, mapping):
+        talk = {"id": "talk", "title": "Soup", "create_time": OLD / 1000, "mapping": mapping}
+        return write_files(daemon, name, {"user.json": {"id": "user-A"}, "conversations-000.json": [talk]})
+    image = {"asset_pointer": "file-1"}
+    first = {"a": node("q", "assistant", 2.5, "yes"), "root": {"message": None}, "hidden": node("root", "system", None, ""),
+             "rules": node("hidden", "system", None, "be brief"), "q": node("rules", "user", 1, image, "soup?"),
+             "code": node("a", "tool", 2, content_type="code", text="1+1", language="python"),
+             "loop": node("loop", "user", 1, "x")}
+    check_conversion(daemon, convert("chatgpt", export("chatgpt", first)[1]), {
+        (1, "talk"): [("user-A", OLD + 1000, "rules", 1, {"text": "be brief", "role": "system"}),
+                      ("user-A", OLD + 1000, "q", 1, {"text": "soup?", "role": "user", "parent": "rules", "extra": {"parts": [image]}}),
+                      ("user-A", OLD + 2500, "a", 1, {"text": "yes", "role": "assistant", "parent": "q"}),
+                      ("user-A", OLD + 2500, "code", 1, {"text": "1+1", "role": "tool", "parent": "a", "kind": "code",
+                                                         "extra": {"language": "python"}})],
+        (1, "titles-user-A"): [("user-A", OLD, "talk", 1, {"text": "Soup", "role": "title", "conversation": "talk"})]},
+        {"empty messages": 1, "ancestors": 1}, other_time=2)
+    Client(daemon).delete(f"{path_of((1, 'talk'))}/messages/4", expect=200)
+    folder, _ = export("later", {"again": node("q", "assistant", 9, "no"), "thanks": node("again", "user", None, "ok")} | first)
+    lines = convert("chatgpt", f"{folder}/conversations-000.json").stdout
+    equal(load(daemon, lines, expect=1)[0], {"stored": 2, "other_time": 1, "duplicates": 4, "deleted": 1})
+    equal([one["payload"].get("parent") for one in Client(daemon).page((1, "talk"))["messages"]], [None, "rules", "q", "q", "again"])
+    os.remove(f"{folder}/user.json")
+    check("--owner" in convert("chatgpt", folder, expect=1).stderr, "the owner is unknown")
+    equal(convert("chatgpt", folder, "--owner", "user-A").stdout, lines)

@@ -55,7 +55,7 @@ def test_type_chooses_the_encoding(daemon):
         client.send(channel, item["payload"])
     client.post("/v1/messages:batch", {"messages": items}, expect=200)
     client.post("/v1/messages:batch", lines, {"Content-Type": "application/x-ndjson"}, expect=200)
-    code, out, err = lethectl(daemon, f"printf %s '{lines}' | lethectl import --append")
+    code, out, err = lethectl(daemon, f"printf %s '{lines}' | lethectl import")
     check(code == 0, out, err)
     equal(stored(client, channel), [("utf8", b"test"), ("utf8", b"[1]"), ("json", b'{"a":1}'), ("json", b'[1,"b"]')] * 4)
 

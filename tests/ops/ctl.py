@@ -234,7 +234,7 @@ def test_user(cluster):
         for number in range(count):
             print(json.dumps({"channel_type": 2, "channel_id": f"user-{number % 40}", "payload": f"{number:10000}",
                               "from_uid": "ann/1"}), file=file)
-    good(cluster, "import", path, "--number", "user")
+    good(cluster, "import", path)
     good(cluster, "send", "2/user-1", "stays", "--from-uid", "bob")
     check(json.loads(good(cluster, "user", "show", "ann/1", "-o", "json"))["messages"] == count, "messages")
     environment = dict(os.environ, LETHE_SERVER=cluster.servers())

@@ -161,12 +161,14 @@ static void model_append(struct witness *witness, slot_id slot, struct witness_c
 {
     channel->messages =
         room_for_one(channel->messages, channel->last_seq, &channel->capacity, sizeof(*channel->messages));
+    if (channel->last_seq != 0 && channel->messages[channel->last_seq - 1].forget_index != 0)
+        channel->import_mark = (struct import_mark){time_ms, 1};
     channel->created_ms = channel->row_index == 0 ? time_ms : channel->created_ms;
     channel->row_index = channel->row_index == 0 || original->end_seq != 0 ? index : channel->row_index;
     if (original->timestamp_ms != 0 && witness_limits(&witness->slots[slot], channel).max_idle_ms != 0)
         channel->created_ms = MAX(channel->created_ms, time_ms);
     if (original->timestamp_ms != 0)
-        channel->last_timestamp_ms = original->timestamp_ms;
+        channel->last_timestamp_ms = MAX(channel->last_timestamp_ms, original->timestamp_ms);
     else if (original->end_seq == 0)
         channel->last_timestamp_ms = time_ms >= channel->last_timestamp_ms ? time_ms : channel->last_timestamp_ms + 1;
     struct witness_message *message = &channel->messages[channel->last_seq++];
@@ -210,8 +212,13 @@ static void apply_message(struct witness *witness, slot_id slot, struct witness_
     if (dedup != NULL && original->seq != 0 && channel->messages[dedup->seq - 1].delete_index == 0 &&
         channel->messages[dedup->seq - 1].edits_count == 0)
         dedup = NULL;
-    if (dedup != NULL && channel->messages[dedup->seq - 1].delete_index == 0 &&
-        channel->messages[dedup->seq - 1].edits_count == 0 && !bytes_is_equal(dedup->payload, message->payload)) {
+    bool is_reused = dedup != NULL && channel->messages[dedup->seq - 1].delete_index == 0 &&
+                     channel->messages[dedup->seq - 1].edits_count == 0 &&
+                     !bytes_is_equal(dedup->payload, message->payload);
+    bool is_blocked = witness_is_blocked(witness, slot, message->from_uid);
+    if (is_reused && original->mark.count != 0)
+        dedup = NULL;
+    if (is_reused && dedup != NULL) {
         ret->err = ERR_CLIENT_MSG_NO_REUSED;
     } else if (dedup != NULL) {
         const struct witness_message *first = &channel->messages[dedup->seq - 1];
@@ -221,7 +228,7 @@ static void apply_message(struct witness *witness, slot_id slot, struct witness_
                                           .log_index = dedup->log_index,
                                           .duplicate = true,
                                           .deleted = first->delete_index != 0};
-    } else if (witness_is_blocked(witness, slot, message->from_uid)) {
+    } else if (is_blocked && !command_original_is_import(original)) {
         ret->err = ERR_USER_BLOCKED;
     } else if (is_mismatch) {
         ret->err = ERR_SEQ_MISMATCH;
@@ -232,6 +239,11 @@ static void apply_message(struct witness *witness, slot_id slot, struct witness_
             model_append(witness, slot, channel, index, position, time_ms, message, original, false);
         ret->seq = original->end_seq;
         tally_add(&witness->world->sim->events, "HOLE", 1);
+    } else if (is_blocked) {
+        const struct command_original hole = {.timestamp_ms = original->timestamp_ms, .end_seq = channel->last_seq + 1};
+        model_append(witness, slot, channel, index, position, time_ms, &(struct message_body){0}, &hole, false);
+        *ret = (struct msg_append_result){.seq = hole.end_seq, .deleted = true};
+        tally_add(&witness->world->sim->events, "IMPORT_BLOCKED", 1);
     } else {
         model_append(witness, slot, channel, index, position, time_ms, message, original, is_first_of_name);
         const struct witness_message *stored = &channel->messages[channel->last_seq - 1];
@@ -261,7 +273,7 @@ static void apply_append(struct witness *witness, slot_id slot, uint64_t index, 
                 part->originals == NULL ? (struct command_original){0} : part->originals[m];
             struct msg_append_result *result = &entry->appends[position];
             clients_applied(witness->world->sim->clients, slot, index, &part->messages[m]);
-            if (!witness_seq_is_used(channel, index, &part->messages[m], &original, &refusal, result))
+            if (!witness_seq_is_used(channel, index, command->time_ms, &part->messages[m], &original, &refusal, result))
                 apply_message(witness, slot, channel, index, position, command->time_ms, is_mismatch,
                               &part->messages[m], &original, result);
             else
@@ -270,6 +282,10 @@ static void apply_append(struct witness *witness, slot_id slot, uint64_t index, 
                           : result->deleted ? "IMPORT_DELETED"
                                             : "IMPORT_KNOWN",
                           1);
+            if (result->err == OK && import_mark_is_after(original.mark, channel->import_mark)) {
+                channel->import_mark = original.mark;
+                channel->row_index = index;
+            }
         }
     }
 }

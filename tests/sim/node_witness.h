@@ -34,6 +34,7 @@ struct witness_channel {
     uint64_t last_seq, capacity, last_timestamp_ms;
     struct command_limits limits; /* its own */
     uint64_t created_ms;
+    struct import_mark import_mark;
     uint64_t row_index;    /* of its creation, last delete or last limits; 0: it does not exist */
     uint64_t forget_index; /* when it was forgotten last; 0: never */
 };
@@ -145,8 +146,9 @@ bool witness_text_fits(struct witness_text want, const struct message_body *got)
 /* Returns whether the edit took effect. */
 bool witness_apply_edit(struct witness *witness, slot_id slot, uint64_t index, const struct command *command);
 /* node_import.c. Both set *ret and return true if the message is not to be stored. */
-bool witness_seq_is_used(const struct witness_channel *channel, uint64_t index, const struct message_body *message,
-                         const struct command_original *original, enum err *refusal, struct msg_append_result *ret);
+bool witness_seq_is_used(const struct witness_channel *channel, uint64_t index, uint64_t time_ms,
+                         const struct message_body *message, const struct command_original *original, enum err *refusal,
+                         struct msg_append_result *ret);
 bool witness_refuses_original(const struct witness_channel *channel, const struct command_original *original,
                               uint64_t time_ms, struct msg_append_result *ret);
 /* node_expiry.c */

@@ -309,7 +309,7 @@ static void draw_edit(struct rng *rng, struct buf *line, void *state)
     buf_put_u8(line, '\n');
 }
 
-/* Messages with their times, mostly with seqs and holes. They are often repeated after a delete. */
+/* Messages with their times, mostly with seqs and holes, or with marks. They are often repeated after a delete. */
 static void draw_import(struct rng *rng, struct buf *line, void *state)
 {
     static const char *const times[] = {" age=last", " age=last",    " age=last", " age=100000",
@@ -321,8 +321,10 @@ static void draw_import(struct rng *rng, struct buf *line, void *state)
     buf_append_string(line, times[rng_below(rng, ARRAY_LEN(times))]);
     if (one_in(rng, 5))
         buf_printf(line, " seq=%u", (unsigned)rng_between(rng, 1, d->seq_guess / CHANNELS + 3));
-    else if (!one_in(rng, 5))
+    else if (!one_in(rng, 5) && count % 3 != 0)
         buf_append_string(line, " seq=next");
+    else if (count < 8)
+        buf_printf(line, " mark=%u", count);
     if (one_in(rng, 2))
         buf_printf(line, " holes=%u", (unsigned)rng_below(rng, 1u << count));
     if (one_in(rng, 2))

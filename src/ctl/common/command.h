@@ -26,14 +26,12 @@ struct ctl_flags {
     bool is_lagging, is_erasing, is_purged, is_no_wait, is_forced, is_learner, is_blocking, is_forgetting;
     uint64_t limit, from_seq, to_seq, after_seq, through_seq, keep, slot, type;
     uint64_t expected_last_seq, connections, batch, through_index;
-    uint64_t from_line;
-    bool is_appending;
     uint64_t min_lag, wait_ms, watch_ms, count, channel_type;
     bool has_from_seq, has_to_seq, has_after_seq, has_through_seq, has_keep;
     bool has_slot, has_type, has_expected_last_seq, has_limit, has_channel_type;
     bool has_through_index, has_wait, has_watch, has_count, is_following, is_waiting_for_health;
     const char *prefix, *consistency, *from_uid, *client_msg_no, *encoding;
-    const char *reason, *operator_name, *before, *seqs, *channel, *file, *number_name;
+    const char *reason, *operator_name, *before, *seqs, *channel, *file;
     const char *since, *until, *zone, *channel_prefix, *channel_id, *users_file;
     const char *keys, *salt;
     const char *node; /* --to */

@@ -63,17 +63,25 @@ static void begin_line(struct export *export)
     jwrite_string(&export->line, bytes_of_string(export->channel->id));
 }
 
-/* A hole at the end has the time of the last message: an age and the next timestamp depend on it. */
-static int read_last_time(struct export *export, uint64_t end_seq, uint64_t *ret_ms)
+/* Adds to the last line of a channel what later messages depend on: the import mark, and for a hole the time of the last
+ * message. */
+static int add_end(struct export *export, bool is_hole)
 {
     json_t *reply = NULL;
+    bool is_listed = jtree_get_u64(export->listed, "last_seq", 0) == export->to_seq;
     buf_clear(&export->path);
     ctl_channel_path(export->channel, "", &export->path);
     if (export->ctl->flags.consistency != NULL)
         client_url_append_query(&export->path, "consistency", export->ctl->flags.consistency);
-    int code = export->listed != NULL ? CTL_OK : ctl_get(export->ctl, buf_string(&export->path), &reply);
-    const json_t *channel = export->listed != NULL ? export->listed : reply;
-    *ret_ms = jtree_get_u64(channel, "last_seq", 0) == end_seq ? jtree_get_u64(channel, "last_timestamp", 0) : 0;
+    int code = is_listed ? CTL_OK : ctl_get(export->ctl, buf_string(&export->path), &reply);
+    const json_t *channel = is_listed ? export->listed : reply, *mark = json_object_get(channel, "import_mark");
+    uint64_t time_ms = jtree_get_u64(channel, "last_timestamp", 0);
+    if (is_hole && time_ms != 0 && jtree_get_u64(channel, "last_seq", 0) == export->to_seq)
+        jwrite_member_u64(&export->line, "timestamp", time_ms);
+    if (mark != NULL) {
+        jwrite_key(&export->line, "import_mark");
+        jtree_append(&export->line, mark);
+    }
     json_decref(reply);
     return code;
 }
@@ -83,27 +91,23 @@ static void write_item(const struct ctl_item *item, void *arg)
 {
     struct export *export = arg;
     struct buf *line = &export->line;
-    uint64_t time_ms = 0;
-    if (export->code == CTL_OK && item->gap != NULL && item->end == export->to_seq)
-        export->code = read_last_time(export, item->end, &time_ms);
     if (export->code != CTL_OK)
         return;
     begin_line(export);
     if (item->gap == NULL) {
-        size_t start = line->len;
-        buf_append_bytes(line, item->json->raw);
-        line->data[start] = ','; /* joins the two objects */
-        export->code = write_line(export);
-        return;
+        buf_append_string(line, ",");
+        buf_append(line, item->json->raw.data + 1, item->json->raw.len - 2); /* its members */
+    } else {
+        export->damaged += strcmp(item->gap, "damaged") == 0 ? item->end + 1 - item->start : 0;
+        buf_printf(line, ",\"%s\":{\"start_seq\":%llu,\"end_seq\":%llu}",
+                   strcmp(item->gap, "deleted") == 0 ? "deleted" : "skipped", (unsigned long long)item->start,
+                   (unsigned long long)item->end);
     }
-    export->damaged += strcmp(item->gap, "damaged") == 0 ? item->end + 1 - item->start : 0;
-    buf_printf(line, ",\"%s\":{\"start_seq\":%llu,\"end_seq\":%llu}",
-               strcmp(item->gap, "deleted") == 0 ? "deleted" : "skipped", (unsigned long long)item->start,
-               (unsigned long long)item->end);
-    if (time_ms != 0)
-        jwrite_member_u64(line, "timestamp", time_ms);
-    buf_append_string(line, "}\n");
-    export->code = write_text(export);
+    if (item->end == export->to_seq)
+        export->code = add_end(export, item->gap != NULL);
+    buf_append_string(line, item->gap == NULL ? "}" : "}\n");
+    if (export->code == CTL_OK)
+        export->code = item->gap == NULL ? write_line(export) : write_text(export);
 }
 
 /* to_seq 0: no bound */

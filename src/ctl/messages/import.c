@@ -2,26 +2,29 @@
 /* import: stores lines of JSON, over several connections. docs/import.md describes the lines.
  *
  * The lines of a channel keep their order: each channel belongs to one lane (a thread with one connection), which sends
- * one request at a time. A message without a seq gets the next one of its channel in the input. So every request can be
- * repeated, and so can the whole import. After a line has failed, its channel gets no more lines.
+ * one request at a time. A message without a seq gets an import mark, by which the server knows whether it is new
+ * (msg/apply/original.c). So every request can be repeated, and so can the whole import.
  *
- * With --append, no line has a seq. A request of unknown outcome is then sent again only if each of its messages has a
- * client_msg_no, which --number adds; otherwise the import stops.
+ * A line that the mark has passed can never be stored. So after a line has failed, its channel gets no more lines. If it
+ * fails without a channel, no channel gets more lines with a mark.
  *
- * A line that fails without a channel may have had a seq of any channel. So the reader holds back the lines whose seqs
- * depend on it: the corrected input would store them again.
+ * In a dry run, the server only checks the form of the lines, and the lanes predict the results.
  *
  * Settings come last, because they could delete or refuse messages of the input. */
 #include "base/alloc.h"
+#include "base/hash.h"
+#include "base/message.h"
 #include "client/json.h"
 #include "client/progress.h"
 #include "client/table.h"
+#include "client/url.h"
 #include "ctl/common/show.h"
 #include "ctl/messages/settings.h"
 #include "sys/clock.h"
 #include "sys/file.h"
 #include "sys/thread.h"
 #include "text/jwrite.h"
+#include "text/times.h"
 #include "text/words.h"
 
 #include <errno.h>
@@ -33,29 +36,60 @@ enum {
     BATCH_MAX_BYTES = 4 * 1024 * 1024,
     BATCH_MAX_MESSAGES = 1024,
     LINE_MAX_BYTES = 8 * 1024 * 1024,
+    UNTIMED_MAX_BYTES = 64 * 1024 * 1024,
+    PAGE_MESSAGES = 1000,
     LANES_MAX = 64,
     RETRIES_MAX = 60,
     RETRY_MS = 200,
     OVERTAKING_LINES = 65536 /* a batch that is not full waits for at most so many lines of other lanes */
 };
 
-/* A channel of the input. */
-struct target {
-    struct ctl_channel channel;
-    struct lane *lane;
-    uint64_t last_seq;    /* of its lines so far. Thread: the reader's */
-    uint64_t anchor_line; /* its last one that names a seq. Thread: the reader's */
-    uint64_t held_by;     /* the line because of which no more are sent; 0: none. Thread: the reader's */
-    uint64_t failed_line; /* its first one; 0: none. Thread: the lane's */
-    char id[];
+/* What tells a message from others, without its seq and time. */
+struct identity {
+    uint64_t name, text; /* hashes. name: of sender and client_msg_no, or 0 if it has none */
 };
 
 struct item {
     uint64_t line;
     struct target *target;
     struct range text; /* offsets in the batch; the end is exclusive */
-    bool is_hole, may_repeat;
+    struct range seqs; /* start 0: it has none */
+    struct import_mark mark;
+    struct identity identity;
+    uint64_t time_ms; /* 0: none */
+    bool is_hole, is_retimed;
+    bool is_blocked; /* only in a dry run */
     bool is_settled; /* it is counted */
+};
+
+/* A line that waits for the first time of its channel. */
+struct untimed {
+    struct untimed *next;
+    struct item item;
+    size_t len;
+    char text[]; /* an object that is still open */
+};
+
+/* A channel of the input. */
+struct target {
+    struct ctl_channel channel;
+    struct lane *lane;
+    /* The reader's: */
+    struct target *next;
+    uint64_t last_seq; /* of its lines so far, if the channel began with them */
+    struct import_mark mark;
+    struct untimed *untimed, *last_untimed; /* owned */
+    bool has_begun;                         /* its lines no longer wait for a time */
+    uint64_t held_by;                       /* the line because of which no more are sent; 0: none */
+    /* The lane's: */
+    uint64_t failed_line; /* its first one; 0: none */
+    struct map *stored;   /* owned; see add_stored. NULL: not read */
+    struct {
+        bool is_read;
+        uint64_t last_seq, last_ms;
+        struct import_mark mark;
+    } end; /* of the channel, before `stored` was read. A dry run moves last_seq */
+    char id[];
 };
 
 struct batch {
@@ -76,7 +110,15 @@ struct deferreds {
     uint32_t count, capacity;
 };
 
-enum outcome { STORED, OTHER_STORED, KNOWN, DELETED, FAILED, OUTCOMES };
+/* RETIMED is also counted as STORED, and DIFFERENT as KNOWN. */
+enum outcome { STORED, OTHER_STORED, KNOWN, FAILED, RETIMED, DIFFERENT, DELETED, BLOCKED, OUTCOMES };
+
+static const char *const notes[OUTCOMES] = {
+    [RETIMED] = "stored with another time, because the own is missing or before the previous message",
+    [DIFFERENT] = "left unchanged, although the stored text differs",
+    [DELETED] = "not stored: deleted here before, or not later than an earlier import",
+    [BLOCKED] = "not stored: the sender is blocked",
+};
 
 struct lane {
     struct import *import; /* borrowed */
@@ -103,7 +145,10 @@ struct import {
     FILE *in;
     uint64_t line, bytes;            /* read so far */
     struct map *targets;             /* owned; type and id -> struct target */
+    struct target *last_target;      /* the list of all */
     const struct ctl_channel *fixed; /* of --channel, or NULL */
+    struct map *blocks;              /* owned; in a dry run, the blocked users */
+    size_t untimed_bytes;
     struct deferreds settings;
     uint64_t stray_line; /* the last one that has failed without a channel; 0: none */
     struct range held;   /* lines that were held back because of held_by, and are not named yet; start 0: none */
@@ -116,7 +161,6 @@ struct import {
     bool is_closed, is_broken;
     int code;
     uint64_t counts[OUTCOMES];
-    bool has_conflict; /* a seq of the input was not free */
 };
 
 /* ---- results --------------------------------------------------------------------------------- */
@@ -125,7 +169,7 @@ static void stop_all(struct import *import, int code)
 {
     mutex_lock(&import->mutex);
     import->is_broken = true;
-    if (import->code == CTL_OK || code == CTL_UNKNOWN)
+    if (import->code == CTL_OK)
         import->code = code;
     cond_broadcast(&import->changed);
     mutex_unlock(&import->mutex);
@@ -139,10 +183,14 @@ static bool is_broken(struct import *import)
     return ret;
 }
 
-static void count(struct import *import, enum outcome outcome)
+static void count(struct import *import, uint64_t line, enum outcome outcome)
 {
     mutex_lock(&import->mutex);
     import->counts[outcome]++;
+    import->counts[STORED] += outcome == RETIMED;
+    import->counts[KNOWN] += outcome == DIFFERENT;
+    if (import->ctl->flags.is_dry_run && notes[outcome] != NULL)
+        fprintf(stderr, "line %llu would be %s\n", (unsigned long long)line, notes[outcome]);
     mutex_unlock(&import->mutex);
 }
 
@@ -160,20 +208,200 @@ static void fail_lines(struct import *import, uint64_t first, uint64_t last, int
     mutex_unlock(&import->mutex);
 }
 
-/* ---- a lane's thread ------------------------------------------------------------------------- */
+/* Waits before another attempt, or stops the import. */
+static void pause_or_stop(struct import *import, unsigned tries, uint64_t line, const char *problem)
+{
+    if (tries < RETRIES_MAX)
+        ctl_sleep_ms(RETRY_MS);
+    else
+        stop_all(import, ctl_fail(CTL_UNREACHABLE, "line %llu has no result after %d attempts: %s",
+                                  (unsigned long long)line, RETRIES_MAX, problem));
+}
 
+/* status 0: there was no reply. */
+static bool may_pass(int status)
+{
+    return status == 0 || status == 429 || status == 500 || status == 503 || status == 504 || status == 507;
+}
+
+/* ---- what a channel has: a lane's thread ----------------------------------------------------- */
+
+/* message: a line, or a message of a page. */
+static struct identity identity_of(const struct jvalue *message, struct arena *arena)
+{
+    const struct jvalue *payload = client_json_find(message, "payload");
+    struct bytes no = client_json_text_of(client_json_find(message, "client_msg_no"));
+    uint64_t sender = hash64_of(client_json_text_of(client_json_find(message, "from_uid")), 0);
+    struct bytes text = payload == NULL                  ? BYTES_NONE
+                        : payload->kind == JVALUE_STRING ? payload->string
+                                                         : jvalue_compact(payload->raw, arena);
+    return (struct identity){no.len > 0 ? hash64_of_pair(sender, no) | 1 : 0, hash64_of_pair(~sender, text) | 1};
+}
+
+/* Gets a document about the channel of an item, and frees the path. NULL: the import has stopped. */
+static struct jvalue *get(struct lane *lane, const struct item *item, struct buf *path)
+{
+    const struct client_request request = {.method = CLIENT_GET, .path = buf_string(path), .may_repeat = true};
+    struct jvalue *ret = NULL;
+    struct client_reply reply;
+    client_reply_init(&reply);
+    for (unsigned tries = 1; ret == NULL && !is_broken(lane->import); tries++) {
+        struct why why = {0};
+        int status = client_call(lane->client, &request, &reply, &why) == OK ? reply.status : 0;
+        if (status == 200 && client_json_read(buf_bytes(&reply.body), &ret, &why) == OK)
+            break;
+        buf_clear(&lane->problem);
+        if (status == 0 || status == 200)
+            buf_append_string(&lane->problem, why.text);
+        else
+            client_print_problem(status, buf_bytes(&reply.body), &lane->problem);
+        if (may_pass(status))
+            pause_or_stop(lane->import, tries, item->line, buf_string(&lane->problem));
+        else
+            stop_all(lane->import, ctl_fail(CTL_REFUSED, "%s", buf_string(&lane->problem)));
+    }
+    client_reply_done(&reply);
+    buf_done(path);
+    return ret;
+}
+
+/* Maps the name of a message to its text. For those without a name, it maps the text to their number. */
+static void add_stored(const struct ctl_item *one, void *arg)
+{
+    struct target *target = arg;
+    if (one->gap != NULL)
+        return;
+    struct identity it = identity_of(one->json, &target->lane->arena);
+    if (it.name != 0)
+        map_put_u64(target->stored, it.name, (void *)(uintptr_t)it.text);
+    else
+        map_put_u64(target->stored, it.text, (void *)((uintptr_t)map_find_u64(target->stored, it.text) + 1));
+}
+
+static void drop_stored(struct target *target)
+{
+    map_free(target->stored, NULL);
+    target->stored = NULL;
+}
+
+/* Reads the messages that can be this line or a later one. None was stored with a time before that of its mark. */
+static bool read_stored(struct lane *lane, const struct item *item)
+{
+    item->target->stored = map_new();
+    for (uint64_t from_seq = 1, more = true; more;) {
+        struct buf path = BUF_INIT;
+        ctl_channel_path(&item->target->channel, "/messages", &path);
+        client_url_append_query_u64(&path, "from_seq", from_seq);
+        client_url_append_query_u64(&path, "limit", PAGE_MESSAGES);
+        if (item->mark.time_ms != 0)
+            client_url_append_query_u64(&path, "since", item->mark.time_ms);
+        struct jvalue *page = get(lane, item, &path);
+        if (page == NULL)
+            return false;
+        uint64_t next_seq = ctl_each_seq(page, from_seq, add_stored, item->target);
+        more = client_json_bool(page, "more", false) && next_seq > from_seq;
+        from_seq = next_seq;
+        client_json_free(page);
+        arena_clear(&lane->arena);
+    }
+    return true;
+}
+
+static bool read_end(struct lane *lane, const struct item *item)
+{
+    struct target *target = item->target;
+    struct buf path = BUF_INIT;
+    ctl_channel_path(&target->channel, "", &path);
+    struct jvalue *channel = get(lane, item, &path);
+    const struct jvalue *mark = client_json_find(channel, "import_mark");
+    target->end.is_read = channel != NULL;
+    target->end.last_seq = client_json_u64(channel, "last_seq", 0);
+    target->end.last_ms = client_json_u64(channel, "last_timestamp", 0);
+    target->end.mark = (struct import_mark){client_json_u64(mark, "timestamp", 0), client_json_u64(mark, "count", 0)};
+    client_json_free(channel);
+    return target->end.is_read;
+}
+
+static void settle(struct lane *lane, struct item *item, enum outcome outcome)
+{
+    item->is_settled = true;
+    count(lane->import, item->line, outcome);
+}
+
+/* Counts a line that is not new. The server keeps nothing of a deleted message, so it cannot say more than that. */
+static void settle_old(struct lane *lane, struct item *item)
+{
+    struct target *target = item->target;
+    if (!lane->import->ctl->flags.is_dry_run && import_mark_is_after(item->mark, target->end.mark)) {
+        drop_stored(target); /* an attempt without a reply may have stored it since */
+        if (!read_end(lane, item))
+            return;
+    }
+    if (target->stored == NULL && !read_stored(lane, item))
+        return;
+    struct map *stored = target->stored;
+    struct identity it = item->identity;
+    uintptr_t found = (uintptr_t)map_find_u64(stored, it.name != 0 ? it.name : it.text);
+    if (it.name == 0 && found > 1)
+        map_put_u64(stored, it.text, (void *)(found - 1));
+    else if (it.name == 0)
+        map_remove_u64(stored, it.text);
+    settle(lane, item, found == 0 ? DELETED : it.name == 0 || found == (uintptr_t)it.text ? KNOWN : DIFFERENT);
+}
+
+static void settle_new(struct lane *lane, struct item *item, bool is_blocked, uint64_t stored_ms)
+{
+    drop_stored(item->target);
+    settle(lane, item,
+           item->is_hole                                    ? OTHER_STORED
+           : is_blocked                                     ? BLOCKED
+           : item->is_retimed || stored_ms != item->time_ms ? RETIMED
+                                                            : STORED);
+}
+
+/* Counts a valid line of a dry run. */
+static void predict(struct lane *lane, struct item *item)
+{
+    struct target *target = item->target;
+    const char *problem = NULL;
+    if (!target->end.is_read && !read_end(lane, item))
+        return;
+    bool has_seq = item->seqs.start != 0;
+    if (has_seq ? item->seqs.end <= target->end.last_seq : !import_mark_is_after(item->mark, target->end.mark)) {
+        if (item->is_hole)
+            settle(lane, item, KNOWN);
+        else
+            settle_old(lane, item);
+        return;
+    }
+    if (item->seqs.start > target->end.last_seq + 1)
+        problem = "its seq is not the next one";
+    else if (item->time_ms > clock_wall_ms())
+        problem = "'timestamp' is in the future";
+    else if (has_seq && item->time_ms != 0 && item->time_ms < target->end.last_ms)
+        problem = "'timestamp' is before that of the last message of the channel";
+    target->end.last_seq = has_seq ? item->seqs.end : target->end.last_seq + 1;
+    item->is_settled = true;
+    if (problem != NULL)
+        fail_lines(lane->import, item->line, item->line, CTL_REFUSED, problem);
+    else
+        settle_new(lane, item, item->is_blocked, MAX(item->time_ms, target->end.last_ms));
+}
+
+/* ---- requests: a lane's thread --------------------------------------------------------------- */
+
+/* A dry run continues as if the line were corrected. */
 static void fail_item(struct lane *lane, struct item *item, int status, struct bytes problem)
 {
-    struct import *import = lane->import;
+    struct target *target = item->target;
     buf_clear(&lane->problem);
     client_print_problem(status, problem, &lane->problem);
-    fail_lines(import, item->line, item->line, CTL_REFUSED, buf_string(&lane->problem));
+    fail_lines(lane->import, item->line, item->line, CTL_REFUSED, buf_string(&lane->problem));
     item->is_settled = true;
-    if (!import->ctl->flags.is_appending)
-        item->target->failed_line = item->line;
-    mutex_lock(&import->mutex);
-    import->has_conflict |= status == 409;
-    mutex_unlock(&import->mutex);
+    if (!lane->import->ctl->flags.is_dry_run)
+        target->failed_line = item->line;
+    else if (item->seqs.start != 0 && (target->end.is_read || read_end(lane, item)))
+        target->end.last_seq = MAX(target->end.last_seq, item->seqs.end);
 }
 
 static bool is_stopped(const struct item *item)
@@ -210,28 +438,24 @@ static struct bytes next_line(struct bytes *rest)
     return ret;
 }
 
-/* status 0: there was no reply. */
-static bool is_unknown(int status)
+static void take_result(struct lane *lane, struct item *item, const struct jvalue *result)
 {
-    return status == 0 || status == 500 || status == 504;
+    bool is_deleted = client_json_bool(result, "deleted", false);
+    if (lane->import->ctl->flags.is_dry_run)
+        predict(lane, item);
+    else if (!client_json_bool(result, "duplicate", false))
+        settle_new(lane, item, is_deleted, client_json_u64(result, "timestamp", 0));
+    else if (client_json_u64(result, "message_seq", 0) == 0)
+        settle_old(lane, item);
+    else
+        settle(lane, item, is_deleted ? DELETED : KNOWN);
 }
 
-static bool may_pass(int status)
-{
-    return is_unknown(status) || status == 429 || status == 503 || status == 507;
-}
-
-/* Stops the import if the item may have been stored, and would then be stored twice. */
-static void keep_item(struct lane *lane, const struct item *item, int status)
-{
-    if (is_unknown(status) && !item->may_repeat && !is_broken(lane->import))
-        stop_all(lane->import, ctl_fail(CTL_UNKNOWN, "line %llu: outcome unknown", (unsigned long long)item->line));
-}
-
+/* A line that gets no result here is sent again. */
 static void take_results(struct lane *lane)
 {
     struct bytes rest = buf_bytes(&lane->reply.body);
-    for (size_t i = 0; i < lane->sent_count; i++) {
+    for (size_t i = 0; i < lane->sent_count && !is_broken(lane->import); i++) {
         struct item *item = lane->sent[i];
         struct bytes line = next_line(&rest);
         const struct jvalue *result = NULL;
@@ -239,26 +463,14 @@ static void take_results(struct lane *lane)
         int status =
             jvalue_parse(line, 1, &lane->arena, &result, NULL) == OK ? (int)client_json_u64(result, "status", 0) : 0;
         if (status == 200 || status == 201) {
-            item->is_settled = true;
-            count(lane->import, client_json_bool(result, "deleted", false)     ? DELETED
-                                : client_json_bool(result, "duplicate", false) ? KNOWN
-                                : item->is_hole                                ? OTHER_STORED
-                                                                               : STORED);
+            take_result(lane, item, result);
         } else if (may_pass(status)) {
             buf_clear(&lane->problem);
             client_print_problem(status, line, &lane->problem);
-            keep_item(lane, item, status);
-        } else if (!is_stopped(item)) {
+        } else if (!is_stopped(item) && !words_has("batch_failed", client_json_text_of(jvalue_find(result, "code")))) {
             fail_item(lane, item, status, line);
         }
     }
-}
-
-/* Whether the server has refused a whole request because of some of its lines. */
-static bool is_for_lines(struct client_reply *reply)
-{
-    return reply->status == 400 || reply->status == 413 ||
-           (reply->status == 403 && strstr(buf_string(&reply->body), "\"user_blocked\"") != NULL);
 }
 
 static void send_items(struct lane *lane)
@@ -272,10 +484,8 @@ static void send_items(struct lane *lane)
                                      .accept = "application/x-ndjson",
                                      .body = buf_bytes(&lane->body),
                                      .may_repeat = true};
-    for (size_t i = 0; i < lane->sent_count; i++)
-        request.may_repeat &= lane->sent[i]->may_repeat;
     enum err err = client_call(lane->client, &request, reply, &why);
-    int status = err == OK ? reply->status : err == ERR_IO ? 503 : 0;
+    int status = err == OK ? reply->status : 0;
     buf_clear(&lane->problem);
     if (err != OK)
         buf_append_string(&lane->problem, why.text);
@@ -285,9 +495,8 @@ static void send_items(struct lane *lane)
         take_results(lane);
         lane->sent_max = MIN(2 * lane->sent_max, (size_t)BATCH_MAX_MESSAGES);
     } else if (may_pass(status)) {
-        for (size_t i = 0; i < lane->sent_count; i++)
-            keep_item(lane, lane->sent[i], status);
-    } else if (!is_for_lines(reply)) {
+        return;
+    } else if (status != 400 && status != 413) { /* those two can be the fault of one line */
         stop_all(import, ctl_fail(CTL_REFUSED, "%s", buf_string(&lane->problem)));
     } else if (lane->sent_count == 1) {
         fail_item(lane, lane->sent[0], status, buf_bytes(&reply->body));
@@ -312,16 +521,6 @@ static bool select_items(struct lane *lane, struct batch *batch)
     return lane->sent_count > 0;
 }
 
-/* Waits before another attempt, or stops the import. */
-static void pause_or_stop(struct import *import, unsigned tries, uint64_t line, const char *problem)
-{
-    if (tries < RETRIES_MAX)
-        ctl_sleep_ms(RETRY_MS);
-    else
-        stop_all(import, ctl_fail(CTL_UNREACHABLE, "line %llu has no result after %d attempts: %s",
-                                  (unsigned long long)line, RETRIES_MAX, problem));
-}
-
 static void send_batch(struct lane *lane, struct batch *batch)
 {
     for (unsigned tries = 0; !is_broken(lane->import) && select_items(lane, batch);) {
@@ -335,7 +534,8 @@ static void send_batch(struct lane *lane, struct batch *batch)
 
 static void make_settings(struct import *import, struct client *client, const struct deferreds *list, bool is_held)
 {
-    struct ctl_setting setting = {.client = client, .may_delete = import->ctl->flags.is_yes};
+    struct ctl_setting setting = {
+        .client = client, .may_delete = import->ctl->flags.is_yes, .is_dry_run = import->ctl->flags.is_dry_run};
     unsigned tries = 0;
     for (size_t i = 0; i < list->count && !is_broken(import);) {
         const struct deferred *one = &list->items[i];
@@ -349,7 +549,7 @@ static void make_settings(struct import *import, struct client *client, const st
             continue;
         }
         if (code == CTL_OK)
-            count(import, setting.is_known ? KNOWN : OTHER_STORED);
+            count(import, one->line, setting.is_known ? KNOWN : OTHER_STORED);
         else
             fail_lines(import, one->line, one->line, code, buf_string(&setting.problem));
         tries = 0;
@@ -359,7 +559,6 @@ static void make_settings(struct import *import, struct client *client, const st
     buf_done(&setting.problem);
 }
 
-/* If the import breaks, lane->waiting stays, with the lines that have no result. */
 static void run_lane(void *arg)
 {
     struct lane *lane = arg;
@@ -435,36 +634,36 @@ static struct target *target_of(struct import *import, const struct jvalue *line
         memcpy(target->id, channel.id.data, channel.id.len);
         target->channel = (struct ctl_channel){channel.type, target->id};
         target->lane = &import->lanes[map_count(import->targets) % import->lanes_count];
+        target->next = import->last_target;
+        import->last_target = target;
         map_put(import->targets, bytes_of(key, 1 + channel.id.len), target);
     }
     return target;
 }
 
-/* Writes the members that the server takes. An export also has those that the server sets, and "" as the client_msg_no
- * of a message without one. Returns whether the line has a client_msg_no. */
-static bool write_members(struct import *import, const struct jvalue *line, struct buf *out)
+/* Writes the members that pass unchanged. An export also has those that the server sets, and "" as the client_msg_no of a
+ * message without one. */
+static void write_members(struct import *import, const struct jvalue *line, const struct item *item, struct buf *out)
 {
-    const struct ctl_flags *flags = &import->ctl->flags;
-    const struct jvalue *no = jvalue_find(line, "client_msg_no");
-    bool is_named = no != NULL && (no->kind != JVALUE_STRING || no->string.len > 0);
     buf_append_string(out, "{");
     JSON_EACH (member, line) {
-        if (words_has("message_id", member->key) || (member == no && !is_named) ||
-            (flags->is_appending && words_has("message_seq", member->key)) ||
+        if (words_has("message_id", member->key) ||
+            (words_has("client_msg_no", member->key) && member->kind == JVALUE_STRING && member->string.len == 0) ||
+            (words_has("timestamp", member->key) && (item->is_retimed || member->kind == JVALUE_NULL)) ||
+            (words_has("import_mark", member->key) && item->seqs.start == 0) ||
             (import->fixed != NULL && words_has("channel_type channel_id", member->key)))
             continue;
         jwrite_comma(out);
         jwrite_string(out, member->key);
         buf_append_string(out, ":");
-        buf_append_bytes(out, member->raw);
+        if (item->is_retimed && words_has("edited_at", member->key) && member->is_integer)
+            jwrite_u64(out, MAX(client_json_u64(line, "edited_at", 0), item->time_ms));
+        else
+            buf_append_bytes(out, member->raw);
     }
-    if (is_named || flags->number_name == NULL || jvalue_find(line, "payload") == NULL)
-        return is_named;
-    struct buf number = BUF_INIT;
-    buf_printf(&number, "%s-%llu", flags->number_name, (unsigned long long)import->line);
-    jwrite_member_text(out, "client_msg_no", buf_string(&number));
-    buf_done(&number);
-    return true;
+    if (item->seqs.start == 0 && !item->is_hole)
+        buf_printf(out, "%s\"import_mark\":{\"timestamp\":%llu,\"count\":%llu}", out->len > 1 ? "," : "",
+                   (unsigned long long)item->mark.time_ms, (unsigned long long)item->mark.count);
 }
 
 static void name_held(struct import *import)
@@ -486,47 +685,98 @@ static void hold(struct import *import, const struct target *target)
     import->held_by = target->held_by;
 }
 
-/* Returns false if the import has stopped before it took the line. */
+/* text: an object that is still open. Returns false if the import has stopped. */
+static bool add_item(struct import *import, struct item item, struct bytes text)
+{
+    struct lane *lane = item.target->lane;
+    bool is_full =
+        lane->filling->count == import->ctl->flags.batch || lane->filling->text.len + text.len > BATCH_MAX_BYTES;
+    if (is_full && !hand_over(import, lane))
+        return false;
+    struct batch *batch = lane->filling;
+    item.text.start = batch->text.len;
+    buf_append_bytes(&batch->text, text);
+    if (item.is_retimed && item.time_ms != 0)
+        jwrite_member_u64(&batch->text, "timestamp", item.time_ms);
+    buf_append_string(&batch->text, "}\n");
+    item.text.end = batch->text.len;
+    batch->items[batch->count++] = item;
+    return true;
+}
+
+/* The lines at the beginning of a channel that have no time get the first one that follows, if there is one. */
+static bool add_untimed(struct import *import, struct target *target)
+{
+    bool ret = true;
+    target->has_begun = true;
+    while (target->untimed != NULL) {
+        struct untimed *one = target->untimed;
+        one->item.time_ms = one->item.is_retimed ? target->mark.time_ms : 0;
+        ret = ret && add_item(import, one->item, bytes_of(one->text, one->len));
+        import->untimed_bytes -= sizeof(*one) + one->len;
+        target->untimed = one->next;
+        free(one);
+    }
+    return ret;
+}
+
+static void keep_untimed(struct import *import, const struct item *item, struct bytes text)
+{
+    struct target *target = item->target;
+    struct untimed *one = alloc_zero(sizeof(*one) + text.len);
+    one->item = *item;
+    one->len = text.len;
+    memcpy(one->text, text.data, text.len);
+    *(target->untimed == NULL ? &target->untimed : &target->last_untimed->next) = one;
+    target->last_untimed = one;
+    import->untimed_bytes += sizeof(*one) + text.len;
+}
+
+/* Sets the time and the mark. An invalid time stays in the line, for the server to name. */
+static void place_item(const struct import *import, const struct jvalue *line, struct item *item)
+{
+    struct import_mark *mark = &item->target->mark;
+    const struct jvalue *time = jvalue_find(line, "timestamp");
+    bool is_missing = time == NULL || time->kind == JVALUE_NULL;
+    if (!is_missing && !(time->is_integer && times_parse(time->raw, 0, &item->time_ms)))
+        item->time_ms = 0;
+    if (item->time_ms > mark->time_ms && !(import->ctl->flags.is_dry_run && item->time_ms > clock_wall_ms()))
+        *mark = (struct import_mark){item->time_ms, 0};
+    mark->count += !item->is_hole;
+    item->mark = *mark;
+    item->is_retimed = is_missing ? !item->is_hole : item->time_ms != 0 && item->time_ms < mark->time_ms;
+    if (item->is_retimed)
+        item->time_ms = mark->time_ms;
+}
+
+/* Returns false if the import has stopped. */
 static bool take_message(struct import *import, const struct jvalue *line, struct target *target)
 {
-    const struct ctl_flags *flags = &import->ctl->flags;
     const struct jvalue *hole = jvalue_find(line, "deleted");
     hole = hole != NULL ? hole : jvalue_find(line, "skipped");
-    bool is_hole = hole != NULL;
-    if (is_hole && jvalue_parse(hole->raw, 1, &import->arena, &hole, NULL) == OK)
-        target->last_seq = client_json_u64(hole, "end_seq", target->last_seq);
-    else
-        target->last_seq = client_json_u64(line, "message_seq", target->last_seq + 1);
-    if (is_hole || flags->is_appending || jvalue_find(line, "message_seq") != NULL)
-        target->anchor_line = import->line;
-    if (target->held_by == 0 && target->anchor_line < import->stray_line)
+    uint64_t seq = client_json_u64(line, "message_seq", 0);
+    struct item item = {.line = import->line, .target = target, .seqs = {seq, seq}, .is_hole = hole != NULL};
+    if (item.is_hole && jvalue_parse(hole->raw, 1, &import->arena, &hole, NULL) == OK)
+        item.seqs = (struct range){client_json_u64(hole, "start_seq", 0), client_json_u64(hole, "end_seq", 0)};
+    target->last_seq = item.seqs.end != 0 ? item.seqs.end : target->last_seq + 1;
+    if (target->held_by == 0 && item.seqs.start == 0 && !import->ctl->flags.is_dry_run)
         target->held_by = import->stray_line;
-    if (import->line < flags->from_line || (is_hole && flags->is_appending))
-        return true;
     if (target->held_by != 0) {
         hold(import, target);
         return true;
     }
+    place_item(import, line, &item);
+    item.identity = identity_of(line, &import->arena);
+    item.is_blocked =
+        import->blocks != NULL && map_find(import->blocks, client_json_text_of(jvalue_find(line, "from_uid"))) != NULL;
     buf_clear(&import->text);
-    bool is_named = write_members(import, line, &import->text);
-    if (!flags->is_appending && !is_hole && jvalue_find(line, "message_seq") == NULL)
-        jwrite_member_u64(&import->text, "message_seq", target->last_seq);
-    buf_append_string(&import->text, "}\n");
-    struct lane *lane = target->lane;
-    bool is_full = lane->filling->count == flags->batch || lane->filling->text.len + import->text.len > BATCH_MAX_BYTES;
-    if (is_full && !hand_over(import, lane))
-        return false;
-    struct batch *batch = lane->filling;
-    batch->items[batch->count++] = (struct item){.line = import->line,
-                                                 .target = target,
-                                                 .text = {batch->text.len, batch->text.len + import->text.len},
-                                                 .is_hole = is_hole,
-                                                 .may_repeat = is_named || !flags->is_appending};
-    buf_append_bytes(&batch->text, buf_bytes(&import->text));
+    write_members(import, line, &item, &import->text);
+    if (target->mark.time_ms != 0 || target->has_begun || import->untimed_bytes > UNTIMED_MAX_BYTES)
+        return add_untimed(import, target) && add_item(import, item, buf_bytes(&import->text));
+    keep_untimed(import, &item, buf_bytes(&import->text));
     return true;
 }
 
-/* Also before --from-line: the import that has stopped has not made them. */
 static enum err defer(struct import *import, struct bytes text, struct target *target, struct why *why)
 {
     struct deferreds *list = target == NULL ? &import->settings : &target->lane->limits;
@@ -566,7 +816,7 @@ static bool take_line(struct import *import, struct bytes text)
         return take_message(import, line, target);
     if (why.err != OK && target == NULL)
         import->stray_line = import->line;
-    if (why.err != OK && import->line >= import->ctl->flags.from_line)
+    if (why.err != OK)
         fail_lines(import, import->line, import->line, CTL_LOCAL, why.text);
     return true;
 }
@@ -590,16 +840,16 @@ static void read_all(struct import *import)
         import->line++;
         import->bytes += (uint64_t)len;
         if (start < (size_t)len &&
-            !take_line(import, bytes_of(raw + start, (size_t)len - start - (raw[len - 1] == '\n')))) {
-            import->line--;
+            !take_line(import, bytes_of(raw + start, (size_t)len - start - (raw[len - 1] == '\n'))))
             break;
-        }
         if (import->line % OVERTAKING_LINES == 0 && !hand_over_all(import))
             break;
     }
     if (len < 0 && !feof(import->in))
         stop_all(import, ctl_fail(CTL_LOCAL, "cannot read: %s", strerror(errno)));
     name_held(import);
+    for (struct target *target = import->last_target; target != NULL; target = target->next)
+        add_untimed(import, target);
     hand_over_all(import);
     free(raw);
 }
@@ -631,10 +881,14 @@ static void free_deferreds(struct deferreds *list)
     free(list->items);
 }
 
-/* Returns the first line that has no result. */
-static uint64_t end_lanes(struct import *import)
+static void free_target(void *target)
 {
-    uint64_t ret = import->line + 1;
+    drop_stored(target);
+    free(target);
+}
+
+static void end_lanes(struct import *import)
+{
     mutex_lock(&import->mutex);
     import->is_closed = true;
     cond_broadcast(&import->changed);
@@ -645,8 +899,6 @@ static uint64_t end_lanes(struct import *import)
         for (size_t i = 0; i < ARRAY_LEN(batches); i++) {
             if (batches[i] == NULL)
                 continue;
-            for (size_t k = 0; k < batches[i]->count; k++)
-                ret = batches[i]->items[k].is_settled ? ret : MIN(ret, batches[i]->items[k].line);
             buf_done(&batches[i]->text);
             free(batches[i]);
         }
@@ -657,10 +909,9 @@ static uint64_t end_lanes(struct import *import)
         buf_done(&lane->body);
         buf_done(&lane->problem);
     }
-    return MAX(ret, import->ctl->flags.from_line);
 }
 
-static int report(struct import *import, uint64_t started_ms, uint64_t next_line)
+static int report(struct import *import, uint64_t started_ms)
 {
     char stored[CLIENT_COUNT_SIZE], rate[CLIENT_COUNT_SIZE];
     const uint64_t *counts = import->counts;
@@ -671,10 +922,12 @@ static int report(struct import *import, uint64_t started_ms, uint64_t next_line
             &out,
             JTREE_OBJECT({"stored", jtree_u64(counts[STORED])}, {"holes_and_settings", jtree_u64(counts[OTHER_STORED])},
                          {"duplicates", jtree_u64(counts[KNOWN])}, {"deleted", jtree_u64(counts[DELETED])},
-                         {"failed", jtree_u64(counts[FAILED])}, {"elapsed_ms", jtree_u64(elapsed_ms)},
-                         {"next_line", import->is_broken ? jtree_u64(next_line) : NULL}));
+                         {"blocked", jtree_u64(counts[BLOCKED])}, {"failed", jtree_u64(counts[FAILED])},
+                         {"other_time", jtree_u64(counts[RETIMED])}, {"other_text", jtree_u64(counts[DIFFERENT])},
+                         {"elapsed_ms", jtree_u64(elapsed_ms)}));
     } else {
-        buf_printf(&out, "stored %s messages", client_count_text(counts[STORED], stored));
+        buf_printf(&out, "%s %s messages", import->ctl->flags.is_dry_run ? "dry run: would store" : "stored",
+                   client_count_text(counts[STORED], stored));
         if (counts[OTHER_STORED] > 0)
             buf_printf(&out, " and %s holes and settings", client_count_text(counts[OTHER_STORED], stored));
         buf_printf(&out, " in %.1f s (%s/s), %llu already existed, %llu failed\n", (double)elapsed_ms / 1000,
@@ -683,16 +936,14 @@ static int report(struct import *import, uint64_t started_ms, uint64_t next_line
     }
     int code = import->ctl->is_json ? ctl_write_json(import->ctl, buf_bytes(&out), NULL) : ctl_write(buf_bytes(&out));
     buf_done(&out);
-    if (counts[DELETED] > 0)
-        code = ctl_fail(CTL_REFUSED, "%llu messages were not stored, because they were deleted here before",
-                        (unsigned long long)counts[DELETED]);
-    if (import->has_conflict)
-        ctl_fail(CTL_REFUSED, "some seqs are not free. --append adds messages under new seqs, but may store deleted "
-                              "ones again");
+    for (enum outcome outcome = RETIMED; outcome < OUTCOMES; outcome++)
+        if (counts[outcome] > 0)
+            fprintf(stderr, "%llu messages %s %s\n", (unsigned long long)counts[outcome],
+                    import->ctl->flags.is_dry_run ? "would be" : "were", notes[outcome]);
+    if (counts[DELETED] + counts[BLOCKED] > 0)
+        code = CTL_REFUSED;
     if (import->is_broken)
-        ctl_fail(import->code, "stopped; to continue, add --from-line %llu%s", (unsigned long long)next_line,
-                 import->ctl->flags.is_appending ? ". Later lines without a client_msg_no may then be stored twice"
-                                                 : "");
+        ctl_fail(import->code, "stopped; to continue, repeat the command");
     return import->code != CTL_OK ? import->code : code;
 }
 
@@ -717,16 +968,19 @@ static int run(struct import *import)
     arena_init(&import->arena);
     mutex_init(&import->mutex);
     cond_init(&import->changed);
+    if (import->ctl->flags.is_dry_run)
+        import->blocks = ctl_import_blocks(import->ctl);
     start_lanes(import, import->fixed != NULL ? 1 : import->ctl->flags.connections);
     read_all(import);
-    uint64_t next_line = end_lanes(import);
+    end_lanes(import);
     make_settings(import, import->ctl->client, &import->settings, import->counts[FAILED] > 0);
     client_progress_end(&import->progress, progress_of(import));
-    int code = report(import, started_ms, next_line);
+    int code = report(import, started_ms);
     cond_done(&import->changed);
     mutex_done(&import->mutex);
     arena_done(&import->arena);
-    map_free(import->targets, free);
+    map_free(import->targets, free_target);
+    map_free(import->blocks, NULL);
     free_deferreds(&import->settings);
     buf_done(&import->text);
     return code;
@@ -744,6 +998,8 @@ int ctl_run_import(struct ctl *ctl)
         ctl_channel_path(&channel, "/messages:batch", &path);
     else
         buf_append_string(&path, "/v1/messages:batch");
+    if (ctl->flags.is_dry_run)
+        client_url_append_query(&path, "dry_run", "true");
     struct import *import = alloc_zero(sizeof(*import));
     import->ctl = ctl;
     import->path = buf_string(&path);

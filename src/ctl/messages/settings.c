@@ -111,6 +111,11 @@ static int call(struct ctl_setting *setting, enum client_method method, const ch
     return code;
 }
 
+static int change(struct ctl_setting *setting, enum client_method method, const char *path, const json_t *body)
+{
+    return setting->is_dry_run ? CTL_OK : call(setting, method, path, body, NULL);
+}
+
 #define HELD "not set, because other lines have failed"
 
 /* Durations can be spelled in several ways. */
@@ -138,7 +143,7 @@ static int compare(struct ctl_setting *setting, json_t *present, const json_t *w
     json_decref(present);
     if (setting->is_known)
         return is_same ? CTL_OK : refuse(setting, "the cluster has a different setting, which stays");
-    return setting->is_held ? refuse(setting, HELD) : CTL_OK;
+    return setting->is_held && !setting->is_dry_run ? refuse(setting, HELD) : CTL_OK;
 }
 
 static int check_last_seq(struct ctl_setting *setting)
@@ -165,7 +170,7 @@ static int import_limits(struct ctl_setting *setting, const json_t *wanted)
     if (code == CTL_OK && !setting->is_known && !setting->may_delete)
         code = check_last_seq(setting);
     if (code == CTL_OK && !setting->is_known)
-        code = call(setting, CLIENT_PUT, buf_string(&path), wanted, NULL);
+        code = change(setting, CLIENT_PUT, buf_string(&path), wanted);
     json_decref(reply);
     buf_done(&path);
     return code;
@@ -205,7 +210,7 @@ static int import_rule(struct ctl_setting *setting, const json_t *rule)
     if (code == CTL_OK && !setting->is_known && !setting->may_delete)
         code = check_dry_run(setting, buf_string(&path), body);
     if (code == CTL_OK && !setting->is_known)
-        code = call(setting, CLIENT_PUT, buf_string(&path), body, NULL);
+        code = change(setting, CLIENT_PUT, buf_string(&path), body);
     json_decref(body);
     json_decref(reply);
     buf_done(&path);
@@ -218,9 +223,18 @@ static int read_blocks(struct ctl_setting *setting)
     int code = call(setting, CLIENT_GET, "/v1/blocks", NULL, &reply);
     setting->blocks = code == CTL_OK ? map_new() : NULL;
     JTREE_EACH (item, json_object_get(reply, "blocks"))
-        map_put(setting->blocks, bytes_of_string(jtree_get_text(item, "from_uid", "")), setting);
+        map_put(setting->blocks, bytes_of_string(jtree_get_text(item, "from_uid", "")), setting->client);
     json_decref(reply);
     return code;
+}
+
+struct map *ctl_import_blocks(struct ctl *ctl)
+{
+    struct ctl_setting setting = {.client = ctl->client};
+    if (read_blocks(&setting) != CTL_OK)
+        ctl_fail(CTL_OK, "blocked senders are not checked: %s", buf_string(&setting.problem));
+    buf_done(&setting.problem);
+    return setting.blocks;
 }
 
 /* A block belongs to a job. This one deletes nothing, because no message is that old. */
@@ -233,11 +247,11 @@ static int import_block(struct ctl_setting *setting, const json_t *block)
     setting->is_known = code == CTL_OK && map_find(setting->blocks, bytes_of_string(user)) != NULL;
     if (code != CTL_OK || setting->is_known)
         return code;
-    if (setting->is_held)
+    if (setting->is_held && !setting->is_dry_run)
         return refuse(setting, HELD);
     json_t *body = JTREE_OBJECT({"from_uid", jtree_text(user)}, {"before", jtree_text("1970-01-01T00:00:01Z")},
                                 {"block", json_true()}, {"reason", jtree_text("import")});
-    code = call(setting, CLIENT_POST, "/v1/messages:delete", body, NULL);
+    code = change(setting, CLIENT_POST, "/v1/messages:delete", body);
     json_decref(body);
     return code;
 }

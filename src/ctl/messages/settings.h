@@ -12,6 +12,9 @@
 int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const json_t *listed, struct buf *out);
 int ctl_export_settings(struct ctl *ctl, struct buf *out); /* those of the cluster */
 
+/* Returns the blocked users as keys; the caller frees the map. NULL: they cannot be read, which it prints. Thread: main */
+struct map *ctl_import_blocks(struct ctl *ctl);
+
 struct ctl_setting {
     struct client *client;             /* borrowed, like the next two */
     const struct ctl_channel *channel; /* of limits; otherwise NULL */
@@ -19,6 +22,7 @@ struct ctl_setting {
     uint64_t last_seq;  /* of the channel in the input */
     bool is_held;       /* fail instead of changing anything */
     bool may_delete;    /* set limits and rules even if they may delete other messages */
+    bool is_dry_run;    /* only check */
     struct map *blocks; /* owned by the caller; the blocked users, read for the first block. NULL at first */
     /* The result: */
     bool is_known; /* the cluster had it already */

@@ -6,7 +6,7 @@
  *
  * A message with invalid contents fails alone, unless the batch is atomic. If the JSON itself is
  * invalid, the whole request is refused and nothing is sent. Everything is therefore parsed before
- * the first command is sent. */
+ * the first command is sent. A dry run ends there. */
 #include "http/messages/batch.h"
 
 #include <stdlib.h>
@@ -55,7 +55,7 @@ struct shared_call {
 };
 
 struct batch {
-    bool with_channel, is_atomic;
+    bool with_channel, is_atomic, is_dry_run;
     struct message_input *items;
     uint32_t items_count, items_room;
     struct part *parts;
@@ -262,11 +262,11 @@ static struct blob *encode_group(struct request *req, const struct batch *batch,
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
-/* Returns the result of a message, or an error with its reason. */
+/* Returns the result of a message, or an error with its reason. A dry run has no result. */
 static enum err outcome_of(const struct batch *batch, const struct message_input *item,
                            const struct msg_append_result **ret_result, const struct why **ret_why)
 {
-    if (item->err != OK) {
+    if (item->err != OK || batch->is_dry_run) {
         *ret_why = item->why;
         return item->err;
     }
@@ -295,7 +295,10 @@ bool batch_write_result(struct request *req, const struct batch *batch, uint32_t
         why = &told;
     }
     buf_put_u8(&req->out, '{');
-    if (err == OK) {
+    if (err == OK && result == NULL) {
+        jwrite_member_u64(&req->out, "status", 200);
+        jwrite_member_u64(&req->out, "message_seq", 0);
+    } else if (err == OK) {
         jwrite_member_u64(&req->out, "status", result->duplicate ? 200 : 201);
         message_input_write_result(&req->out, item, batch->with_channel, result);
     } else {
@@ -421,16 +424,32 @@ static bool check_atomic(struct request *req, const struct batch *batch)
             refuse_whole(req, item->err, item->why, i);
             return false;
         }
-        if ((i > 0 && item->has_expected_last_seq) || item->original.seq != 0) {
+        if ((i > 0 && item->has_expected_last_seq) || command_original_is_import(&item->original)) {
             struct why why;
             why_set(&why, ERR_BAD_PARAMETER, "in an atomic batch, %s",
-                    item->original.seq != 0 ? "no message may have 'message_seq', 'deleted' or 'skipped'"
-                                            : "only the first message may have 'expected_last_seq'");
+                    command_original_is_import(&item->original)
+                        ? "no message may have 'message_seq', 'import_mark', 'deleted' or 'skipped'"
+                        : "only the first message may have 'expected_last_seq'");
             refuse_whole(req, ERR_BAD_PARAMETER, &why, i);
             return false;
         }
     }
     return true;
+}
+
+/* An import mark must not pass a message that is invalid, and may be corrected. Its channel may be unknown. */
+static void refuse_later_marks(struct request *req, struct batch *batch)
+{
+    struct why *why = NULL;
+    for (struct message_input *item = batch->items; item < batch->items + batch->items_count; item++) {
+        if (item->err != OK && why == NULL) {
+            why = arena_alloc(&req->arena, sizeof(*why));
+            why_set(why, ERR_BATCH_FAILED, "it has an 'import_mark', and an earlier message of the batch is invalid");
+        } else if (item->err == OK && why != NULL && item->original.mark.count != 0 && item->original.seq == 0) {
+            item->err = why->err;
+            item->why = why;
+        }
+    }
 }
 
 static bool check_size(struct request *req, const struct batch *batch)
@@ -466,8 +485,10 @@ static void start(struct request *req, bool with_channel)
 {
     struct why why = {.err = OK};
     struct batch *batch = NULL;
-    bool is_atomic = false;
+    bool is_atomic = false, is_dry_run = false;
     enum err err = query_bool(&req->query, "atomic", &is_atomic, &why);
+    if (err == OK)
+        err = query_bool(&req->query, "dry_run", &is_dry_run, &why);
     if (err == OK)
         err = req->body_form == BODY_IS_NDJSON ? read_ndjson(req, with_channel, &batch, &why)
                                                : read_json(req, with_channel, &batch, &why);
@@ -477,10 +498,13 @@ static void start(struct request *req, bool with_channel)
     }
     req->state = batch;
     batch->is_atomic = is_atomic;
+    batch->is_dry_run = is_dry_run;
     if (is_atomic && !check_atomic(req, batch))
         return;
+    if (!is_dry_run)
+        refuse_later_marks(req, batch);
     sort_items(req, batch);
-    if (check_size(req, batch) && !start_calls(req, batch))
+    if (check_size(req, batch) && (is_dry_run || !start_calls(req, batch)))
         write_results(req, batch);
 }
 

@@ -27,6 +27,13 @@ static void write_channel(struct buf *out, const struct msg_channel *channel, no
     jwrite_member_u64(out, "last_timestamp", channel->last_timestamp_ms);
     jwrite_member_u64(out, "delete_version", channel->delete_version);
     delete_reply_write_ranges(out, "skipped", channel->skipped, channel->skipped_count);
+    if (channel->import_mark.count != 0) {
+        jwrite_key(out, "import_mark");
+        buf_put_u8(out, '{');
+        jwrite_member_u64(out, "timestamp", channel->import_mark.time_ms);
+        jwrite_member_u64(out, "count", channel->import_mark.count);
+        buf_put_u8(out, '}');
+    }
     const struct retention own = {channel->retention_max_age_ms, channel->retention_max_messages,
                                   channel->retention_max_bytes, 0};
     if (is_listed && !retention_is_none(&own)) {

@@ -209,6 +209,22 @@ static enum err read_history(struct request *req, struct message_input *item, co
     return OK;
 }
 
+static enum err read_mark(struct request *req, const struct jvalue *object, struct import_mark *ret, struct why *why)
+{
+    const struct jvalue *mark = jvalue_find(object, "import_mark");
+    bool has_time = false;
+    if (mark == NULL)
+        return OK;
+    enum err err = jvalue_parse(mark->raw, 1, &req->arena, &mark, why);
+    if (err == OK && mark->kind == JVALUE_OBJECT)
+        err = json_fields_number(mark, "timestamp", 0, INT64_MAX, &ret->time_ms, &has_time, why);
+    if (err == OK && mark->kind == JVALUE_OBJECT)
+        err = json_fields_number(mark, "count", 1, ORIGINAL_SEQ_MAX, &ret->count, NULL, why);
+    if (err == OK && (!has_time || ret->count == 0 || mark->count != 2))
+        err = why_set(why, ERR_BAD_PARAMETER, "'import_mark' must be an object with 'timestamp' and 'count'");
+    return err;
+}
+
 /* A seq is compared with the stored message, so the result tells something about that one. */
 static enum err read_original(struct request *req, struct message_input *item, const struct jvalue *object)
 {
@@ -219,8 +235,11 @@ static enum err read_original(struct request *req, struct message_input *item, c
         err = read_history(req, item, object, &why);
     if (err == OK)
         err = json_fields_number(object, "message_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, NULL, &why);
-    if (err == OK && original->seq != 0 && item->has_expected_last_seq)
-        err = why_set(&why, ERR_BAD_PARAMETER, "'message_seq' and 'expected_last_seq' cannot be used together");
+    if (err == OK)
+        err = read_mark(req, object, &original->mark, &why);
+    if (err == OK && command_original_is_import(original) && item->has_expected_last_seq)
+        err =
+            why_set(&why, ERR_BAD_PARAMETER, "'expected_last_seq' cannot be used with 'message_seq' or 'import_mark'");
     if (err == OK && original->seq != 0)
         err = access_check_member(req, item->channel, "message_seq", ROLE_READ, &why);
     return err == OK ? OK : keep_why(req, item, &why);
@@ -234,7 +253,7 @@ static enum err read_hole(struct request *req, struct message_input *item, const
     const char *name = arena_string(&req->arena, hole->key);
     original->is_skipped = strcmp(name, "skipped") == 0;
     for (const struct jvalue *member = object->first; member != NULL; member = member->next)
-        if (member != hole && !words_has("channel_type channel_id timestamp", member->key))
+        if (member != hole && !words_has("channel_type channel_id timestamp import_mark", member->key))
             return why_set(why, ERR_BAD_PARAMETER, "'%s' and '%.*s' cannot be used together", name,
                            (int)member->key.len, (const char *)member->key.data);
     enum err err = jvalue_parse(hole->raw, 1, &req->arena, &hole, why);
@@ -252,6 +271,8 @@ static enum err read_hole(struct request *req, struct message_input *item, const
         err = why_set(why, ERR_FORBIDDEN, "a hole above seq %u needs the role delete for all channels", UINT32_MAX);
     if (err == OK)
         err = read_time_member(object, "timestamp", &original->timestamp_ms, why);
+    if (err == OK)
+        err = read_mark(req, object, &original->mark, why);
     return err == OK ? access_check_member(req, item->channel, name, ROLE_DELETE, why) : err;
 }
 
@@ -342,6 +363,8 @@ void message_input_explain(const struct message_input *item, const struct msg_ap
                            struct why *ret_why)
 {
     unsigned long long seq = result->seq, bound_ms = result->timestamp_ms, given_ms = item->original.timestamp_ms;
+    if (result->err == ERR_TIMESTAMP_IN_FUTURE)
+        given_ms = MAX(item->original.timestamp_ms, item->original.mark.time_ms);
     *ret_why = (struct why){.err = OK};
     if (result->err == ERR_TIMESTAMP_TOO_EARLY)
         why_set(ret_why, result->err, "'timestamp' is %llu, but the last message of the channel has %llu", given_ms,
@@ -351,6 +374,8 @@ void message_input_explain(const struct message_input *item, const struct msg_ap
                 bound_ms);
     else if (result->err == ERR_SEQ_TAKEN)
         why_set(ret_why, result->err, "the channel has or had another message at seq %llu", seq);
+    else if (result->err == ERR_SEQ_SKIPPED && item->original.seq == 0)
+        why_set(ret_why, result->err, "a forgotten channel may have had this name and this message: use another name");
     else if (result->err == ERR_SEQ_SKIPPED)
         why_set(ret_why, result->err, "seq %llu cannot be used: a restore skipped it, or a forgotten channel had it",
                 seq);

@@ -20,7 +20,7 @@ struct message_input {
 
 static inline bool message_input_has_original(const struct message_input *item)
 {
-    return item->original.timestamp_ms != 0 || item->original.seq != 0;
+    return item->original.timestamp_ms != 0 || command_original_is_import(&item->original);
 }
 
 /* Parses a message from a JSON value, with its channel if with_channel. The error is returned and

@@ -8,14 +8,15 @@
  *             write the open batch of earlier entries.
  *   settle    stores the messages. It reads nothing and cannot fail.
  *
- * A message that names a used seq has the result that original.c gives it. Otherwise its result is, in this order:
+ * An imported message that is not new has the result that original.c gives it. Otherwise its result is, in this order:
  *   1. If its client_msg_no is known: the first result again, or CLIENT_MSG_NO_REUSED if the stored message has another payload.
  *      This comes first so that a retry has the same result, whatever condition it carries. If it names a new seq,
  *      this applies only if the first message is deleted or edited, and not older: a history can have a client_msg_no twice.
- *   2. USER_BLOCKED if its user may not send (users.c).
+ *   2. USER_BLOCKED if its user may not send (users.c). An imported message becomes a hole instead.
  *   3. SEQ_MISMATCH if the last seq before its part is not the expected one, or the channel had another number
  *      of deletes, or the message names a seq that is not the next one.
- *   4. TIMESTAMP_TOO_EARLY or TIMESTAMP_IN_FUTURE if it has such an original time.
+ *   4. TIMESTAMP_TOO_EARLY or TIMESTAMP_IN_FUTURE if it has such an original time. With an import mark and no seq, a time
+ *      that is too early becomes that of the last message.
  *   5. It is stored.
  *
  * In an atomic command, one error prevents all messages from being stored. The others then fail with
@@ -101,6 +102,11 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
                                        &plan->originals[position], why);
             if (err == OK && (part->originals == NULL || plan->originals[position].result.seq == 0))
                 err = append_look_up_message(msg, slot, planned->head, &part->messages[m], hit, why);
+            if (err != OK || !command_original_is_import(original_of(part, m)) ||
+                plan->originals[position].result.seq != 0 || !user_is_blocked(slot, part->messages[m].from_uid))
+                continue;
+            const struct command_original hole = original_hole(planned->head, planned->seq_base, 0);
+            err = original_look_up(msg, planned->head, planned->seq_base, NULL, &hole, &plan->originals[position], why);
         }
     }
     return err;
@@ -110,7 +116,7 @@ static uint64_t timestamp_for(const struct head *head, uint64_t last_ms, const s
                               uint64_t time_ms)
 {
     if (original->timestamp_ms != 0)
-        return original->timestamp_ms;
+        return original->mark.count != 0 ? MAX(original->timestamp_ms, last_ms) : original->timestamp_ms;
     if (MUTANT(apply_clock))
         time_ms += (uintptr_t)head % 1000; /* differs between replicas, as their clocks do */
     return time_ms >= last_ms ? time_ms : last_ms + 1;
@@ -128,12 +134,19 @@ static void set_duplicate(struct msg_append_result *result, uint32_t slot, const
     result->edited = hit->edited;
 }
 
+static bool is_forgotten(const struct slot *slot, const struct plan_part *part)
+{
+    return part->head->last_seq == 0 && part->seq_base != slot->state.seq_base;
+}
+
 /* *tail becomes the interval of the seqs that a new channel skips. */
 static void begin_channel(struct msg *msg, struct slot *slot, const struct plan_part *part, const struct entry *entry,
                           struct row_deleted *tail)
 {
     struct head *head = part->head;
     bool skips = head->last_seq == 0 && part->seq_base != 0;
+    if (is_forgotten(slot, part) && !MUTANT(import_fills_reborn))
+        head->row.import_mark = (struct import_mark){entry->command->time_ms, 1};
     if (skips)
         delete_add_hole(msg, slot, head, part->seq_base, true, tail);
     if (!head->exists)
@@ -187,6 +200,10 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
         .timestamp_ms = timestamp_for(head, head->last_timestamp_ms, original, entry->command->time_ms),
         .body = *message,
     };
+    if (message->edits > 0)
+        row.body.edited_ms = MAX(message->edited_ms, row.timestamp_ms);
+    if (message->expire_s > 0 && original->timestamp_ms != 0) /* a later timestamp must not prolong its life */
+        row.body.expire_s -= (uint32_t)MIN((row.timestamp_ms - original->timestamp_ms) / 1000, message->expire_s - 1);
     uint64_t seq = head->last_seq + 1;
     struct hash128 hash = row_message_hash(slot->id, head->channel, seq, &row);
     row.totals.bytes = head->totals.bytes + message->payload.len;
@@ -230,7 +247,8 @@ static enum err judge_original(const struct entry *entry, const struct plan *pla
     else if (!is_next(part, original, found))
         result->err = ERR_SEQ_MISMATCH;
     else
-        original_check_time(original, last_ms, entry->command->time_ms, result);
+        original_check_time(original, original->seq == 0 && original->mark.count != 0 ? 0 : last_ms,
+                            entry->command->time_ms, result);
     return result->err;
 }
 
@@ -240,6 +258,8 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
 {
     struct msg_append_result *result = &plan->results[position];
     if (plan->originals != NULL && original_is_settled(original, &plan->originals[position], &part->refusal, result))
+        return;
+    if (original_mark_refuses(part->head, is_forgotten(slot, part), original, entry->command->time_ms, result))
         return;
     struct dedup_hit *hit = is_named(message) ? &plan->hits[position] : NULL;
     if (hit != NULL && !(part->mismatch && MUTANT(condition_first))) {
@@ -255,7 +275,8 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
             return;
         }
     }
-    if (user_is_blocked(slot, message->from_uid)) {
+    bool is_blocked = user_is_blocked(slot, message->from_uid);
+    if (is_blocked && !command_original_is_import(original)) {
         result->err = ERR_USER_BLOCKED;
         return;
     }
@@ -267,6 +288,12 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
         return;
     if (original->end_seq != 0) {
         store_hole(msg, slot, part, entry, plan, original, position);
+        return;
+    }
+    if (is_blocked && !MUTANT(import_ignores_block)) {
+        const struct command_original hole = original_hole(part->head, part->seq_base, original->timestamp_ms);
+        store_hole(msg, slot, part, entry, plan, &hole, position);
+        result->deleted = true;
         return;
     }
     store_message(msg, slot, part, entry, message, original, position, result);
@@ -291,8 +318,19 @@ static void settle(struct msg *msg, struct slot *slot, const struct entry *entry
         const struct command_part *part = &append->parts[p];
         struct plan_part *planned = &plan->parts[p];
         planned->mismatch = is_mismatch(part, planned->head);
-        for (uint32_t m = 0; m < part->messages_count; m++, position++)
-            settle_message(msg, slot, entry, plan, planned, &part->messages[m], original_of(part, m), position);
+        struct head *head = planned->head;
+        bool has_new_mark = false;
+        for (uint32_t m = 0; m < part->messages_count; m++, position++) {
+            const struct command_original *original = original_of(part, m);
+            settle_message(msg, slot, entry, plan, planned, &part->messages[m], original, position);
+            if (original->mark.count != 0 && plan->results[position].err == OK && head->exists &&
+                import_mark_is_after(original->mark, head->row.import_mark)) {
+                head->row.import_mark = original->mark;
+                has_new_mark = true;
+            }
+        }
+        if (has_new_mark)
+            head_put_row(msg, slot, head, entry->index);
     }
 }
 
@@ -430,7 +468,5 @@ bool append_has_no_retry(struct msg *reader, struct slot *slot, const struct com
     bool ret = look_up_early(reader, slot, append, &plan, NULL) == OK;
     for (uint32_t i = 0; ret && plan.hits != NULL && i < plan.messages_count; i++)
         ret = !plan.hits[i].found;
-    for (uint32_t i = 0; ret && plan.originals != NULL && i < plan.messages_count; i++)
-        ret = plan.originals[i].result.seq == 0;
     return ret;
 }

@@ -153,15 +153,16 @@ enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, co
     return err;
 }
 
-/* A retry has the result of the first request, also if its user is blocked. */
+/* A retry has the result of the first request, also if its user is blocked. An imported message becomes a hole. */
 static bool is_blocked(struct msg *msg, uint32_t slot, const struct command_append *append)
 {
     bool has_named = false;
     for (uint32_t p = 0; p < append->parts_count; p++) {
         for (uint32_t m = 0; m < append->parts[p].messages_count; m++) {
-            if (!user_is_known_blocked(msg, slot, append->parts[p].messages[m].from_uid))
+            if (!user_is_known_blocked(msg, slot, append->parts[p].messages[m].from_uid) ||
+                command_original_is_import(original_of(&append->parts[p], m)))
                 return false;
-            has_named |= append->parts[p].messages[m].client_msg_no.len > 0 || append->parts[p].originals != NULL;
+            has_named |= append->parts[p].messages[m].client_msg_no.len > 0;
         }
     }
     if (!has_named)

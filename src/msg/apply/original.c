@@ -1,8 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Messages that keep their original time and seq, and the holes between them (struct command_original).
+/* Imported messages, and the holes between them (struct command_original).
  *
- * A seq is used once, so it recognizes a repeated import at any age, without a dedup row. A seq that is not above the
- * last one stores nothing. Its result is:
+ * An import adds only what comes after the end of a channel. That end never goes back, and no delete moves it. So nothing is
+ * stored twice or returns after its delete, at any age and without a dedup row.
+ *
+ * For the history of another system, the end is the import mark of the channel row. A message whose mark is not after it is
+ * a duplicate. Any other one gets the next seq, and its mark becomes that of the channel. Ordinary sends do not move the
+ * mark, so a later export can follow them. A forgotten channel has lost its mark: its name takes no import, and if a send
+ * uses the name again, all earlier times count as imported.
+ *
+ * For the copy of a channel of Lethe, the end is the last seq. A message whose seq is not above it has this result:
  *
  *   it has the same message   a duplicate
  *   it has a later version    a duplicate that is edited
@@ -12,7 +19,7 @@
  *                             So the message is neither stored nor called known.
  *
  * A hole adds seqs to the deleted intervals, and never removes a message. It has no delete record: no replica, reader or
- * backup has had its messages. */
+ * backup has had its messages. The imported message of a blocked user becomes a hole, too. */
 #include "msg/apply/state.h"
 
 const struct command_original *original_of(const struct command_part *part, uint32_t message)
@@ -33,7 +40,30 @@ enum err original_check_time(const struct command_original *original, uint64_t l
 
 bool original_is_new(const struct command_original *original, const struct dedup_hit *hit)
 {
-    return original->seq != 0 && (original->timestamp_ms > hit->row.timestamp_ms || (!hit->deleted && !hit->edited));
+    if (original->seq == 0)
+        return original->mark.count != 0 && hit->reused;
+    return original->timestamp_ms > hit->row.timestamp_ms || (!hit->deleted && !hit->edited);
+}
+
+struct command_original original_hole(const struct head *head, uint64_t seq_base, uint64_t timestamp_ms)
+{
+    uint64_t seq = (head->last_seq == 0 ? seq_base : head->last_seq) + 1;
+    return (struct command_original){.timestamp_ms = timestamp_ms, .seq = seq, .end_seq = seq};
+}
+
+bool original_mark_refuses(const struct head *head, bool is_forgotten, const struct command_original *original,
+                           uint64_t now_ms, struct msg_append_result *ret)
+{
+    if (original->mark.count == 0)
+        return false;
+    if (original->mark.time_ms > now_ms)
+        *ret = (struct msg_append_result){.err = ERR_TIMESTAMP_IN_FUTURE, .timestamp_ms = now_ms};
+    else if (original->seq == 0 && is_forgotten && !MUTANT(import_fills_forgotten))
+        *ret = (struct msg_append_result){.err = ERR_SEQ_SKIPPED, .seq = 1};
+    else if (original->seq == 0 && !import_mark_is_after(original->mark, head->row.import_mark) &&
+             !MUTANT(import_ignores_mark))
+        *ret = (struct msg_append_result){.duplicate = true, .edited = true}; /* its text may be one that is gone */
+    return ret->err != OK || ret->duplicate;
 }
 
 /* ret->end is below seq if no interval has it. */
@@ -123,7 +153,8 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
     bool is_hole = original->end_seq != 0;
     *ret = (struct original_found){0};
     if (seq == 0) {
-        look_up_time(head, original, &ret->result);
+        if (original->mark.count == 0)
+            look_up_time(head, original, &ret->result);
         return OK;
     }
     if (head->last_seq == 0 ? seq <= seq_base : !is_hole && skipped_in(head->row.skipped, (struct range){seq, seq})) {

@@ -215,6 +215,12 @@ MUST_USE enum err original_look_up(struct msg *msg, const struct head *head, uin
  * for its seq: it must not join the messages of another history. *refusal belongs to the part, and is zero at first. */
 bool original_is_settled(const struct command_original *original, const struct original_found *found,
                          struct msg_append_result *refusal, struct msg_append_result *ret);
+/* Sets *ret, which must be zero, and returns true if the mark of a message keeps it from being stored. is_forgotten: the
+ * channel has no seq, and a forgotten one may have had its name. */
+bool original_mark_refuses(const struct head *head, bool is_forgotten, const struct command_original *original,
+                           uint64_t now_ms, struct msg_append_result *ret);
+/* A hole of the next seq of the channel. */
+struct command_original original_hole(const struct head *head, uint64_t seq_base, uint64_t timestamp_ms);
 /* *ret must be zero, and stays so if the time is allowed. */
 enum err original_check_time(const struct command_original *original, uint64_t last_ms, uint64_t now_ms,
                              struct msg_append_result *ret);

@@ -224,6 +224,7 @@ void view_channel(const struct view *view, struct arena *arena, struct msg_chann
         .last_timestamp_ms = view->last_timestamp_ms,
         .delete_version = view->row.delete_version,
         .created_ms = view->row.created_ms,
+        .import_mark = view->row.import_mark,
         .applied_index = view->applied.index,
     };
     retention_decode(view->row.retention, ret);

@@ -22,6 +22,7 @@ struct merged_channel {
     struct row_channel row;                  /* of the deciding source */
     const struct journal_channel *journaled; /* NULL: the journal lacks it, or there is no journal */
     uint64_t seen_seq;                       /* of the last message in the source, written or not */
+    struct row_channel older;                /* of the source, if the journal decides; without its bytes */
     /* Of the written messages: */
     uint64_t count, edited_count, last_seq, last_timestamp_ms;
     struct totals totals;
@@ -253,6 +254,11 @@ static void take_omitted(struct msg_merge *merge, const struct store_row *row, c
     if (row->family == STORE_DELETE_LOG && !journal_keeps_record(&row->record) && row->number > merge->state.floor &&
         row->channel.id.len > 0 && journal_find(journal, row->channel, row->number) != NULL)
         put_row(merge, row, raw);
+    if (row->family == STORE_CHANNELS && journal_find(journal, row->channel, row->channel_row.log_index) != NULL)
+        channel_of(merge, row->channel)->older =
+            (struct row_channel){.last_seq = row->channel_row.last_seq,
+                                 .last_timestamp_ms = row->channel_row.last_timestamp_ms,
+                                 .import_mark = row->channel_row.import_mark};
 }
 
 static enum err take_from_source(void *arg, const struct store_row *row, const struct chunk_row *raw, struct why *why)
@@ -304,6 +310,18 @@ static struct bytes encode_skipped(const struct merged_channel *channel, struct 
     return ret;
 }
 
+/* Whether messages were imported after the source, and may be imported again: none of its later messages was deleted or
+ * edited. */
+static bool has_lost_import(const struct merged_channel *channel)
+{
+    const struct journal_channel *journaled = channel->journaled;
+    uint64_t last_seq = MAX(channel->older.last_seq, channel->seen_seq);
+    if (journaled == NULL || !import_mark_is_after(channel->row.import_mark, channel->older.import_mark))
+        return false;
+    return (journaled->deleted_count == 0 || journaled->deleted[journaled->deleted_count - 1].end <= last_seq) &&
+           (journaled->edits_count == 0 || journaled->edits[journaled->edits_count - 1].seq <= last_seq);
+}
+
 /* The old cluster may have used later seqs: after the last one here, or in a channel of this name that began above the
  * forgotten seq and the old base. So the channel continues above both by the new base. A channel without any seq needs
  * nothing, because its first message begins there anyway. */
@@ -320,6 +338,10 @@ static enum err put_channel(struct msg_merge *merge, const struct merged_channel
     if (row.last_seq > MSG_SEQ_MAX)
         return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
     put_gap(merge, channel, row.last_seq + 1);
+    if (has_lost_import(channel)) {
+        row.import_mark = channel->older.import_mark;
+        row.last_timestamp_ms = channel->older.last_timestamp_ms;
+    }
     row.last_timestamp_ms = MAX(row.last_timestamp_ms, channel->last_timestamp_ms);
     row.totals_at_last = channel->totals;
     row.deleted_count = row.last_seq - channel->count;

@@ -212,10 +212,10 @@ START_TEST(test_import)
                                      "{\"status\":200,\"message_seq\":2,\"duplicate\":true}\n"
                                      "{\"done\":true,\"ok\":2,\"failed\":0}\n",
                             .status = 200};
-    ck_assert_int_eq(run_against(&script, WORDS("import", path, "--number", "job")), CTL_OK);
+    ck_assert_int_eq(run_against(&script, WORDS("import", path)), CTL_OK);
     ck_assert_ptr_nonnull(strstr(script.requests, "POST /v1/messages:batch HTTP/1.1"));
-    ck_assert_ptr_nonnull(strstr(script.requests, "\"client_msg_no\":\"job-1\",\"message_seq\":1}\n{"));
-    ck_assert_ptr_nonnull(strstr(script.requests, "\"client_msg_no\":\"job-3\",\"message_seq\":2}\n"));
+    ck_assert_ptr_nonnull(strstr(script.requests, "\"x\",\"import_mark\":{\"timestamp\":0,\"count\":1}}\n{"));
+    ck_assert_ptr_nonnull(strstr(script.requests, "\"y\",\"import_mark\":{\"timestamp\":0,\"count\":2}}\n"));
 
     /* Exported messages without a client_msg_no, and numbers that exceed a double. */
     lines = "{\"channel_type\":2,\"channel_id\":\"a\",\"client_msg_no\":\"\",\"payload\":{\"client_msg_no\":\"\","
@@ -224,25 +224,19 @@ START_TEST(test_import)
             "\"client_msg_no\":\"\",\"payload\":1.10}\n";
     ck_assert_int_eq(file_write_atomic(path, bytes_of_string(lines), 0600, NULL), OK);
     script.requests[0] = '\0';
-    ck_assert_int_eq(run_against(&script, WORDS("import", path, "--append", "--channel", "2/b")), CTL_OK);
-    ck_assert_ptr_nonnull(strstr(script.requests, "\n{\"payload\":{\"client_msg_no\":\"\",\"n\":1e400}}\n"
-                                                  "{\"timestamp\":5,\"payload\":1.10}\n"));
-    script.requests[0] = '\0';
-    ck_assert_int_eq(run_against(&script, WORDS("import", path, "--number", "job")), CTL_OK);
-    ck_assert_ptr_nonnull(strstr(script.requests, "\"client_msg_no\":\"job-2\""));
+    ck_assert_int_eq(run_against(&script, WORDS("import", path, "--channel", "2/b")), CTL_OK);
+    ck_assert_ptr_nonnull(
+        strstr(script.requests, "\n{\"payload\":{\"client_msg_no\":\"\",\"n\":1e400},\"import_mark\""));
+    ck_assert_ptr_nonnull(strstr(script.requests, "\n{\"message_seq\":7,\"timestamp\":5,\"payload\":1.10}\n"));
 
     script = (struct script){.reply = "{\"status\":201,\"message_seq\":1}\n"
-                                      "{\"status\":200,\"duplicate\":true,\"deleted\":true}\n",
+                                      "{\"status\":200,\"message_seq\":7,\"duplicate\":true,\"deleted\":true}\n",
                              .status = 200};
     ck_assert_int_eq(run_against(&script, WORDS("import", path)), CTL_REFUSED);
     script = (struct script){.reply = "{\"status\":201,\"message_seq\":1}\n"
                                       "{\"status\":422,\"code\":\"x\"}\n",
                              .status = 200};
     ck_assert_int_eq(run_against(&script, WORDS("import", path)), CTL_REFUSED);
-    script = (struct script){.reply = "{\"status\":201,\"message_seq\":1}\n", .status = 200};
-    ck_assert_int_eq(run_against(&script, WORDS("import", path, "--append")), CTL_UNKNOWN);
-    script = (struct script){.reply = NULL};
-    ck_assert_int_eq(run_against(&script, WORDS("import", path, "--append")), CTL_UNKNOWN);
     script = (struct script){.reply = "{\"code\":\"too_large\"}", .status = 413};
     ck_assert_int_eq(run_against(&script, WORDS("import", path)), CTL_REFUSED);
     ck_assert_int_eq(run("127.0.0.1:1", WORDS("import", "/nonexistent/x")), CTL_LOCAL);

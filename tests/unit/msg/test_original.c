@@ -13,18 +13,25 @@ struct line {
     struct command_original original;
 };
 
-#define TEXT(payload, seq, time_ms)                                                                                    \
+#define TEXT(payload, at, time_ms)                                                                                     \
     {                                                                                                                  \
         payload, NULL,                                                                                                 \
         {                                                                                                              \
-            time_ms, seq, 0, false                                                                                     \
+            .timestamp_ms = time_ms, .seq = at                                                                         \
         }                                                                                                              \
     }
 #define HOLE(start, end)                                                                                               \
     {                                                                                                                  \
         NULL, NULL,                                                                                                    \
         {                                                                                                              \
-            0, start, end, false                                                                                       \
+            .seq = start, .end_seq = end                                                                               \
+        }                                                                                                              \
+    }
+#define MARKED(payload, time_ms, count)                                                                                \
+    {                                                                                                                  \
+        payload, NULL,                                                                                                 \
+        {                                                                                                              \
+            .timestamp_ms = time_ms, .mark = { time_ms, count }                                                        \
         }                                                                                                              \
     }
 #define LINES(...) (const struct line[]){__VA_ARGS__}, ARRAY_LEN(((const struct line[]){__VA_ARGS__}))
@@ -125,7 +132,7 @@ START_TEST(a_refused_line_with_a_replaced_or_forgotten_text_is_a_retry)
                                  .edit = {channel_of("room"), .seq = 1, .expected_version = 1, bytes_of_string("new")}};
     msg_result_free(rig_apply(&rig, the_slot(), &edit));
     assert_retry(&rig, "timestamp_too_early", LINES(TEXT("a", 0, 50)));
-    assert_retry(&rig, "seq_taken", LINES({"a", "numbered", {50, 1, 0, false}}));
+    assert_retry(&rig, "seq_taken", LINES({"a", "numbered", {.timestamp_ms = 50, .seq = 1}}));
     (void)rig_delete(&rig, "room", 1, 2);
     const struct bytes user = message_of("a", NULL).from_uid;
     const struct command forget = {
@@ -189,7 +196,7 @@ START_TEST(an_import_does_not_join_other_messages)
     assert_import(&rig, "seq_taken", LINES(HOLE(1, 2)));
     assert_import(&rig, "known seq_taken seq_taken", LINES(TEXT("a", 1, 50), TEXT("c", 2, 51), TEXT("d", 3, 52)));
     assert_import(&rig, "stored seq_mismatch", LINES(HOLE(2, 5), HOLE(7, 8)));
-    assert_import(&rig, "stored", LINES({NULL, NULL, {70, 6, 1000, true}}));
+    assert_import(&rig, "stored", LINES({NULL, NULL, {70, 6, 1000, true, {0}}}));
     struct msg_channel room = room_of(&rig);
     ck_assert(room.last_seq == 1000 && room.deleted_count == 4 && room.message_count == 1);
     ck_assert(room.last_timestamp_ms == 70 && room.skipped_count == 1);
@@ -208,9 +215,9 @@ START_TEST(a_delta_has_the_holes_of_an_import)
     rig_flush(&pair.leader);
     pair_transfer(&pair, slot, MSG_INSTALL_FULL, 0, 0);
     uint64_t base = pair.leader.index[slot];
-    assert_import(
-        &pair.leader, "stored stored stored stored stored",
-        LINES(HOLE(4, 5), {"b", "no", {50, 6, 0, false}}, HOLE(7, 7), {"c", "no", {50, 8, 0, false}}, HOLE(9, 20)));
+    assert_import(&pair.leader, "stored stored stored stored stored",
+                  LINES(HOLE(4, 5), {"b", "no", {.timestamp_ms = 50, .seq = 6}}, HOLE(7, 7),
+                        {"c", "no", {.timestamp_ms = 50, .seq = 8}}, HOLE(9, 20)));
     rig_flush(&pair.leader);
     pair_transfer(&pair, slot, MSG_INSTALL_DELTA, base, 0);
     ck_assert_uint_eq(room_of(&pair.follower).deleted_count, 17);
@@ -218,9 +225,34 @@ START_TEST(a_delta_has_the_holes_of_an_import)
 }
 END_TEST
 
+START_TEST(an_import_adds_only_what_follows_the_mark)
+{
+    struct rig rig = {0};
+    rig_open_memory(&rig);
+    assert_import(&rig, "stored stored", LINES(MARKED("a", 50, 1), MARKED("b", 60, 1)));
+    (void)rig_delete(&rig, "room", 2, 2);
+    assert_import(&rig, "stored", LINES(TEXT("live", 0, 0)));
+    assert_import(&rig, "known stored stored timestamp_in_future",
+                  LINES(MARKED("b", 60, 1), MARKED("c", 60, 2), MARKED("d", 70, 1), MARKED("e", 2 * NOW_MS, 1)));
+    ck_assert_uint_eq(room_of(&rig).import_mark.time_ms, 70);
+    ck_assert_uint_eq(room_of(&rig).last_timestamp_ms, NOW_MS);
+    assert_retry(&rig, "known", LINES(MARKED("b", 60, 1)));
+    (void)rig_delete(&rig, "room", 1, 5);
+    const struct bytes user = message_of("a", NULL).from_uid;
+    const struct command forget = {
+        .kind = COMMAND_FORGET,
+        .forget = {channel_of("room"), .planned_at = rig.index[the_slot()], &user, .users_count = user.len > 0}};
+    msg_result_free(rig_apply(&rig, the_slot(), &forget));
+    assert_import(&rig, "seq_skipped", LINES(MARKED("b", 60, 1)));
+    assert_import(&rig, "stored known", LINES(TEXT("live", 0, 0), MARKED("b", 60, 1)));
+    rig_close(&rig);
+}
+END_TEST
+
 Suite *suite_original(void)
 {
     return UNIT_SUITE("original", 60, an_original_time_neither_falls_nor_is_in_the_future,
                       a_refused_line_with_a_replaced_or_forgotten_text_is_a_retry, a_repeated_import_revives_nothing,
-                      an_import_does_not_join_other_messages, a_delta_has_the_holes_of_an_import);
+                      an_import_does_not_join_other_messages, a_delta_has_the_holes_of_an_import,
+                      an_import_adds_only_what_follows_the_mark);
 }
