@@ -11,7 +11,7 @@ info:
     requests of origins in `http.cors_origins`. Unknown and repeated query parameters, unknown JSON members and
     duplicate JSON keys are errors (400); routes of the chat server WuKongIM ignore unknown members, but its delete
     route does not. A flag in a query is true, false, 1 or 0. A flag without a value is true. A duration needs a unit
-    (250ms, 2s, 10m, 1h, 30d). A time is an RFC 3339 string, a number of milliseconds since 1970, or a duration before now (-1h). The
+    (250ms, 2s, 10m, 1h, 30d, 1h30m0s); m is minutes. A time is an RFC 3339 string, a number of milliseconds since 1970, or a duration before now (-1h). The
     `before` of a delete can be at most a day in the future. A tail with `Accept: text/event-stream` gets an empty stream
     with `retry:` instead of 503 or 504, so that a browser connects again. Errors are returned
     as application/problem+json, except for malformed HTTP and for headers above 24 KiB. Every request may have
@@ -159,6 +159,9 @@ paths:
       summary: >-
         Sends one message. The reply is sent when a majority of replicas has stored the message on disk and the leader
         of the slot has applied it.
+      description: >-
+        `Content-Type` is `application/json` for a message, or `application/octet-stream` if the whole body is the
+        payload. All others get 415, also the `text/plain` that `fetch()` sets by default.
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
@@ -168,6 +171,12 @@ paths:
       - $ref: '#/components/parameters/timestamp'
       - $ref: '#/components/parameters/ttl'
       - $ref: '#/components/parameters/if_match'
+      - name: Idempotency-Key
+        in: header
+        description: >-
+          The same as `client_msg_no`. Quotes around it are removed. Batches and deletes refuse this header (400).
+        schema:
+          type: string
       - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -181,10 +190,6 @@ paths:
               from_uid: u1
               client_msg_no: c-1
           application/octet-stream: {}
-          text/*: {}
-          image/*: {}
-          audio/*: {}
-          video/*: {}
       responses:
         '200':
           description: The message was already stored; the reply repeats the first result.
@@ -195,6 +200,10 @@ paths:
               $ref: '#/components/headers/Node'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
+            ETag:
+              description: That of the channel after this message, for the `If-Match` of the next send or of an edit.
+              schema:
+                type: string
             Location:
               $ref: '#/components/headers/Location'
           content:
@@ -210,6 +219,10 @@ paths:
               $ref: '#/components/headers/Node'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
+            ETag:
+              description: That of the channel after this message, for the `If-Match` of the next send or of an edit.
+              schema:
+                type: string
             Location:
               $ref: '#/components/headers/Location'
           content:
@@ -225,8 +238,8 @@ paths:
       tags:
       - messages
       summary: >-
-        Reads a page of messages. By default it has the newest messages, in ascending order. Deleted ranges
-        are listed in `deleted`.
+        Reads a page of messages. By default it has the newest messages, in ascending order. With only an upper
+        bound, it ends at that bound. With a lower bound, it begins there. Deleted ranges are listed in `deleted`.
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
@@ -342,6 +355,7 @@ paths:
       - $ref: '#/components/parameters/channel_id'
       - $ref: '#/components/parameters/atomic'
       - $ref: '#/components/parameters/batch_dry_run'
+      - $ref: '#/components/parameters/if_match'
       - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -372,6 +386,10 @@ paths:
               $ref: '#/components/headers/Node'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
+            ETag:
+              description: Only with `atomic`. That of the channel after these messages.
+              schema:
+                type: string
           content:
             application/json:
               schema:
@@ -443,11 +461,18 @@ paths:
       - $ref: '#/components/parameters/message_seq'
       - name: expected_version
         in: query
-        description: As in EditRequest. Required if the body is not JSON, and only allowed then.
+        description: As in EditRequest. Only allowed if the body is not JSON.
         schema:
           type: integer
           minimum: 1
           maximum: 2147483646
+      - name: If-Match
+        in: header
+        description: >-
+          The ETag of the message, from a read, an edit or its send, instead of `expected_version`. If it is not
+          current, the reply is 412 `version_mismatch`, unless an edit has already given the message this payload.
+        schema:
+          type: string
       - $ref: '#/components/parameters/erase'
       - $ref: '#/components/parameters/reason'
       - $ref: '#/components/parameters/operator'
@@ -463,10 +488,6 @@ paths:
               payload: fixed
               expected_version: 1
           application/octet-stream: {}
-          text/*: {}
-          image/*: {}
-          audio/*: {}
-          video/*: {}
       responses:
         '200':
           description: The message has the new payload.
@@ -477,6 +498,10 @@ paths:
               $ref: '#/components/headers/Node'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
+            ETag:
+              description: That of the edited message.
+              schema:
+                type: string
           content:
             application/json:
               schema:
@@ -683,10 +708,39 @@ paths:
       operationId: listChannels
       tags:
       - channels
-      summary: Lists channels, ordered by slot.
+      summary: Lists channels by name, or those of a prefix by their last message.
       parameters:
-      - $ref: '#/components/parameters/prefix'
-      - $ref: '#/components/parameters/type'
+      - name: channel_type
+        in: query
+        description: Only channels of this type.
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 255
+      - name: channel_prefix
+        in: query
+        description: Only channels whose ids begin so.
+        schema:
+          type: string
+          maxLength: 255
+      - name: order
+        in: query
+        description: >-
+          `name`, the default, orders by type and then by the bytes of the id. `recent` orders by `last_timestamp`, the
+          latest first, and needs `channel_prefix`: each page reads all channels of the prefix. A channel that gets a
+          message between two pages moves to the first one, so later pages do not have it.
+        schema:
+          type: string
+          enum:
+          - name
+          - recent
+      - name: include_empty
+        in: query
+        description: >-
+          `false` leaves out channels that have no message now, such as deleted conversations. It needs
+          `channel_prefix`. The default is true.
+        schema:
+          type: boolean
       - $ref: '#/components/parameters/only_slot'
       - $ref: '#/components/parameters/limit'
       - $ref: '#/components/parameters/cursor'
@@ -1982,6 +2036,7 @@ paths:
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
+      - $ref: '#/components/parameters/dry_run'
       - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -1996,7 +2051,7 @@ paths:
               max_bytes: 1073741824
       responses:
         '200':
-          description: The new limits.
+          description: The new limits. With `dry_run` they are not set, and `messages` says how many would go now.
           headers:
             X-Request-Id:
               $ref: '#/components/headers/RequestId'
@@ -3622,6 +3677,7 @@ components:
       - unknown_history
       - conflict
       - seq_mismatch
+      - channel_empty
       - version_mismatch
       - end_beyond_last
       - client_msg_no_reused
@@ -3676,6 +3732,7 @@ components:
         unknown_history: '410: the position is from before a restore, or of another cluster'
         conflict: '409: the request conflicts with the current state'
         seq_mismatch: '412: expected_last_seq is not the last seq'
+        channel_empty: '412: the channel has no message'
         version_mismatch: '412: expected_version is not the version of the message'
         end_beyond_last: '422: the range ends after the last message'
         client_msg_no_reused: '422: this client_msg_no was used with another payload'
@@ -3884,11 +3941,10 @@ components:
           minimum: 1
           maximum: 2147483646
           description: >-
-            The version to replace: 1 if the message was never edited. It is required, so that a late retry cannot
-            bring a replaced payload back.
+            The version to replace: 1 if the message was never edited. It is required, unless `If-Match` has an ETag,
+            so that a late retry cannot bring a replaced payload back.
       required:
       - payload
-      - expected_version
     EditResult:
       type: object
       properties:
@@ -4297,6 +4353,7 @@ components:
         last_timestamp:
           type: integer
           format: int64
+          description: of the last message, also if it is deleted
         delete_version:
           type: integer
           format: int64
@@ -6953,6 +7010,13 @@ components:
           - 'null'
           format: int64
           description: maximum size of the payloads of visible messages, in bytes
+        dry_run:
+          type: boolean
+          description: only in the reply to a dry run
+        messages:
+          type: integer
+          format: int64
+          description: with `dry_run`, the number of messages that these limits would delete now
     RetentionRule:
       type: object
       description: null means all types, all ids, or no limit.
@@ -7236,7 +7300,8 @@ components:
       in: header
       description: >-
         The ETag of the channel. If the channel has changed since, the request is refused (412). `*` only requires that
-        the channel has had a message.
+        the channel has a message now, so it keeps a late answer out of a deleted conversation (412 `channel_empty`). A
+        batch needs `atomic` for this header.
       schema:
         type: string
     if_none_match:
@@ -7342,9 +7407,9 @@ components:
       name: order
       in: query
       description: >-
-        Order of the messages, by default ascending. Without a range, the first page has the newest messages
-        and `next_cursor` leads to older ones, but each page is in ascending order. Use `from_seq=1` to start
-        with the oldest messages.
+        Order of the messages, by default ascending. Without a lower bound, the first page has the newest messages
+        of the range and `next_cursor` leads to older ones, but each page is in ascending order. `order=asc` without any
+        bound starts with the oldest messages.
       schema:
         type: string
         enum:
@@ -7485,21 +7550,6 @@ components:
         Stores all messages or none. New messages get consecutive seqs; a message that was stored before keeps its seq.
       schema:
         type: boolean
-    prefix:
-      name: prefix
-      in: query
-      description: Only channels whose id starts with this.
-      schema:
-        type: string
-        maxLength: 255
-    type:
-      name: type
-      in: query
-      description: Only channels of this type.
-      schema:
-        type: integer
-        minimum: 0
-        maximum: 255
     only_slot:
       name: slot
       in: query

@@ -38,6 +38,7 @@
     X(UNKNOWN_HISTORY, "unknown_history", STATE, "the position is from before a restore, or of another cluster")       \
     X(CONFLICT, "conflict", STATE, "the request conflicts with the current state")                                     \
     X(SEQ_MISMATCH, "seq_mismatch", STATE, "expected_last_seq is not the last seq")                                    \
+    X(CHANNEL_EMPTY, "channel_empty", STATE, "the channel has no message")                                             \
     X(VERSION_MISMATCH, "version_mismatch", STATE, "expected_version is not the version of the message")               \
     X(END_BEYOND_LAST, "end_beyond_last", STATE, "the range ends after the last message")                              \
     X(CLIENT_MSG_NO_REUSED, "client_msg_no_reused", STATE, "this client_msg_no was used with another payload")         \

@@ -85,7 +85,8 @@ static enum err store(struct client *client, const struct journal_head *head, co
     buf_append_string(&path, is_batch ? "/messages:batch" : "/messages");
     const struct client_request request = {.method = CLIENT_POST,
                                            .path = buf_string(&path),
-                                           .content_type = is_batch ? "application/x-ndjson" : "text/plain",
+                                           .content_type =
+                                               is_batch ? "application/x-ndjson" : "application/octet-stream",
                                            .body = buf_bytes(body),
                                            .may_repeat = true};
     enum err err = client_call(client, &request, &reply, why);

@@ -178,6 +178,7 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
         codec_bool(codec, &query->rules.counts);
         if (query->rules.counts)
             retention_rule_fields(codec, &query->rules.rule);
+        codec_bool(codec, &query->rules.is_one_channel);
         codec_channel(codec, &query->rules.after, true);
         return true;
     case MSG_QUERY_FEED:
@@ -485,7 +486,7 @@ static void append_result_fields(struct codec *codec, struct msg_append_result *
     codec_bool(codec, &result->duplicate);
     codec_bool(codec, &result->deleted);
     CODEC_NUMBERS(codec, &result->seq, &result->message_id, &result->timestamp_ms, &result->log_index,
-                  &result->last_seq);
+                  &result->last_seq, &result->delete_version);
 }
 
 static void result_fields(struct codec *codec, struct msg_result *result)

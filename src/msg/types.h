@@ -19,8 +19,8 @@
 
 /* ---- results of commands ------------------------------------------------------------------- */
 struct msg_append_result {
-    /* OK, or SEQ_MISMATCH, CLIENT_MSG_NO_REUSED or BATCH_FAILED if the message was not stored. If an atomic batch
-     * fails, the messages that caused it have one of the first two, and the others BATCH_FAILED. A duplicate of a
+    /* OK, or why the message was not stored (apply/append.c). If an atomic batch
+     * fails, the messages that caused it have their own error, and the others BATCH_FAILED. A duplicate of a
      * stored message is OK even then, so check the results of all messages.
      * With SEQ_TAKEN and SEQ_SKIPPED, seq is the one that is in the way. With TIMESTAMP_TOO_EARLY and
      * TIMESTAMP_IN_FUTURE, timestamp_ms is the bound. With these errors, `deleted` means that it may be a deleted message.
@@ -29,10 +29,10 @@ struct msg_append_result {
      * `deleted`, but no duplicate. */
     enum err err;
     uint64_t seq, message_id, timestamp_ms;
-    uint64_t log_index;      /* of the entry that stored it; for a duplicate, an earlier one */
-    bool duplicate, deleted; /* deleted: a duplicate whose message was deleted */
-    bool edited;             /* a duplicate whose message was edited; only known where it was found */
-    uint64_t last_seq;       /* of the channel, after the command */
+    uint64_t log_index;                /* of the entry that stored it; for a duplicate, an earlier one */
+    bool duplicate, deleted;           /* deleted: a duplicate whose message was deleted */
+    bool edited;                       /* a duplicate whose message was edited; only known where it was found */
+    uint64_t last_seq, delete_version; /* of the channel, after the command */
 };
 
 struct msg_delete_result {
@@ -217,6 +217,7 @@ struct msg_lags {
 struct msg_rules_query {
     bool counts;                /* a dry run: also count what this rule alone would delete now, in some channels */
     struct retention_rule rule; /* with counts, as the next ones */
+    bool is_one_channel;        /* only the channel whose id is the prefix of the rule */
     struct channel after;       /* `next` of the previous answer; no id: from the beginning */
     uint64_t now_ms;            /* the node that answers sets it */
 };

@@ -104,28 +104,59 @@ static bool parse_rfc3339(struct bytes text, uint64_t *ret_ms)
     return true;
 }
 
-bool times_parse_duration(struct bytes text, uint64_t max_ms, uint64_t *ret_ms)
+static bool is_digit(uint8_t c)
+{
+    return c >= '0' && c <= '9';
+}
+
+/* Takes the digits, or the other characters, from the start of *text. */
+static struct bytes take_run(struct bytes *text, bool of_digits)
+{
+    size_t len = 0;
+    while (len < text->len && is_digit(text->data[len]) == of_digits)
+        len++;
+    struct bytes ret = bytes_of(text->data, len);
+    *text = bytes_of(text->data + len, text->len - len);
+    return ret;
+}
+
+/* Takes a number and its unit from the start of *text. The unit must be below *unit_ms, which it replaces. */
+static bool take_term(struct bytes *text, uint64_t *unit_ms, uint64_t *ret_ms)
 {
     static const struct {
-        const char *unit;
+        const char *name;
         uint64_t ms;
     } units[] = {{"ms", 1}, {"s", 1000}, {"m", 60000}, {"h", 3600000}, {"d", 86400000}};
-    size_t len = 0;
-    while (len < text.len && text.data[len] >= '0' && text.data[len] <= '9')
-        len++;
-    struct bytes unit = bytes_of(text.data + len, text.len - len);
-    uint64_t value;
-    if (!number_parse(bytes_of(text.data, len), UINT64_MAX, &value))
+    uint64_t whole;
+    uint32_t thousandths;
+    size_t at = 0;
+    if (!number_parse(take_run(text, true), UINT64_MAX, &whole) || !fraction(*text, &at, &thousandths) ||
+        at > sizeof(".123") - 1)
         return false;
+    *text = bytes_of(text->data + at, text->len - at);
+    struct bytes name = take_run(text, false);
     for (size_t i = 0; i < sizeof(units) / sizeof(units[0]); i++) {
-        if (!bytes_is_equal(unit, bytes_of_string(units[i].unit)))
+        if (!bytes_is_equal(name, bytes_of_string(units[i].name)) || units[i].ms >= *unit_ms)
             continue;
-        if (__builtin_mul_overflow(value, units[i].ms, &value) || value > max_ms)
-            return false;
-        *ret_ms = value;
-        return true;
+        *unit_ms = units[i].ms;
+        return thousandths * *unit_ms % 1000 == 0 && !__builtin_mul_overflow(whole, *unit_ms, ret_ms) &&
+               !__builtin_add_overflow(*ret_ms, thousandths * *unit_ms / 1000, ret_ms);
     }
     return false;
+}
+
+bool times_parse_duration(struct bytes text, uint64_t max_ms, uint64_t *ret_ms)
+{
+    uint64_t sum_ms = 0, unit_ms = UINT64_MAX, term_ms;
+    if (text.len == 0)
+        return false;
+    while (text.len > 0) {
+        if (!take_term(&text, &unit_ms, &term_ms) || term_ms > max_ms - sum_ms)
+            return false;
+        sum_ms += term_ms;
+    }
+    *ret_ms = sum_ms;
+    return true;
 }
 
 bool times_parse(struct bytes text, uint64_t now_ms, uint64_t *ret_ms)

@@ -9,8 +9,8 @@
  * ("1760000000123"), and a duration before now ("-1h"). Returns false for anything else, for years
  * outside 1970 to 9999, and for numbers that are probably seconds or microseconds. */
 bool times_parse(struct bytes text, uint64_t now_ms, uint64_t *ret_ms);
-/* Accepts "250ms", "2s", "10m", "1h" and "30d". Returns false for anything else, and if the duration is
- * longer than max_ms. */
+/* Accepts "250ms", "2s", "10m", "1h" and "30d", and what Go prints: "24h0m0s", "1.5s". Returns false for anything else,
+ * for parts of a millisecond, and if the duration is longer than max_ms. */
 bool times_parse_duration(struct bytes text, uint64_t max_ms, uint64_t *ret_ms);
 
 #endif

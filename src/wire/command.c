@@ -259,11 +259,14 @@ static void part_fields(struct codec *codec, struct command_part *part, uint32_t
     codec_bool(codec, &part->has_expected_last_seq);
     if (part->has_expected_last_seq)
         CODEC_NUMBERS(codec, &part->expected_last_seq);
-    uint8_t more = (uint8_t)(part->has_expected_delete_version | (part->originals != NULL) << 1);
-    codec_u8(codec, &more, 3);
+    uint8_t more =
+        (uint8_t)(part->has_expected_delete_version | (part->originals != NULL) << 1 | part->expects_message << 2);
+    codec_u8(codec, &more, 7);
     bool has_originals = (more & 2) != 0;
-    if (codec_is_reading(codec))
+    if (codec_is_reading(codec)) {
         part->has_expected_delete_version = (more & 1) != 0;
+        part->expects_message = (more & 4) != 0;
+    }
     if (part->has_expected_delete_version)
         CODEC_NUMBERS(codec, &part->expected_delete_version);
     CODEC_ARRAY(codec, part->messages, part->messages_count, messages_max, one_message);

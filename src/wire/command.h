@@ -73,6 +73,7 @@ struct command_part {
     /* The messages are stored only if the channel has this last seq, and had this number of deletes. */
     bool has_expected_last_seq, has_expected_delete_version;
     uint64_t expected_last_seq, expected_delete_version;
+    bool expects_message; /* and only if it has a message that is not deleted */
     const struct message_body *messages;
     const struct command_original *originals; /* one per message; NULL: all are zero */
     uint32_t messages_count;

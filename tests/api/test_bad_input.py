@@ -10,7 +10,7 @@ from .lib import Client, all_channels, raw
 CHANNEL = "/v1/channels/2/bad-input"
 MESSAGES = CHANNEL + "/messages"
 DELETES = CHANNEL + "/deletes"
-TEXT = {"Content-Type": "text/plain"}
+RAW = {"Content-Type": "application/octet-stream"}
 BIG = "9223372036854775808"  # 2^63
 
 # method, target, body, headers, status, code, part of the detail
@@ -95,10 +95,10 @@ CASES = [
     ("POST", MESSAGES + "?from_uid=x", '{"payload":""}', None, 400, "bad_parameter", "only allowed in the query"),
     ("POST", MESSAGES + "?ttl=1h", '{"payload":""}', None, 400, "bad_parameter", "'ttl' is only allowed in the query"),
     ("POST", MESSAGES + "?colour=red", '{"payload":""}', None, 400, "bad_parameter", "'colour'"),
-    ("POST", MESSAGES + "?client_msg_no=", "x", TEXT, 400, "bad_parameter", "client_msg_no"),
-    ("POST", MESSAGES + "?client_msg_no=" + "x" * 129, "x", TEXT, 400, "bad_parameter", "128"),
-    ("POST", MESSAGES + "?expected_last_seq=x", "x", TEXT, 400, "bad_parameter", "expected_last_seq"),
-    ("POST", MESSAGES + "?from_uid=a&from_uid=b", "x", TEXT, 400, "bad_parameter", "repeated"),
+    ("POST", MESSAGES + "?client_msg_no=", "x", RAW, 400, "bad_parameter", "client_msg_no"),
+    ("POST", MESSAGES + "?client_msg_no=" + "x" * 129, "x", RAW, 400, "bad_parameter", "128"),
+    ("POST", MESSAGES + "?expected_last_seq=x", "x", RAW, 400, "bad_parameter", "expected_last_seq"),
+    ("POST", MESSAGES + "?from_uid=a&from_uid=b", "x", RAW, 400, "bad_parameter", "repeated"),
     # body types
     ("POST", MESSAGES, "payload=aGk%3D", {"Content-Type": "application/x-www-form-urlencoded"}, 415,
      "unsupported_media_type", "x-www-form-urlencoded"),
@@ -109,13 +109,13 @@ CASES = [
      "unsupported_media_type", "UTF-8"),
     ("POST", MESSAGES, '{"payload":""}', {"Content-Type": "application/x-ndjson"}, 415,
      "unsupported_media_type", "ndjson"),
-    ("POST", MESSAGES + ":batch", "x", TEXT, 415, "unsupported_media_type", "text/plain"),
-    ("POST", DELETES, "x", TEXT, 415, "unsupported_media_type", "text/plain"),
+    ("POST", MESSAGES + ":batch", "x", RAW, 415, "unsupported_media_type", "application/octet-stream"),
+    ("POST", DELETES, "x", RAW, 415, "unsupported_media_type", "application/octet-stream"),
     ("DELETE", MESSAGES + "?start_seq=1&end_seq=2", '{"start_seq":1}', None, 415,
      "unsupported_media_type", "not accept a body"),
     ("DELETE", CHANNEL, "{}", None, 415, "unsupported_media_type", "not accept a body"),
     ("GET", MESSAGES, "{}", None, 415, "unsupported_media_type", "not accept a body"),
-    ("POST", MESSAGES, gzip.compress(b"hi"), {**TEXT, "Content-Encoding": "gzip"}, 415,
+    ("POST", MESSAGES, gzip.compress(b"hi"), {**RAW, "Content-Encoding": "gzip"}, 415,
      "unsupported_media_type", "'Content-Encoding' is 'gzip'"),
     ("POST", MESSAGES, '{"payload":""}', {"Content-Type": "application/json", "Content-Encoding": "br"}, 415,
      "unsupported_media_type", "'Content-Encoding' is 'br'"),
@@ -130,12 +130,12 @@ CASES = [
     ("GET", "http:///livez", None, None, 400, "bad_request", "'/'"),
     ("GET", "ftp://x/livez", None, None, 400, "bad_request", "'/'"),
     # sizes
-    ("POST", MESSAGES, "x" * (1024 * 1024 + 1), TEXT, 413, "too_large", "'http.max_message_bytes' is 1048576"),
+    ("POST", MESSAGES, "x" * (1024 * 1024 + 1), RAW, 413, "too_large", "'http.max_message_bytes' is 1048576"),
     ("POST", MESSAGES, '{"payload":"' + "x" * (1024 * 1024 + 1) + '"}', None, 413, "too_large",
      "'http.max_message_bytes' is 1048576"),
     ("POST", MESSAGES, '{"payload":"' + "A" * 1398104 + '","payload_encoding":"base64"}', None, 413, "too_large",
      "'http.max_message_bytes' is 1048576"),
-    ("POST", MESSAGES, "x" * (8 * 1024 * 1024 + 1), TEXT, 413, "too_large",
+    ("POST", MESSAGES, "x" * (8 * 1024 * 1024 + 1), RAW, 413, "too_large",
      "'http.max_body_bytes' is 8388608"),
     ("GET", MESSAGES + "?cursor=" + "x" * 20000, None, None, 431, "headers_too_large", "16384"),
     # reads
@@ -238,9 +238,15 @@ CASES = [
     ("POST", "/v1/admin/nodes/1:drain?dry_run=1", None, None, 400, "bad_parameter", "'dry_run'"),
     ("DELETE", "/v1/admin/nodes/1?dryrun=1", None, None, 400, "bad_parameter", "did you mean 'dry_run'?"),
     ("POST", "/v1/admin/delete-log/collect", '{"slots":3}', None, 400, "bad_parameter", "did you mean 'slot'?"),
-    ("POST", MESSAGES, '{"payload":""}', {"Content-Type": "application/json", "If-None-Match": "*"}, 501,
-     "not_supported", "'expected_last_seq'"),
-    ("DELETE", CHANNEL, None, {"If-None-Match": '"5-0"'}, 501, "not_supported", "'If-None-Match'"),
+    ("POST", MESSAGES, '{"payload":""}', {"Content-Type": "application/json", "If-None-Match": "*"}, 400,
+     "bad_parameter", "'expected_last_seq'"),
+    ("DELETE", CHANNEL, None, {"If-None-Match": '"5-0"'}, 400, "bad_parameter", "'If-None-Match'"),
+    ("DELETE", MESSAGES + "/1", None, {"If-Match": '"5-0"'}, 400, "bad_parameter", "'If-Match'"),
+    ("DELETE", CHANNEL, None, {"Idempotency-Key": "k"}, 400, "bad_parameter", "'Idempotency-Key'"),
+    ("DELETE", MESSAGES, None, None, 400, "bad_parameter", "DELETE the channel"),
+    ("GET", MESSAGES + "?offset=20", None, None, 400, "bad_parameter", "cursor"),
+    ("GET", MESSAGES + "?from_uid=ann", None, None, 400, "bad_parameter", "messages:export"),
+    ("POST", MESSAGES, [{"payload": "a"}], None, 400, "bad_parameter", "messages:batch"),
     ("POST", MESSAGES + ":batch", '{"atomic":true,"messages":[{"payload":""},{"payload":1}]}', None, 400,
      "bad_parameter", "'atomic' belongs in the query"),
     # batches
@@ -323,7 +329,7 @@ def test_raw_requests(daemon):
 
 def test_expect_continue(daemon):
     """With Expect: 100-continue, a body is refused before it is sent."""
-    head = (b"POST " + MESSAGES.encode() + b" HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\n"
+    head = (b"POST " + MESSAGES.encode() + b" HTTP/1.1\r\nHost: x\r\nContent-Type: application/octet-stream\r\n"
             b"Content-Length: 99999999\r\nExpect: 100-continue\r\n\r\n")
     status, reply = raw(daemon, head)
     equal(status, 413, reply[:200])
@@ -333,11 +339,11 @@ def test_limits_from_configuration(_daemon):
     """Limits from the configuration apply, and errors name them."""
     with Daemon("--http-max-body-bytes", "4096", "--http-max-message-bytes", "1000") as small:
         client = Client(small)
-        reply = client.post("/v1/channels/1/a/messages", "x" * 1001, TEXT, expect=413)
+        reply = client.post("/v1/channels/1/a/messages", "x" * 1001, RAW, expect=413)
         check("1000" in reply.json["detail"], reply)
-        reply = client.post("/v1/channels/1/a/messages", "x" * 4097, TEXT, expect=413)
+        reply = client.post("/v1/channels/1/a/messages", "x" * 4097, RAW, expect=413)
         check("4096" in reply.json["detail"], reply)
-        client.post("/v1/channels/1/a/messages", "x" * 1000, TEXT, expect=201)
+        client.post("/v1/channels/1/a/messages", "x" * 1000, RAW, expect=201)
 
 
 def extreme_requests(document):

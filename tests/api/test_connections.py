@@ -137,7 +137,7 @@ def test_long_upload(_daemon):
     with Daemon("--http-request-timeout", "4s") as daemon:
         with socket.create_connection(("127.0.0.1", daemon.port), timeout=20) as sock:
             sock.sendall(b"POST /v1/channels/2/upload/messages HTTP/1.1\r\nHost: localhost\r\n"
-                         b"Content-Type: text/plain\r\nContent-Length: 90000\r\n\r\n")
+                         b"Content-Type: application/octet-stream\r\nContent-Length: 90000\r\n\r\n")
             for _ in range(45):
                 sock.sendall(b"a" * 2000)
                 time.sleep(0.1)

@@ -69,7 +69,7 @@ def test_preflight(_daemon):
         equal(reply.headers[ALLOW + "methods"], reply.headers["allow"])
         check("POST" in reply.headers[ALLOW + "methods"].split(", "), reply.headers)
         taken = [name.lower() for name in reply.headers[ALLOW + "headers"].split(", ")]
-        for name in ("authorization", "content-type", "if-match", "x-request-id", "last-event-id", "traceparent"):
+        for name in ("authorization", "content-type", "if-match", "idempotency-key", "x-request-id", "last-event-id", "traceparent"):
             check(name in taken, name, taken)
         equal(reply.headers["access-control-max-age"], "600")
         stranger = client.ask("OPTIONS", PATH, None, dict(ask, Origin=OTHER), 204)

@@ -40,12 +40,6 @@ def test_unknown_paths(daemon):
         equal(client.get(target, expect=404).json["code"], "no_route", target)
 
 
-def test_unsupported_features(daemon):
-    """Features that are documented but not supported are refused with 501, never ignored."""
-    client = Client(daemon)
-    client.post("/v1/channels/1/x/messages:batch", {"messages": []}, {"If-Match": '"1-0"'}, expect=501)
-
-
 def test_accept(daemon):
     client = Client(daemon)
     client.get("/v1/cluster", {"Accept": "image/png"}, expect=406)
@@ -67,7 +61,7 @@ def test_absolute_targets(daemon):
         equal(status, 200, prefix)
         check(b'"last_seq": 1,' in reply, reply)
     status, reply = raw(daemon, b"POST http://x/v1/channels/2/absolute/messages HTTP/1.1\r\nHost: x\r\n"
-                        b"Content-Type: text/plain\r\nContent-Length: 1\r\n\r\nx")
+                        b"Content-Type: application/octet-stream\r\nContent-Length: 1\r\n\r\nx")
     equal(status, 201, reply)
     check(b"\r\nLocation: /v1/channels/2/absolute/messages/2\r\n" in reply, reply)
     equal(raw(daemon, b"GET http://x HTTP/1.1\r\nHost: x\r\n\r\n")[0], 200)  # as "/"
@@ -75,7 +69,7 @@ def test_absolute_targets(daemon):
 
 def test_two_content_types(daemon):
     client = Client(daemon)
-    for second in [b"text/plain", b"application/json"]:
+    for second in [b"application/octet-stream", b"application/json"]:
         status, reply = raw(daemon, b"POST /v1/channels/2/two-types/messages HTTP/1.1\r\nHost: x\r\n"
                             b"Content-Type: application/json\r\nContent-Type: %s\r\n"
                             b"Content-Length: 14\r\n\r\n{\"payload\":\"\"}" % second)
@@ -86,7 +80,7 @@ def test_two_content_types(daemon):
 
 def test_content_encoding(daemon):
     client = Client(daemon)
-    headers = {"Content-Type": "text/plain", "Content-Encoding": "gzip"}
+    headers = {"Content-Type": "application/octet-stream", "Content-Encoding": "gzip"}
     client.post("/v1/channels/2/coded/messages", "x", headers, expect=415)
     client.post("/v1/channels/2/coded/messages", "x", {**headers, "Content-Encoding": "IDENTITY"}, expect=201)
     client.get("/v1/channels/2/coded/messages", {"Content-Encoding": "gzip"}, expect=200)
@@ -132,7 +126,7 @@ def test_versions_of_http(daemon):
 
 SMUGGLED = b"DELETE /v1/channels/2/smuggled HTTP/1.1\r\nHost: localhost\r\n\r\n"
 GET = b"GET /livez HTTP/1.1\r\nHost: a\r\n"
-POST = b"POST /v1/channels/2/smuggled/messages HTTP/1.1\r\nHost: a\r\nContent-Type: text/plain\r\n"
+POST = b"POST /v1/channels/2/smuggled/messages HTTP/1.1\r\nHost: a\r\nContent-Type: application/octet-stream\r\n"
 CHUNKED = POST.replace(b"smuggled", b"chunks") + b"Transfer-Encoding: chunked\r\n\r\n"
 REFUSED = [
     GET + b"Content-Length : %d\r\n\r\n" % len(SMUGGLED),
@@ -208,7 +202,7 @@ def test_blanks_around_values(daemon):
         status, reply = raw(daemon, GET + b"X-Request-Id:%s\r\n\r\n" % value)
         check(status == 200 and b"\r\nX-Request-Id: id\r\n" in reply, value, reply)
     status, reply = raw(daemon, b"POST /v1/channels/2/blanks/messages HTTP/1.1\r\nHost: a \r\n"
-                        b"Content-Type: text/plain \r\nContent-Length:1\r\n\r\nx")
+                        b"Content-Type: application/octet-stream \r\nContent-Length:1\r\n\r\nx")
     equal(status, 201, reply)
 
 

@@ -51,7 +51,7 @@ def test_original_time(daemon):
     path = path_of(channel)
     equal(client.send(channel, timestamp=int(time.time() * 1000) + 3600000, expect=422)["code"], "timestamp_in_future")
     equal(client.send(channel, timestamp=OLD, client_msg_no="a")["timestamp"], OLD)
-    client.post(f"{path}/messages?timestamp={OLD + 5}", b"raw", {"Content-Type": "text/plain"}, 201)
+    client.post(f"{path}/messages?timestamp={OLD + 5}", b"raw", {"Content-Type": "application/octet-stream"}, 201)
     refused = client.send(channel, timestamp=OLD + 4, expect=422)
     check(refused["code"] == "timestamp_too_early" and str(OLD + 5) in refused["detail"], refused)
     for wrong in (0, -1, OLD // 1000, OLD * 1000, OLD + 0.5, "2016-04-07", None):
@@ -80,7 +80,7 @@ def test_bad_lines_change_nothing(daemon):
           ["bad_parameter"] * 12 + ["timestamp_in_future", "bad_range", "seq_mismatch", "seq_mismatch"])
     client.post(f"{path}/messages:batch?atomic=1", {"messages": [{"deleted": hole}]}, expect=400)
     client.post(f"{path}/messages", {"deleted": hole}, expect=400)
-    equal(client.get("/v1/channels?prefix=bad-holes", expect=200).json["channels"], [])
+    equal(client.get("/v1/channels?channel_prefix=bad-holes", expect=200).json["channels"], [])
 
 
 def test_seqs_need_roles(_daemon):
@@ -195,7 +195,7 @@ def test_repeated_import_revives_nothing(daemon):
     wait_job(client, "/v1/jobs/" + job["id"])
     counts, _, errors = load(daemon, lines, expect=1)
     check(counts == {"failed": 5} and "seq_skipped" in errors, counts, errors)
-    equal(client.get("/v1/channels?prefix=again", expect=200).json["channels"], [])
+    equal(client.get("/v1/channels?channel_prefix=again", expect=200).json["channels"], [])
 
 
 def test_settings_and_ages(_daemon):

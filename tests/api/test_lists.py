@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Lists of channels and deletes."""
 from ..cluster.lib import check, equal
-from .lib import Client, forged_cursor, path_of
+from .lib import Client, forged_cursor, lethectl, path_of
 
 
 def test_channels(daemon):
@@ -10,7 +10,7 @@ def test_channels(daemon):
     items = [{"channel_type": 4, "channel_id": name, "payload": "hi"} for name in names]
     client.post("/v1/messages:batch", {"messages": items}, expect=200)
     for limit in (1000, 150, 149, 7):
-        got, query = [], f"prefix=list-&type=4&limit={limit}"
+        got, query = [], f"channel_prefix=list-&channel_type=4&limit={limit}"
         page = client.get(f"/v1/channels?{query}", expect=200).json
         while True:
             check(len(page["channels"]) <= limit)
@@ -18,12 +18,34 @@ def test_channels(daemon):
             if not page["more"]:
                 break
             page = client.get(f"/v1/channels?{query}&cursor={page['next_cursor']}", expect=200).json
-        equal((len(got), set(got)), (150, names), limit)
-    equal(client.get("/v1/channels?prefix=list-&type=5", expect=200).json["channels"], [])
-    equal(len(client.get("/v1/channels?prefix=list-00&type=4", expect=200).json["channels"]), 10)
-    lines = client.get("/v1/channels?prefix=list-&type=4&limit=1000",
+        equal(got, sorted(names), limit)
+    equal(client.get("/v1/channels?channel_prefix=list-&channel_type=5", expect=200).json["channels"], [])
+    equal(len(client.get("/v1/channels?channel_prefix=list-00&channel_type=4", expect=200).json["channels"]), 10)
+    lines = client.get("/v1/channels?channel_prefix=list-&channel_type=4&limit=1000",
                        {"Accept": "application/x-ndjson"}, expect=200).lines
     equal({c["channel_id"] for c in lines}, names)
+
+
+def test_recent_channels(daemon):
+    client = Client(daemon)
+    times = {(4 + n % 2, f"ann/{n}"): 1500000000000 + n * 7 % 20 for n in range(60)}  # some are equal
+    items = [{"channel_type": kind, "channel_id": name, "payload": "hi", "timestamp": ms} for (kind, name), ms in times.items()]
+    client.post("/v1/messages:batch", {"messages": items + [{**items[0], "channel_id": "anna"}]}, expect=200)
+    empty = set(list(times)[::7])
+    for channel in empty:
+        client.delete(path_of(channel), expect=200)
+    for order, wanted in ("name", sorted(times)), ("recent", sorted(times, key=lambda one: (-times[one], one))):
+        for include in True, False:
+            got, cursor = [], ""
+            while cursor is not None:
+                page = client.get(f"/v1/channels?channel_prefix=ann/&order={order}&include_empty={int(include)}&limit=7"
+                                  + (cursor and f"&cursor={cursor}"), expect=200).json
+                check(len(page["channels"]) == 7 or not page["more"], page)
+                got += [(one["channel_type"], one["channel_id"]) for one in page["channels"]]
+                cursor = page["next_cursor"]
+            equal(got, [one for one in wanted if include or one not in empty], (order, include))
+    code, out, err = lethectl(daemon, "lethectl channels --channel-prefix ann/ --recent --no-empty")
+    equal((code, [line.split()[0] for line in out.splitlines()[1:]]), (0, ["%d/%s" % one for one in got]), err)
 
 
 def test_forged_cursors(daemon):
@@ -67,7 +89,8 @@ def test_channel_state(daemon):
 def test_bad_lists(daemon):
     client = Client(daemon)
     cursor = client.get("/v1/channels?limit=1", expect=200).json["next_cursor"]
-    for query in ["limit=0", "limit=10001", "type=256", "type=x", "slot=64", "slot=-1", "nothing=1",
-                  "limit=1&limit=2", "prefix=%ff", "cursor=AAAA", f"cursor={cursor}&type=4",
-                  f"cursor={cursor}&prefix=x", "consistency=none"]:
+    for query in ["limit=0", "limit=10001", "channel_type=256", "channel_type=x", "slot=64", "slot=-1", "nothing=1",
+                  "limit=1&limit=2", "channel_prefix=%ff", "cursor=AAAA", f"cursor={cursor}&channel_type=4",
+                  f"cursor={cursor}&channel_prefix=x", "consistency=none", "order=recent", "include_empty=false",
+                  "order=desc", "prefix=a"]:
         client.get(f"/v1/channels?{query}", expect=400)

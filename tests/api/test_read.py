@@ -20,6 +20,8 @@ def test_windows(daemon):
                           ("after_seq=10&before_seq=11", []), ("before_seq=1", []),
                           ("to_seq=2", [1, 2]), ("from_seq=119", [119, 120]),
                           ("from_seq=500", []), ("order=desc&limit=2", [120, 119]),
+                          ("before_seq=81&limit=20", range(61, 81)), ("to_seq=80&limit=2&order=asc", [79, 80]),
+                          ("until=9999-01-01T00:00:00Z&limit=2", [119, 120]), ("order=asc&limit=2", [1, 2]),
                           ("order=desc&before_seq=10&limit=2", [9, 8]),
                           ("from_seq=3&to_seq=5&order=desc", [5, 4, 3]),
                           ("seqs=3,7,9", [3, 7, 9]), ("seqs=3,500", [3]),
@@ -27,6 +29,8 @@ def test_windows(daemon):
         page = client.page(CHANNEL, query)
         equal(seqs(page), list(wanted), query)
         equal((page["first_seq"], page["last_seq"], page["deleted"]), (1, 120, []), query)
+    cursor = client.page(CHANNEL, "before_seq=81&limit=20")["next_cursor"]
+    equal(seqs(client.page(CHANNEL, f"cursor={cursor}&limit=20")), list(range(41, 61)))
     equal(client.page(CHANNEL, "from_seq=7&limit=1")["messages"][0]["payload"], "7")
 
 
@@ -169,7 +173,7 @@ def test_page_ends_at_its_bytes(daemon):
     client, channel = Client(daemon), (2, "large")
     for _ in range(10):
         client.ask("POST", f"{path_of(channel)}/messages", b"x" * (1024 * 1024),
-                   {"Content-Type": "text/plain"}, expect=201)
+                   {"Content-Type": "application/octet-stream"}, expect=201)
     page = client.page(channel, "from_seq=1")
     check(1 <= len(page["messages"]) < 10 and page["more"], len(page["messages"]))
     got = seqs(page)

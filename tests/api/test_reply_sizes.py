@@ -97,7 +97,7 @@ def test_channels(daemon):
         items = [{"channel_type": 6, "channel_id": name, "payload": ""} for name in names[at:at + 1000]]
         client.post("/v1/messages:batch", {"messages": items}, expect=200)
     got = []
-    for page in pages(client, "/v1/channels?type=6&limit=10000"):
+    for page in pages(client, "/v1/channels?channel_type=6&limit=10000"):
         check(len(page.body) < 2 * LIMIT, len(page.body))
         got += [channel["channel_id"] for channel in page.json["channels"]]
     equal(sorted(got), names)

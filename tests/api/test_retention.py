@@ -11,13 +11,31 @@ def until(action, wanted, seconds=120):
     wait_until(lambda: equal(action(), wanted) is None, seconds, "the effect of the limit", pause=0.2, ignore=Failure)
 
 
+def test_dry_run_of_limits(daemon):
+    client, channel = Client(daemon), (6, "tried")
+    path = path_of(channel) + "/retention"
+    for name in "tried", "tried-too", "untried-too":
+        for _ in range(3):
+            client.send((6, name), timestamp=1500000000000)
+    client.send(channel)
+    reply = client.ask("PUT", path + "?dry_run=1", {"max_age": "6m"}, expect=200).json
+    equal((reply["dry_run"], reply["messages"], reply["max_age"]), (True, 3, "6m"))
+    equal(client.ask("PUT", "/v1/channels/6/untried/retention?dry_run=1", {"max_age": "6m"}, expect=200).json["messages"], 0)
+    limit = "lethectl retention limit 6/tried --max-age 6m"
+    equal(lethectl(daemon, limit + " --dry-run")[:2], (0, "would delete 3 messages now\n"))
+    check(lethectl(daemon, limit + " </dev/null")[0] != 0, "it did not ask")
+    equal(client.get(path, expect=200).json["max_age"], None)
+    equal(lethectl(daemon, limit + " --yes")[0], 0)
+    equal(client.get(path, expect=200).json["max_age"], "6m")
+
+
 def test_set_get_delete(daemon):
     client, channel = Client(daemon), (6, "limits")
     path = path_of(channel) + "/retention"
     none = {"channel_type": 6, "channel_id": "limits", "max_age": None, "max_messages": None, "max_bytes": None}
     equal(client.get(path, expect=200).json, none)
     for body, age in [({"max_age": "30d", "max_messages": 100000, "max_bytes": 1073741824}, "30d"),
-                      ({"max_age": "48h"}, "2d"), ({"max_age": "1500ms"}, "1500ms"), ({"max_age": "90s"}, "90s"),
+                      ({"max_age": "48h0m0s"}, "2d"), ({"max_age": "1500ms"}, "1500ms"), ({"max_age": "90s"}, "90s"),
                       ({"max_messages": 5}, None), ({"max_age": None, "max_messages": 6, "max_bytes": None}, None), ({"max_bytes": 2 ** 63 - 1}, None)]:
         wanted = {**none, **{k: v for k, v in body.items() if k in none}, "max_age": age}
         equal(client.ask("PUT", path, body, expect=200).json, wanted)
@@ -55,10 +73,10 @@ def test_a_message_has_a_ttl(daemon):
     path = path_of(channel) + "/messages"
     for ttl in (0, -1, 1.5, "0s", "1500ms", "soon", "", 2 ** 32, True, None, [1]):
         check("'ttl'" in client.post(path, {"payload": "x", "ttl": ttl}, expect=400).json["detail"], ttl)
-    client.post(path + "?ttl=0", "x", {"Content-Type": "text/plain"}, expect=400)
+    client.post(path + "?ttl=0", "x", {"Content-Type": "application/octet-stream"}, expect=400)
     for more in ({"ttl": "7d"}, {"ttl": 1}, {}, {"ttl": 2 ** 32 - 1}):
         client.send(channel, **more)
-    client.post(path + "?ttl=1s", "x", {"Content-Type": "text/plain"}, expect=201)
+    client.post(path + "?ttl=1s", "x", {"Content-Type": "application/octet-stream"}, expect=201)
     client.post("/message/send", {"channel_type": 6, "channel_id": "ttl", "from_uid": "u", "payload": "eA==", "expire": 1}, expect=200)
     until(lambda: seqs(client.page(channel)), [1, 3, 4])
     equal([one.get("expires_at", one["timestamp"]) - one["timestamp"] for one in client.page(channel)["messages"]],

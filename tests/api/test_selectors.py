@@ -96,7 +96,7 @@ def test_token_for_a_prefix(_daemon):
         it.ask("part", "DELETE", "/v1/users/ann/messages?channel_type=2&channel_prefix=room-&block=1", expect=403)
         it.ask("part", "DELETE", "/v1/users/ann/block", expect=403)
         it.ask("twin", "POST", ROUTES[1], inside, expect=403)
-        for target in ["/v1/channels?type=2", "/v1/channels?prefix=room-", "/v1/channels?type=2&prefix=r", "/v1/deletes",
+        for target in ["/v1/channels?channel_type=2", "/v1/channels?channel_prefix=room-", "/v1/channels?channel_type=2&channel_prefix=r", "/v1/deletes",
                        "/v1/deletes?channel_type=2&channel_prefix=r", "/v1/deletes?channel_type=2&channel_id=other",
                        "/v1/jobs", "/v1/jobs/1-1-1", "/v1/jobs/members-1", "/v1/users/ann"]:
             it.ask("part", "GET", target, expect=403)
@@ -115,7 +115,7 @@ def test_token_for_a_prefix(_daemon):
             it.ask(who, "GET", job + "/certificate", expect=404)
             it.ask(who, "POST", job + ":cancel", {}, expect=404)
         rooms = ["room-1", "room-10", "room-2"]
-        listed = it.ask("part", "GET", "/v1/channels?type=2&prefix=room-", expect=200).json["channels"]
+        listed = it.ask("part", "GET", "/v1/channels?channel_type=2&channel_prefix=room-", expect=200).json["channels"]
         equal(sorted(one["channel_id"] for one in listed), rooms)
         listed = it.ask("part", "GET", "/v1/deletes?channel_type=2&channel_prefix=room-", expect=200).json["deletes"]
         equal(sorted((one["channel_type"], one["channel_id"]) for one in listed), sorted((2, room) for room in rooms * 2))

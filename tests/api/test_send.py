@@ -88,12 +88,12 @@ def test_raw_bodies(daemon):
     client, target = Client(daemon), "/v1/channels/2/raw-body/messages"
     client.ask("POST", target + "?from_uid=u%201&client_msg_no=n1", b"\x00\xff\x01",
                {"Content-Type": "application/octet-stream"}, expect=201)
-    client.ask("POST", target, "grüß".encode(), {"Content-Type": "text/plain; charset=utf-8"}, 201)
-    client.ask("POST", target, b"\xff\xfe", {"Content-Type": "text/plain"}, 201)
-    client.ask("POST", target, b"", {"Content-Type": "image/png"}, 201)
+    client.ask("POST", target, b"", {"Content-Type": "application/octet-stream"}, 201)
+    for kind in "text/plain;charset=UTF-8", "image/png":  # the first is the default of fetch()
+        reply = client.ask("POST", target, '{"payload":"hi","from_uid":"u"}', {"Content-Type": kind}, 415)
+        check("application/json" in reply.json["detail"] and reply.body.endswith(b"}\n"), reply)
     messages = client.page((2, "raw-body"))["messages"]
-    equal([(m["payload_encoding"], m["payload"]) for m in messages],
-          [("base64", "AP8B"), ("utf8", "grüß"), ("base64", "//4="), ("base64", "")])
+    equal([(m["payload_encoding"], m["payload"]) for m in messages], [("base64", "AP8B"), ("base64", "")])
     equal((messages[0]["from_uid"], messages[0]["client_msg_no"]), ("u 1", "n1"))
     reply = client.get(target + "/1", {"Accept": "application/octet-stream"}, expect=200)
     equal(reply.body, b"\x00\xff\x01")
@@ -123,7 +123,7 @@ def test_expected_last_seq(daemon):
     equal((reply.json["code"], reply.json["last_seq"]), ("seq_mismatch", 1))
     client.send(channel, expected_last_seq=1)
     client.ask("POST", f"{path_of(channel)}/messages?expected_last_seq=2", b"x",
-               {"Content-Type": "text/plain"}, expect=201)
+               {"Content-Type": "application/octet-stream"}, expect=201)
     tag = client.get(path_of(channel), expect=200).headers["etag"]
     client.post(f"{path_of(channel)}/messages", {"payload": ""}, {"If-Match": tag}, expect=201)
     reply = client.post(f"{path_of(channel)}/messages", {"payload": ""}, {"If-Match": tag}, expect=412)
@@ -173,6 +173,71 @@ def test_if_match(daemon):
                                  ("DELETE", new, None)):
         client.ask(method, target, body, {**JSON, "If-Match": "*"}, 412)
     equal(client.get(new, expect=200).json["last_seq"], 0)
+
+
+def test_late_answers(daemon):
+    """`If-Match: *` lets an answer into a living conversation only. A retry still gets its first result."""
+    client, star = Client(daemon), {"If-Match": "*"}
+    for form, stored, body in (("messages", 201, lambda key: {"payload": "answer", "client_msg_no": key}),
+                               ("messages:batch?atomic=1", 200,
+                                lambda key: {"messages": [{"payload": "answer", "client_msg_no": key + n} for n in "12"]})):
+        channel = (2, f"late-{stored}")
+        target = f"{path_of(channel)}/{form}"
+        client.fill(channel, 2)
+        client.delete(f"{path_of(channel)}/messages/2", expect=200)
+        client.post(target, body("a"), star, stored)
+        client.delete(path_of(channel), expect=200)
+        client.post(target, body("a"), star, 200)
+        equal(client.post(target, body("b"), star, 412).json["code"], "channel_empty")
+        equal(client.delete(path_of(channel), star, 412).json["code"], "channel_empty")
+        equal(seqs(client.page(channel)), [])
+    check("atomic=1" in client.post(target.split("?")[0], body("c"), star, 400).json["detail"])
+
+
+def test_etags_of_sends(daemon):
+    client, path = Client(daemon), path_of((2, "sent-tags"))
+    client.fill((2, "sent-tags"), 2)
+    client.delete(f"{path}/messages/1", expect=200)
+    body = {"payload": "", "client_msg_no": "n"}
+    first = client.post(f"{path}/messages", body, expect=201).headers["etag"]
+    equal(first, client.get(path, expect=200).headers["etag"])
+    batch, two = f"{path}/messages:batch?atomic=1", {"messages": [{"payload": "a"}, {"payload": "b"}]}
+    second = client.post(batch, two, {"If-Match": first}, 200).headers["etag"]
+    equal(second, client.get(path, expect=200).headers["etag"])
+    equal(client.post(batch, two, {"If-Match": first}, 412).json["code"], "seq_mismatch")
+    client.post(batch, {"messages": [{"payload": "", "expected_last_seq": 1}]}, {"If-Match": second}, 400)
+    equal(client.post(f"{path}/messages", body, expect=200).headers["etag"], first)  # a retry has not seen the batch
+
+
+def test_etags_of_edits(daemon):
+    client = Client(daemon)
+    sent = client.post("/v1/channels/2/edit-tags/messages", {"payload": "one"}, expect=201)
+    target = sent.headers["location"]
+
+    def edit(text, tag, status, **more):
+        return client.ask("PUT", target, {"payload": text, **more}, {"If-Match": tag}, status)
+    read = client.get(target, expect=200).headers["etag"]
+    equal(edit("one", '"wrong"', 412).json["code"], "version_mismatch")
+    edit("two", '"wrong"', 412, expected_version=1)
+    edit("two", "*", 400)
+    second = edit("two", sent.headers["etag"], 200).headers["etag"]
+    equal(second, client.get(target, expect=200).headers["etag"])
+    check(edit("two", read, 200).json["duplicate"])
+    equal(edit("three", second, 200).json["version"], 3)
+    for stale in sent.headers["etag"], read, second:
+        equal(edit("two", stale, 412).json["version"], 3)
+
+
+def test_idempotency_key(daemon):
+    client, target = Client(daemon), "/v1/channels/2/keyed/messages"
+    equal(client.post(target, {"payload": "a"}, {"Idempotency-Key": "k"}, 201).json["client_msg_no"], "k")
+    client.post(target, {"payload": "a"}, {"Idempotency-Key": '"k"'}, 200)
+    client.post(target, {"payload": "a", "client_msg_no": "k"}, {"Idempotency-Key": "k"}, 200)
+    for key in "other", '""', "x" * 129:
+        client.post(target, {"payload": "a", "client_msg_no": "k"}, {"Idempotency-Key": key}, 400)
+    reply = client.post(target + ":batch", {"messages": [{"payload": "a"}]}, {"Idempotency-Key": "k"}, 400)
+    check("client_msg_no" in reply.json["detail"], reply)
+    equal(seqs(client.page((2, "keyed"))), [1])
 
 
 def test_channel_names(daemon):

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The retention commands. */
+#include "client/url.h"
 #include "ctl/deletes/named.h"
 
 static void add_row(struct client_table *table, const json_t *rule)
@@ -42,21 +43,23 @@ static json_t *rule_of(const struct ctl_flags *flags, bool is_dry_run)
 }
 
 /* Shows the counts of a dry run, or asks if they are not 0. */
-static int judge_counts(struct ctl *ctl, const json_t *counts)
+static int judge_counts(struct ctl *ctl, const json_t *counts, const char *question)
 {
     uint64_t messages = jtree_get_u64(counts, "messages", 0), idle = jtree_get_u64(counts, "idle_channels", 0);
     char count[CLIENT_COUNT_SIZE];
     struct buf text = BUF_INIT;
     int code = CTL_OK;
     buf_printf(&text, "would delete %s messages", client_count_text(messages, count));
-    buf_printf(&text, " in %s channels now", client_count_text(jtree_get_u64(counts, "channels", 0), count));
+    if (json_object_get(counts, "channels") != NULL)
+        buf_printf(&text, " in %s channels", client_count_text(jtree_get_u64(counts, "channels", 0), count));
+    buf_append_string(&text, " now");
     if (idle > 0)
         buf_printf(&text, ", and remove %s idle channels with their names", client_count_text(idle, count));
     if (ctl->flags.is_dry_run) {
         buf_put_u8(&text, '\n');
         code = ctl->is_json ? ctl_write_tree(ctl, counts, NULL) : ctl_write(buf_bytes(&text));
     } else if (messages > 0 || idle > 0) {
-        code = ctl_confirm(ctl, buf_string(&text), "Set the rule, and delete them permanently?");
+        code = ctl_confirm(ctl, buf_string(&text), question);
     }
     buf_done(&text);
     return code;
@@ -69,12 +72,50 @@ int ctl_run_retention_set(struct ctl *ctl)
         json_t *counts = NULL;
         code = ctl_named_call(ctl, &rules, CLIENT_PUT, rule_of(&ctl->flags, true), &counts);
         if (code == CTL_OK)
-            code = judge_counts(ctl, counts);
+            code = judge_counts(ctl, counts, "Set the rule, and delete them permanently?");
         json_decref(counts);
     }
     if (code != CTL_OK || ctl->flags.is_dry_run)
         return code;
     return ctl_named_show(ctl, &rules, CLIENT_PUT, rule_of(&ctl->flags, false));
+}
+
+static int put_limits(struct ctl *ctl, const struct ctl_channel *channel, bool is_dry_run, json_t **ret_reply)
+{
+    const struct ctl_flags *flags = &ctl->flags;
+    struct buf path = BUF_INIT;
+    json_t *body = JTREE_OBJECT({"max_age", if_given(flags->max_age)},
+                                {"max_messages", flags->max_messages != 0 ? jtree_u64(flags->max_messages) : NULL},
+                                {"max_bytes", flags->max_bytes != 0 ? jtree_u64(flags->max_bytes) : NULL});
+    ctl_channel_path(channel, "/retention", &path);
+    if (is_dry_run)
+        client_url_append_query(&path, "dry_run", "true");
+    int code = ctl_send(ctl, CLIENT_PUT, buf_string(&path), body, NULL, ret_reply);
+    buf_done(&path);
+    return code;
+}
+
+int ctl_run_retention_limit(struct ctl *ctl)
+{
+    struct ctl_channel channel;
+    struct why why = {0};
+    json_t *counts = NULL, *limits = NULL;
+    int code = CTL_OK;
+    if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
+        return ctl_fail(CTL_USAGE, "%s", why.text);
+    if (ctl->flags.is_dry_run || !ctl->flags.is_yes) {
+        code = put_limits(ctl, &channel, true, &counts);
+        if (code == CTL_OK)
+            code = judge_counts(ctl, counts, "Set the limits, and delete them permanently?");
+        json_decref(counts);
+    }
+    if (code != CTL_OK || ctl->flags.is_dry_run)
+        return code;
+    code = put_limits(ctl, &channel, false, &limits);
+    if (code == CTL_OK)
+        code = ctl->is_json ? ctl_write_tree(ctl, limits, NULL) : ctl_write(bytes_of_string("limits set\n"));
+    json_decref(limits);
+    return code;
 }
 
 int ctl_run_retention_remove(struct ctl *ctl)

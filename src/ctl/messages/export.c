@@ -169,13 +169,13 @@ static int export_all(struct export *export)
     const struct ctl_flags *flags = &export->ctl->flags;
     struct buf path = BUF_INIT;
     buf_append_string(&path, "/v1/channels");
-    if (flags->prefix != NULL)
-        client_url_append_query(&path, "prefix", flags->prefix);
-    if (flags->has_type)
-        client_url_append_query_u64(&path, "type", flags->type);
+    if (flags->channel_prefix != NULL)
+        client_url_append_query(&path, "channel_prefix", flags->channel_prefix);
+    if (flags->has_channel_type)
+        client_url_append_query_u64(&path, "channel_type", flags->channel_type);
     int code = ctl_each(export->ctl, buf_string(&path), "channels", UINT64_MAX, on_channel, export, NULL);
     buf_done(&path);
-    if (code != CTL_OK || flags->prefix != NULL || flags->has_type)
+    if (code != CTL_OK || flags->channel_prefix != NULL || flags->has_channel_type)
         return code;
     buf_clear(&export->line);
     code = ctl_export_settings(export->ctl, &export->line);

@@ -252,10 +252,14 @@ int ctl_run_channels(struct ctl *ctl)
 {
     struct buf path = BUF_INIT;
     buf_append_string(&path, "/v1/channels");
-    if (ctl->flags.prefix != NULL)
-        client_url_append_query(&path, "prefix", ctl->flags.prefix);
-    if (ctl->flags.has_type)
-        client_url_append_query_u64(&path, "type", ctl->flags.type);
+    if (ctl->flags.channel_prefix != NULL)
+        client_url_append_query(&path, "channel_prefix", ctl->flags.channel_prefix);
+    if (ctl->flags.has_channel_type)
+        client_url_append_query_u64(&path, "channel_type", ctl->flags.channel_type);
+    if (ctl->flags.is_recent)
+        client_url_append_query(&path, "order", "recent");
+    if (ctl->flags.omits_empty)
+        client_url_append_query(&path, "include_empty", "false");
     if (ctl->flags.has_slot)
         client_url_append_query_u64(&path, "slot", ctl->flags.slot);
     int code = ctl->is_ndjson ? ctl_write_lines(ctl, buf_string(&path)) : show_channels(ctl, buf_string(&path));

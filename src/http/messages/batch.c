@@ -14,6 +14,7 @@
 
 #include "base/alloc.h"
 #include "base/hash.h"
+#include "http/messages/etag.h"
 #include "http/messages/handlers.h"
 #include "text/jwrite.h"
 #include "http/request/json_fields.h"
@@ -56,6 +57,7 @@ struct shared_call {
 
 struct batch {
     bool with_channel, is_atomic, is_dry_run;
+    struct etag if_match; /* only of an atomic batch, which has one part */
     struct message_input *items;
     uint32_t items_count, items_room;
     struct part *parts;
@@ -255,6 +257,8 @@ static struct blob *encode_group(struct request *req, const struct batch *batch,
 {
     struct command_part *parts = arena_alloc(&req->arena, group->parts_count * sizeof(*parts));
     list_parts(batch, group, parts);
+    enum err err = etag_add_condition(&batch->if_match, parts, NULL);
+    assert(err == OK); /* see read_if_match */
     struct command command = {.kind = COMMAND_APPEND,
                               .flags = batch->is_atomic ? COMMAND_ATOMIC : 0,
                               .append = {.parts = parts, .parts_count = group->parts_count}};
@@ -346,6 +350,8 @@ static void refuse_by_result(struct request *req, const struct msg_append_result
     struct why why;
     const struct batch *batch = req->state;
     message_input_explain(&batch->items[index], result, true, &why);
+    if (result->err == ERR_SEQ_MISMATCH && batch->if_match.kind == ETAG_EXACT)
+        etag_mismatch(result->last_seq, &why);
     reply_problem_begin(req, result->err, &why);
     jwrite_member_u64(&req->out, "index", index);
     if (result->err == ERR_SEQ_MISMATCH)
@@ -405,13 +411,27 @@ void batch_done(struct batch *batch)
             msg_result_free(batch->groups[i].call->result);
 }
 
+/* A retry keeps its earlier seq, so the last result need not have the highest one. */
+static void set_etag(struct request *req, const struct batch *batch)
+{
+    const struct msg_result *result = req->calls[0].result;
+    const struct msg_append_result *last = result->appends;
+    for (uint32_t i = 1; i < result->appends_count; i++)
+        if (result->appends[i].seq > last->seq)
+            last = &result->appends[i];
+    etag_set_sent(req, &batch->if_match, last);
+}
+
 static void reply(struct request *req)
 {
     struct batch *batch = req->state;
     if (req->calls_count == 1)
         reply_set_applied(req, req->calls[0].applied_index);
-    if (!refuse_all(req) && !(batch->is_atomic && refuse_atomic(req, batch)))
+    if (!refuse_all(req) && !(batch->is_atomic && refuse_atomic(req, batch))) {
+        if (batch->is_atomic)
+            set_etag(req, batch);
         write_results(req, batch);
+    }
     batch_done(batch);
 }
 
@@ -450,6 +470,20 @@ static void refuse_later_marks(struct request *req, struct batch *batch)
             item->why = why;
         }
     }
+}
+
+static enum err read_if_match(struct request *req, struct batch *batch, bool is_atomic, struct why *why)
+{
+    enum err err = etag_read(req, &batch->if_match, why);
+    if (err != OK || batch->if_match.kind == ETAG_NONE)
+        return err;
+    if (!is_atomic)
+        return why_set(why, ERR_BAD_PARAMETER, "a batch with 'If-Match' needs 'atomic=1' in the query");
+    if (batch->items_count == 0)
+        return why_set(why, ERR_BAD_PARAMETER, "a batch with 'If-Match' needs a message");
+    struct command_part first = {.has_expected_last_seq = batch->items[0].has_expected_last_seq,
+                                 .expected_last_seq = batch->items[0].expected_last_seq};
+    return etag_add_condition(&batch->if_match, &first, why);
 }
 
 static bool check_size(struct request *req, const struct batch *batch)
@@ -492,6 +526,8 @@ static void start(struct request *req, bool with_channel)
     if (err == OK)
         err = req->body_form == BODY_IS_NDJSON ? read_ndjson(req, with_channel, &batch, &why)
                                                : read_json(req, with_channel, &batch, &why);
+    if (err == OK)
+        err = read_if_match(req, batch, is_atomic, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* GET /v1/channels/{channel_type}/{channel_id} and GET /v1/channels. */
+#include <stdlib.h>
+#include <string.h>
+
 #include "http/request/access.h"
 #include "http/request/cursor.h"
 #include "http/messages/delete_reply.h"
@@ -72,62 +75,179 @@ void channel_run(struct request *req)
 }
 
 /* ---- list of channels ------------------------------------------------------------------------ */
-struct channels_state {
-    struct slot_scan scan; /* must be the first member */
-    int type;
-    struct bytes prefix;
-    struct channel after; /* in slot scan.at */
-    uint64_t scope;
+/* Each slot lists its channels by name. The request visits the slots in turn, and keeps the best channels so far. Once
+ * these fill the page, the best one that was dropped is a bound, at which the list of each further slot can stop. So a
+ * page of n channels reads about n * (1 + ln(slots)) of them, and a few in each slot. With order=recent, the bound says
+ * nothing about names, and a page reads all channels of its prefix. */
+
+/* The place of a channel in the list: the latest time first, and then by name. */
+struct rank {
+    uint64_t time_ms; /* 0 in a list by name */
+    struct channel channel;
 };
 
-enum { CURSOR_SLOT, CURSOR_TYPE };
+struct kept_rank {
+    struct rank rank; /* no id: there is none */
+    uint8_t id[CHANNEL_ID_MAX_BYTES];
+};
+
+struct candidate {
+    struct rank rank;
+    struct bytes json;
+};
+
+struct channels_state {
+    struct slot_scan scan; /* must be the first member. Its `left` stays the limit of the page */
+    int type;
+    struct bytes prefix;
+    bool is_recent, has_empty;
+    uint64_t scope;
+    struct rank after;       /* the last channel of the previous page; no id: none */
+    uint32_t first_piece;    /* channels that each slot is asked for at first */
+    uint32_t piece;          /* and slot scan.at next */
+    struct kept_rank read;   /* the last channel that was read in slot scan.at */
+    struct kept_rank bound;  /* this channel and all later ones do not fit on the page */
+    struct candidate *items; /* in request_scratch, with their strings */
+    uint32_t count, capacity;
+    uint64_t bytes;
+};
+
+enum { CURSOR_TIME, CURSOR_TYPE, PIECE_MIN = 4 };
+
+static int compare_ranks(const struct rank *a, const struct rank *b)
+{
+    if (a->time_ms != b->time_ms)
+        return a->time_ms > b->time_ms ? -1 : 1;
+    if (a->channel.type != b->channel.type)
+        return a->channel.type < b->channel.type ? -1 : 1;
+    return bytes_compare(a->channel.id, b->channel.id);
+}
+
+static int compare_candidates(const void *a, const void *b)
+{
+    return compare_ranks(&((const struct candidate *)a)->rank, &((const struct candidate *)b)->rank);
+}
+
+static void keep_rank(struct kept_rank *kept, struct rank rank)
+{
+    memcpy(kept->id, rank.channel.id.data, rank.channel.id.len);
+    kept->rank = rank;
+    kept->rank.channel.id.data = kept->id;
+}
+
+static bool is_beyond(const struct channels_state *state, const struct rank *rank)
+{
+    return state->bound.rank.channel.id.len > 0 && compare_ranks(rank, &state->bound.rank) >= 0;
+}
+
+static void add_candidate(struct request *req, struct channels_state *state, struct candidate item)
+{
+    struct arena *arena = request_scratch(req);
+    if (state->count == state->capacity)
+        state->items = arena_grow(arena, state->items, state->count, &state->capacity, sizeof(item));
+    item.rank.channel.id = arena_copy(arena, item.rank.channel.id);
+    item.json = arena_copy(arena, item.json);
+    state->items[state->count++] = item;
+    state->bytes += item.json.len;
+}
+
+/* Sorts the candidates, and frees those that do not fit on the page. */
+static void trim(struct request *req, struct channels_state *state)
+{
+    struct arena old = *request_scratch(req);
+    struct candidate *items = state->items;
+    uint32_t count = state->count;
+    if (count == 0)
+        return;
+    qsort(items, count, sizeof(*items), compare_candidates);
+    arena_init(request_scratch(req));
+    state->items = NULL;
+    state->bytes = state->count = state->capacity = 0;
+    while (state->count < MIN(count, state->scan.left) && state->bytes < HTTP_REPLY_MAX_BYTES)
+        add_candidate(req, state, items[state->count]);
+    if (state->count < count)
+        keep_rank(&state->bound, items[state->count].rank);
+    arena_done(&old);
+}
 
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct channels_state *state = (const struct channels_state *)scan;
+    bool continues = slot == scan->at && state->read.rank.channel.id.len > 0;
+    (void)limit; /* the page is not filled slot by slot */
     *ret = (struct msg_query){.kind = MSG_QUERY_CHANNELS,
-                              .channels = {.slot = slot, .type = state->type, .prefix = state->prefix, .limit = limit}};
-    if (slot == scan->at)
-        ret->channels.after = state->after;
+                              .channels = {.slot = slot,
+                                           .type = state->type,
+                                           .prefix = state->prefix,
+                                           .limit = continues ? state->piece : state->first_piece}};
+    if (continues)
+        ret->channels.after = state->read.rank.channel;
+    else if (!state->is_recent)
+        ret->channels.after = state->after.channel;
+}
+
+static void take_piece(struct request *req, struct channels_state *state, const struct msg_channels *found)
+{
+    struct slot_scan *scan = &state->scan;
+    struct buf json = BUF_INIT;
+    struct rank rank = {0};
+    for (uint32_t i = 0; i < found->count; i++) {
+        const struct msg_channel *channel = &found->channels[i];
+        rank = (struct rank){state->is_recent ? channel->last_timestamp_ms : 0, channel->channel};
+        bool is_earlier = state->after.channel.id.len > 0 && compare_ranks(&rank, &state->after) <= 0;
+        if (is_earlier || is_beyond(state, &rank) || (channel->message_count == 0 && !state->has_empty))
+            continue;
+        buf_clear(&json);
+        write_channel(&json, channel, slot_scan_call(scan)->leader, true);
+        add_candidate(req, state, (struct candidate){rank, buf_bytes(&json)});
+    }
+    buf_done(&json);
+    if (state->count > scan->left + scan->left / 4 || state->bytes > HTTP_REPLY_MAX_BYTES + HTTP_REPLY_MAX_BYTES / 4)
+        trim(req, state);
+    scan->more = found->more && rank.channel.id.len > 0 && (state->is_recent || !is_beyond(state, &rank));
+    state->piece = MIN(2 * found->count, HTTP_PIECE_ITEMS);
+    if (scan->more)
+        keep_rank(&state->read, rank);
+    else
+        state->read.rank = (struct rank){0};
 }
 
 static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct channels_state *state = (struct channels_state *)scan;
     struct msg_answer answer;
-    struct buf *out = &req->out;
-    enum err err = slot_scan_answer(req, scan, &req->arena, &answer, why);
-    if (err != OK)
-        return err;
-    struct msg_channels found = answer.channels;
-    if (found.count > scan->left) { /* another node ran the query with a larger limit */
-        found.count = (uint32_t)scan->left;
-        found.more = true;
-    }
-    node_id leader = slot_scan_call(scan)->leader;
-    for (uint32_t i = 0; i < found.count; i++) {
-        if (req->accepts == MEDIA_JSON)
-            jwrite_comma(out);
-        write_channel(out, &found.channels[i], leader, true);
-        if (req->accepts == MEDIA_NDJSON)
-            buf_put_u8(out, '\n');
-    }
-    scan->left -= found.count;
-    scan->more = found.more;
-    state->after =
-        found.more && found.count > 0 ? found.channels[found.count - 1].channel : (struct channel){0, BYTES_NONE};
-    return OK;
+    struct arena arena;
+    arena_init(&arena);
+    enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
+    if (err == OK)
+        take_piece(req, (struct channels_state *)scan, &answer.channels);
+    arena_done(&arena);
+    return err;
 }
 
 static void finish(struct request *req)
 {
     struct channels_state *state = req->state;
-    struct cursor next = {.scope = state->scope, .name = state->after.id};
-    next.numbers[CURSOR_SLOT] = state->scan.at;
-    next.numbers[CURSOR_TYPE] = state->after.type;
-    if (req->accepts == MEDIA_JSON)
+    struct cursor next = {.scope = state->scope};
+    bool is_json = req->accepts == MEDIA_JSON;
+    trim(req, state);
+    if (is_json)
+        buf_append_string(&req->out, "{\"channels\":[");
+    for (uint32_t i = 0; i < state->count; i++) {
+        const struct candidate *item = &state->items[i];
+        if (is_json)
+            jwrite_comma(&req->out);
+        buf_append_bytes(&req->out, item->json);
+        if (!is_json)
+            buf_put_u8(&req->out, '\n');
+        next.numbers[CURSOR_TIME] = item->rank.time_ms;
+        next.numbers[CURSOR_TYPE] = item->rank.channel.type;
+        next.name = item->rank.channel.id;
+    }
+    if (is_json)
         buf_put_u8(&req->out, ']');
+    state->scan.more = state->bound.rank.channel.id.len > 0;
     slot_scan_reply(req, &state->scan, &next);
+    arena_done(request_scratch(req));
 }
 
 static enum err read_cursor(struct request *req, struct channels_state *state, struct why *why)
@@ -139,26 +259,45 @@ static enum err read_cursor(struct request *req, struct channels_state *state, s
     enum err err = cursor_parse(text, state->scope, &req->arena, &cursor, why);
     if (err != OK)
         return err;
-    if (cursor.numbers[CURSOR_SLOT] < state->scan.at || cursor.numbers[CURSOR_SLOT] >= state->scan.end)
-        return why_set(why, ERR_BAD_PARAMETER, "'cursor' belongs to another list");
-    state->scan.at = (uint32_t)cursor.numbers[CURSOR_SLOT];
-    state->after = (struct channel){(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name};
-    if (cursor.name.len > 0 && channel_check(state->after, NULL) != OK)
+    state->after = (struct rank){state->is_recent ? cursor.numbers[CURSOR_TIME] : 0,
+                                 {(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name}};
+    if (channel_check(state->after.channel, NULL) != OK)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged"); /* its CRC is not a secret */
     return OK;
 }
 
+/* There is no index of times or of empty channels. So these lists need a prefix, which limits what a page reads. */
+static enum err read_order(struct request *req, struct channels_state *state, struct why *why)
+{
+    struct bytes order;
+    if (query_find(&req->query, "order", &order)) {
+        state->is_recent = bytes_is_equal(order, bytes_of_string("recent"));
+        if (!state->is_recent && !bytes_is_equal(order, bytes_of_string("name")))
+            return why_set(why, ERR_BAD_PARAMETER, "'order' must be 'name' or 'recent'");
+    }
+    state->has_empty = true;
+    enum err err = query_bool(&req->query, "include_empty", &state->has_empty, why);
+    state->scan.is_unbounded = state->is_recent || !state->has_empty;
+    if (err == OK && state->scan.is_unbounded && state->prefix.len == 0)
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' needs a 'channel_prefix'",
+                       state->is_recent ? "order=recent" : "include_empty=false");
+    return err;
+}
+
 static enum err read_query(struct request *req, struct channels_state *state, struct why *why)
 {
+    struct slot_scan *scan = &state->scan;
     uint32_t slots = node_slot_count(http_node(req->http));
     uint64_t type = UINT64_MAX, slot = UINT64_MAX;
-    enum err err = slot_scan_parse(req, &state->scan, why);
+    enum err err = slot_scan_parse(req, scan, why);
     if (err == OK)
-        err = query_text(&req->query, "prefix", CHANNEL_ID_MAX_BYTES, &state->prefix, why);
+        err = query_text(&req->query, "channel_prefix", CHANNEL_ID_MAX_BYTES, &state->prefix, why);
     if (err == OK)
-        err = query_number(&req->query, "type", 0, UINT8_MAX, &type, why);
+        err = query_number(&req->query, "channel_type", 0, UINT8_MAX, &type, why);
     if (err == OK)
         err = query_number(&req->query, "slot", 0, slots - 1, &slot, why);
+    if (err == OK)
+        err = read_order(req, state, why);
     if (err != OK)
         return err;
     state->type = type == UINT64_MAX ? -1 : (int)type;
@@ -166,9 +305,12 @@ static enum err read_query(struct request *req, struct channels_state *state, st
         req, &(struct selection){.channel_types = (uint32_t)(state->type + 1), .channel_prefix = state->prefix}, why);
     if (err != OK)
         return err;
-    state->scan.at = slot == UINT64_MAX ? 0 : (uint32_t)slot;
-    state->scan.end = slot == UINT64_MAX ? slots : (uint32_t)slot + 1;
-    state->scope = cursor_scope("channels", (struct channel){0, BYTES_NONE}, state->prefix) +
+    scan->at = slot == UINT64_MAX ? 0 : (uint32_t)slot;
+    scan->end = slot == UINT64_MAX ? slots : (uint32_t)slot + 1;
+    uint64_t share = 2 * scan->left / (scan->end - scan->at) + PIECE_MIN;
+    state->first_piece = state->is_recent ? HTTP_PIECE_ITEMS : (uint32_t)MIN(share, HTTP_PIECE_ITEMS);
+    state->scope = cursor_scope(state->is_recent ? "recent channels" : "channels", (struct channel){0, BYTES_NONE},
+                                state->prefix) +
                    (uint64_t)(state->type + 1) * 8192 + (slot == UINT64_MAX ? 0 : slot + 1);
     return read_cursor(req, state, why);
 }
@@ -181,11 +323,8 @@ void channels_run(struct request *req)
     state->scan.visit = visit;
     state->scan.finish = finish;
     enum err err = read_query(req, state, &why);
-    if (err != OK) {
+    if (err != OK)
         reply_problem(req, err, &why);
-        return;
-    }
-    if (req->accepts == MEDIA_JSON)
-        buf_append_string(&req->out, "{\"channels\":[");
-    slot_scan_start(req);
+    else
+        slot_scan_start(req);
 }

@@ -370,7 +370,8 @@ void delete_range_run(struct request *req)
     if (err == OK)
         err = query_number(&req->query, "end_seq", 1, HTTP_MAX_INTEGER, &end_seq, &why);
     if (err == OK && (start_seq == 0 || end_seq == 0))
-        err = why_set(&why, ERR_BAD_PARAMETER, "'%s' is missing", start_seq == 0 ? "start_seq" : "end_seq");
+        err = why_set(&why, ERR_BAD_PARAMETER, "'%s' is missing; to delete all messages, DELETE the channel",
+                      start_seq == 0 ? "start_seq" : "end_seq");
     if (err == OK && start_seq > end_seq)
         err = bad_range(start_seq, end_seq, &why);
     if (err == OK)

@@ -5,12 +5,19 @@
  * the Raft log: it may be a deleted one, and would delay certificates until the next purge. */
 #include <string.h>
 
+#include "http/messages/etag.h"
 #include "http/messages/handlers.h"
 #include "http/messages/message_input.h"
 #include "http/request/access.h"
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
 #include "text/jwrite.h"
+
+struct edit_state {
+    struct command command;
+    bool has_version; /* false: only If-Match names the version to replace */
+    uint64_t message_id;
+};
 
 static enum err read_json(struct request *req, struct message_input *item, struct command_edit *edit, struct why *why)
 {
@@ -24,8 +31,9 @@ static enum err read_json(struct request *req, struct message_input *item, struc
     return json_fields_number(body, "expected_version", 1, MESSAGE_VERSION_MAX - 1, &edit->expected_version, NULL, why);
 }
 
-static enum err read_command(struct request *req, struct command *ret, struct why *why)
+static enum err read_command(struct request *req, struct edit_state *state, struct why *why)
 {
+    struct command *ret = &state->command;
     struct command_edit *edit = &ret->edit;
     struct message_input item = {.err = OK};
     bool erases = false;
@@ -38,8 +46,13 @@ static enum err read_command(struct request *req, struct command *ret, struct wh
         *why = *item.why;
         return item.err;
     }
-    if (err == OK && edit->expected_version == 0)
-        err = why_set(why, ERR_BAD_PARAMETER, "'expected_version' is missing: it is 1 if the message was never edited");
+    bool has_etag = req->headers.if_match != NULL && strcmp(req->headers.if_match, "*") != 0;
+    state->has_version = edit->expected_version != 0;
+    if (err == OK && !state->has_version && !has_etag)
+        err = why_set(why, ERR_BAD_PARAMETER,
+                      "'expected_version' is missing: it is 1 if the message was never edited. Or send the ETag of the "
+                      "message as 'If-Match'");
+    edit->expected_version = MAX(edit->expected_version, 1); /* otherwise message_read sets it */
     if (err == OK)
         err = query_bool(&req->query, "erase", &erases, why);
     if (err == OK)
@@ -60,7 +73,9 @@ static void refuse(struct request *req, enum err err, uint64_t version)
 {
     struct why why = {.err = OK};
     if (err == ERR_VERSION_MISMATCH)
-        why_set(&why, err, "'expected_version' does not match: the version is %llu", (unsigned long long)version);
+        why_set(&why, err, "%s does not match: the version is %llu",
+                req->headers.if_match != NULL ? "'If-Match' or 'expected_version'" : "'expected_version'",
+                (unsigned long long)version);
     reply_problem_begin(req, err, &why);
     if (err == ERR_VERSION_MISMATCH)
         jwrite_member_u64(&req->out, "version", version);
@@ -69,7 +84,12 @@ static void refuse(struct request *req, enum err err, uint64_t version)
 
 static void write_result(struct request *req, const struct msg_edit_result *result)
 {
+    const struct edit_state *state = req->state;
+    struct msg_message edited = {.message_id = state->message_id};
     struct buf *out = &req->out;
+    edited.body.edits = (uint32_t)(result->version - 1);
+    edited.body.edited_ms = result->edited_ms;
+    etag_set_message(req, &edited, false);
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "channel_type", req->channel.type);
     jwrite_member_string(out, "channel_id", req->channel.id);
@@ -99,8 +119,8 @@ static void edit_done(struct request *req)
 
 static void message_read(struct request *req)
 {
-    const struct command *command = req->state;
-    const struct command_edit *edit = &command->edit;
+    struct edit_state *state = req->state;
+    struct command_edit *edit = &state->command.edit;
     struct msg_answer answer;
     struct why why = {.err = OK};
     if (reply_calls_error(req))
@@ -112,23 +132,28 @@ static void message_read(struct request *req)
         return;
     }
     uint64_t version = message_version(&answer.message.body);
-    bool is_repeated =
-        version == edit->expected_version + 1 && bytes_is_equal(answer.message.body.payload, edit->payload);
-    if (version != edit->expected_version && !is_repeated) {
+    bool matches = etag_matches_message(req, &answer.message);
+    if (!state->has_version)
+        edit->expected_version = matches ? version : version - 1;
+    bool is_repeated = version > 1 && version == edit->expected_version + 1 &&
+                       bytes_is_equal(answer.message.body.payload, edit->payload);
+    bool is_next = matches && version == edit->expected_version && version < MESSAGE_VERSION_MAX;
+    if (!is_next && !is_repeated) {
         refuse(req, ERR_VERSION_MISMATCH, version);
         return;
     }
-    request_prepare_command(req, &req->call, req->slot, command_encode(command));
+    state->message_id = answer.message.message_id;
+    request_prepare_command(req, &req->call, req->slot, command_encode(&state->command));
     request_wait_calls(req, &req->call, 1, edit_done);
 }
 
 void edit_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct command *command = req->state = arena_zero(&req->arena, sizeof(*command));
+    struct edit_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
     enum err err = access_check_channel_role(req, ROLE_WRITE, &why);
     if (err == OK)
-        err = read_command(req, command, &why);
+        err = read_command(req, state, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;

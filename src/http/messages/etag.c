@@ -17,6 +17,50 @@ void etag_set_channel(struct request *req, const struct msg_channel *channel)
     format(req->etag, sizeof(req->etag), channel->last_seq, channel->delete_version);
 }
 
+void etag_set_sent(struct request *req, const struct etag *if_match, const struct msg_append_result *result)
+{
+    format(req->etag, sizeof(req->etag), result->seq,
+           if_match->kind == ETAG_EXACT ? if_match->delete_version : result->delete_version);
+}
+
+/* After a restore, a version can be given again, but not with the same time. */
+static void format_message(char *ret_text, size_t size, const struct msg_message *message, bool is_raw)
+{
+    const uint64_t edit[] = {message->body.edits, message->body.edited_ms};
+    uint64_t number = edit[0] == 0 ? message->message_id : hash64_of(bytes_of(edit, sizeof(edit)), message->message_id);
+    snprintf(ret_text, size, "\"%llu%s\"", (unsigned long long)number, is_raw ? "r" : "");
+}
+
+void etag_set_message(struct request *req, const struct msg_message *message, bool is_raw)
+{
+    format_message(req->etag, sizeof(req->etag), message, is_raw);
+}
+
+bool etag_matches_message(const struct request *req, const struct msg_message *message)
+{
+    char of_json[sizeof(req->etag)], of_raw[sizeof(req->etag)];
+    struct etag sent;
+    if (etag_read(req, &sent, NULL) == OK)
+        return sent.kind != ETAG_EXACT || (sent.last_seq == message->seq && message->body.edits == 0);
+    format_message(of_json, sizeof(of_json), message, false);
+    format_message(of_raw, sizeof(of_raw), message, true);
+    return strcmp(req->headers.if_match, of_json) == 0 || strcmp(req->headers.if_match, of_raw) == 0;
+}
+
+enum err etag_add_condition(const struct etag *etag, struct command_part *part, struct why *why)
+{
+    part->expects_message = etag->kind == ETAG_ANY;
+    if (etag->kind != ETAG_EXACT)
+        return OK;
+    if (part->has_expected_last_seq && part->expected_last_seq != etag->last_seq)
+        return why_set(why, ERR_BAD_PARAMETER, "'expected_last_seq' is %llu, but 'If-Match' is the ETag for %llu",
+                       (unsigned long long)part->expected_last_seq, (unsigned long long)etag->last_seq);
+    part->has_expected_last_seq = part->has_expected_delete_version = true;
+    part->expected_last_seq = etag->last_seq;
+    part->expected_delete_version = etag->delete_version;
+    return OK;
+}
+
 enum err etag_read(const struct request *req, struct etag *ret, struct why *why)
 {
     const char *text = req->headers.if_match;
@@ -38,13 +82,13 @@ enum err etag_read(const struct request *req, struct etag *ret, struct why *why)
     return ret->kind == ETAG_EXACT ? OK
                                    : why_set(why, ERR_BAD_PARAMETER,
                                              "'If-Match' must be the ETag of the channel, from "
-                                             "/v1/channels/{type}/{id}, or *");
+                                             "/v1/channels/{type}/{id} or from a send, or *");
 }
 
 enum err etag_check(const struct etag *etag, const struct msg_channel *channel, struct why *why)
 {
-    if (etag->kind == ETAG_ANY && channel->last_seq == 0)
-        return why_set(why, ERR_SEQ_MISMATCH, "'If-Match' does not match: the channel has never had a message");
+    if (etag->kind == ETAG_ANY && channel->message_count == 0)
+        return why_set(why, ERR_CHANNEL_EMPTY, "%s", err_sentence(ERR_CHANNEL_EMPTY));
     bool is_changed = channel->last_seq != etag->last_seq || channel->delete_version != etag->delete_version;
     return etag->kind == ETAG_EXACT && is_changed ? etag_mismatch(channel->last_seq, why) : OK;
 }

@@ -336,7 +336,7 @@ enum err message_input_read_raw(struct request *req, struct message_input *item)
     begin(req, item);
     struct why *why = item->why = arena_zero(&req->arena, sizeof(*why));
     item->message.payload = req->body;
-    item->message.payload_encoding = req->body_is_text && utf8_is_valid(req->body) ? PAYLOAD_UTF8 : PAYLOAD_BASE64;
+    item->message.payload_encoding = PAYLOAD_BASE64;
     enum err err = check_payload_size(req, item);
     if (err != OK)
         return err;

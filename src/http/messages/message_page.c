@@ -9,6 +9,7 @@
 
 #include "base/hash.h"
 #include "http/request/cursor.h"
+#include "http/messages/etag.h"
 #include "http/messages/handlers.h"
 #include "text/jwrite.h"
 #include "http/messages/payload.h"
@@ -137,7 +138,9 @@ static enum err read_client_msg_no(struct request *req, struct page_state *state
     if (state->has_client_msg_no && state->client_msg_no.len == 0)
         return why_set(why, ERR_BAD_PARAMETER, "'client_msg_no' must have 1 to 128 bytes");
     if (query_has(&req->query, "from_uid") && !state->has_client_msg_no)
-        return why_set(why, ERR_BAD_PARAMETER, "'from_uid' is only allowed with 'client_msg_no'");
+        return why_set(
+            why, ERR_BAD_PARAMETER,
+            "'from_uid' is only allowed with 'client_msg_no'; POST /v1/messages:export returns the messages of a user");
     return OK;
 }
 
@@ -238,6 +241,16 @@ static enum err read_wait(struct request *req, struct page_state *state, struct 
     return OK;
 }
 
+/* An ascending page begins at its lower bound. Without one it ends at its upper bound, or at the newest message. But
+ * `order=asc` without any bound asks for the oldest messages. */
+static bool begins_at_start(const struct query *query)
+{
+    if (query_has(query, "from_seq") || query_has(query, "after_seq") || query_has(query, "since"))
+        return true;
+    return query_has(query, "order") && !query_has(query, "to_seq") && !query_has(query, "before_seq") &&
+           !query_has(query, "until");
+}
+
 static enum err read_page_query(struct request *req, struct page_state *state, struct why *why)
 {
     struct msg_page_query *query = &state->query;
@@ -266,8 +279,7 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
         err = read_cursor(req, state, why);
     query->limit = (uint32_t)limit;
     if (!query_has(&req->query, "cursor"))
-        query->newest = query->from_seq == 0 && query->to_seq == 0 && query->since_ms == 0 && query->until_ms == 0 &&
-                        !query->descending;
+        query->newest = !query->descending && !begins_at_start(&req->query);
     return err;
 }
 
@@ -673,8 +685,7 @@ static void message_read(struct request *req)
         return;
     }
     struct msg_message message = answer.message;
-    snprintf(req->etag, sizeof(req->etag), "\"%llu%s\"", (unsigned long long)add_edits(message.message_id, &message, 1),
-             req->accepts == MEDIA_RAW ? "r" : "");
+    etag_set_message(req, &message, req->accepts == MEDIA_RAW);
     if (reply_is_unchanged(req))
         return;
     if (req->accepts == MEDIA_RAW) {

@@ -42,13 +42,18 @@ void retention_limits_write(struct buf *out, const struct retention *limits, boo
         write_age(out, "max_idle", limits->max_idle_ms);
 }
 
-static void write_limits(struct request *req, const struct limits *limits)
+/* messages: what a dry run has counted; NULL: it is none. */
+static void write_limits(struct request *req, const struct limits *limits, const uint64_t *messages)
 {
     struct buf *out = &req->out;
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "channel_type", req->channel.type);
     jwrite_member_string(out, "channel_id", req->channel.id);
     retention_limits_write(out, &limits->own, false);
+    if (messages != NULL) {
+        jwrite_member_bool(out, "dry_run", true);
+        jwrite_member_u64(out, "messages", *messages);
+    }
     buf_put_u8(out, '}');
     reply_send(req, 200, MEDIA_JSON);
 }
@@ -63,7 +68,7 @@ static void limits_read(struct request *req)
     limits->own.max_age_ms = channel.retention_max_age_ms;
     limits->own.max_messages = channel.retention_max_messages;
     limits->own.max_bytes = channel.retention_max_bytes;
-    write_limits(req, limits);
+    write_limits(req, limits, NULL);
 }
 
 void retention_get_run(struct request *req)
@@ -86,7 +91,7 @@ static void limits_set(struct request *req)
     if (reply_calls_error(req))
         return;
     msg_result_free(req->call.result);
-    write_limits(req, limits);
+    write_limits(req, limits, NULL);
 }
 
 static void set_limits(struct request *req, const struct limits *limits)
@@ -100,6 +105,31 @@ static void set_limits(struct request *req, const struct limits *limits)
     request_wait_calls(req, &req->call, 1, limits_set);
 }
 
+static void counted(struct request *req)
+{
+    struct msg_answer answer;
+    struct why why = {.err = OK};
+    if (reply_calls_error(req))
+        return;
+    enum err err = request_answer(req, &req->call, 0, &answer, &why);
+    if (err != OK)
+        reply_problem(req, err, &why);
+    else
+        write_limits(req, req->state, &answer.rules.messages);
+}
+
+/* The dry run is that of a rule for this channel alone. */
+static void count(struct request *req, const struct limits *limits)
+{
+    request_ask(req, MSG_QUERY_RULES)->rules = (struct msg_rules_query){
+        .counts = true,
+        .is_one_channel = true,
+        .rule = {bytes_of_string("channel"), req->channel.type + 1u, req->channel.id, limits->own}};
+    req->is_long = true;
+    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
+    request_wait_calls(req, &req->call, 1, counted);
+}
+
 static enum err read_age(const struct jvalue *body, const char *name, uint64_t *ret_ms, struct why *why)
 {
     const struct jvalue *value = jvalue_find(body, name);
@@ -107,7 +137,8 @@ static enum err read_age(const struct jvalue *body, const char *name, uint64_t *
         return OK;
     if (value->kind != JVALUE_STRING || !times_parse_duration(value->string, RETENTION_AGE_MAX_MS, ret_ms) ||
         *ret_ms == 0)
-        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a duration like \"30d\" or \"12h\"", name);
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'%s' must be a duration like \"30d\" or \"12h\"; m is minutes, and d the largest unit", name);
     return OK;
 }
 
@@ -126,7 +157,10 @@ void retention_put_run(struct request *req)
     const struct jvalue *body = NULL;
     struct why why = {.err = OK};
     struct limits *limits = req->state = arena_zero(&req->arena, sizeof(*limits));
-    enum err err = json_fields_parse(req, &body, &why);
+    bool is_dry_run = false;
+    enum err err = query_bool(&req->query, "dry_run", &is_dry_run, &why);
+    if (err == OK)
+        err = json_fields_parse(req, &body, &why);
     if (err == OK)
         err = retention_limits_read(body, &limits->own, &why);
     if (err == OK && retention_is_none(&limits->own))
@@ -135,6 +169,8 @@ void retention_put_run(struct request *req)
                       "DELETE to remove all limits");
     if (err != OK)
         reply_problem(req, err, &why);
+    else if (is_dry_run)
+        count(req, limits);
     else
         set_limits(req, limits);
 }
@@ -147,7 +183,7 @@ static void limits_end(struct request *req)
     if (!read_options_channel(req, &channel))
         return;
     if (channel.retention_max_age_ms == 0 && channel.retention_max_messages == 0 && channel.retention_max_bytes == 0)
-        write_limits(req, limits);
+        write_limits(req, limits, NULL);
     else
         set_limits(req, limits);
 }

@@ -2,6 +2,7 @@
 /* POST /v1/channels/{channel_type}/{channel_id}/messages: sends one message with one command. */
 #include <string.h>
 
+#include "base/utf8.h"
 #include "http/messages/handlers.h"
 #include "http/messages/message_input.h"
 #include "text/jwrite.h"
@@ -10,22 +11,10 @@
 #include "http/request/route.h"
 #include "text/words.h"
 
-static void send_done(struct request *req);
-
-static void send_item(struct request *req, struct message_input *item, const struct etag *etag)
-{
-    struct command_part part = {.channel = item->channel,
-                                .has_expected_last_seq = item->has_expected_last_seq,
-                                .expected_last_seq = item->expected_last_seq,
-                                .has_expected_delete_version = etag->kind == ETAG_EXACT,
-                                .expected_delete_version = etag->delete_version,
-                                .messages = &item->message,
-                                .originals = message_input_has_original(item) ? &item->original : NULL,
-                                .messages_count = 1};
-    struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
-    request_prepare_command(req, &req->call, req->slot, command_encode(&command));
-    request_wait_calls(req, &req->call, 1, send_done);
-}
+struct send {
+    struct message_input item;
+    struct etag if_match;
+};
 
 /* Sets Location to the new message: the request's path and the seq. */
 static void set_location(struct request *req, uint64_t seq)
@@ -40,11 +29,11 @@ static void set_location(struct request *req, uint64_t seq)
     req->location = location;
 }
 
-static void write_refusal(struct request *req, const struct msg_append_result *result)
+static void write_refusal(struct request *req, const struct send *send, const struct msg_append_result *result)
 {
     struct why why;
-    message_input_explain(req->state, result, false, &why);
-    if (result->err == ERR_SEQ_MISMATCH && req->headers.if_match != NULL)
+    message_input_explain(&send->item, result, false, &why);
+    if (result->err == ERR_SEQ_MISMATCH && send->if_match.kind == ETAG_EXACT)
         etag_mismatch(result->last_seq, &why);
     reply_problem_begin(req, result->err, &why);
     if (result->err == ERR_SEQ_MISMATCH)
@@ -54,7 +43,7 @@ static void write_refusal(struct request *req, const struct msg_append_result *r
 
 static void send_done(struct request *req)
 {
-    struct message_input *item = req->state;
+    const struct send *send = req->state;
     struct msg_result *result = req->call.result;
     reply_set_applied(req, req->call.applied_index);
     if (reply_calls_error(req))
@@ -62,12 +51,13 @@ static void send_done(struct request *req)
     assert(result != NULL && result->appends_count == 1);
     const struct msg_append_result *append = &result->appends[0];
     if (append->err != OK) {
-        write_refusal(req, append);
+        write_refusal(req, send, append);
     } else {
         buf_put_u8(&req->out, '{');
-        message_input_write_result(&req->out, item, true, append);
+        message_input_write_result(&req->out, &send->item, true, append);
         buf_put_u8(&req->out, '}');
         set_location(req, append->seq);
+        etag_set_sent(req, &send->if_match, append);
         reply_send(req, append->duplicate ? 200 : 201, MEDIA_JSON);
     }
     msg_result_free(result);
@@ -89,6 +79,10 @@ static enum err read_item(struct request *req, struct message_input *item, struc
     }
     const struct jvalue *value = NULL;
     enum err err = jvalue_parse(req->body, 1, &req->arena, &value, why);
+    if (err == OK && value->kind == JVALUE_ARRAY)
+        return why_set(
+            why, ERR_BAD_PARAMETER,
+            "the body must be a JSON object; send several messages to messages:batch, as {\"messages\":[...]}");
     if (err == OK) {
         err = message_input_read_json(req, value, false, item);
         if (err != OK)
@@ -97,52 +91,55 @@ static enum err read_item(struct request *req, struct message_input *item, struc
     return err;
 }
 
-/* The log entry has the condition, so that no other write can come in between, and so that a retry with a
- * known client_msg_no gets its first result. */
-static enum err read_if_match(struct request *req, struct message_input *item, struct etag *etag, struct why *why)
+/* Idempotency-Key is the client_msg_no. Its specification puts it in quotes, and most clients do not. */
+static enum err read_idempotency_key(const struct request *req, struct bytes *client_msg_no, struct why *why)
 {
-    enum err err = etag_read(req, etag, why);
-    if (err != OK || etag->kind != ETAG_EXACT)
-        return err;
-    if (item->has_expected_last_seq && item->expected_last_seq != etag->last_seq)
-        return why_set(why, ERR_BAD_PARAMETER, "'expected_last_seq' is %llu, but 'If-Match' is the ETag for %llu",
-                       (unsigned long long)item->expected_last_seq, (unsigned long long)etag->last_seq);
-    item->has_expected_last_seq = true;
-    item->expected_last_seq = etag->last_seq;
+    if (req->headers.idempotency_key == NULL)
+        return OK;
+    struct bytes key = bytes_of_string(req->headers.idempotency_key);
+    if (key.len >= 2 && key.data[0] == '"' && key.data[key.len - 1] == '"')
+        key = bytes_of(key.data + 1, key.len - 2);
+    if (key.len == 0 || key.len > MESSAGE_CLIENT_MSG_NO_MAX_BYTES || !utf8_is_valid(key) || utf8_has_control(key))
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'Idempotency-Key' must have 1 to %d bytes of UTF-8 without control characters",
+                       MESSAGE_CLIENT_MSG_NO_MAX_BYTES);
+    if (client_msg_no->len > 0 && !bytes_is_equal(*client_msg_no, key))
+        return why_set(why, ERR_BAD_PARAMETER, "'Idempotency-Key' is the 'client_msg_no', so they must not differ");
+    *client_msg_no = key;
     return OK;
 }
 
-/* `If-Match: *` needs no condition in the log entry: a channel that has had a message never becomes new again. */
-static void channel_read(struct request *req)
+/* The log entry has the conditions, so that no other write can come in between, and so that a retry with a
+ * known client_msg_no gets its first result. */
+static enum err start(struct request *req, struct send *send, struct why *why)
 {
-    struct msg_answer answer;
-    struct why why = {.err = OK};
-    if (reply_calls_error(req))
-        return;
-    enum err err = request_answer(req, &req->call, 0, &answer, &why);
-    if (err == OK)
-        err = etag_check(&(struct etag){.kind = ETAG_ANY}, &answer.channel, &why);
+    struct message_input *item = &send->item;
+    struct command_part part = {.channel = item->channel,
+                                .has_expected_last_seq = item->has_expected_last_seq,
+                                .expected_last_seq = item->expected_last_seq,
+                                .messages = &item->message,
+                                .originals = message_input_has_original(item) ? &item->original : NULL,
+                                .messages_count = 1};
+    enum err err = etag_add_condition(&send->if_match, &part, why);
     if (err != OK)
-        reply_problem(req, err, &why);
-    else
-        send_item(req, req->state, &(struct etag){.kind = ETAG_NONE});
+        return err;
+    struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
+    request_prepare_command(req, &req->call, req->slot, command_encode(&command));
+    request_wait_calls(req, &req->call, 1, send_done);
+    return OK;
 }
 
 void send_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct message_input *item = req->state = arena_alloc(&req->arena, sizeof(*item));
-    struct etag etag;
-    enum err err = read_item(req, item, &why);
+    struct send *send = req->state = arena_alloc(&req->arena, sizeof(*send));
+    enum err err = read_item(req, &send->item, &why);
     if (err == OK)
-        err = read_if_match(req, item, &etag, &why);
-    if (err != OK) {
+        err = read_idempotency_key(req, &send->item.message.client_msg_no, &why);
+    if (err == OK)
+        err = etag_read(req, &send->if_match, &why);
+    if (err == OK)
+        err = start(req, send, &why);
+    if (err != OK)
         reply_problem(req, err, &why);
-    } else if (etag.kind == ETAG_ANY) {
-        request_ask(req, MSG_QUERY_CHANNEL);
-        request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-        request_wait_calls(req, &req->call, 1, channel_read);
-    } else {
-        send_item(req, item, &etag);
-    }
 }

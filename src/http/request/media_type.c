@@ -137,9 +137,8 @@ static bool has_foreign_charset(const char *at, const char *end)
     return false;
 }
 
-bool media_type_of_body(const char *content_type, enum body_form *ret, bool *ret_is_text)
+bool media_type_of_body(const char *content_type, enum body_form *ret)
 {
-    *ret_is_text = false;
     if (content_type == NULL)
         return false;
     const char *at = content_type, *end = content_type + strlen(content_type);
@@ -148,11 +147,9 @@ bool media_type_of_body(const char *content_type, enum body_form *ret, bool *ret
         *ret = BODY_IS_JSON;
     else if (is_text(type, "application/x-ndjson") || is_text(type, "application/ndjson"))
         *ret = BODY_IS_NDJSON;
-    else if (has_prefix(type, "text/") || has_prefix(type, "image/") || has_prefix(type, "audio/") ||
-             has_prefix(type, "video/") || is_text(type, "application/octet-stream"))
+    else if (is_text(type, "application/octet-stream"))
         *ret = BODY_IS_RAW;
     else
         return false;
-    *ret_is_text = *ret == BODY_IS_RAW && has_prefix(type, "text/");
     return *ret == BODY_IS_RAW || !has_foreign_charset(at, end);
 }

@@ -21,7 +21,8 @@ enum err query_unknown(const char *kind, struct bytes name, const char *allowed,
 {
     struct bytes nearest = words_nearest(allowed, name);
     if (nearest.len == 0)
-        return why_set(why, ERR_BAD_PARAMETER, "unknown %s '%.*s'", kind, shown(name), (const char *)name.data);
+        return why_set(why, ERR_BAD_PARAMETER, "unknown %s '%.*s'%s%s", kind, shown(name), (const char *)name.data,
+                       allowed[0] == '\0' ? "" : "; known are: ", allowed);
     return why_set(why, ERR_BAD_PARAMETER, "unknown %s '%.*s'; did you mean '%.*s'?", kind, shown(name),
                    (const char *)name.data, (int)nearest.len, (const char *)nearest.data);
 }

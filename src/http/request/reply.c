@@ -45,6 +45,7 @@ int reply_status_of(enum err err)
     case ERR_UNKNOWN_HISTORY:
         return 410;
     case ERR_SEQ_MISMATCH:
+    case ERR_CHANNEL_EMPTY:
     case ERR_VERSION_MISMATCH:
     case ERR_NEEDS_MAINTENANCE:
         return 412;

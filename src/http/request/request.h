@@ -58,7 +58,7 @@ enum body_form { BODY_IS_EMPTY, BODY_IS_JSON, BODY_IS_NDJSON, BODY_IS_RAW };
 struct request_headers {
     /* borrowed; NULL if absent */
     const char *content_type, *content_encoding, *accept, *request_id, *if_match, *if_none_match;
-    const char *last_event_id, *authorization, *traceparent, *origin, *host, *fetch_site;
+    const char *last_event_id, *authorization, *traceparent, *origin, *host, *fetch_site, *idempotency_key;
     uint32_t hosts_count;
     uint64_t content_length;
     bool has_content_length, has_bad_length, is_chunked, expects_continue;
@@ -83,7 +83,6 @@ struct request {
     bool wants_redirect;
     enum media accepts; /* chosen from the route's offers */
     enum body_form body_form;
-    bool body_is_text; /* RAW: the Content-Type is a text type */
     struct bytes body; /* complete body; borrowed */
     enum err early;    /* why the server refuses the request, or ends its stream */
     struct why early_why;

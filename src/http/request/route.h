@@ -28,7 +28,7 @@ struct route {
     const char *members, *message_members;
     uint8_t takes;   /* enum body_take */
     bool takes_null; /* a member of the body that is null is absent */
-    bool takes_if_match;
+    bool takes_if_match, takes_idempotency_key;
     bool is_always_served;  /* health: also while the server is stopping or overloaded */
     bool needs_queue_space; /* refused before its body is read when the node's queue is full */
     /* Writes the members of an error and returns its status. NULL: the error follows RFC 9457. */

@@ -21,6 +21,18 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     return err;
 }
 
+static void group_asked(struct request *req);
+
+static void prepare(struct request *req, struct slot_scan *scan, uint32_t slot)
+{
+    struct node_call *call = &scan->calls[slot - scan->group];
+    struct msg_query *query = &scan->queries[slot - scan->group];
+    request_prepare_read(req, call, slot, scan->consistency);
+    scan->ask(scan, slot, piece_limit(scan), query);
+    call->read.queries = query;
+    call->read.queries_count = 1;
+}
+
 /* Reads the slots of the group until the page is full, or the next group must be asked. */
 static void visit_group(struct request *req)
 {
@@ -45,7 +57,8 @@ static void visit_group(struct request *req)
         if (!scan->more) {
             scan->at++;
         } else if (is_elsewhere && !is_full) { /* ask the other node for the next piece */
-            slot_scan_start(req);
+            prepare(req, scan, scan->at);
+            request_wait_calls(req, &scan->calls[scan->at - scan->group], 1, group_asked);
             return;
         }
     }
@@ -70,22 +83,15 @@ void slot_scan_start(struct request *req)
         scan->finish(req);
         return;
     }
-    if (scan->more) /* in the middle of a slot */
-        count = 1;
-    else if (count > HTTP_LIST_SLOTS_AT_ONCE)
+    if (count > HTTP_LIST_SLOTS_AT_ONCE)
         count = HTTP_LIST_SLOTS_AT_ONCE;
     scan->calls = arena_alloc(&req->arena, count * sizeof(*scan->calls));
     scan->queries = arena_zero(&req->arena, count * sizeof(*scan->queries));
-    for (uint32_t i = 0; i < count; i++) {
-        struct node_call *call = &scan->calls[i];
-        request_prepare_read(req, call, scan->at + i, scan->consistency);
-        scan->ask(scan, scan->at + i, piece_limit(scan), &scan->queries[i]);
-        call->read.queries = &scan->queries[i];
-        call->read.queries_count = 1;
-    }
     req->is_long = true; /* slots are read one by one, also after request_yield */
     scan->group = scan->at;
     scan->group_end = scan->at + count;
+    for (uint32_t slot = scan->at; slot < scan->group_end; slot++)
+        prepare(req, scan, slot);
     request_wait_calls(req, scan->calls, count, group_asked);
 }
 

@@ -13,8 +13,9 @@ static const char exposed[] =
     "Lethe-Next-Cursor, Lethe-Position, Lethe-Node, "
     "Lethe-Message-Version, Lethe-Timestamp, Location, Retry-After, WWW-Authenticate, X-Request-Id";
 /* Request headers that the server uses (on_header in head.c). */
-static const char taken[] = "Accept, Authorization, Content-Type, If-Match, If-None-Match, Last-Event-ID, Traceparent, "
-                            "X-Request-Id";
+static const char taken[] =
+    "Accept, Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID, Traceparent, "
+    "X-Request-Id";
 
 void cors_init(struct cors *cors, const char *const *origins, uint32_t count)
 {

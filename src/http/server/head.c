@@ -102,6 +102,8 @@ static void keep_header(struct request_headers *headers, const char *name, const
             headers->if_match = value;
         else if (strcasecmp(name, "If-None-Match") == 0)
             headers->if_none_match = value;
+        else if (strcasecmp(name, "Idempotency-Key") == 0)
+            headers->idempotency_key = value;
         break;
     case 'l':
         if (strcasecmp(name, "Last-Event-ID") == 0)

@@ -228,6 +228,14 @@ static void limit_reply(struct exchange *ex)
         reply_instead(&ex->req, ERR_BUSY, &why);
 }
 
+/* In a terminal, the next prompt then begins on its own line. */
+static void end_line(struct request *req)
+{
+    bool is_json = req->media == MEDIA_JSON || req->media == MEDIA_PROBLEM;
+    if (is_json && req->out.len > 0 && req->out.data[req->out.len - 1] != '\n')
+        buf_put_u8(&req->out, '\n');
+}
+
 /* A browser's EventSource never connects again after a status other than 200, but does after an empty stream. */
 static void keep_event_source(struct exchange *ex)
 {
@@ -252,6 +260,7 @@ enum MHD_Result response_queue(struct exchange *ex)
         response_indent(ex);
         limit_reply(ex);
         keep_event_source(ex);
+        end_line(&ex->req);
     }
     struct MHD_Response *response = new_response(ex);
     assert(response != NULL && "out of memory");

@@ -250,21 +250,37 @@ static enum err check_body_head(struct request *req, struct why *why)
         return why_set(why, ERR_UNSUPPORTED_MEDIA,
                        "'Content-Encoding' is '%.80s', but compressed bodies are not supported",
                        headers->content_encoding);
-    bool fits = media_type_of_body(headers->content_type, &req->body_form, &req->body_is_text);
+    bool fits = media_type_of_body(headers->content_type, &req->body_form);
     if (fits && ((req->body_form == BODY_IS_JSON && (takes & TAKES_JSON) != 0) ||
                  (req->body_form == BODY_IS_NDJSON && (takes & TAKES_NDJSON) != 0) ||
                  (req->body_form == BODY_IS_RAW && (takes & TAKES_RAW) != 0)))
         return OK;
     const char *type = headers->content_type == NULL ? "" : headers->content_type;
-    bool is_default = type[0] == '\0' || strcmp(type, "application/x-www-form-urlencoded") == 0;
-    return why_set(
-        why, ERR_UNSUPPORTED_MEDIA, "'Content-Type' is '%.80s', but must be one of%s%s%s, in UTF-8%s", type,
-        (takes & TAKES_JSON) != 0 ? " application/json" : "",
-        (takes & TAKES_NDJSON) != 0 ? " application/x-ndjson" : "",
-        (takes & TAKES_RAW) != 0 ? " application/octet-stream text/* image/* audio/* "
-                                   "video/*"
-                                 : "",
-        is_default && (takes & TAKES_JSON) != 0 ? "; for JSON, add -H 'Content-Type: application/json' to curl" : "");
+    return why_set(why, ERR_UNSUPPORTED_MEDIA,
+                   "'Content-Type' is '%.80s': for JSON in UTF-8, send 'Content-Type: application/json'%s%s", type,
+                   (takes & TAKES_NDJSON) != 0 ? "; for lines of JSON, application/x-ndjson" : "",
+                   (takes & TAKES_RAW) != 0 ? "; if the whole body is the payload, application/octet-stream" : "");
+}
+
+/* A header that promises safety must not be ignored. Reads and PUT can be repeated without a key. */
+static enum err check_conditions(const struct request *req, struct why *why)
+{
+    const struct route *route = req->route;
+    if (strcmp(route->method, "GET") == 0)
+        return OK;
+    if (req->headers.if_match != NULL && !route->takes_if_match)
+        return why_set(
+            why, ERR_BAD_PARAMETER,
+            "this route does not take 'If-Match': it is for sends to one channel, edits, and deletes of ranges");
+    if (req->headers.if_none_match != NULL)
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'If-None-Match' is only for GET; to send only to a new channel, set 'expected_last_seq' to 0");
+    bool is_repeatable = strcmp(route->method, "PUT") == 0 || (route->access & ROLE_READ) != 0;
+    if (req->headers.idempotency_key != NULL && !route->takes_idempotency_key && !is_repeatable)
+        return why_set(why, ERR_BAD_PARAMETER, "this route does not take 'Idempotency-Key'%s",
+                       (route->access & ROLE_WRITE) != 0 ? ": give each message a 'client_msg_no'"
+                                                         : "; a delete of given seqs can be repeated without one");
+    return OK;
 }
 
 enum err request_read_head(struct request *req, const char *method, struct why *why)
@@ -293,14 +309,8 @@ enum err request_read_head(struct request *req, const char *method, struct why *
     req->accepts = media_type_choose(req->headers.accept, req->route->offers, ROUTE_OFFERS_MAX);
     if (req->accepts == MEDIA_NONE)
         return why_set(why, ERR_NOT_ACCEPTABLE, "'Accept' allows none of the media types of this route");
-    bool is_read = strcmp(req->route->method, "GET") == 0;
-    if (req->headers.if_match != NULL && !req->route->takes_if_match && !is_read)
-        return why_set(why, ERR_NOT_SUPPORTED, "this route does not support 'If-Match'");
-    if (req->headers.if_none_match != NULL && !is_read)
-        return why_set(why, ERR_NOT_SUPPORTED,
-                       "'If-None-Match' is only supported for GET; a message can have "
-                       "'expected_last_seq'");
-    return check_body_head(req, why);
+    err = check_conditions(req, why);
+    return err == OK ? check_body_head(req, why) : err;
 }
 
 enum err request_read_body(struct request *req, struct why *why)
@@ -315,10 +325,8 @@ enum err request_read_body(struct request *req, struct why *why)
     }
     /* An empty payload and an NDJSON body without lines are valid. JSON needs a value. */
     enum body_form form;
-    bool is_text;
-    if (req->headers.content_type != NULL && media_type_of_body(req->headers.content_type, &form, &is_text)) {
+    if (req->headers.content_type != NULL && media_type_of_body(req->headers.content_type, &form)) {
         req->body_form = form;
-        req->body_is_text = is_text;
         if ((form == BODY_IS_RAW && (takes & TAKES_RAW) != 0) ||
             (form == BODY_IS_NDJSON && (takes & TAKES_NDJSON) != 0))
             return OK;

@@ -526,8 +526,8 @@ async function drawRules() {
 async function findChannels() {
   drawRules();
   const query = new URLSearchParams({ limit: "100" });
-  if ($("prefix").value) query.set("prefix", $("prefix").value);
-  if ($("type").value) query.set("type", $("type").value);
+  if ($("prefix").value) query.set("channel_prefix", $("prefix").value);
+  if ($("type").value) query.set("channel_type", $("type").value);
   try {
     const found = await read("/v1/channels?" + query);
     fill("channel-list", found.channels.length === 0 ? empty(query.size > 1 ? "No matching channels." : "There are no channels yet.") :

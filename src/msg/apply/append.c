@@ -13,7 +13,8 @@
  *      This comes first so that a retry has the same result, whatever condition it carries. If it names a new seq,
  *      this applies only if the first message is deleted or edited, and not older: a history can have a client_msg_no twice.
  *   2. USER_BLOCKED if its user may not send (users.c). An imported message becomes a hole instead.
- *   3. SEQ_MISMATCH if the last seq before its part is not the expected one, or the channel had another number
+ *   3. CHANNEL_EMPTY if its part expects a message in the channel, and there is none.
+ *      SEQ_MISMATCH if the last seq before its part is not the expected one, or the channel had another number
  *      of deletes, or the message names a seq that is not the next one.
  *   4. TIMESTAMP_TOO_EARLY or TIMESTAMP_IN_FUTURE if it has such an original time. With an import mark and no seq, a time
  *      that is too early becomes that of the last message.
@@ -38,7 +39,7 @@
 struct plan_part {
     struct head *head;
     uint64_t seq_base;                /* if the channel has used no seq, it begins above this one */
-    bool mismatch;                    /* what the part expects of the channel does not hold */
+    enum err mismatch;                /* not OK: what the part expects of the channel does not hold */
     struct msg_append_result refusal; /* see original_is_settled */
 };
 
@@ -262,7 +263,7 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
     if (original_mark_refuses(part->head, is_forgotten(slot, part), original, entry->command->time_ms, result))
         return;
     struct dedup_hit *hit = is_named(message) ? &plan->hits[position] : NULL;
-    if (hit != NULL && !(part->mismatch && MUTANT(condition_first))) {
+    if (hit != NULL && !(part->mismatch != OK && MUTANT(condition_first))) {
         if (!hit->found && plan->named_count > 1) /* the same client_msg_no may be earlier in this command */
             dedup_find_fresh(msg, message, hit);
         if (hit->found && original_is_new(original, hit)) {
@@ -280,8 +281,8 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
         result->err = ERR_USER_BLOCKED;
         return;
     }
-    if (part->mismatch) {
-        result->err = ERR_SEQ_MISMATCH;
+    if (part->mismatch != OK) {
+        result->err = part->mismatch;
         return;
     }
     if (judge_original(entry, plan, part, original, position, part->head->last_timestamp_ms) != OK)
@@ -304,10 +305,14 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
     }
 }
 
-static bool is_mismatch(const struct command_part *part, const struct head *head)
+static enum err check_conditions(const struct command_part *part, const struct head *head)
 {
-    return (part->has_expected_last_seq && part->expected_last_seq != head->last_seq) ||
-           (part->has_expected_delete_version && part->expected_delete_version != head->row.delete_version);
+    uint64_t deleted_count = MUTANT(deleted_message_counts) ? 0 : head->row.deleted_count;
+    if (part->expects_message && head->last_seq == deleted_count)
+        return ERR_CHANNEL_EMPTY;
+    bool is_changed = (part->has_expected_last_seq && part->expected_last_seq != head->last_seq) ||
+                      (part->has_expected_delete_version && part->expected_delete_version != head->row.delete_version);
+    return is_changed ? ERR_SEQ_MISMATCH : OK;
 }
 
 static void settle(struct msg *msg, struct slot *slot, const struct entry *entry, const struct plan *plan)
@@ -317,7 +322,7 @@ static void settle(struct msg *msg, struct slot *slot, const struct entry *entry
     for (uint32_t p = 0; p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
         struct plan_part *planned = &plan->parts[p];
-        planned->mismatch = is_mismatch(part, planned->head);
+        planned->mismatch = check_conditions(part, planned->head);
         struct head *head = planned->head;
         bool has_new_mark = false;
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
@@ -355,7 +360,7 @@ static bool judge_atomic(const struct slot *slot, const struct entry *entry, con
     for (uint32_t p = 0; p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
         const struct head *head = plan->parts[p].head;
-        bool mismatch = is_mismatch(part, head);
+        enum err mismatch = check_conditions(part, head);
         uint64_t last_ms = head->last_timestamp_ms;
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
             const struct message_body *message = &part->messages[m];
@@ -365,8 +370,7 @@ static bool judge_atomic(const struct slot *slot, const struct entry *entry, con
             enum err err = reused                                     ? ERR_CLIENT_MSG_NO_REUSED
                            : known                                    ? OK
                            : user_is_blocked(slot, message->from_uid) ? ERR_USER_BLOCKED
-                           : mismatch                                 ? ERR_SEQ_MISMATCH
-                                                                      : OK;
+                                                                      : mismatch;
             plan->results[position].err = err;
             if (err == OK && !known)
                 err = judge_original(entry, plan, &plan->parts[p], original_of(part, m), position, last_ms);
@@ -394,12 +398,14 @@ static void fail_atomic(uint32_t slot, const struct plan *plan)
     }
 }
 
-static void set_last_seqs(const struct command_append *append, const struct plan *plan)
+static void set_channel_states(const struct command_append *append, const struct plan *plan)
 {
     uint32_t position = 0;
     for (uint32_t p = 0; p < append->parts_count; p++)
-        for (uint32_t m = 0; m < append->parts[p].messages_count; m++)
-            plan->results[position++].last_seq = plan->parts[p].head->last_seq;
+        for (uint32_t m = 0; m < append->parts[p].messages_count; m++, position++) {
+            plan->results[position].last_seq = plan->parts[p].head->last_seq;
+            plan->results[position].delete_version = plan->parts[p].head->row.delete_version;
+        }
 }
 
 /* Marks payloads in the Raft log to which no delete will lead. A duplicate of a stored text is purged with that text. */
@@ -439,7 +445,7 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
     map_free(plan.tails, NULL);
     mark_unstored(msg, slot->id, entry, &plan);
     if (entry->result != NULL) {
-        set_last_seqs(append, &plan);
+        set_channel_states(append, &plan);
         entry->result->appends = plan.results;
         entry->result->appends_count = plan.messages_count;
     }

@@ -524,6 +524,8 @@ static enum err count_channels(struct view *view, const struct msg_rules_query *
     enum err err = OK;
     for (uint32_t rows = 1; err == OK && ret->next.id.len == 0 && store_iter_next(iter); rows++) {
         struct channel channel = store_iter_channel(iter);
+        if (query->is_one_channel && channel.id.len > query->rule.channel_prefix.len)
+            break; /* that channel comes before all others with the prefix */
         err = view_load_row(view, channel, store_iter_channel_row(iter), why);
         if (err == OK)
             err = count_channel(view, query, ret, why);

@@ -30,7 +30,7 @@ def fill(context, cluster, node):
     def press(logs):
         while len(faults.files_of(node.data_dir, LOGS)) < logs:
             status, _, _ = node.get("/v1/channels/2/bulk/messages", method="POST", body="A" * 600000,
-                                    headers={"Content-Type": "text/plain"})
+                                    headers={"Content-Type": "application/octet-stream"})
             expect(status == 201, f"a large send returned {status}")
     send(CHANNEL, 40)
     press(2)

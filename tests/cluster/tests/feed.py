@@ -9,7 +9,7 @@ import random
 import threading
 import time
 
-from lib import rescue
+from lib import JSON, rescue
 from lib.client import channel_path
 from lib.context import Failure, expect, wait_until
 from lib.feed import Copy
@@ -22,7 +22,7 @@ SLOTS = 8
 
 
 def send(node, channel, text):
-    wait_until(lambda: node.get(channel_path(channel) + "/messages", 15, "POST", text, {"Content-Type": "text/plain"})[0] == 201,
+    wait_until(lambda: node.get(channel_path(channel) + "/messages", 15, "POST", json.dumps({"payload": text}), JSON)[0] == 201,
                60, f"a send to {channel}")
 
 

@@ -54,6 +54,7 @@ struct node {
     struct fake_job *user_jobs;  /* likewise */
     uint64_t log_index, commands, refused_early;
     uint64_t started; /* calls */
+    uint64_t listed;  /* channels */
     enum err fails[NODE_CALL_KINDS], slot_fails[FAKE_SLOTS], refuses;
     node_id fail_leader;
     struct consumer_state consumer; /* without a name: none */
@@ -95,7 +96,7 @@ static struct fake_channel *get_or_make(struct node *node, struct channel channe
     found = alloc_zero(sizeof(*found));
     arena_init(&found->arena);
     ranges_init(&found->deleted);
-    found->name = (struct channel){channel.type, arena_copy(&found->arena, channel.id)};
+    found->name = (struct channel){channel.type, arena_copy(&node->arena, channel.id)};
     map_put(node->channels, key_of(channel, text), found);
     found->next = node->newest_channel;
     node->newest_channel = found;
@@ -678,6 +679,7 @@ static enum err list_channels(struct node *node, const struct msg_channels_query
     for (struct fake_channel *at = node->newest_channel; at != NULL; at = at->next)
         if (is_wanted(query, at))
             fill_channel(node, at, arena, &found[ret->count++]);
+    node->listed += MIN(ret->count, query->limit);
     mutex_unlock(&node->lock);
     qsort(found, ret->count, sizeof(*found), compare_channels);
     ret->more = ret->count > query->limit;
@@ -685,6 +687,22 @@ static enum err list_channels(struct node *node, const struct msg_channels_query
         ret->count = query->limit;
     ret->channels = found;
     return OK;
+}
+
+void fake_node_add_channel(struct node *node, struct channel channel)
+{
+    mutex_lock(&node->lock);
+    get_or_make(node, channel);
+    mutex_unlock(&node->lock);
+}
+
+uint64_t fake_node_take_listed(struct node *node)
+{
+    mutex_lock(&node->lock);
+    uint64_t ret = node->listed;
+    node->listed = 0;
+    mutex_unlock(&node->lock);
+    return ret;
 }
 
 static enum err list_deletes(struct node *node, const struct msg_deletes_query *query, struct arena *arena,

@@ -41,8 +41,10 @@ void fake_node_read_elsewhere(struct node *node, node_id id);
 /* Sets the only consumer, which no command changes. Its strings and indexes are borrowed. */
 void fake_node_set_consumer(struct node *node, const struct consumer_state *consumer);
 void fake_node_set_replaying(struct node *node, uint32_t slots);
-void fake_node_set_full(struct node *node, uint32_t slots); /* refuse appends */
-uint64_t fake_node_started(struct node *node);              /* number of calls, also those in progress */
-uint64_t fake_node_commands(struct node *node);             /* number of commands that were applied */
+void fake_node_set_full(struct node *node, uint32_t slots);            /* refuse appends */
+uint64_t fake_node_started(struct node *node);                         /* number of calls, also those in progress */
+uint64_t fake_node_commands(struct node *node);                        /* number of commands that were applied */
+void fake_node_add_channel(struct node *node, struct channel channel); /* without messages */
+uint64_t fake_node_take_listed(struct node *node); /* channels that lists have read since the last call */
 
 #endif

@@ -236,7 +236,7 @@ static int ask_from(const char *source, const char *method, const char *target, 
 {
     struct client client;
     client_open_from(&client, http_address(http), source);
-    int status = client_ask(&client, method, target, "Content-Type: text/plain\r\n", body);
+    int status = client_ask(&client, method, target, "Content-Type: application/octet-stream\r\n", body);
     client_close(&client);
     return status;
 }
@@ -268,7 +268,7 @@ START_TEST(one_address_leaves_connections)
 END_TEST
 
 /* ---- bytes in memory ----------------------------------------------------------------------------- */
-static const char announcement[] = "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\n"
+static const char announcement[] = "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\nContent-Type: application/octet-stream\r\n"
                                    "Content-Length: 60000\r\n\r\n";
 
 /* Bytes that were announced but not sent use no memory. */
@@ -288,7 +288,7 @@ START_TEST(announced_bodies_hold_nothing)
     }
     unit_wait_for(count_requests() == COUNT);
     client_open(&other, http_address(http));
-    ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 201);
+    ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: application/octet-stream\r\n", body), 201);
     for (int i = 0; i < COUNT; i++)
         client_close(&silent[i]);
     client_close(&other);
@@ -337,11 +337,11 @@ START_TEST(memory_for_bodies_is_limited)
     client_send(&holding, body, 50000);
     client_send(&holding, body, 9000);
     unit_wait_for(http->shared.inflight_bytes >= 59000);
-    ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 503);
+    ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: application/octet-stream\r\n", body), 503);
     ck_assert(client_has(&other, "\"code\":\"busy\""));
     ck_assert(client_has(&other, "Retry-After: 1\r\n"));
     ck_assert(client_has(&other, "of the 100000 bytes allowed by 'http.max_inflight_bytes'"));
-    send_text(&chunked, "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\n"
+    send_text(&chunked, "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\nContent-Type: application/octet-stream\r\n"
                         "Transfer-Encoding: chunked\r\n\r\nc350\r\n");
     client_send(&chunked, body, 50000);
     send_text(&chunked, "\r\n0\r\n\r\n");
@@ -354,7 +354,7 @@ START_TEST(memory_for_bodies_is_limited)
     client_close(&holding);
     unit_wait_for(http->shared.inflight_bytes == 0);
     for (int i = 0; i < 10; i++)
-        ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 201);
+        ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: application/octet-stream\r\n", body), 201);
     ck_assert_int_eq(client_ask(&other, "GET", "/metrics", NULL, NULL), 200);
     ck_assert(client_has(&other, "\nlethe_http_inflight_bytes 0\n"));
     client_close(&other);
@@ -379,7 +379,7 @@ START_TEST(memory_for_replies_is_limited)
     start();
     client_open(other, http_address(http));
     for (int i = 0; i < COUNT; i++)
-        ck_assert_int_eq(client_ask(other, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 201);
+        ck_assert_int_eq(client_ask(other, "POST", MESSAGES, "Content-Type: application/octet-stream\r\n", body), 201);
     for (int i = 0; i < READERS; i++) {
         client_open(&lazy[i], http_address(http));
         setsockopt(lazy[i].fd, SOL_SOCKET, SO_RCVBUF, &small, sizeof(small));
@@ -457,19 +457,19 @@ START_TEST(request_limits_can_change)
     set_options();
     start();
     client_open(&client, http_address(http));
-    ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 201);
+    ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, "Content-Type: application/octet-stream\r\n", body), 201);
     options.max_message_bytes = 1000;
     http_tune(http, &options);
-    ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 413);
+    ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, "Content-Type: application/octet-stream\r\n", body), 413);
     ck_assert(client_has(&client, "'http.max_message_bytes' is 1000"));
     options.max_body_bytes = 2000;
     http_tune(http, &options);
-    ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 413);
+    ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, "Content-Type: application/octet-stream\r\n", body), 413);
     ck_assert(client_has(&client, "'http.max_body_bytes' is 2000"));
     http_options_init(&options);
     options.max_inflight_bytes = options.max_body_bytes;
     http_tune(http, &options);
-    ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 201);
+    ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, "Content-Type: application/octet-stream\r\n", body), 201);
     client_close(&client);
     stop();
 }

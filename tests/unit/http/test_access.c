@@ -217,7 +217,7 @@ START_TEST(roles_are_limited_to_channels)
         {"GET", "/v1/channels/1/room-1", NULL, false},
         {"GET", "/v1/channels/2/x/messages", NULL, false},
         {"DELETE", "/v1/channels/2/x", NULL, false},
-        {"GET", "/v1/channels?prefix=room-", NULL, false},
+        {"GET", "/v1/channels?channel_prefix=room-", NULL, false},
         {"GET", "/v1/deletes?channel_type=2&channel_id=room-1", NULL, true},
         {"GET", "/v1/deletes?channel_type=2&channel_id=x", NULL, false},
         {"GET", "/v1/slots", NULL, true},
@@ -377,8 +377,9 @@ static int ask_with(const char *method, const char *target, const char *headers)
 {
     char text[1000];
     const char *body = strcmp(method, "POST") == 0 ? "x" : "";
-    int len = snprintf(text, sizeof(text), "%s %s HTTP/1.1\r\n%s\r\nContent-Length: %zu\r\n%s\r\n%s", method, target,
-                       headers, strlen(body), body[0] == '\0' ? "" : "Content-Type: text/plain\r\n", body);
+    int len =
+        snprintf(text, sizeof(text), "%s %s HTTP/1.1\r\n%s\r\nContent-Length: %zu\r\n%s\r\n%s", method, target, headers,
+                 strlen(body), body[0] == '\0' ? "" : "Content-Type: application/octet-stream\r\n", body);
     client_close(&client);
     client_open(&client, http_address(http));
     client_send(&client, text, (size_t)len);

@@ -37,29 +37,24 @@ START_TEST(recognises_bodies)
         const char *type;
         bool ok;
         enum body_form form;
-        bool is_text;
-    } rows[] = {{NULL, false, BODY_IS_JSON, false},
-                {"application/json", true, BODY_IS_JSON, false},
-                {"application/json; charset=UTF-8", true, BODY_IS_JSON, false},
-                {"application/json;charset=\"utf-8\"", true, BODY_IS_JSON, false},
-                {"application/json; charset=latin1", false, BODY_IS_JSON, false},
-                {"application/x-ndjson", true, BODY_IS_NDJSON, false},
-                {"application/octet-stream", true, BODY_IS_RAW, false},
-                {"text/plain; charset=latin1", true, BODY_IS_RAW, true},
-                {"image/png", true, BODY_IS_RAW, false},
-                {"video/mp4", true, BODY_IS_RAW, false},
-                {"application/x-www-form-urlencoded", false, BODY_IS_JSON, false},
-                {"multipart/form-data; boundary=x", false, BODY_IS_JSON, false},
-                {"application/xml", false, BODY_IS_JSON, false},
-                {"", false, BODY_IS_JSON, false}};
+    } rows[] = {{NULL, false, BODY_IS_JSON},
+                {"application/json", true, BODY_IS_JSON},
+                {"application/json; charset=UTF-8", true, BODY_IS_JSON},
+                {"application/json;charset=\"utf-8\"", true, BODY_IS_JSON},
+                {"application/json; charset=latin1", false, BODY_IS_JSON},
+                {"application/x-ndjson", true, BODY_IS_NDJSON},
+                {"application/octet-stream", true, BODY_IS_RAW},
+                {"text/plain; charset=UTF-8", false, BODY_IS_RAW},
+                {"image/png", false, BODY_IS_RAW},
+                {"application/x-www-form-urlencoded", false, BODY_IS_JSON},
+                {"multipart/form-data; boundary=x", false, BODY_IS_JSON},
+                {"application/xml", false, BODY_IS_JSON},
+                {"", false, BODY_IS_JSON}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         enum body_form form = BODY_IS_EMPTY;
-        bool is_text = false;
-        ck_assert_msg(media_type_of_body(rows[i].type, &form, &is_text) == rows[i].ok, "%s", rows[i].type);
-        if (rows[i].ok) {
+        ck_assert_msg(media_type_of_body(rows[i].type, &form) == rows[i].ok, "%s", rows[i].type);
+        if (rows[i].ok)
             ck_assert_int_eq(form, rows[i].form);
-            ck_assert_int_eq(is_text, rows[i].is_text);
-        }
     }
 }
 END_TEST

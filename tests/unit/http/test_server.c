@@ -282,7 +282,7 @@ START_TEST(checks_conditions)
     ck_assert_int_eq(ask("POST", MESSAGES, JSON "If-Match: \"1-0\"\r\n", "{\"payload\":\"\"}"), 201);
     ck_assert_int_eq(ask("DELETE", "/v1/channels/2/room", "If-Match: \"1-0\"\r\n", NULL), 412);
     ck_assert_int_eq(ask("DELETE", "/v1/channels/2/room", "If-Match: \"2-0\"\r\n", NULL), 200);
-    ck_assert_int_eq(ask("POST", MESSAGES ":batch", JSON "If-Match: \"2-1\"\r\n", "{\"messages\":[]}"), 501);
+    ck_assert_int_eq(ask("POST", MESSAGES ":batch", JSON "If-Match: \"2-1\"\r\n", "{\"messages\":[]}"), 400);
     ck_assert_int_eq(ask("GET", MESSAGES "?min_index=99", NULL, NULL), 503);
     stop();
 }
@@ -380,13 +380,13 @@ START_TEST(admin_requests)
     ck_assert_int_eq(post("/v1/admin/slots/3/compact-log", "{\"through_index\":0}"), 400);
     ck_assert_int_eq(post("/v1/admin/delete-log/collect", "{\"slot\":2,\"force_floor\":true}"), 200);
     ck_assert_str_eq(client.body, "{\"items\":[{\"slot\":2,\"floor_before\":1,\"floor_after\":1,"
-                                  "\"removed\":1,\"held_by\":[]}],\"failed\":[]}");
+                                  "\"removed\":1,\"held_by\":[]}],\"failed\":[]}\n");
     ck_assert_int_eq(ask("POST", "/v1/admin/delete-log/collect", NULL, NULL), 200);
     ck_assert(client_has(&client, "\"held_by\":[2]},{\"slot\":15,"));
     ck_assert_int_eq(post("/v1/admin/delete-log/collect", "{\"slot\":16}"), 400);
     ck_assert_int_eq(post("/v1/admin/delete-log/collect", "{\"force_floor\":\"yes\"}"), 400);
     ck_assert_int_eq(post("/v1/admin/slots/3/full-sync", "{\"node\":2}"), 202);
-    ck_assert_str_eq(client.body, "{\"slot\":3,\"node\":2,\"accepted\":true}");
+    ck_assert_str_eq(client.body, "{\"slot\":3,\"node\":2,\"accepted\":true}\n");
     ck_assert_int_eq(post("/v1/admin/slots/3/full-sync", "{}"), 400);
     stop();
 }
@@ -397,11 +397,11 @@ START_TEST(lists_jobs)
     start();
     fake_node_fail(node, NODE_CALL_PLACEMENT, ERR_NO_LEADER, 0);
     ck_assert_int_eq(ask("GET", "/v1/jobs", NULL, NULL), 200);
-    ck_assert_str_eq(client.body, "{\"jobs\":[],\"more\":false,\"unknown\":\"told to fail\"}");
+    ck_assert_str_eq(client.body, "{\"jobs\":[],\"more\":false,\"unknown\":\"told to fail\"}\n");
     ck_assert_int_eq(post("/v1/admin/checks", "{\"slot\":16}"), 404);
     ck_assert_int_eq(post("/v1/admin/checks", "{\"slot\":1.5}"), 400);
     ck_assert_int_eq(post("/v1/admin/checks", "{}"), 202);
-    ck_assert_str_eq(client.body, "{\"id\":\"1-7-1\"}");
+    ck_assert_str_eq(client.body, "{\"id\":\"1-7-1\"}\n");
     ck_assert(client_has(&client, "Location: /v1/jobs/1-7-1\r\n"));
     ck_assert_int_eq(post("/v1/admin/checks", "{}"), 409);
     ck_assert(client_has(&client, "1-7-1"));
@@ -434,10 +434,10 @@ START_TEST(jobs_of_other_nodes)
     ck_assert_int_eq(post("/v1/jobs/3-1-1:cancel", ""), 200);
     ck_assert(client_has(&client, "\"state\":\"cancelled\""));
     ck_assert_int_eq(post("/v1/admin/compactions", "{\"node\":3,\"family\":\"messages\"}"), 202);
-    ck_assert_str_eq(client.body, "{\"id\":\"3-1-1\"}");
+    ck_assert_str_eq(client.body, "{\"id\":\"3-1-1\"}\n");
     ck_assert(client_has(&client, "Location: /v1/jobs/3-1-1\r\n"));
     ck_assert_int_eq(post("/v1/admin/compactions", "{\"node\":1}"), 202);
-    ck_assert_str_eq(client.body, "{\"id\":\"1-7-1\"}");
+    ck_assert_str_eq(client.body, "{\"id\":\"1-7-1\"}\n");
     ck_assert_int_eq(post("/v1/admin/compactions", "{\"node\":0}"), 400);
     ck_assert_int_eq(post("/v1/admin/compactions", "{\"node\":\"all\"}"), 400);
     fake_node_fail(node, NODE_CALL_JOB, ERR_BUSY, 0);
@@ -458,7 +458,7 @@ START_TEST(operations_on_nodes)
                      "\"feature_level\":4,\"slots\":{\"total\":4,"
                      "\"settled\":2},\"nodes\":[{\"id\":7,\"name\":\"seven\",\"state\":\"draining\",\"learner\":false,"
                      "\"zone\":\"rack-1\",\"slots_before\":4,\"slots_after\":3}],\"moves\":[{"
-                     "\"slot\":2,\"from\":[7],\"to\":[8]}]}");
+                     "\"slot\":2,\"from\":[7],\"to\":[8]}]}\n");
     ck_assert_int_eq(post("/v1/admin/nodes", "{\"name\":\"7\",\"address\":\"h:1\",\"dry_run\":true}"), 200);
     static const char *const bad[] = {"{\"address\":\"h:1\"}",
                                       "{\"name\":\"7\"}",
@@ -542,7 +542,7 @@ START_TEST(returns_the_configuration)
     ck_assert_str_eq(client.body, "{\"values\":[{\"key\":\"node.name\",\"value\":\"1\",\"source\":"
                                   "\"flag\",\"reloadable\":true},{\"key\":"
                                   "\"auth.tokens_file\",\"value\":\"hidden\","
-                                  "\"source\":\"file\",\"reloadable\":false}]}");
+                                  "\"source\":\"file\",\"reloadable\":false}]}\n");
     stop();
 }
 END_TEST
@@ -660,12 +660,12 @@ START_TEST(large_bodies)
     start();
     /* The body is refused because of its length. The client can send all of it and still read the
      * reply. */
-    ck_assert_int_eq(ask("POST", MESSAGES, "Content-Type: text/plain\r\n", body), 413);
+    ck_assert_int_eq(ask("POST", MESSAGES, "Content-Type: application/octet-stream\r\n", body), 413);
     ck_assert(client_has(&client, "'http.max_body_bytes' is 8388608"));
     ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
     /* In chunks, the length is not known in advance. */
     snprintf(head, sizeof(head),
-             "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\n"
+             "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\nContent-Type: application/octet-stream\r\n"
              "Transfer-Encoding: chunked\r\n\r\n%zx\r\n",
              len);
     client_send(&client, head, strlen(head));
@@ -676,10 +676,10 @@ START_TEST(large_bodies)
     client_close(&client);
     client_open(&client, http_address(http));
     body[1024 * 1024 + 1] = '\0';
-    ck_assert_int_eq(ask("POST", MESSAGES, "Content-Type: text/plain\r\n", body), 413);
+    ck_assert_int_eq(ask("POST", MESSAGES, "Content-Type: application/octet-stream\r\n", body), 413);
     ck_assert(client_has(&client, "'http.max_message_bytes' is 1048576"));
     body[1024 * 1024] = '\0';
-    ck_assert_int_eq(ask("POST", MESSAGES, "Content-Type: text/plain\r\n", body), 201);
+    ck_assert_int_eq(ask("POST", MESSAGES, "Content-Type: application/octet-stream\r\n", body), 201);
     free(body);
     stop();
 }
@@ -797,7 +797,7 @@ START_TEST(contradictory_headers)
 {
     static const char body[] = "{\"payload\":\"\"}";
     start();
-    ck_assert_int_eq(ask("POST", MESSAGES, JSON "Content-Type: text/plain\r\n", body), 400);
+    ck_assert_int_eq(ask("POST", MESSAGES, JSON "Content-Type: application/octet-stream\r\n", body), 400);
     ck_assert(client_has(&client, "'Content-Type' must not be repeated"));
     ck_assert_int_eq(ask("POST", MESSAGES, JSON JSON, body), 400);
     ck_assert_int_eq(ask("POST", MESSAGES, JSON "Content-Encoding: gzip\r\n", body), 415);
@@ -874,6 +874,35 @@ START_TEST(refuses_bad_options)
 }
 END_TEST
 
+/* Returns how many channels the list has read. Its page must have these two, and the second must be the last one. */
+static uint64_t cost_of_list(const char *query, const char *first, const char *last)
+{
+    char text[128];
+    snprintf(text, sizeof(text), "/v1/channels?%s", query);
+    ck_assert_int_eq(ask("GET", text, NULL, NULL), 200);
+    snprintf(text, sizeof(text), "{\"channels\":[{\"channel_type\":2,\"channel_id\":\"%s\"", first);
+    ck_assert_msg(client_has(&client, text), "%.200s", client.body);
+    const char *at = strstr(client.body, last);
+    ck_assert(at != NULL && strstr(at, "channel_id") == NULL);
+    return fake_node_take_listed(node);
+}
+
+START_TEST(lists_do_not_read_the_whole_store)
+{
+    start();
+    for (unsigned i = 0; i < 100000; i++) {
+        char id[16];
+        snprintf(id, sizeof(id), "c%05u", i);
+        fake_node_add_channel(node, (struct channel){2, bytes_of_string(id)});
+    }
+    ck_assert_uint_le(cost_of_list("limit=100", "c00000", "c00099"), 700);
+    ck_assert_uint_eq(cost_of_list("channel_prefix=c777&order=recent&limit=10", "c77700", "c77709"), 100);
+    fake_node_read_elsewhere(node, 2);
+    ck_assert_uint_le(cost_of_list("channel_prefix=c5&limit=100", "c50000", "c50099"), 700);
+    stop();
+}
+END_TEST
+
 static const TTest *const *all_tests(size_t *ret_count)
 {
     static const TTest *tests[40];
@@ -887,6 +916,7 @@ static const TTest *const *all_tests(size_t *ret_count)
                                  redirects_on_request,
                                  slots_show_the_leaders_view,
                                  checks_conditions,
+                                 lists_do_not_read_the_whole_store,
                                  delete_status_waits_for_replicas,
                                  balances_leaders,
                                  admin_requests,

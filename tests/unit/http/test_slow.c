@@ -85,7 +85,8 @@ END_TEST
 
 START_TEST(slow_body)
 {
-    drip("POST /v1/channels/1/a/messages HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\nContent-Length: "
+    drip("POST /v1/channels/1/a/messages HTTP/1.1\r\nHost: x\r\nContent-Type: "
+         "application/octet-stream\r\nContent-Length: "
          "900\r\n\r\n");
 }
 END_TEST
@@ -102,7 +103,7 @@ static int send_steadily(uint32_t max_connections)
     client_open(&client, http_address(http));
     int len = snprintf(head, sizeof(head),
                        "POST /v1/channels/1/a/messages HTTP/1.1\r\nHost: x\r\n"
-                       "Content-Type: text/plain\r\nContent-Length: %d\r\n\r\n",
+                       "Content-Type: application/octet-stream\r\nContent-Length: %d\r\n\r\n",
                        PARTS * PART);
     client_send(&client, head, (size_t)len);
     struct pollfd poller = {.fd = client.fd, .events = POLLIN};
@@ -229,7 +230,8 @@ START_TEST(unread_tail)
     start_with(60000, 4000, 4); /* two readers at most */
     client_open(&client, http_address(http));
     for (int i = 0; i < COUNT; i++)
-        ck_assert_int_eq(client_ask(&client, "POST", "/v1/channels/1/a/messages", "Content-Type: text/plain\r\n", body),
+        ck_assert_int_eq(client_ask(&client, "POST", "/v1/channels/1/a/messages",
+                                    "Content-Type: application/octet-stream\r\n", body),
                          201);
     client_close(&client);
     client_open(&client, http_address(http));
@@ -248,8 +250,9 @@ START_TEST(unread_tail)
     wait_for_readers(1, 60000); /* meanwhile, the first tail is quiet for longer than `reply_timeout` */
     struct client sender;
     client_open(&sender, http_address(http));
-    ck_assert_int_eq(client_ask(&sender, "POST", "/v1/channels/1/a/messages", "Content-Type: text/plain\r\n", "new"),
-                     201);
+    ck_assert_int_eq(
+        client_ask(&sender, "POST", "/v1/channels/1/a/messages", "Content-Type: application/octet-stream\r\n", "new"),
+        201);
     client_close(&sender);
     ck_assert_int_gt(client_receive(&client, chunk, sizeof(chunk), 60000), 0);
     got = 0;
@@ -329,7 +332,8 @@ START_TEST(long_work)
     static const char sync[] = "{\"login_uid\":\"u\",\"channel_id\":\"a\",\"channel_type\":1}";
     char large[HTTP_LONG_BODY_BYTES + 100];
     start(30000, 100);
-    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/a/messages", "Content-Type: text/plain\r\n", "x"), 201);
+    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/a/messages", "Content-Type: application/octet-stream\r\n", "x"),
+                     201);
     (void)snprintf(large, sizeof(large), "%-*s", HTTP_LONG_BODY_BYTES + 1, sync);
     work_beside("POST", "/channel/messagesync", large);
     work_beside("GET", "/v1/channels/1/a/messages?limit=1000", "");
@@ -342,7 +346,8 @@ END_TEST
 START_TEST(event_loops_do_not_wait_for_the_disk)
 {
     start(30000, 100);
-    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/a/messages", "Content-Type: text/plain\r\n", "x"), 201);
+    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/a/messages", "Content-Type: application/octet-stream\r\n", "x"),
+                     201);
     work_beside("GET", "/v1/channels/1/a/messages?limit=1", "");
     work_beside("GET", "/v1/channels/1/a/messages/1", "");
     work_beside("GET", "/v1/channels/1/a", "");
@@ -369,7 +374,8 @@ START_TEST(reads_wait_for_the_disk_at_the_same_time)
     }
     wait_for_held(ARRAY_LEN(clients));
     (void)snprintf(large, sizeof(large), "%-*s", HTTP_LONG_BODY_BYTES + 1, "x");
-    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/b/messages", "Content-Type: text/plain\r\n", large), 201);
+    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/b/messages", "Content-Type: application/octet-stream\r\n", large),
+                     201);
     fake_node_hold(node, false);
     for (size_t i = 0; i < ARRAY_LEN(clients); i++) {
         ck_assert(client_read(&clients[i], 30000));
@@ -447,7 +453,8 @@ START_TEST(a_request_that_has_written_is_not_refused)
     struct client clients[HTTP_READ_THREADS], writer;
     unit_clock_stop();
     start(3600000, 100);
-    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/b/messages", "Content-Type: text/plain\r\n", "x"), 201);
+    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/b/messages", "Content-Type: application/octet-stream\r\n", "x"),
+                     201);
     fake_node_stall_command();
     client_open(&writer, http_address(http));
     client_send(&writer, request, sizeof(request) - 1);
@@ -473,7 +480,8 @@ START_TEST(pending_deletes_are_left_out_while_they_are_unknown)
     struct client client;
     start(3600000, 100);
     for (int i = 0; i < 2; i++)
-        ck_assert_int_eq(ask_once("POST", "/v1/channels/1/b/messages", "Content-Type: text/plain\r\n", "x"), 201);
+        ck_assert_int_eq(
+            ask_once("POST", "/v1/channels/1/b/messages", "Content-Type: application/octet-stream\r\n", "x"), 201);
     fake_node_set_follower(node, 1);
     fake_node_set_slow(node, true);
     client_open(&client, http_address(http));
@@ -504,12 +512,14 @@ START_TEST(a_waiting_tail_leaves_its_loop_to_read_the_disk)
     static const char request[] = "GET /v1/channels/1/a/messages:tail?after_seq=0 HTTP/1.1\r\nHost: x\r\n\r\n";
     struct client client;
     start(30000, 100);
-    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/a/messages", "Content-Type: text/plain\r\n", "first"), 201);
+    ck_assert_int_eq(
+        ask_once("POST", "/v1/channels/1/a/messages", "Content-Type: application/octet-stream\r\n", "first"), 201);
     client_open(&client, http_address(http));
     client_send(&client, request, sizeof(request) - 1);
     receive_text(&client, "first");
     fake_node_hold(node, true);
-    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/a/messages", "Content-Type: text/plain\r\n", "second"), 201);
+    ck_assert_int_eq(
+        ask_once("POST", "/v1/channels/1/a/messages", "Content-Type: application/octet-stream\r\n", "second"), 201);
     wait_for_held(1);
     ck_assert_int_eq(ask_once("GET", "/livez", NULL, NULL), 200);
     fake_node_hold(node, false);

@@ -70,7 +70,7 @@ START_TEST(counts)
         continue;
     ck_assert_int_eq(ask("GET", ANN), 200);
     ck_assert_str_eq(client.body, "{\"from_uid\":\"" UID "\",\"messages\":15,\"channels\":5,"
-                                  "\"bytes\":30,\"blocked\":false}");
+                                  "\"bytes\":30,\"blocked\":false}\n");
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         char target[128];
         snprintf(target, sizeof(target), "%s/messages%s", ANN, rows[i].target);
@@ -144,7 +144,7 @@ START_TEST(begins_a_job_in_all_slots)
     ck_assert_int_eq(ask("GET", ANN), 200);
     ck_assert(client_has(&client, "\"blocked\":true"));
     ck_assert_int_eq(ask("DELETE", ANN "/block"), 200);
-    ck_assert_str_eq(client.body, "{\"from_uid\":\"" UID "\",\"blocked\":false}");
+    ck_assert_str_eq(client.body, "{\"from_uid\":\"" UID "\",\"blocked\":false}\n");
     ck_assert_int_eq(ask("GET", ANN), 200);
     ck_assert(client_has(&client, "\"blocked\":false"));
     snprintf(cancel, sizeof(cancel), "%s:cancel", job);

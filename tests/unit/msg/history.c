@@ -50,6 +50,7 @@ static struct command_part random_part(struct history *history, const struct mod
         part.has_expected_delete_version = channel->last_seq % 2 == 0;
         part.expected_delete_version = channel->delete_version + (drawn == 1);
     }
+    part.expects_message = (count + channel->delete_version) % 4 == 3;
     return part;
 }
 

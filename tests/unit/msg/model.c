@@ -116,10 +116,21 @@ static bool is_reused(const struct model_channel *channel, const struct model_de
     return !channel->messages[dedup->seq - 1].deleted && !bytes_is_equal(dedup->payload, message->payload);
 }
 
-static bool is_mismatch(const struct command_part *part, const struct model_channel *channel)
+static uint64_t first_visible(const struct model_channel *channel)
 {
-    return (part->has_expected_last_seq && part->expected_last_seq != channel->last_seq) ||
-           (part->has_expected_delete_version && part->expected_delete_version != channel->delete_version);
+    for (uint64_t seq = 1; seq <= channel->last_seq; seq++)
+        if (!channel->messages[seq - 1].deleted)
+            return seq;
+    return 0;
+}
+
+static enum err check_conditions(const struct command_part *part, const struct model_channel *channel)
+{
+    if (part->expects_message && first_visible(channel) == 0)
+        return ERR_CHANNEL_EMPTY;
+    bool is_changed = (part->has_expected_last_seq && part->expected_last_seq != channel->last_seq) ||
+                      (part->has_expected_delete_version && part->expected_delete_version != channel->delete_version);
+    return is_changed ? ERR_SEQ_MISMATCH : OK;
 }
 
 /* Checks an atomic command without applying it. Returns false if a message stops it. Messages
@@ -128,7 +139,7 @@ static bool atomic_holds(struct model *model, const struct command_part *part)
 {
     uint32_t channel_index;
     struct model_channel *channel = channel_at(model, part->channel, &channel_index);
-    bool mismatch = is_mismatch(part, channel);
+    enum err mismatch = check_conditions(part, channel);
     for (uint32_t m = 0; m < part->messages_count; m++) {
         const struct message_body *message = &part->messages[m];
         bool named = message->client_msg_no.len != 0;
@@ -139,7 +150,7 @@ static bool atomic_holds(struct model *model, const struct command_part *part)
                 return false;
             continue;
         }
-        if (mismatch || model_is_blocked(&model->slots[channel->slot], message->from_uid))
+        if (mismatch != OK || model_is_blocked(&model->slots[channel->slot], message->from_uid))
             return false;
         for (uint32_t k = 0; named && k < m; k++) {
             const struct message_body *other = &part->messages[k];
@@ -187,7 +198,7 @@ static void apply_append(struct model *model, uint64_t index, const struct comma
         const struct command_part *part = &append->parts[p];
         uint32_t channel_index;
         struct model_channel *channel = channel_at(model, part->channel, &channel_index);
-        bool mismatch = is_mismatch(part, channel);
+        enum err mismatch = check_conditions(part, channel);
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
             const struct message_body *message = &part->messages[m];
             const struct msg_append_result *got = &result->appends[position];
@@ -200,8 +211,8 @@ static void apply_append(struct model *model, uint64_t index, const struct comma
                 expect_duplicate(channel, dedup, got);
             } else if (model_is_blocked(&model->slots[channel->slot], message->from_uid)) {
                 ck_assert_int_eq(got->err, ERR_USER_BLOCKED);
-            } else if (mismatch) {
-                ck_assert_int_eq(got->err, ERR_SEQ_MISMATCH);
+            } else if (mismatch != OK) {
+                ck_assert_int_eq(got->err, mismatch);
             } else {
                 append_one(model, channel, channel_index, index, position, command->time_ms, message);
                 ck_assert_int_eq(got->err, OK);
@@ -216,14 +227,6 @@ static void apply_append(struct model *model, uint64_t index, const struct comma
 }
 
 /* ---- deletes ------------------------------------------------------------------------------------ */
-static uint64_t first_visible(const struct model_channel *channel)
-{
-    for (uint64_t seq = 1; seq <= channel->last_seq; seq++)
-        if (!channel->messages[seq - 1].deleted)
-            return seq;
-    return 0;
-}
-
 static void apply_delete(struct model *model, uint64_t index, const struct command *command,
                          const struct msg_result *result)
 {

@@ -589,7 +589,7 @@ START_TEST(every_field_of_results)
 {
     struct msg_append_result appends[] = {
         {.err = ERR_SEQ_MISMATCH, .seq = 1, .message_id = MANY},
-        {.timestamp_ms = 2, .log_index = 3, .duplicate = true, .deleted = true, .last_seq = 4}};
+        {.timestamp_ms = 2, .log_index = 3, .duplicate = true, .deleted = true, .last_seq = 4, .delete_version = 6}};
     const struct msg_result whole_result = {.kind = COMMAND_APPEND,
                                             .slot = SLOTS_MAX - 1,
                                             .log_index = 5,
@@ -620,6 +620,7 @@ START_TEST(every_field_of_results)
         SAME(appends[i].duplicate);
         SAME(appends[i].deleted);
         SAME(appends[i].last_seq);
+        SAME(appends[i].delete_version);
     }
     same_preview(&got->deleted, &want->deleted);
     for (size_t len = 0; len < buf.len; len++)
@@ -635,7 +636,7 @@ START_TEST(largest_result_fits_a_call)
     struct buf buf = BUF_INIT;
     for (uint32_t i = 0; i < ENTRY_MESSAGES_MAX; i++)
         appends[i] =
-            (struct msg_append_result){ERR_CLIENT_MSG_NO_REUSED, MANY, MANY, MANY, MANY, true, true, true, MANY};
+            (struct msg_append_result){ERR_CLIENT_MSG_NO_REUSED, MANY, MANY, MANY, MANY, true, true, true, MANY, MANY};
     struct range *many = calloc(DELETE_RANGES_MAX, sizeof(*many));
     ck_assert_ptr_nonnull(many);
     for (uint64_t i = 0; i < DELETE_RANGES_MAX; i++)

@@ -90,7 +90,13 @@ START_TEST(durations)
     ck_assert(!times_parse_duration(bytes_of_string("61s"), 60000, &ms));
     ck_assert(!times_parse_duration(bytes_of_string("s"), 60000, &ms));
     ck_assert(!times_parse_duration(bytes_of_string("-1s"), 60000, &ms));
-    ck_assert(!times_parse_duration(bytes_of_string("1.5s"), 60000, &ms));
+    ck_assert(times_parse_duration(bytes_of_string("1.5s"), 60000, &ms) && ms == 1500);
+    ck_assert(times_parse_duration(bytes_of_string("24h0m0s"), UINT64_MAX, &ms) && ms == 86400000);
+    ck_assert(times_parse_duration(bytes_of_string("1m30.25s"), 90250, &ms) && ms == 90250);
+    static const char *const bad[] = {"",    "1m1s",  "1s1s",    "1ms1s", "1s1", "1.s",
+                                      ".5s", "1.5ms", "1.0005s", "6mo",   "1s "};
+    for (size_t i = 0; i < ARRAY_LEN(bad); i++)
+        ck_assert_msg(!times_parse_duration(bytes_of_string(bad[i]), 60000, &ms), "%s", bad[i]);
     ck_assert(!times_parse_duration(bytes_of_string("18446744073709551615d"), UINT64_MAX, &ms));
 }
 END_TEST

@@ -92,6 +92,7 @@ static void gen_append(struct rng *rng, struct arena *arena, struct command *ret
         parts[i].has_expected_delete_version = gen_bool(rng);
         if (parts[i].has_expected_delete_version)
             parts[i].expected_delete_version = gen_number(rng);
+        parts[i].expects_message = gen_bool(rng);
         uint32_t count = (uint32_t)rng_between(rng, 1, 6);
         struct message_body *messages = arena_alloc(arena, count * sizeof(*messages));
         for (uint32_t k = 0; k < count; k++)
@@ -535,7 +536,8 @@ static bool same_append(const struct command_append *a, const struct command_app
         if (!channel_is_equal(p->channel, q->channel) || p->has_expected_last_seq != q->has_expected_last_seq ||
             p->expected_last_seq != q->expected_last_seq ||
             p->has_expected_delete_version != q->has_expected_delete_version ||
-            p->expected_delete_version != q->expected_delete_version || p->messages_count != q->messages_count)
+            p->expects_message != q->expects_message || p->expected_delete_version != q->expected_delete_version ||
+            p->messages_count != q->messages_count)
             return false;
         for (uint32_t k = 0; k < p->messages_count; k++)
             if (!same_message(&p->messages[k], &q->messages[k]))
