@@ -692,15 +692,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
-            Lethe-Next-Cursor:
-              $ref: '#/components/headers/NextCursor'
           content:
             application/json:
               schema:
                 $ref: '#/components/schemas/Channels'
-            application/x-ndjson:
-              schema:
-                $ref: '#/components/schemas/Channel'
         default:
           $ref: '#/components/responses/Error'
   /v1/channels:sync:
@@ -1768,7 +1763,6 @@ paths:
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
-      - $ref: '#/components/parameters/dry_run'
       - $ref: '#/components/parameters/pretty'
       requestBody:
         required: true
@@ -6441,6 +6435,9 @@ components:
       type: object
       description: At least one limit. Limits that are absent or null are removed.
       properties:
+        dry_run:
+          type: boolean
+          description: Counts the messages that these limits would delete now, and sets nothing.
         max_age:
           type:
           - string

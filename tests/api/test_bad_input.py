@@ -217,7 +217,7 @@ CASES = [
     ("POST", DELETES, '{"start_seq":1,"end_seq":1,"dry_run":null}', None, 400, "bad_parameter", "'dry_run'"),
     ("POST", DELETES, '{"start_seq":1,"end_seq":1,"dryrun":true}', None, 400, "bad_parameter",
      "unknown member 'dryrun'; did you mean 'dry_run'?"),
-    ("POST", DELETES + "?dry_run=1", '{"start_seq":1,"end_seq":1}', None, 400, "bad_parameter", "dry_run"),
+    ("POST", DELETES + "?dry_run=1", '{"start_seq":1,"end_seq":1}', None, 400, "bad_parameter", "'dry_run' belongs in the JSON"),
     ("POST", DELETES, '{"before":1760000000000000}', None, 400, "bad_parameter", "milliseconds"),  # microseconds
     ("POST", DELETES, '{"before":"1760000000000000"}', None, 400, "bad_parameter", "milliseconds"),
     ("POST", DELETES, '{"before":1760000000}', None, 400, "bad_parameter", "milliseconds"),  # seconds

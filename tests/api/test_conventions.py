@@ -70,7 +70,7 @@ def test_parameters(daemon):
         equal(members & OTHER_NAMES, set(), where)
         if "application/octet-stream" in bodies:  # the query takes the place of the JSON
             equal(set(query) & OPTIONS, members & OPTIONS, where)
-        elif bodies:
+        elif set(bodies) == {"application/json"}:
             equal(set(query) & OPTIONS, set(), where)
 
 

@@ -21,9 +21,6 @@ def test_channels(daemon):
         equal(got, sorted(names), limit)
     equal(client.get("/v1/channels?channel_prefix=list-&channel_type=5", expect=200).json["channels"], [])
     equal(len(client.get("/v1/channels?channel_prefix=list-00&channel_type=4", expect=200).json["channels"]), 10)
-    lines = client.get("/v1/channels?channel_prefix=list-&channel_type=4&limit=1000",
-                       {"Accept": "application/x-ndjson"}, expect=200).lines
-    equal({c["channel_id"] for c in lines}, names)
 
 
 def test_recent_channels(daemon):

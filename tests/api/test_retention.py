@@ -18,9 +18,9 @@ def test_dry_run_of_limits(daemon):
         for _ in range(3):
             client.send((6, name), timestamp=1500000000000)
     client.send(channel)
-    reply = client.ask("PUT", path + "?dry_run=1", {"max_age": "6m"}, expect=200).json
+    reply = client.ask("PUT", path, {"max_age": "6m", "dry_run": True}, expect=200).json
     equal((reply["dry_run"], reply["messages"], reply["max_age"]), (True, 3, "6m"))
-    equal(client.ask("PUT", "/v1/channels/6/untried/retention?dry_run=1", {"max_age": "6m"}, expect=200).json["messages"], 0)
+    equal(client.ask("PUT", "/v1/channels/6/untried/retention", {"max_age": "6m", "dry_run": True}, expect=200).json["messages"], 0)
     limit = "lethectl retention limit 6/tried --max-age 6m"
     equal(lethectl(daemon, limit + " --dry-run")[:2], (0, "would delete 3 messages now\n"))
     check(lethectl(daemon, limit + " </dev/null")[0] != 0, "it did not ask")

@@ -86,10 +86,9 @@ static int put_limits(struct ctl *ctl, const struct ctl_channel *channel, bool i
     struct buf path = BUF_INIT;
     json_t *body = JTREE_OBJECT({"max_age", if_given(flags->max_age)},
                                 {"max_messages", flags->max_messages != 0 ? jtree_u64(flags->max_messages) : NULL},
-                                {"max_bytes", flags->max_bytes != 0 ? jtree_u64(flags->max_bytes) : NULL});
+                                {"max_bytes", flags->max_bytes != 0 ? jtree_u64(flags->max_bytes) : NULL},
+                                {"dry_run", is_dry_run ? json_true() : NULL});
     ctl_channel_path(channel, "/retention", &path);
-    if (is_dry_run)
-        client_url_append_query(&path, "dry_run", "true");
     int code = ctl_send(ctl, CLIENT_PUT, buf_string(&path), body, NULL, ret_reply);
     buf_done(&path);
     return code;

@@ -228,23 +228,17 @@ static void finish(struct request *req)
 {
     struct channels_state *state = req->state;
     struct cursor next = {.scope = state->scope};
-    bool is_json = req->accepts == MEDIA_JSON;
     trim(req, state);
-    if (is_json)
-        buf_append_string(&req->out, "{\"channels\":[");
+    buf_append_string(&req->out, "{\"channels\":[");
     for (uint32_t i = 0; i < state->count; i++) {
         const struct candidate *item = &state->items[i];
-        if (is_json)
-            jwrite_comma(&req->out);
+        jwrite_comma(&req->out);
         buf_append_bytes(&req->out, item->json);
-        if (!is_json)
-            buf_put_u8(&req->out, '\n');
         next.numbers[CURSOR_TIME] = item->rank.time_ms;
         next.numbers[CURSOR_TYPE] = item->rank.channel.type;
         next.name = item->rank.channel.id;
     }
-    if (is_json)
-        buf_put_u8(&req->out, ']');
+    buf_put_u8(&req->out, ']');
     state->scan.more = state->bound.rank.channel.id.len > 0;
     slot_scan_reply(req, &state->scan, &next);
     arena_done(request_scratch(req));

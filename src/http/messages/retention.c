@@ -158,9 +158,9 @@ void retention_put_run(struct request *req)
     struct why why = {.err = OK};
     struct limits *limits = req->state = arena_zero(&req->arena, sizeof(*limits));
     bool is_dry_run = false;
-    enum err err = query_bool(&req->query, "dry_run", &is_dry_run, &why);
+    enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
-        err = json_fields_parse(req, &body, &why);
+        err = json_fields_bool(body, "dry_run", &is_dry_run, &why);
     if (err == OK)
         err = retention_limits_read(body, &limits->own, &why);
     if (err == OK && retention_is_none(&limits->own))

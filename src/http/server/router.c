@@ -9,6 +9,7 @@
 #include "http/request/media_type.h"
 #include "sys/random.h"
 #include "text/number.h"
+#include "text/words.h"
 
 /* Returns whether a path segment matches one part of a pattern, which has len bytes. "{name}suffix"
  * matches every longer segment with that suffix, and sets *name and its *value. */
@@ -217,6 +218,22 @@ static enum err find_route(struct request *req, const char *method, struct why *
     return OK;
 }
 
+/* Replaces the error of the query if it has a member of the route's body. */
+static enum err explain_query(struct request *req, const char *allowed, struct why *why)
+{
+    struct buf names = BUF_INIT;
+    struct query query = {.count = 0};
+    struct why other;
+    buf_printf(&names, "%s %s", allowed, req->route->members == NULL ? "" : req->route->members);
+    bool has_member = query_parse(req->path.query, buf_string(&names), &req->arena, &query, &other) == OK;
+    buf_done(&names);
+    for (uint32_t i = 0; has_member && i < query.count; i++)
+        if (!words_has(allowed, query.items[i].name))
+            return why_set(why, ERR_BAD_PARAMETER, "'%.*s' belongs in the JSON body, not in the query",
+                           (int)query.items[i].name.len, (const char *)query.items[i].name.data);
+    return ERR_BAD_PARAMETER;
+}
+
 static enum err read_query(struct request *req, struct why *why)
 {
     static const char anywhere[] = "pretty";
@@ -227,9 +244,9 @@ static enum err read_query(struct request *req, struct why *why)
     int len = snprintf(allowed, sizeof(allowed), "%s %s", anywhere, parameters);
     assert(len > 0 && (size_t)len < sizeof(allowed));
     enum err err = query_parse(req->path.query, allowed, &req->arena, &req->query, why);
-    if (err == OK)
-        err = query_bool(&req->query, "pretty", &exchange_of(req)->is_pretty, why);
-    return err;
+    if (err != OK)
+        return explain_query(req, allowed, why);
+    return query_bool(&req->query, "pretty", &exchange_of(req)->is_pretty, why);
 }
 
 static enum err check_body_head(struct request *req, struct why *why)

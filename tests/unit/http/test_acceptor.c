@@ -236,7 +236,9 @@ static int ask_from(const char *source, const char *method, const char *target, 
 {
     struct client client;
     client_open_from(&client, http_address(http), source);
-    int status = client_ask(&client, method, target, "Content-Type: application/octet-stream\r\n", body);
+    bool is_json = body != NULL && body[0] == '{';
+    int status =
+        client_ask(&client, method, target, is_json ? JSON : "Content-Type: application/octet-stream\r\n", body);
     client_close(&client);
     return status;
 }

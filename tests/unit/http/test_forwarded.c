@@ -108,7 +108,7 @@ START_TEST(all_reading_routes)
         {"GET", CHANNEL "/retention", NULL, NULL},
         {"GET", CHANNEL "/deletes", NULL, NULL},
         {"GET", "/v1/channels", NULL, NULL},
-        {"GET", "/v1/channels?limit=1&channel_prefix=r", "Accept: application/x-ndjson\r\n", NULL},
+        {"GET", "/v1/channels?limit=1&channel_prefix=r", NULL, NULL},
         {"GET", "/v1/deletes", NULL, NULL},
         {"GET", "/v1/deletes?limit=1", "Accept: text/csv\r\n", NULL},
         {"GET", MESSAGES ":export", NULL, NULL},

@@ -485,7 +485,7 @@ START_TEST(failed_admin_requests)
 {
     start();
     fake_node_fail(node, NODE_CALL_COMPACT, ERR_NO_LEADER, 0);
-    ck_assert_int_eq(post("/v1/admin/log:compact", "{\"slot\":3,}"), 503);
+    ck_assert_int_eq(post("/v1/admin/log:compact", "{\"slot\":3}"), 503);
     ck_assert_int_eq(post("/v1/admin/log:compact", "{}"), 200);
     ck_assert(client_has(&client, "{\"items\":[],\"failed\":[{\"slot\":0,"));
     ck_assert(client_has(&client, "\"code\":\"no_leader\"},{\"slot\":1,"));
