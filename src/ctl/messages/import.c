@@ -114,7 +114,7 @@ struct deferreds {
 enum outcome { STORED, OTHER_STORED, KNOWN, FAILED, RETIMED, DIFFERENT, DELETED, BLOCKED, OUTCOMES };
 
 static const char *const notes[OUTCOMES] = {
-    [RETIMED] = "stored with another time, because the own is missing or before the previous message",
+    [RETIMED] = "stored with another time, because the line has none, or one before the previous message",
     [DIFFERENT] = "left unchanged, although the stored text differs",
     [DELETED] = "not stored: deleted here before, or not later than an earlier import",
     [BLOCKED] = "not stored: the sender is blocked",

@@ -318,6 +318,8 @@ static bool has_lost_import(const struct merged_channel *channel)
     uint64_t last_seq = MAX(channel->older.last_seq, channel->seen_seq);
     if (journaled == NULL || !import_mark_is_after(channel->row.import_mark, channel->older.import_mark))
         return false;
+    if (MUTANT(restore_takes_mark_back))
+        return true;
     return (journaled->deleted_count == 0 || journaled->deleted[journaled->deleted_count - 1].end <= last_seq) &&
            (journaled->edits_count == 0 || journaled->edits[journaled->edits_count - 1].seq <= last_seq);
 }

@@ -143,12 +143,16 @@ class Story:
         self.load(lines)
 
     def restore(self):
-        """It loses the last import, which is then repeated."""
+        """It loses the last import, which is then repeated. One channel deletes a message of that import."""
+        line = json.dumps({"channel_type": 2, "channel_id": "late", "payload": "x", "timestamp": 1460000000000}) + "\n"
         sources = [back_up(self.context, [self.node], self.name())]
         self.step()
+        self.load(line)
+        served(self.node, "DELETE", "/v1/channels/2/late/messages/1")
         sources.append(write_journal(self.context, [self.node], self.name()))
         self.start(restore(self.context, self.name(), sources, SLOTS))
-        self.load(self.exports[-1])
+        self.load(self.exports[-1] + line)
+        expect(not whole_channel(self.node, (2, "late"))[0], "a message that was deleted after the backup has returned")
 
     def block(self):
         ctl(self.node, "user", "delete", "c", "--block", "--before", "1971-01-01T00:00:00Z", "--yes")
