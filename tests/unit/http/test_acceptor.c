@@ -373,16 +373,15 @@ START_TEST(memory_for_replies_is_limited)
     enum { PAYLOAD = 1024 * 1024, COUNT = 5, READERS = 3 };
     static const char page[] = "GET " MESSAGES "?start_seq=1&limit=5 HTTP/1.1\r\nHost: x\r\n\r\n";
     struct client lazy[READERS], *other = alloc(sizeof(*other));
-    char *body = alloc(PAYLOAD + 1);
+    char *body = alloc(PAYLOAD + 32);
     int small = 4096;
-    memset(body, 'a', PAYLOAD);
-    body[PAYLOAD] = '\0';
+    snprintf(body, PAYLOAD + 32, "{\"payload\":\"%0*d\"}", PAYLOAD, 0);
     set_options();
     options.max_inflight_bytes = options.max_body_bytes;
     start();
     client_open(other, http_address(http));
     for (int i = 0; i < COUNT; i++)
-        ck_assert_int_eq(client_ask(other, "POST", MESSAGES, "Content-Type: application/octet-stream\r\n", body), 201);
+        ck_assert_int_eq(client_ask(other, "POST", MESSAGES, JSON, body), 201);
     for (int i = 0; i < READERS; i++) {
         client_open(&lazy[i], http_address(http));
         setsockopt(lazy[i].fd, SOL_SOCKET, SO_RCVBUF, &small, sizeof(small));

@@ -456,7 +456,7 @@ START_TEST(cross_site_requests_are_refused)
     }
     ck_assert_int_eq(ask("POST", ROOM, "", "{\"payload\":\"\"}"), 415);
     ck_assert_int_eq(ask("POST", ROOM, "Content-Type: application/x-www-form-urlencoded\r\n", "{}"), 415);
-    ck_assert(client_has(&client, "add -H 'Content-Type: application/json' to curl"));
+    ck_assert(client_has(&client, "send 'Content-Type: application/json'"));
     stop_open();
 }
 END_TEST
