@@ -247,6 +247,12 @@ static enum err take_from_journal(void *arg, const struct store_row *row, const 
  * the name of their channel, so that channel must still exist. */
 static void take_omitted(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw)
 {
+    if (row->family == STORE_CHANNELS &&
+        journal_find(merge->options.journal, row->channel, row->channel_row.log_index) != NULL)
+        channel_of(merge, row->channel)->older =
+            (struct row_channel){.last_seq = row->channel_row.last_seq,
+                                 .last_timestamp_ms = row->channel_row.last_timestamp_ms,
+                                 .import_mark = row->channel_row.import_mark};
     bool is_dedup = row->family == STORE_DEDUP && map_find(merge->dedup_ids, dedup_key(row)) == NULL;
     bool is_record = row->family == STORE_DELETE_LOG && !journal_keeps_record(&row->record) &&
                      row->number > merge->state.floor && row->channel.id.len > 0;
@@ -259,11 +265,6 @@ static void take_omitted(struct msg_merge *merge, const struct store_row *row, c
         put_dedup(merge, row, raw);
     else
         put_row(merge, row, raw);
-    if (row->family == STORE_CHANNELS && journal_find(journal, row->channel, row->channel_row.log_index) != NULL)
-        channel_of(merge, row->channel)->older =
-            (struct row_channel){.last_seq = row->channel_row.last_seq,
-                                 .last_timestamp_ms = row->channel_row.last_timestamp_ms,
-                                 .import_mark = row->channel_row.import_mark};
 }
 
 static enum err take_from_source(void *arg, const struct store_row *row, const struct chunk_row *raw, struct why *why)
