@@ -151,7 +151,7 @@ def test_a_consumer_confirms_a_job(_daemon):
         put(client, "search", cursor=follow(daemon, "search"))
         equal(states(client.get(f"{job}?wait_for=confirmed", expect=200).json), ({"search": "confirmed"}, True))
         equal(certified(client, job), {"search": "confirmed"})
-        client.get(f"{job}?wait_for=purged", expect=400)
+        client.get(f"{job}?wait_for=applied", expect=400)
         client.get("/v1/jobs/1-1-1?wait_for=confirmed", expect=400)
 
 
