@@ -512,16 +512,15 @@ static void receive_text(struct client *client, const char *text)
 START_TEST(a_waiting_tail_leaves_its_loop_to_read_the_disk)
 {
     static const char request[] = "GET /v1/channels/1/a/messages:tail?after_seq=0 HTTP/1.1\r\nHost: x\r\n\r\n";
+    static const char json[] = "Content-Type: application/json\r\n";
     struct client client;
     start(30000, 100);
-    ck_assert_int_eq(
-        ask_once("POST", "/v1/channels/1/a/messages", "Content-Type: application/octet-stream\r\n", "first"), 201);
+    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/a/messages", json, "{\"payload\":\"first\"}"), 201);
     client_open(&client, http_address(http));
     client_send(&client, request, sizeof(request) - 1);
     receive_text(&client, "first");
     fake_node_hold(node, true);
-    ck_assert_int_eq(
-        ask_once("POST", "/v1/channels/1/a/messages", "Content-Type: application/octet-stream\r\n", "second"), 201);
+    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/a/messages", json, "{\"payload\":\"second\"}"), 201);
     wait_for_held(1);
     ck_assert_int_eq(ask_once("GET", "/livez", NULL, NULL), 200);
     fake_node_hold(node, false);
