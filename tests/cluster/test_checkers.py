@@ -454,26 +454,6 @@ class Checkers(unittest.TestCase):
             self.again(world, before)
             self.assertEqual({"C8"}, rules(world))
 
-    def test_c8_leader_reads(self):
-        """Node 1 may lack what was shown since it became leader, but not what was shown before."""
-        for leader, told_late, is_right in ((1, False, True), (1, True, False), (2, False, False)):
-            world = story()
-            before = world.read("leader")
-            world.append("n12")["node"] = 2
-            if told_late:
-                other = world.read("local")
-                other.update(leader=2, served_by=2)
-            self.again(world, before, leader=leader)
-            self.assertEqual(set() if is_right else {"C8"}, rules(world), (leader, told_late))
-
-    def test_c8_leader_behind_its_own_answer(self):
-        world = story()
-        before = world.read("leader")
-        world.append("n12")
-        world.read("local")
-        self.again(world, before)
-        self.assertEqual({"C8"}, rules(world))
-
     def test_c8_min_index_ignored(self):
         world = story()
         self.find(world, "read", 3)["args"]["min_index"] = 10000

@@ -3,9 +3,6 @@
 
   linearizable   reads, and deletes that write no log entry: at least everything that any reply had shown
   writes         the new index is higher than everything shown
-  leader         at a node that does not lead: the same. A node that leads may have been replaced without knowing
-                 it, but it has everything that was shown before it became leader, which was after its last reply
-                 that named another leader
   local          at least what the same process had shown
 """
 from .history import Highest, outcome
@@ -42,7 +39,7 @@ def stale(records):
     for record in records:
         lives.setdefault((record["node"], record["boot"]), []).append(record)
     for life in lives.values():
-        found += stale_in_life(life, floor)
+        found += stale_in_life(life)
     return found
 
 
@@ -64,24 +61,12 @@ def mismatch(record, least):
     return None
 
 
-def stale_in_life(records, floor):
-    """For the calls of one process: reads of its own rows never go back, and as leader it returns at least
-    what was shown before it became leader."""
+def stale_in_life(records):
+    """For the calls of one process: reads of its own rows never go back."""
     own = Highest((r["end"], has_applied(r)) for r in records)
-    led_by_others = Highest((r["end"], r["start"]) for r in records
-                            if r.get("leader", r["node"]) != r["node"])
     found = []
     for record in (r for r in records if is_own(r)):
         index, least = record["applied_index"], own.before(record["start"])
         if index < least:
             found.append((record, f"reads its rows at {index}, this process showed {least} before"))
-        if record["args"]["consistency"] != "leader" or record["args"]["min_index"]:
-            continue
-        if record["leader"] == record["node"]:
-            least = floor.before(led_by_others.before(record["start"]))
-            if index < least:
-                found.append((record, f"leader's read at {index}, but {least} was shown before it became leader"))
-        elif index < floor.before(record["start"]):
-            found.append((record, f"leader's read at {index} at a node that does not lead, but "
-                          f"{floor.before(record['start'])} was shown before the call started"))
     return found

@@ -109,7 +109,7 @@ class Driver(threading.Thread):
         last = self.last(channel)
         window = self.random.choice([(1, None), (max(1, last - 60), None), (1, last or 1),
                                      self.some_range(last)])
-        consistency = self.random.choices(["linearizable", "local", "leader"], [6, 3, 1])[0]
+        consistency = self.random.choices(["linearizable", "local"], [7, 3])[0]
         slot = hist.slot_of(channel[1], self.load.shared.slot_count)
         min_index = None
         if consistency == "local" and self.random.random() < 0.5:

@@ -27,7 +27,7 @@ def fill(client, cluster, channel):
 
 def refused(client, node, channel, stored, seq):
     """Every read of the record fails. The messages around it are readable."""
-    for consistency in ("local", "linearizable", "leader"):
+    for consistency in ("local", "linearizable"):
         for window in ((seq, seq), (1, None), (max(1, seq - 3), seq), (seq, seq + 3)):
             for descending in (False, True):
                 record = client.read(node, channel, *window, limit=200, descending=descending,

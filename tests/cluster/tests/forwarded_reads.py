@@ -326,9 +326,9 @@ class Installed:
         """Runs one round of reads. Returns False if the full copy ended before the round."""
         self.rounds += 1
         self.write()
-        records = [answered(self.read, consistency) for consistency in ("linearizable", "leader")]
+        record = answered(self.read, "linearizable")
         status, _, reply = ask(self.away, PATH + "/messages?consistency=local", once=True)
-        if self.away.id in [record["served_by"] for record in records] or status == 200:
+        if record["served_by"] == self.away.id or status == 200:
             wait_until(self.is_normal, PATIENCE, f"node {self.away.id} serves itself and is normal")
             return False
         expect(status == 503 and reply["code"] == "unready" and "brought up to date" in reply["detail"],
@@ -337,7 +337,7 @@ class Installed:
 
     def expect_own(self):
         """After the full copy the node serves reads itself."""
-        for consistency in ("local", "linearizable", "leader"):
+        for consistency in ("local", "linearizable"):
             record = answered(self.client.read, self.away, CHANNEL, 1, None, 10, consistency=consistency)
             expect(record["served_by"] == self.away.id,
                    f"after the full copy a {consistency} read returned {record}")
