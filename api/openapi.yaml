@@ -4995,7 +4995,60 @@ components:
             type: integer
             format: int64
           items:
-            $ref: '#/components/schemas/SeqRange'
+            type: array
+            items:
+              type: object
+              properties:
+                slot:
+                  type:
+                  - integer
+                  - 'null'
+                  format: int64
+                  description: null for items that do not concern a slot
+                family:
+                  type: string
+                  description: 'for a compaction: the family'
+                bytes_before:
+                  type: integer
+                  format: int64
+                  description: 'for a compaction: estimated size in SST files'
+                bytes_after:
+                  type: integer
+                  format: int64
+                result:
+                  type: string
+                  description: >-
+                    for a check: ok, diverged, or unchecked with the reason;
+                    for the delete of a user's messages: running (the slots that have ended are
+                    not listed)
+                reason:
+                  type:
+                  - string
+                  - 'null'
+                nodes:
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      node:
+                        type: integer
+                        format: int64
+                      result:
+                        type: string
+                        description: >-
+                          for a check: ok, diverged, or unchecked with the reason; for the delete of a user's
+                          messages: applied, or pending while the slot waits for the node
+                      reason:
+                        type:
+                        - string
+                        - 'null'
+                    required:
+                    - node
+                    - result
+                    - reason
+              required:
+              - slot
+              - nodes
         required:
         - items_left_out
         - items

@@ -66,7 +66,7 @@ def test_parameters(daemon):
         equal(set(query) & OTHER_NAMES, set(), where)
         check("enum" not in query.get("wait", {}) and ("wait_for" not in query or "wait" in query), where)
         bodies = operation.get("requestBody", {}).get("content", {})
-        members = contract.members(bodies.get("application/json", {}).get("schema", {})) or set()
+        members = set(contract.resolve(bodies.get("application/json", {}).get("schema", {})).get("properties", {}))
         equal(members & OTHER_NAMES, set(), where)
         if "application/octet-stream" in bodies:  # the query takes the place of the JSON
             equal(set(query) & OPTIONS, members & OPTIONS, where)
