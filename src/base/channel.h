@@ -30,13 +30,7 @@ uint32_t channel_short_hash(struct channel channel);
 /* 52 bits of a hash of type and id, never 0. For tables in memory. */
 uint64_t channel_hash(struct channel channel);
 
-/* Like channel_is_equal, for delete records: one without an id may be of any channel of its type. */
-static inline bool channel_may_be_equal(struct channel a, struct channel b)
-{
-    return a.type == b.type && (a.id.len == 0 || b.id.len == 0 || bytes_is_equal(a.id, b.id));
-}
-
-/* What a delete record has in place of the name of a forgotten channel. A restore finds the channel by it. */
+/* What a delete record has in place of the name of a forgotten channel. A feed names the channel by it. */
 struct channel_trace {
     uint64_t number; /* row_channel.number: unique in the slot, and not derived from the name */
     uint32_t hash;   /* channel_short_hash */

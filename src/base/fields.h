@@ -73,19 +73,6 @@ FIELDS_INLINE uint64_t fields_number(struct fields fields, uint32_t i)
     return size == 1 ? *at : size == 4 ? *(const uint32_t *)at : *(const uint64_t *)at;
 }
 
-/* Sets field i, which must be a number, to a value of at most its max. */
-FIELDS_INLINE void fields_set_number(struct fields fields, uint32_t i, uint64_t value)
-{
-    void *at = fields_member(fields, i);
-    assert(fields.table[i].type == FIELD_NUMBER && value <= fields.table[i].max);
-    if (fields.table[i].size == 1)
-        *(uint8_t *)at = (uint8_t)value;
-    else if (fields.table[i].size == 4)
-        *(uint32_t *)at = (uint32_t)value;
-    else
-        *(uint64_t *)at = value;
-}
-
 /* Bit i is set if field i is not empty or zero. */
 FIELDS_INLINE uint32_t fields_present(struct fields fields)
 {

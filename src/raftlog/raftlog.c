@@ -691,11 +691,8 @@ void raftlog_get_bounds(struct raftlog *log, uint32_t number, struct raftlog_bou
     assert(number < log->slot_count);
     mutex_lock(&log->lock);
     const struct slot_log *slot = &log->slots[number];
-    *ret = (struct raftlog_bounds){.base = slot->base,
-                                   .base_term = slot->base_term,
-                                   .last = last_of(slot),
-                                   .has_state = slot->has_state,
-                                   .cuts = slot->cuts};
+    *ret = (struct raftlog_bounds){
+        .base = slot->base, .base_term = slot->base_term, .last = last_of(slot), .has_state = slot->has_state};
     mutex_unlock(&log->lock);
 }
 

@@ -26,7 +26,6 @@ struct raftlog_state {
 struct raftlog_bounds {
     uint64_t base, base_term, last;
     bool has_state;
-    uint32_t cuts; /* changes when entries are removed at the end, or all of them */
 };
 
 /* Takes ownership of files, also on failure. owner: a random number of the data directory. An empty log of another owner counts as none.

@@ -169,14 +169,6 @@ enum err store_write(struct store *store, struct store_batch *batch, bool sync, 
     return err;
 }
 
-enum err store_write_rows(struct store *store, struct store_batch *batch, struct why *why)
-{
-    assert(batch->store == store && !store->read_only && batch->log.count == 0);
-    enum err err = write_rows(store, batch, ENGINE_SYNCED, why);
-    store_batch_clear(batch);
-    return err;
-}
-
 enum err store_write_applied(struct store *store, struct store_batch *batch, struct why *why)
 {
     assert(batch->store == store && !store->read_only && batch->log.count == 0);

@@ -105,9 +105,6 @@ MUST_USE enum err store_write(struct store *store, struct store_batch *batch, bo
  * written to a log of their own: a crash removes them, unless a later store_flush has ended. So the entries must stay
  * in the Raft log until then, and the caller applies them again. Errors: as store_write */
 MUST_USE enum err store_write_applied(struct store *store, struct store_batch *batch, struct why *why);
-/* Writes a batch that has only rows, and syncs them. Does not use the Raft log. After an error, all writes of rows fail.
- * Errors: as store_write */
-MUST_USE enum err store_write_rows(struct store *store, struct store_batch *batch, struct why *why);
 /* Writes a batch that has no rows, and syncs the Raft log. Does not sync rows that were written earlier. */
 MUST_USE enum err store_write_log(struct store *store, struct store_batch *batch, struct why *why);
 bool store_batch_has_rows(const struct store_batch *batch);

@@ -193,20 +193,6 @@ void jwrite_member_digits(struct buf *buf, const char *name, uint64_t value)
     buf_put_u8(buf, '"');
 }
 
-void jwrite_fields(struct buf *buf, struct fields fields)
-{
-    buf_put_u8(buf, '{');
-    for (uint32_t i = 0; i < fields.count; i++) {
-        if (fields_number(fields, i) == 0)
-            continue;
-        if (fields.table[i].type == FIELD_NUMBER)
-            jwrite_member_u64(buf, fields.table[i].name, fields_number(fields, i));
-        else
-            jwrite_member_string(buf, fields.table[i].name, *fields_bytes(fields, i));
-    }
-    buf_put_u8(buf, '}');
-}
-
 void jwrite_texts(struct buf *buf, struct fields fields)
 {
     for (uint32_t i = 0; i < fields.count; i++)

@@ -36,8 +36,6 @@ void jwrite_member_known(struct buf *buf, const char *name, bool is_known, uint6
 void jwrite_member_digits(struct buf *buf, const char *name, uint64_t value); /* as a string */
 /* Appends a member for each field of a record that has only texts. */
 void jwrite_texts(struct buf *buf, struct fields fields);
-/* Appends an object with the fields that are not empty or zero. The record has only texts and numbers. */
-void jwrite_fields(struct buf *buf, struct fields fields);
 /* Appends a comma, unless the buffer is empty or ends with an opening brace or bracket, a colon or
  * a newline. */
 void jwrite_comma(struct buf *buf);

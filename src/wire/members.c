@@ -85,12 +85,6 @@ bool members_may_move(const struct members *table)
     return ret;
 }
 
-bool members_should_hold(const struct members *table, uint32_t slot, node_id id)
-{
-    const struct members_row *row = members_find(table, id);
-    return members_has(&table->places[slot], id) || (row != NULL && row->learner && row->state == MEMBERS_ACTIVE);
-}
-
 bool members_is_live(const struct members_row *row)
 {
     return row != NULL && row->state != MEMBERS_REMOVED;

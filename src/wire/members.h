@@ -102,8 +102,6 @@ bool members_may_move(const struct members *table);
 bool members_is_live(const struct members_row *row);               /* not NULL and not removed */
 void members_operation_clear(struct members_operation *operation); /* sets it to MEMBERS_OPERATION_NONE */
 bool members_has(const struct members_place *place, node_id id);
-/* Whether the node should have a replica of the slot (< places_count): as a voter, or as a learner of every slot. */
-bool members_should_hold(const struct members *table, uint32_t slot, node_id id);
 
 /* Asserts the limits above. */
 void members_encode(struct buf *buf, const struct members *members);

@@ -361,8 +361,8 @@ enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index,
     return err;
 }
 
-enum err user_deletions_list(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, struct bytes job,
-                             struct arena *arena, struct msg_user_deletions *ret, struct why *why)
+static enum err list_jobs(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, struct bytes job,
+                          struct arena *arena, struct msg_user_deletions *ret, struct why *why)
 {
     struct row_applied applied;
     struct user_deletions deletions = {0};
@@ -391,7 +391,7 @@ enum err msg_list_user_deletions(struct msg *msg, uint32_t slot, struct bytes jo
                                  struct msg_user_deletions *ret, struct why *why)
 {
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
-    enum err err = user_deletions_list(msg, snapshot, slot, job, arena, ret, why);
+    enum err err = list_jobs(msg, snapshot, slot, job, arena, ret, why);
     store_snapshot_free(msg->store, snapshot);
     return err;
 }

@@ -60,11 +60,6 @@ void reverse_messages(struct msg_message *items, uint32_t count);
 /* Describes a failed read in why. Returns err. */
 enum err view_fault(const struct view *view, enum err err, const char *what, uint64_t seq, struct why *why);
 
-/* msg_list_user_deletions in a snapshot of the caller (user_messages.c). */
-MUST_USE enum err user_deletions_list(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
-                                      struct bytes job, struct arena *arena, struct msg_user_deletions *ret,
-                                      struct why *why);
-
 /* Sets the users of FORGET commands, in arena. Reads all rows of users in the slot (forgets.c). */
 MUST_USE enum err forgets_add_users(const struct view *view, struct command_forget *const *commands, uint32_t count,
                                     struct arena *arena, struct why *why);
