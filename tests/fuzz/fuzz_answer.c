@@ -50,7 +50,6 @@ static void probe_job(struct bytes bytes)
         bool is_cut = probe_items(&job);
         is_cut |= is_full(job.id, sizeof(job.id));
         is_cut |= is_full(job.text, sizeof(job.text));
-        is_cut |= is_full(job.subject, sizeof(job.subject));
         jobs_encode(&first, &job);
         demand(is_cut || bytes_is_equal(buf_bytes(&first), bytes));
         demand(node_job_answer_decode(buf_bytes(&first), &arena, &again));
