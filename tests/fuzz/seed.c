@@ -297,7 +297,7 @@ static void encode_row(struct buf *value, uint32_t kind, struct rng *rng, struct
         record_dedup_encode(value, key, &(struct row_dedup){5, 6, 7, 1});
         break;
     case 10:
-        record_user_channel_encode(value, key, &(struct row_user_channel){7, 3, 5});
+        record_user_channel_encode(value, key, &(struct row_user_channel){7, 3});
         break;
     case 11:
         record_user_deletion_encode(
