@@ -65,7 +65,8 @@ static void start_again(char **argv)
 static void on_fatal(enum err err, const char *text, void *arg)
 {
     if (err == ERR_REOPEN) {
-        log_error("lethed", "a table is damaged: restarting the process to repair it", "detail=%s", LOG_QUOTED(text));
+        log_error("lethed", "a table is damaged: restarting the process without compactions", "detail=%s",
+                  LOG_QUOTED(text));
         start_again(arg);
     }
     log_error("lethed", "fatal error, exiting", "code=%s detail=%s", err_slug(err), LOG_QUOTED(text));

@@ -23,7 +23,6 @@ void store_batch_free(struct store_batch *batch)
     batch->store->engine->ops->batch_free(batch->rows);
     raftlog_batch_done(&batch->log);
     buf_done(&batch->value);
-    buf_done(&batch->removed_slots);
     free(batch->applied);
     free(batch);
 }
@@ -34,7 +33,6 @@ void store_batch_clear(struct store_batch *batch)
     raftlog_batch_clear(&batch->log);
     batch->bytes = 0;
     batch->count = batch->tombstones = batch->applied_count = 0;
-    buf_clear(&batch->removed_slots);
 }
 
 /* Size of an operation in RocksDB, besides key and value. */
@@ -128,20 +126,8 @@ static void take_applied(struct store *store, const struct store_batch *batch)
     mutex_unlock(&store->applied_lock);
 }
 
-/* Tables up to newest_table have only older rows of the slots that the batch removed. */
-static void note_removed(struct store *store, const struct store_batch *batch, uint64_t newest_table)
-{
-    for (size_t at = 0; at < batch->removed_slots.len; at += sizeof(uint32_t)) {
-        uint32_t slot;
-        memcpy(&slot, batch->removed_slots.data + at, sizeof(slot));
-        atomic_store(&store->replaced[slot], newest_table);
-    }
-}
-
 static enum err write_rows(struct store *store, struct store_batch *batch, enum engine_write how, struct why *why)
 {
-    uint64_t newest_table =
-        batch->removed_slots.len > 0 ? store->engine->ops->newest_table(store->engine) : 0; /* before the write */
     enum err err = store->engine->ops->write(store->engine, batch->rows, how, why);
     FAILPOINT("store.wrote");
     if (err != OK)
@@ -151,7 +137,6 @@ static enum err write_rows(struct store *store, struct store_batch *batch, enum 
     atomic_fetch_add(&store->synced_writes, how == ENGINE_SYNCED);
     atomic_fetch_add(&store->written_bytes, batch->bytes);
     count_tombstones(store, batch);
-    note_removed(store, batch, newest_table);
     return OK;
 }
 
@@ -374,5 +359,4 @@ void store_remove_slot_state(struct store_batch *batch, uint32_t slot)
         store_batch_remove_range(batch, families[i], &start, &end);
     for (size_t i = 0; i < ARRAY_LEN(store_replicated_keys); i++)
         store_put_slot_value(batch, slot, store_replicated_keys[i], BYTES_NONE);
-    buf_append(&batch->removed_slots, &slot, sizeof(slot));
 }

@@ -78,12 +78,8 @@ struct engine_ops {
     enum err (*compact)(struct engine *engine, enum store_family family, struct why *why);
     void (*stop_compacting)(struct engine *engine); /* as store_stop_compacting */
     enum err (*purge)(struct engine *engine, struct store_purge *purge, const char **ret_kept,
-                      struct why *why); /* as store_purge */
-    /* Returns the first known damaged block. False: there is none. The database is not compacted until all are cut,
-     * also after a restart. */
-    bool (*find_damage)(struct engine *engine, struct store_damage *ret);
-    /* Replaces the block by one without rows. Errors: ERR_DISK_FAILED */
-    enum err (*cut_damage)(struct engine *engine, const struct store_damage *damage, struct why *why);
+                      struct why *why);        /* as store_purge */
+    bool (*has_damage)(struct engine *engine); /* as store_has_damage */
     /* Tables written from now on have higher numbers. */
     uint64_t (*newest_table)(struct engine *engine);
     /* Empties the block cache. */

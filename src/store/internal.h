@@ -41,10 +41,6 @@ struct store {
     atomic_bool is_compacting_over;     /* store_stop_compacting was called */
     atomic_bool flush_failed;           /* a flush requested by store_write */
     atomic_int open_iters, open_snapshots;
-
-    /* By slot: the newest table when its state was removed. Tables up to that one have nothing that the slot
-     * needs. Owned */
-    atomic_uint_fast64_t *replaced;
 };
 
 struct applied {
@@ -61,7 +57,6 @@ struct store_batch {
     uint32_t count, tombstones;
     struct applied *applied; /* owned: positions in this batch */
     uint32_t applied_count, applied_capacity;
-    struct buf removed_slots; /* uint32_t each: their state is removed */
 };
 
 static inline const struct engine_snapshot *store_engine_snapshot(const struct store_snapshot *snapshot)

@@ -23,7 +23,6 @@ struct rocks_iter {
     struct engine_iter iter;
     struct rocks *rocks;
     struct rocks_key lower, upper;
-    uint32_t slot; /* whose rows it reads; STORE_ALL_SLOTS: of several */
     rocksdb_iterator_t *rows;
     rocksdb_readoptions_t *options;
     /* Makes each move first, in the block cache; NULL: files may be read. Its rows are not used: before RocksDB 8.5.2,
@@ -91,34 +90,48 @@ static const char *chars(const struct rocks_key *key)
 }
 
 /* ---- errors ------------------------------------------------------------------------------------- */
-static uint32_t slot_of_key(enum store_family family, struct bytes key)
+static bool is_corruption(const char *error)
 {
-    bool has_slot = family >= STORE_MESSAGES && key.len >= 2;
-    return has_slot ? (uint32_t)key.data[0] << 8 | key.data[1] : STORE_ALL_SLOTS;
+    return strncmp(error, "Corruption", strlen("Corruption")) == 0;
 }
 
-static enum err read_error(struct rocks *rocks, char *error, uint32_t slot)
+/* Notes that a table is damaged. Returns false if the next open may not know it. */
+static bool mark_damaged(struct rocks *rocks, const char *error)
+{
+    bool is_new = !atomic_exchange(&rocks->is_damaged, true);
+    if (rocks->is_read_only)
+        return true;
+    char *path = store_path_in(rocks->dir, "damage");
+    mutex_lock(&rocks->damage_lock);
+    if (!rocks->has_damage_file)
+        rocks->has_damage_file = file_write_atomic(path, bytes_of_string(error), 0600, NULL) == OK;
+    bool is_saved = rocks->has_damage_file;
+    mutex_unlock(&rocks->damage_lock);
+    free(path);
+    if (is_new)
+        rocks_switch_compactions(rocks);
+    return is_saved;
+}
+
+static enum err read_error(struct rocks *rocks, char *error)
 {
     if (strncmp(error, "Result incomplete", strlen("Result incomplete")) == 0 ||
         strncmp(error, "Operation timed out", strlen("Operation timed out")) == 0) { /* see only_cached */
         rocksdb_free(error);
         return engine_would_wait();
     }
-    bool is_corrupt = strncmp(error, "Corruption", strlen("Corruption")) == 0;
-    enum rocks_noted noted = rocks_damage_note(&rocks->damage, error, slot);
-    if (noted == ROCKS_NEW && !rocks->damage.is_read_only)
-        rocks_switch_compactions(rocks);
-    if (noted == ROCKS_NOT_SAVED)
+    bool is_corrupt = is_corruption(error);
+    if (is_corrupt && !mark_damaged(rocks, error))
         atomic_store(&rocks->damage_failed, true);
     rocksdb_free(error);
     return is_corrupt ? ERR_CORRUPT : ERR_DISK_FAILED;
 }
 
-/* After a compaction met a damaged block, each write returns the error of that compaction. */
+/* After a compaction met a damaged table, each write returns the error of that compaction. The next open compacts
+ * nothing. So another open helps only once. */
 static enum err write_error(struct rocks *rocks, char *error, struct why *why)
 {
-    enum rocks_noted noted = rocks_damage_note(&rocks->damage, error, STORE_ALL_SLOTS);
-    bool is_refused = noted == ROCKS_NEW || noted == ROCKS_KNOWN;
+    bool is_refused = is_corruption(error) && mark_damaged(rocks, error) && !rocks->was_damaged;
     enum err err = why_set(why, is_refused ? ERR_REOPEN : ERR_DISK_FAILED, "%s", error);
     rocksdb_free(error);
     return err;
@@ -134,7 +147,7 @@ static enum err open_error(char *error, const char *path, struct why *why)
                       "'%s' has column families that this version does not know: run the version "
                       "that wrote it",
                       path);
-    else if (strncmp(error, "Corruption", strlen("Corruption")) == 0)
+    else if (is_corruption(error))
         err = why_set(why, ERR_LOG_TOO_SHORT, "the database is damaged: %.100s; " STORE_RESYNC, error);
     else
         err = why_set(why, ERR_DISK_FAILED, "%s", error);
@@ -244,41 +257,10 @@ static rocksdb_readoptions_t *only_cached(rocksdb_readoptions_t *options)
     return options;
 }
 
-/* As rocks_get, for databases with a cut block. */
-static enum err get_by_iterator(struct rocks *rocks, const struct engine_snapshot *snapshot, enum store_family family,
-                                struct bytes key, struct buf *ret)
-{
-    struct rocks_key at;
-    rocksdb_readoptions_t *options = scan_options_new(snapshot);
-    rocksdb_iterator_t *rows = rocksdb_create_iterator(rocks->db, options);
-    enum err err = ERR_NOT_FOUND;
-    char *error = NULL;
-    size_t len;
-    rocks_key(&at, family, key);
-    engine_begin_read();
-    rocksdb_iter_seek(rows, chars(&at), at.len);
-    engine_note_read();
-    if (rocksdb_iter_valid(rows)) {
-        const char *found = rocksdb_iter_key(rows, &len);
-        if (bytes_is_equal(bytes_of(at.data, at.len), bytes_of(found, len))) {
-            const char *value = rocksdb_iter_value(rows, &len);
-            buf_clear(ret);
-            buf_append(ret, value, len);
-            err = OK;
-        }
-    }
-    rocksdb_iter_get_error(rows, &error);
-    rocksdb_iter_destroy(rows);
-    rocksdb_readoptions_destroy(options);
-    return error == NULL ? err : read_error(rocks, error, slot_of_key(family, key));
-}
-
 static enum err rocks_get(struct engine *engine, const struct engine_snapshot *snapshot, enum store_family family,
                           struct bytes key, struct buf *ret)
 {
     struct rocks *rocks = rocks_of(engine);
-    if (atomic_load(&rocks->damage.has_cut))
-        return get_by_iterator(rocks, snapshot, family, key, ret); /* it may wait: this is rare */
     rocksdb_readoptions_t *own = rocks_avoids_files(rocks) ? only_cached(read_options_new(snapshot))
                                  : snapshot != NULL        ? read_options_new(snapshot)
                                                            : NULL;
@@ -296,7 +278,7 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
     if (own != NULL)
         rocksdb_readoptions_destroy(own);
     if (error != NULL)
-        return read_error(rocks, error, slot_of_key(family, key));
+        return read_error(rocks, error);
     if (found == NULL)
         return ERR_NOT_FOUND;
     size_t len;
@@ -310,13 +292,6 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
 static struct rocks_iter *iter_of(struct engine_iter *iter)
 {
     return CONTAINER_OF(iter, struct rocks_iter, iter);
-}
-
-/* The slot that all keys in [lower, upper) belong to. */
-static uint32_t slot_of_range(enum store_family family, struct bytes lower, struct bytes upper)
-{
-    uint32_t slot = slot_of_key(family, lower), next = slot_of_key(family, upper);
-    return next == slot || (next == slot + 1 && upper.len == 2) ? slot : STORE_ALL_SLOTS;
 }
 
 static rocksdb_readoptions_t *iter_options_new(const struct rocks_iter *it, const struct engine_snapshot *snapshot,
@@ -340,7 +315,6 @@ static struct engine_iter *rocks_iter_new(struct engine *engine, const struct en
     it->err = OK;
     it->untimed_bytes = 0;
     it->rocks = rocks;
-    it->slot = slot_of_range(family, lower, upper);
     rocks_key(&it->lower, family, lower);
     rocks_key(&it->upper, family, upper);
     it->options = iter_options_new(it, snapshot, is_scan);
@@ -357,7 +331,7 @@ static enum err iter_error(const struct rocks_iter *it, rocksdb_iterator_t *rows
 {
     char *error = NULL;
     rocksdb_iter_get_error(rows, &error);
-    return error == NULL ? OK : read_error(it->rocks, error, it->slot);
+    return error == NULL ? OK : read_error(it->rocks, error);
 }
 
 /* An iterator also ends after an error, so the status is checked at each end. */
@@ -556,47 +530,15 @@ static uint64_t rocks_family_bytes(struct engine *engine, enum store_family fami
 }
 
 /* ---- damage ------------------------------------------------------------------------------------ */
-static bool has_table(struct rocks *rocks, uint64_t table)
+static bool rocks_has_damage(struct engine *engine)
 {
-    const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
-    bool is_found = false;
-    for (int i = 0; i < rocksdb_livefiles_count(files) && !is_found; i++)
-        is_found = rocks_table_number(rocksdb_livefiles_name(files, i)) == table;
-    rocksdb_livefiles_destroy(files);
-    return is_found;
-}
-
-static bool rocks_find_damage(struct engine *engine, struct store_damage *ret)
-{
-    struct rocks *rocks = rocks_of(engine);
-    while (rocks_damage_get(&rocks->damage, ret)) {
-        if (has_table(rocks, ret->table))
-            return true;
-        if (rocks_damage_cut(&rocks->damage, ret, NULL) != OK) { /* forgets it */
-            atomic_store(&rocks->damage_failed, true);
-            return false;
-        }
-    }
-    return false;
+    return atomic_load(&rocks_of(engine)->is_damaged);
 }
 
 enum err rocks_check_damage(struct rocks *rocks, struct why *why)
 {
-    struct store_damage damage;
-    return rocks_find_damage(&rocks->engine, &damage)
-               ? why_set(why, ERR_CORRUPT, "table %llu is damaged, so nothing is compacted",
-                         (unsigned long long)damage.table)
-               : OK;
-}
-
-static enum err rocks_cut_damage(struct engine *engine, const struct store_damage *damage, struct why *why)
-{
-    struct rocks *rocks = rocks_of(engine);
-    struct store_damage next;
-    enum err err = rocks_damage_cut(&rocks->damage, damage, why);
-    if (err == OK && !rocks_find_damage(engine, &next))
-        rocks_switch_compactions(rocks);
-    return err;
+    return rocks_has_damage(&rocks->engine) ? why_set(why, ERR_CORRUPT, "a table is damaged, so nothing is compacted")
+                                            : OK;
 }
 
 uint64_t rocks_newest_table(struct engine *engine)
@@ -765,9 +707,10 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
     rocks->is_read_only = options->read_only;
 
     enum err err = create ? file_make_dirs(rocks->dir, 0700, why) : file_check_dir(rocks->path, why);
-    rocks->damage.is_read_only = options->read_only;
-    if (err == OK)
-        err = rocks_damage_load(&rocks->damage, why);
+    char *mark = store_path_in(rocks->dir, "damage");
+    rocks->has_damage_file = rocks->was_damaged = file_is_there(mark) && !MUTANT(damage_is_forgotten);
+    atomic_store(&rocks->is_damaged, rocks->was_damaged);
+    free(mark);
     if (err == OK)
         err = rocks_options_init(&rocks->options, options, why);
     if (err != OK)
@@ -776,7 +719,6 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
     err = open_db(rocks, options->read_only, why);
     if (err != OK)
         return err;
-    rocks_damage_check_version(&rocks->damage);
     size_cache(rocks);
     for (int i = 0; i < ENGINE_WRITES; i++)
         rocks->writes[i] = rocksdb_writeoptions_create();
@@ -799,7 +741,7 @@ static void rocks_close(struct engine *engine)
         rocksdb_readoptions_destroy(rocks->newest);
     rocks_options_done(&rocks->options);
     close_promise(rocks);
-    rocks_damage_done(&rocks->damage);
+    mutex_done(&rocks->damage_lock);
     free(rocks->promise);
     free(rocks->path);
     free(rocks->dir);
@@ -834,8 +776,7 @@ static const struct engine_ops rocks_ops = {
     .compact = rocks_compact,
     .stop_compacting = rocks_stop_compacting,
     .purge = rocks_purge,
-    .find_damage = rocks_find_damage,
-    .cut_damage = rocks_cut_damage,
+    .has_damage = rocks_has_damage,
     .newest_table = rocks_newest_table,
     .forget_cached = rocks_forget_cached,
     .stats = rocks_stats,
@@ -854,7 +795,7 @@ struct engine *rocks_new(const char *dir)
     rocks->path = store_path_in(dir, "db");
     rocks->promise = store_path_in(dir, "promise");
     rocks->promise_fd = -1;
-    rocks_damage_init(&rocks->damage, dir, rocks->path);
+    mutex_init(&rocks->damage_lock);
     rocks_space_init(&rocks->space);
     rocks->engine = (struct engine){.ops = &rocks_ops, .name = rocks->dir};
     return &rocks->engine;

@@ -5,7 +5,7 @@
 
 #include "store/engine.h"
 #include "store/layout.h"
-#include "store/rocks_damage.h"
+#include "sys/thread.h"
 #include "store/rocks_options.h"
 #include "sys/thread.h"
 
@@ -30,9 +30,13 @@ struct rocks {
     char *promise;    /* owned; path of the promise file */
     int promise_fd;   /* owned; -1 until open_promise, or if read-only */
     bool is_read_only;
-    struct rocks_damage damage;
+    /* A table is damaged, so nothing is compacted. The file `damage` keeps this over restarts. */
+    atomic_bool is_damaged;
+    bool was_damaged; /* when the database was opened */
+    struct mutex damage_lock;
+    bool has_damage_file; /* under damage_lock */
     struct rocks_space space;
-    atomic_bool damage_failed;              /* the list of damaged blocks could not be written */
+    atomic_bool damage_failed;              /* the file `damage` or an option could not be written */
     _Atomic uint64_t avoids_files_until_us; /* rocks_wait.c; 0: files are fast */
 };
 

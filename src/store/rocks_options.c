@@ -181,10 +181,6 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
     enum err err = add_options(all_options, &ret->db, why);
     if (err != OK)
         return err;
-    /* A repaired table has fewer rows than its properties say (rocks_damage.c), so this check would fail each
-     * compaction of it. Versions before 8.5 have neither the check nor the option, and refuse it. */
-    enum err refusal = add_options("compaction_verify_record_count=false", &ret->db, NULL);
-    (void)refusal;
     uint64_t write_buffer_bytes = options->memtable_bytes / 4;
     rocksdb_options_set_db_write_buffer_size(ret->db, options->memtable_bytes);
     rocksdb_options_set_write_buffer_size(ret->db, write_buffer_bytes);

@@ -75,12 +75,11 @@ static uint64_t top_levels_bytes(struct rocks *rocks)
  * A compaction that meets a damaged block stops all writes. */
 static bool may_compact(struct rocks *rocks)
 {
-    struct store_damage damage;
     uint64_t tables_bytes = rocks_property(rocks, "rocksdb.live-sst-files-size");
     uint64_t most = 2 * rocksdb_options_get_max_bytes_for_level_base(rocks->options.db);
     uint64_t top_bytes = MUTANT(level0_is_small) ? 0 : top_levels_bytes(rocks);
     most = MAX(top_bytes, most);
-    return !rocks_damage_get(&rocks->damage, &damage) && rocks_has_room(rocks, MIN(tables_bytes, most));
+    return !atomic_load(&rocks->is_damaged) && rocks_has_room(rocks, MIN(tables_bytes, most));
 }
 
 void rocks_switch_compactions(struct rocks *rocks)

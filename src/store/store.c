@@ -353,7 +353,6 @@ static enum err load_applied(struct store *store, struct why *why)
     uint32_t slots = store->identity.slot_count;
     enum err err = OK;
     store->applied = alloc_array(slots, sizeof(*store->applied));
-    store->replaced = alloc_array(slots, sizeof(*store->replaced));
     for (uint32_t slot = 0; err == OK && slot < slots; slot++)
         err = store_get_applied(store, NULL, slot, &store->applied[slot]);
     return err == OK ? OK : damaged(why, err, "an applied position");
@@ -526,7 +525,6 @@ void store_close(struct store *store)
     store->engine->ops->close(store->engine);
     mutex_done(&store->applied_lock);
     free(store->applied);
-    free(store->replaced);
     free(store);
 }
 
@@ -631,6 +629,11 @@ bool store_is_flush_due(const struct store *store)
 {
     uint64_t bytes = atomic_load(&store->written_bytes) - atomic_load(&store->flushed_bytes);
     return bytes >= store->flush_bytes;
+}
+
+bool store_has_damage(struct store *store)
+{
+    return store->engine->ops->has_damage(store->engine);
 }
 
 enum err store_poll(struct store *store, struct why *why)

@@ -449,27 +449,8 @@ void store_stop_compacting(struct store *store);
  *         ERR_REOPEN  as store_write */
 MUST_USE enum err store_poll(struct store *store, struct why *why);
 
-/* ---- damaged tables (damage.c) ---------------------------------------------------------------
- * A damaged block is a part of a table with a wrong checksum. Reads that need it return ERR_CORRUPT, even
- * after the slot was replaced by an install, and the database is not compacted. When no slot needs the
- * block any more, it can be removed. */
-struct store_damage {
-    uint64_t table, offset; /* number of the table, place of the block in it */
-    uint32_t met_slot;      /* whose rows were read when the block was found; STORE_ALL_SLOTS: unknown */
-    bool is_untested;       /* the repair has not been tested with this version of RocksDB */
-};
-/* Whether a damaged block is known and not removed. It is quick if there is none. */
+/* Whether a read or a compaction has met a damaged table, also before a restart. Reads that need its damaged part return
+ * ERR_CORRUPT, even after an install has replaced the slot. The database is never compacted or purged again. */
 bool store_has_damage(struct store *store);
-/* Returns the first known damaged block. False: there is none. *ret_is_repairable: false: the node must be replaced,
- * because the repair is untested, or the block has rows of this node that no install replaces. */
-bool store_find_damage(struct store *store, struct store_damage *ret, bool *ret_is_repairable);
-/* Whether the slot's state was replaced or removed after the table was written. If so, it needs no row of the table. */
-bool store_is_replaced_since(struct store *store, const struct store_damage *damage, uint32_t slot);
-/* Sets ret[slot] for each slot whose rows cannot be read because of the damage. It may read all rows.
- * Errors: ERR_DISK_FAILED */
-MUST_USE enum err store_damaged_slots(struct store *store, const struct store_damage *damage, bool *ret);
-/* Removes the block with all its rows. It must be repairable, and no slot may need it.
- * Errors: as store_flush */
-MUST_USE enum err store_cut_damage(struct store *store, const struct store_damage *damage, struct why *why);
 
 #endif

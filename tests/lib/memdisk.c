@@ -447,14 +447,6 @@ bool memdisk_spoil(struct memdisk *disk, enum store_family family, uint64_t row,
     return done;
 }
 
-bool memdisk_is_spoilt(struct memdisk *disk)
-{
-    mutex_lock(&disk->lock);
-    bool is_there = disk->bad.is_there;
-    mutex_unlock(&disk->lock);
-    return is_there;
-}
-
 void memdisk_unspoil(struct memdisk *disk)
 {
     mutex_lock(&disk->lock);
@@ -466,10 +458,8 @@ void memdisk_compact(struct memdisk *disk, enum store_family family)
 {
     mutex_lock(&disk->lock);
     struct bad_block *bad = &disk->bad;
-    if (bad->is_there && !bad->is_known && bad->family == family) {
+    if (bad->is_there && !bad->is_known && bad->family == family)
         disk->is_stopped = bad->is_known = true;
-        bad->met_slot = STORE_ALL_SLOTS;
-    }
     mutex_unlock(&disk->lock);
 }
 

@@ -95,7 +95,6 @@ bool memdisk_flip(struct memdisk *disk, enum store_family family, uint64_t row, 
  * and so do reads near rows that are written there later. Allowed at any time; one at a time. False: no row, or
  * there is one. */
 bool memdisk_spoil(struct memdisk *disk, enum store_family family, uint64_t row, uint64_t rows);
-bool memdisk_is_spoilt(struct memdisk *disk);
 void memdisk_unspoil(struct memdisk *disk); /* the block can be read again */
 /* The family is compacted. If that meets a bad block, all writes fail until the next open. */
 void memdisk_compact(struct memdisk *disk, enum store_family family);

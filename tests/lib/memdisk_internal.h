@@ -50,7 +50,6 @@ struct bad_block {
     enum store_family family;
     struct buf first, last; /* owned: keys */
     uint64_t seq;
-    uint32_t met_slot;
     struct buf covered; /* owned: blocks of start and end of ranges that were removed since */
 };
 

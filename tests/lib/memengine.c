@@ -175,18 +175,6 @@ static bool is_in_block(const struct bad_block *bad, enum store_family family, s
            bytes_compare(from, buf_bytes(&bad->last)) <= 0;
 }
 
-static uint32_t slot_of_key(struct bytes key)
-{
-    return (uint32_t)key.data[0] << 8 | key.data[1];
-}
-
-static void note_met(struct bad_block *bad, struct bytes key)
-{
-    if (!bad->is_known)
-        bad->met_slot = slot_of_key(key);
-    bad->is_known = true;
-}
-
 static void delete_rows(struct memdisk *disk, struct memtable *table, struct bytes start, struct bytes end)
 {
     struct memtable_node *node = memtable_find(table, start);
@@ -362,11 +350,11 @@ static bool would_wait(struct memdisk *disk, enum store_family family, struct by
 }
 
 /* A bad block is never in the cache. */
-static enum err read_bad_block(struct memdisk *disk, struct bytes key)
+static enum err read_bad_block(struct memdisk *disk)
 {
     if (disk->evicts_every != 0 && engine_no_wait_section() != 0)
         return engine_would_wait();
-    note_met(&disk->bad, key);
+    disk->bad.is_known = true;
     return ERR_CORRUPT;
 }
 
@@ -386,7 +374,7 @@ static enum err memory_get(struct engine *engine, const struct engine_snapshot *
         version = memtable_visible(node, seq_of(disk, snapshot));
     if (err == ERR_NOT_FOUND && is_in_block(&disk->bad, family, key, key) &&
         (version == NULL || version->seq <= disk->bad.seq) && !is_covered(&disk->bad, key)) {
-        err = read_bad_block(disk, key);
+        err = read_bad_block(disk);
     } else if (version != NULL) {
         buf_clear(ret);
         buf_append(ret, version->data, version->len);
@@ -443,8 +431,7 @@ static void settle_on(struct memory_iter *it, struct bytes from, struct memtable
     struct bytes to = node != NULL ? memtable_key(node) : forward ? it->upper : it->lower;
     struct bad_block *bad = &it->disk->bad;
     if (it->err == OK && is_in_block(bad, it->family, forward ? from : to, forward ? to : from)) {
-        struct bytes first = buf_bytes(&bad->first);
-        it->err = read_bad_block(it->disk, bytes_compare(it->lower, first) > 0 ? it->lower : first);
+        it->err = read_bad_block(it->disk);
         node = NULL;
     }
     it->node = node;
@@ -599,36 +586,13 @@ static enum err memory_purge(struct engine *engine, struct store_purge *purge, c
     return is_damaged ? why_set(why, ERR_CORRUPT, "a table of messages is damaged") : OK;
 }
 
-static bool memory_find_damage(struct engine *engine, struct store_damage *ret)
+static bool memory_has_damage(struct engine *engine)
 {
     struct memdisk *disk = disk_of(engine);
     mutex_lock(&disk->lock);
-    const struct bad_block *bad = &disk->bad;
-    bool is_there = bad->is_there && bad->is_known;
-    if (is_there)
-        *ret = (struct store_damage){.table = bad->seq, .met_slot = bad->met_slot};
+    bool is_known = disk->bad.is_there && disk->bad.is_known;
     mutex_unlock(&disk->lock);
-    return is_there;
-}
-
-/* The rows of the block are lost. */
-static enum err memory_cut_damage(struct engine *engine, const struct store_damage *damage, struct why *why)
-{
-    struct memdisk *disk = disk_of(engine);
-    (void)damage, (void)why;
-    mutex_lock(&disk->lock);
-    struct bad_block *bad = &disk->bad;
-    struct memtable *table = &disk->tables[bad->family];
-    struct memtable_node *node = memtable_find(table, buf_bytes(&bad->first));
-    for (; node != NULL && bytes_compare(memtable_key(node), buf_bytes(&bad->last)) <= 0; node = node->next[0]) {
-        const struct version *version = memtable_visible(node, disk->seq);
-        if (version != NULL && version->seq <= bad->seq)
-            write_row(disk, table, memtable_key(node), BYTES_NONE, true);
-    }
-    memdisk_mark_flushed(disk);
-    mutex_unlock(&disk->lock);
-    memdisk_unspoil(disk);
-    return OK;
+    return is_known;
 }
 
 static uint64_t memory_newest_table(struct engine *engine)
@@ -814,8 +778,7 @@ static const struct engine_ops memory_ops = {
     .flush = memory_flush,
     .family_bytes = memory_family_bytes,
     .compact = memory_compact,
-    .find_damage = memory_find_damage,
-    .cut_damage = memory_cut_damage,
+    .has_damage = memory_has_damage,
     .newest_table = memory_newest_table,
     .stop_compacting = memory_stop_compacting,
     .purge = memory_purge,

@@ -484,6 +484,31 @@ static enum step wait_days(struct world *world, uint64_t days)
     return step;
 }
 
+/* I95: while one node has a damaged table, the others serve. It asks for its replacement if it knows of the damage. */
+static enum step serve_beside_damage(struct world *world)
+{
+    bool others[WORLD_NODES_MAX + 1] = {false};
+    uint32_t damaged = 0;
+    const struct machine *spoilt = NULL;
+    for (node_id id = 1; id <= world->nodes; id++) {
+        const struct machine *machine = &world->machines[id];
+        others[id] = !machine->history->is_damaged;
+        damaged += !others[id];
+        spoilt = machine->history->has_bad_block ? machine : spoilt;
+    }
+    if (spoilt == NULL || damaged > 1 || world->nodes < 3 || world->options.has_handshakes)
+        return STEP_OK;
+    if (!restart(world, all) || !world_run(world, STUCK_MS) || !restart(world, all))
+        return STEP_FAILED;
+    bool is_known = machine_has_damage(spoilt, true);
+    if (!world_run(world, NOTICE_MS))
+        return STEP_FAILED;
+    if (is_known && !machine_asks_for_replacement(spoilt))
+        return step_fail(world, "I95: node %llu does not report its damaged table", LLU(spoilt->id));
+    tally_add(&world->sim->events, "SERVED_BESIDE_DAMAGE", is_known);
+    return probe_all(world, others);
+}
+
 /* quiet [stuck=1] [days=N]. Damaged rows stay, if the node can repair them. stuck=1: slots that are cut stay so, and the
  * others must not wait for them. days=N: afterwards this time passes at once, and all must be done again. */
 enum step verb_quiet(struct world *world, const struct words *words)
@@ -493,6 +518,8 @@ enum step verb_quiet(struct world *world, const struct words *words)
     heal_machines(world, all);
     if (!is_stuck)
         memset(world->sim->is_slot_cut, 0, sizeof(world->sim->is_slot_cut));
+    if (!is_stuck && serve_beside_damage(world) != STEP_OK)
+        return STEP_FAILED;
     bool has_damage = false;
     for (node_id id = 1; id <= world->nodes; id++) {
         if (is_stuck || !machine_can_repair(&world->machines[id]))

@@ -92,8 +92,7 @@ bool machine_has_damage(const struct machine *machine, bool only_known)
 /* Where members change, a slot may have lost its other replicas since. */
 bool machine_can_repair(const struct machine *machine)
 {
-    return !machine->world->options.has_handshakes &&
-           (machine->history->has_bad_block || machine_is_damaged_in_slot(machine));
+    return !machine->world->options.has_handshakes && machine_is_damaged_in_slot(machine);
 }
 
 /* Undoes the flipped bit, as if the disk had been replaced. */
@@ -338,7 +337,7 @@ enum step verb_damage(struct world *world, const struct words *words)
 
 /* ---- tables ----------------------------------------------------------------------------------------- */
 /* spoil N messages|channels|.. row=K rows=M [same=1] [force=1]: a block of N's tables with these rows goes bad, at any time. It
- * stays bad until it is cut out. force=1: also the only good copy. */
+ * stays bad until machine_mend. force=1: also the only good copy. */
 enum step verb_spoil(struct world *world, const struct words *words)
 {
     uint64_t id;
@@ -381,17 +380,13 @@ enum step verb_compact(struct world *world, const struct words *words)
     return err == OK ? STEP_OK : STEP_NOTHING;
 }
 
-void check_spoilt(struct machine *machine)
+bool machine_asks_for_replacement(const struct machine *machine)
 {
-    struct raft_status status;
-    if (!machine->history->has_bad_block || !machine_is_live(machine) || memdisk_is_spoilt(machine->disk))
-        return;
-    for (slot_id slot = 0; slot < machine->world->slots; slot++) {
-        node_group_status(machine->node, slot, &status);
-        if (status.quarantined || status.installing)
-            return;
-    }
-    machine->history->is_damaged = machine->history->has_bad_block = false;
+    struct node_alarm alarms[NODE_ALARM_KINDS];
+    for (uint32_t i = machine->node == NULL ? 0 : node_get_alarms(machine->node, alarms); i-- > 0;)
+        if (alarms[i].kind == NODE_ALARM_CORRUPT && alarms[i].active)
+            return strstr(alarms[i].detail, "replace this node") != NULL;
+    return false;
 }
 
 bool sim_lose_row(struct machine *machine, slot_id slot, struct channel channel, uint64_t seq)

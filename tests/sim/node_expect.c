@@ -208,8 +208,8 @@ static enum step expect_of_machine(struct world *world, struct machine *machine,
         return expect_flag(world, words, machine->node == NULL);
     if (strcmp(what, "failed") == 0)
         return expect_flag(world, words, machine->fatal != OK);
-    if (strcmp(what, "spoilt") == 0)
-        return expect_flag(world, words, memdisk_is_spoilt(machine->disk));
+    if (strcmp(what, "to-replace") == 0)
+        return expect_flag(world, words, machine_asks_for_replacement(machine));
     if (machine->node == NULL)
         return step_fail(world, "node %llu is down", LLU(machine->id));
     if (strcmp(what, "role") == 0)

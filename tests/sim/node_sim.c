@@ -27,7 +27,6 @@ static void on_turned(struct machine *machine)
         world_fail(machine->world, "I10: node %llu continues after a read that the disk failed", LLU(machine->id));
     history->must_end += history->must_end > 0;
     check_turned(machine);
-    check_spoilt(machine);
     check_space(machine);
     check_volume(machine);
 }

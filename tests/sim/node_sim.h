@@ -122,7 +122,7 @@ void machine_tear_promise(struct machine *machine);             /* unless a slot
 void machine_free_copy(struct machine *machine);
 void check_unharmed(struct world *world); /* I32 */
 enum step verb_damage(struct world *world, const struct words *words);
-void check_spoilt(struct machine *machine); /* notices that it is healed */
+bool machine_asks_for_replacement(const struct machine *machine); /* by an alarm that cannot be cleared */
 enum step verb_spoil(struct world *world, const struct words *words);
 enum step verb_compact(struct world *world, const struct words *words);
 enum step verb_lose_row(struct world *world, const struct words *words);

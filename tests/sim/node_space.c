@@ -34,7 +34,7 @@ static bool is_at(struct machine *machine, enum fill_step step)
         return machine->background[NODE_BACKGROUND_FLUSH] != NULL;
     case AT_INSTALL:
         return is_installing;
-    case AT_PURGE: /* or a compaction, or the repair of a table */
+    case AT_PURGE: /* or a compaction */
         return machine->background[NODE_BACKGROUND_COMPACTION] != NULL;
     case AT_CHECK:
         return machine->background[NODE_BACKGROUND_CHECK] != NULL;

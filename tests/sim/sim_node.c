@@ -1012,7 +1012,7 @@ static const struct generator generator = {
             "build wipe crash restart forget-log link-down cut heal drop dup reorder hold release clog "
             "unclog "
             "backup journal restore fail-write fail-sync fail-promise fail-read damage "
-            "keep-disk spoil compact flush "
+            "keep-disk spoil SERVED_BESIDE_DAMAGE compact flush "
             "cut-log roll-back check "
             "audit slow slow-reads APPLY_PAUSED APPLY_STALLED "
             "stall "

@@ -68,6 +68,13 @@ static bool has_caught_up(const struct group *group)
     return raft_term_at(group->raft, group->applied) == raft_current_term(group->raft);
 }
 
+/* A node with a damaged table leaves its reads to the leader, if they can be forwarded. */
+static bool prefers_leader(const struct group *group, const struct node_call *call)
+{
+    return group->node->has_damaged_table && group->role != RAFT_LEADER && call->read.queries_count > 0 &&
+           !call->priv.is_remote && !MUTANT(damaged_table_is_read);
+}
+
 void read_start(struct group *group, struct node_call *call)
 {
     assert(call->kind == NODE_CALL_READ);
@@ -80,7 +87,7 @@ void read_start(struct group *group, struct node_call *call)
         read_local(group, call);
     } else if (!is_leader && call->no_forward) {
         waiter_finish(node, call, ERR_NOT_LEADER, NULL);
-    } else if (!replica_may(group, REPLICA_READ)) {
+    } else if (!replica_may(group, REPLICA_READ) || prefers_leader(group, call)) {
         query_elsewhere(group, call);
     } else if (replica_is_halted(group) && group_is_only_voter(group)) { /* committed entries will never be applied */
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);

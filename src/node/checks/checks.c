@@ -3,13 +3,13 @@
 
 #include "base/alloc.h"
 #include "node/checks/state.h"
+#include "node/engine/limits.h"
 #include "node/engine/space.h"
 
 struct checks *checks_new(uint32_t slots)
 {
     struct checks *checks = alloc_zero(sizeof(*checks));
     checks->slots = alloc_array(slots, sizeof(struct slot_checks));
-    checks->repair = repair_new(slots);
     return checks;
 }
 
@@ -20,7 +20,6 @@ void checks_free(struct node *node)
         free(node->checks->slots[i].comparison);
     }
     check_job_free(node->checks->job);
-    repair_free(node->checks->repair);
     free(node->checks->slots);
     free(node->checks);
     node->checks = NULL;
@@ -43,6 +42,8 @@ void checks_forget(struct group *group)
 {
     struct slot_checks *checks = checks_of(group);
     checks->checked_ms = 0;
+    if (group->node->has_damaged_table && !MUTANT(damaged_table_copies_on))
+        checks->copy_due_ms = group->node->now_ms + NODE_DAMAGED_COPY_MS;
     atomic_store(&group->is_damaged, false);
     digest_forget(group);
     check_slot_forget(group);
@@ -56,8 +57,8 @@ void checks_get_overdue(const struct node *node, struct node_metrics *ret)
         struct raft_status status;
         raft_status(group->raft, &status);
         bool is_copying = !replica_is_complete(group) && !replica_is_removed(group);
-        bool is_owed = checks->needs_block || replica_is_halted(group) || atomic_load(&group->is_diverged) ||
-                       is_copying || (status.amnesia && group->holds);
+        bool is_owed = replica_is_halted(group) || atomic_load(&group->is_diverged) || is_copying ||
+                       (status.amnesia && group->holds);
         const char *blocked_by = group_is_only_voter(group)           ? "only_copy"
                                  : space_is_low(node)                 ? "disk"
                                  : group->state == REPLICA_INSTALLING ? "installing"

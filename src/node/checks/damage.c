@@ -12,11 +12,15 @@
  * replica is wrong, and it gets a full install. Otherwise this replica keeps its rows. Other replicas may be up
  * later, so the check is repeated when a damaged row is read again, each time after twice the delay. A leader
  * hands over its leadership before the check, because it cannot send a complete install to other replicas. If a
- * majority needed one, no entry could be committed, including the command of the check. */
+ * majority needed one, no entry could be committed, including the command of the check.
+ *
+ * A damaged table (watch_tables): no install removes it, so the node starts no checks, and an alarm asks for its
+ * replacement. Until then it votes and applies entries as before, but leaves leading and reading to the others. */
 #include "node/calls/calls.h"
 #include "node/catchup/catchup.h"
 #include "node/checks/state.h"
 #include "node/engine/alarm.h"
+#include "node/engine/disk.h"
 #include "node/engine/limits.h"
 #include "sys/log.h"
 
@@ -63,25 +67,17 @@ static void note_check(struct group *group, const char *job)
     log_warn("node", "a row is damaged: checking the replicas of its slot", "slot=%u job=%s", group->slot, job);
 }
 
-/* Does the slot have intact rows above a damaged block that is about to be cut? */
-static bool was_replaced(const struct group *group)
-{
-    const struct checks *checks = group->node->checks;
-    return checks->has_damage && checks->damage.table != 0 &&
-           store_is_replaced_since(group->node->store, &checks->damage, group->slot);
-}
-
 /* Has the slot checked if a damaged row was found, unless that is pointless now or was done recently. */
 static void look_at(struct group *group)
 {
     struct node *node = group->node;
     struct slot_checks *checks = checks_of(group);
-    if (!atomic_load_explicit(&group->is_damaged, memory_order_relaxed) && !checks->needs_block)
+    if (!atomic_load_explicit(&group->is_damaged, memory_order_relaxed))
         return;
     if (MUTANT(rot_is_kept))
         return;
     bool needs_check = replica_is_complete(group) && !atomic_load(&group->is_diverged) && !group_is_alone(group) &&
-                       !was_checked(group) && !was_replaced(group);
+                       !was_checked(group) && !node->has_damaged_table;
     if (needs_check) {
         char job[NODE_JOB_ID_BYTES];
         if (hand_over(group) || node_start_check(node, group->slot, job, NULL) != OK)
@@ -92,8 +88,23 @@ static void look_at(struct group *group)
     checks->hand_over_ms = 0;
 }
 
-void damage_look(struct node *node)
+/* The store remembers a damaged table, whoever has met it. */
+static void watch_tables(struct node *node)
 {
+    bool is_damaged = store_has_damage(node->store) && !MUTANT(damaged_table_unnoticed);
+    if (is_damaged == node->has_damaged_table)
+        return;
+    atomic_store(&node->has_damaged_table, is_damaged);
+    disk_report(node);
+    if (is_damaged) {
+        alarm_raise(node, NODE_ALARM_CORRUPT, ALARM_DAMAGED_TABLE);
+        log_error("node", ALARM_DAMAGED_TABLE, "node=%" PRIu64, node->options.id);
+    }
+}
+
+static void damage_look(struct node *node)
+{
+    watch_tables(node);
     for (uint32_t i = 0; i < node->groups_count; i++)
         look_at(&node->groups[i]);
 }
@@ -139,18 +150,13 @@ void damage_second(struct node *node)
         report_lost_log(group);
     }
     damage_look(node);
-    /* The store remembers a damaged block, whoever has met it. */
-    if (node->checks->has_damage ||
-        (!node->checks->is_unrepairable && store_has_damage(node->store) && !MUTANT(repair_needs_reader))) {
-        repair_start(node);
-    }
 }
 
 void damage_run(struct node *node)
 {
     if (atomic_load_explicit(&node->has_damage, memory_order_relaxed)) {
         atomic_store(&node->has_damage, false);
-        repair_start(node); /* first: the row may have been replaced since */
+        damage_look(node);
     }
 }
 

@@ -496,7 +496,10 @@ static void receive_verdict(struct group *group, node_id from, const struct wire
 static void receive_question(struct group *group, node_id from, const struct wire_digest *digest)
 {
     struct comparison *comparison = comparison_of(group);
-    if (group->leader != from || group->state == REPLICA_INSTALLING) {
+    /* No copy removes a damaged table, so a replica that meets it again would be copied without an end. */
+    bool defers_copy =
+        group->is_diverged && group->node->has_damaged_table && group->node->now_ms < checks_of(group)->copy_due_ms;
+    if (group->leader != from || group->state == REPLICA_INSTALLING || defers_copy) {
         send_answer(group, from, digest, NULL);
         return;
     }

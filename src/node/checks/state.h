@@ -14,7 +14,7 @@ struct slot_checks {
     bool has_reported_lost_log;    /* since the start */
     uint64_t checked_ms;           /* last check for a damaged row; 0: none since the last install */
     uint64_t wait_ms;              /* between checked_ms and the next one */
-    bool needs_block;              /* its rows cannot be read because of checks->damage */
+    uint64_t copy_due_ms;          /* with a damaged table: the replica asks for no full copy before this time */
     uint64_t read_ms;              /* the last check of any kind began then; 0: none since the start */
     struct owed repair;
 };
@@ -32,11 +32,6 @@ struct checks {
     uint64_t proposed;         /* CHECK commands so far */
     uint64_t cache_cleared_us; /* Thread: background, lane CHECK */
     uint32_t digest_at;        /* slot whose digest is compared next */
-
-    struct repair *repair;      /* owned, repair.c */
-    struct store_damage damage; /* the damaged block that is being repaired; valid if has_damage */
-    bool has_damage;
-    bool is_unrepairable; /* the first damaged block cannot be repaired */
 };
 
 static inline struct slot_checks *checks_of(const struct group *group)
@@ -56,13 +51,6 @@ bool check_disagrees(const struct group *group, raft_index index, struct hash128
 
 void damage_run(struct node *node);
 void damage_second(struct node *node);
-/* Has the slots checked in which a damaged row was found. */
-void damage_look(struct node *node);
-
-struct repair *repair_new(uint32_t slots);
-void repair_free(struct repair *repair);
-/* Looks for damaged tables in the background, and ends with damage_look. */
-void repair_start(struct node *node);
 
 void digest_second(struct node *node);
 void digest_forget(struct group *group);

@@ -145,6 +145,10 @@ uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KIN
             alarm.active = false; /* the event is over; find_diverged may know better */
         if (kind == NODE_ALARM_DIVERGED)
             find_diverged(node, &alarm);
+        if (kind == NODE_ALARM_CORRUPT && atomic_load(&node->has_damaged_table)) {
+            alarm.active = true;
+            (void)snprintf(alarm.detail, sizeof(alarm.detail), ALARM_DAMAGED_TABLE);
+        }
         ret[count] = alarm;
         count++;
     }

@@ -8,6 +8,10 @@
 #include "node/node.h"
 #include "sys/thread.h"
 
+/* The detail of the alarm `corrupt` while node->has_damaged_table is set. */
+#define ALARM_DAMAGED_TABLE                                                                                            \
+    "a table of the database is damaged: replace this node, or restore a backup if it has the only copy"
+
 void alarm_new(struct node *node);
 void alarm_free(struct node *node);
 /* If the alarm is raised already, counts once more and replaces the detail. */

@@ -455,7 +455,8 @@ static enum raft_may_lead may_lead_now(const struct node *node)
         return RAFT_LEAD_NO;
     if (node->disk->is_slow)
         return MUTANT(slow_never_leads) ? RAFT_LEAD_NO : RAFT_LEAD_LAST;
-    return node->disk->is_outrun ? RAFT_LEAD_LAST : RAFT_LEAD_YES;
+    return node->disk->is_outrun || (node->has_damaged_table && !MUTANT(damaged_table_leads)) ? RAFT_LEAD_LAST
+                                                                                              : RAFT_LEAD_YES;
 }
 
 /* A group with this node as its only member cannot hand over, so a slow disk does not stop it. */

@@ -45,11 +45,12 @@ struct node {
     bool is_ending;   /* open calls are answered, new ones are refused */
     bool view_due;    /* publish at the end of this turn */
     /* Thread: any */
-    atomic_bool draining;    /* node_drain was called: new calls are refused */
-    atomic_bool has_damage;  /* some group is_damaged */
-    atomic_bool read_failed; /* the disk failed a read */
-    atomic_int rejection;    /* enum err: see node_rejection. Written by members/ */
-    atomic_bool is_disputed; /* grow.c: another node may have the right data, so writes are refused */
+    atomic_bool draining;          /* node_drain was called: new calls are refused */
+    atomic_bool has_damaged_table; /* as store_has_damage, when the loop looked last */
+    atomic_bool has_damage;        /* some group is_damaged */
+    atomic_bool read_failed;       /* the disk failed a read */
+    atomic_int rejection;          /* enum err: see node_rejection. Written by members/ */
+    atomic_bool is_disputed;       /* grow.c: another node may have the right data, so writes are refused */
     struct stats stats;
 
     /* Owned. Each of these structs is visible only in the file or folder named here. */

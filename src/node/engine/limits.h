@@ -77,6 +77,7 @@ enum {
     NODE_CHECK_UNCACHED_MS = 600 * 1000,   /* the store's cache is emptied for a check at most once in this time */
     NODE_RECHECK_MS = 10 * 1000,           /* a damaged row is still there after a check: time until the next check, */
     NODE_RECHECK_MAX_MS = 600 * 1000,      /* doubled each time up to this */
+    NODE_DAMAGED_COPY_MS = 600000, /* a node with a damaged table asks for a copy of a slot at most this often */
 
     /* upkeep and jobs */
     NODE_FLUSH_MS = 600 * 1000,        /* the rows of an applied entry are durable after this time */

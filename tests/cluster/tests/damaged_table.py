@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """A bit flips in a table of RocksDB, so that a whole block fails its checksum. It is found by a read, by a check or by a
-compaction. Each time the node gets one full copy of each slot concerned, without an order, and the block is gone: a
-compaction succeeds afterwards. The process is never restarted from outside. A bit that flips in the Raft log costs
-nothing, because its entry is applied. On a single node a damaged block remains, and all other rows are served, also after restarts. Pages and exports list the damaged
-messages. When the node gets a second one, the slot is copied after these messages were deleted, and then the block goes."""
+compaction. Each time the node asks for its replacement, leads no slot, answers reads and writes through the others, and
+leaves the table as it is. The process is never restarted from outside. Started with an empty directory, it replaces itself,
+and an erasure ends again. A bit that flips in the Raft log costs nothing, because its entry is applied. A single node serves
+all other rows, also after restarts, and its pages and exports list the damaged messages. When it gets a second node, the
+slot is copied after these messages were deleted."""
 import json
 import os
+import pathlib
+import shutil
 
 from lib import NO_REPLY, faults, rows
 from lib.client import channel_path
@@ -13,9 +16,9 @@ from lib.context import PATIENCE, expect, wait_until
 from lib.daemon import free_port
 from lib.members import ask, wait_done
 
-TITLE = "a damaged table is repaired with one copy of each affected slot"
+TITLE = "a node with a damaged table harms no one, and is healed by its replacement"
 CI_SECONDS = 20
-ALARMS = ("corrupt", "diverged")
+ALARMS = ("corrupt", "diverged", "node_replaced")
 SECONDS = 20
 COUNT, SLOTS = 200, 4
 
@@ -38,7 +41,7 @@ class Spoilt:
         return marks
 
     def flip(self, channel, seq, files="db/*.sst"):
-        """Flips a bit of this message in a file. A clean stop writes all rows to tables."""
+        """Flips a bit of this message in a file, which it returns. A clean stop writes all rows to tables."""
         expect(self.node.stop() == 0, "the node did not exit cleanly")
         mark = self.marks[channel][seq - 1].encode()
         for path in faults.files_of(self.node.data_dir, files):
@@ -48,7 +51,7 @@ class Spoilt:
                 faults.flip(path, data.index(mark), 1)
                 self.node.start()
                 self.node.wait_ready()
-                return
+                return pathlib.Path(path)
         expect(False, f"{mark} is in none of {files}: {os.listdir(self.node.data_dir + '/db')}")
 
     def read(self, channel, consistency="local"):
@@ -71,32 +74,48 @@ class Spoilt:
             return None
 
 
+def asks_for_replacement(node):
+    """Returns the id of the alarm, or None."""
+    alarms = ask(node, "GET", "/v1/alarms")[1]["alarms"]
+    return next((one["id"] for one in alarms if one["kind"] == "corrupt" and "replace this node" in one["detail"]), None)
+
+
 def met_by(context, how):
     spoilt = Spoilt(context, 3, how)
-    first = spoilt.channels[0]
-    spoilt.flip(first, COUNT // 2, "log/*.log" if how == "start" else "db/*.sst")
-    process = spoilt.node.process.pid
+    node, healthy, first = spoilt.node, spoilt.cluster.nodes[0], spoilt.channels[0]
+    table = spoilt.flip(first, COUNT // 2)
+    damaged, process = table.read_bytes(), node.process.pid
     if how == "read":
         expect(spoilt.read(first)["status"] != 200, "a local read of a damaged block returned 200")
-    elif how == "start":
-        pass  # it reads the Raft log
     elif how == "check":
-        ask(spoilt.cluster.nodes[0], "POST", "/v1/admin/checks", {}, 202)
+        ask(healthy, "POST", "/v1/admin/checks", {}, 202)
     else:
         spoilt.compact()
-    if how != "start":  # without further requests, which would meet the block again
-        wait_until(lambda: "removed damaged blocks" in spoilt.node.log_text(), 60, f"the block is gone after a {how}")
+    wait_until(lambda: asks_for_replacement(node), 60, f"the alarm after a {how}", ignore=NO_REPLY)
+    expect(ask(node, "POST", f"/v1/alarms/{asks_for_replacement(node)}:clear", {})[0] == 409, "the alarm can be cleared")
+    wait_until(lambda: all(slot["leader"] not in (None, 0, node.id) for slot in ask(healthy, "GET", "/v1/slots")[1]["slots"]),
+               60, "other nodes lead")
+    for seq in range(COUNT // 2 - 4, COUNT // 2 + 4, 2):  # in the block
+        wait_until(lambda: spoilt.client.append(node, first)["status"] == 201, PATIENCE, "a send")
+        wait_until(lambda at=seq: spoilt.client.delete(node, first, {"seqs": [at, at + 1]}, "test")["status"] == 200, PATIENCE,
+                   "a delete")
+        wait_until(lambda: spoilt.read(first, "linearizable")["status"] == 200, PATIENCE, "a read")
+    expect(spoilt.compact() != "done", "the damaged table was compacted")
+    expect(node.process.pid == process and node.is_running(), "the node stopped")
+    expect(table.read_bytes() == damaged, "the table was changed")
+    restarts, copies = (node.log_text().count(text) for text in ("restarting the process", "catch-up done"))
+    expect(restarts <= 1 and copies <= 2, f"{restarts} restarts and {copies} copies of slots")
 
-    def repaired():
-        expect(spoilt.node.process.pid == process and spoilt.node.is_running(), "the node stopped")
-        return all(spoilt.is_whole(channel) for channel in spoilt.channels) and spoilt.compact() == "done"
-    wait_until(repaired, 60, "everything is served, and a compaction succeeds", pause=0.5)
-    copies = spoilt.node.log_text().count("catch-up done")
-    expect(copies == 0 if how == "start" else 1 <= copies <= 2, f"{copies} copies of slots")
-    if "restarting the process" in spoilt.node.log_text():
-        spoilt.node.boot += 1  # its counters began at 0
-    context.finish(spoilt.cluster)
-    context.history.records.clear()  # the next cluster has its own
+    expect(node.stop() == 0, "the node did not exit cleanly")
+    shutil.rmtree(node.data_dir)
+    node.start()
+    node.wait_ready(60)
+    wait_until(lambda: spoilt.is_whole(spoilt.channels[1]) and spoilt.compact() == "done", 60, "the new node is sound", pause=0.5)
+    expect(not asks_for_replacement(node), "the new node has the alarm")
+    gone = ask(healthy, "DELETE", channel_path(first) + "/messages?start_seq=1&end_seq=1&erase=1", expect_status=200)[1]["delete_id"]
+    wait_until(lambda: ask(healthy, "GET", f"/v1/deletes/{gone}")[1].get("purged_everywhere"), 60, "a purge", pause=0.2)
+    for each in spoilt.cluster.nodes:
+        each.stop()
     return copies
 
 
@@ -130,7 +149,7 @@ def alone(context):
         status, _, body = spoilt.node.get(channel_path(first) + "/messages/1")
         expect(status == 200, f"an undamaged message returned {status} {body[:200]}")
         lists_damaged(spoilt.node, first)
-        expect("corrupt" in [a["kind"] for a in json.loads(spoilt.node.get("/v1/alarms")[2])["alarms"]], "no alarm")
+        wait_until(lambda: asks_for_replacement(spoilt.node), PATIENCE, "the alarm")
         expect(spoilt.node.stop() == 0, "the node did not exit cleanly")
         spoilt.node.start()
         spoilt.node.wait_ready()
@@ -156,13 +175,13 @@ def grows(context, spoilt):
     expect(status == 200, f"damaged messages cannot be deleted: {status} {body}")
     wait_done([node])
 
-    def is_repaired():
+    def is_copied():
         status, _, body = other.get(channel_path(first) + "/messages?from_seq=1&limit=500&consistency=local")
-        return status == 200 and len(json.loads(body)["messages"]) == COUNT - len(damaged) and spoilt.compact() == "done"
-    wait_until(is_repaired, 60, "the second node has all other messages, and the block is gone", pause=0.5)
+        return status == 200 and len(json.loads(body)["messages"]) == COUNT - len(damaged)
+    wait_until(is_copied, 60, "the second node has all other messages", pause=0.5)
 
 
 def run(context):
-    copies = {how: met_by(context, how) for how in ("read", "check", "compaction", "start")}
+    copies = {how: met_by(context, how) for how in ("read", "check", "compaction")}
     context.note("copies of slots: " + ", ".join(f"{count} after a {how}" for how, count in copies.items()))
     alone(context)
