@@ -5128,7 +5128,7 @@ components:
           description: >-
             amnesia: the replica lost acknowledged log entries, and does not vote until it has them again. quarantined:
             its data is damaged or wrong, and it does not serve until a full copy replaces it.
-            halted: a committed entry needs a damaged row, and there is no other voter; only local reads are served.
+            halted: a committed entry needs a damaged row, and there is no other voter; the slot answers no reads or writes.
             leaving: the slot moved to other nodes, and this replica is about to be removed. left: the
             replica was removed.
         undecided:

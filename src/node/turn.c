@@ -84,7 +84,6 @@ void node_turn(struct node *node)
     tune_take(node);
     if (time_turn(node))
         route_retry_all(node);
-    withheld_turn(node);
     if (node->is_failed)
         return;
     reads_turn(node);

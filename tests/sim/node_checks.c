@@ -197,7 +197,8 @@ static const char *compare_with_core(const struct group *group, const struct raf
         return "it leads, and is not handing over";
     if (status->amnesia && replica_may(group, REPLICA_VOTE))
         return "it may vote in amnesia";
-    if ((status->amnesia || status->installing || status->quarantined) && replica_may(group, REPLICA_READ))
+    if ((status->amnesia || status->installing || status->quarantined || replica_is_halted(group)) &&
+        replica_may(group, REPLICA_READ))
         return "it may be read, but the core refuses reads";
     if (replica_is_complete(group) && is_quarantined != status->quarantined)
         return "the core disagrees about its quarantine";

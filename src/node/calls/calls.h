@@ -102,9 +102,6 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all);
 void read_start(struct group *group, struct node_call *call); /* NODE_CALL_READ */
 void read_ask(struct node *node);                             /* asks the core for the reads of this turn */
 void read_done(struct group *group, const struct raft_read_done *done);
-/* The slot has stopped: reads no longer return messages that a delete in the rest of its log names. */
-void withheld_load(struct group *group);
-void withheld_turn(struct node *node);  /* reads a part of those logs */
 void read_applied(struct group *group); /* group->applied has changed */
 void read_leave(struct group *group);   /* the replica here may not be read any more */
 

@@ -54,7 +54,7 @@ static void read_local(struct group *group, struct node_call *call)
         return;
     }
     call->priv.index = call->read.min_index;
-    if (call->priv.index < group->readable_from && !replica_is_halted(group) && !MUTANT(local_before_replay))
+    if (call->priv.index < group->readable_from && !MUTANT(local_before_replay))
         call->priv.index = group->readable_from;
     read_wait(group, call);
 }
@@ -83,14 +83,14 @@ void read_start(struct group *group, struct node_call *call)
     bool is_leader = group->role == RAFT_LEADER;
     if (replica_is_absent(group)) {
         query_elsewhere(group, call);
+    } else if (group->state == REPLICA_HALTED && !MUTANT(halted_is_read)) {
+        waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
     } else if (call->read.consistency == NODE_LOCAL) {
         read_local(group, call);
     } else if (!is_leader && call->no_forward) {
         waiter_finish(node, call, ERR_NOT_LEADER, NULL);
     } else if (!replica_may(group, REPLICA_READ) || prefers_leader(group, call)) {
         query_elsewhere(group, call);
-    } else if (replica_is_halted(group) && group_is_only_voter(group)) { /* committed entries will never be applied */
-        waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
     } else if ((MUTANT(read_no_index) && call->read.consistency == NODE_LINEARIZABLE) ||
                (is_leader && call->read.consistency == NODE_LEADER && has_caught_up(group))) {
         set_staleness(group, call);

@@ -43,12 +43,6 @@ struct calls {
     uint32_t queries_open;
     uint64_t queries_bytes; /* of their requests */
 
-    /* withheld.c. Thread: any */
-    struct mutex withheld_lock;
-    struct map *withheld; /* owned; channel -> struct ranges */
-    atomic_bool has_withheld;
-    bool is_loading_withheld; /* a group may have is_withholding_all. Thread: loop */
-
     /* read.c */
     struct list asking; /* struct group_calls: reads_new is not empty */
     uint64_t read_tag;
@@ -66,10 +60,6 @@ struct group_calls {
     struct list reads_waiting; /* for an index to be applied (call->priv.index), ascending */
     struct list leaderless;    /* for the next leader */
     struct list transfers;     /* for another node to lead */
-
-    /* withheld.c */
-    atomic_bool is_withholding_all;          /* the deletes in the log are not known yet. Thread: any reads */
-    raft_index withheld_next, withheld_last; /* the entries that are still to be searched */
 };
 
 /* ---- admission.c ----------------------------------------------------------------------------- */
@@ -116,19 +106,11 @@ void query_lost(struct group *group, struct node_call *call, const char *text);
 void query_tick(struct node *node);
 void query_leader_changed(struct group *group, struct node_call *call);
 
-/* ---- withheld.c ------------------------------------------------------------------------------ */
-/* Removes withheld messages from an answer. Thread: any */
-void withheld_filter(struct node *node, const struct msg_query *query, struct arena *arena, struct msg_answer *answer);
-void withheld_free(struct calls *calls);
-
 /* ---- read.c ---------------------------------------------------------------------------------- */
 #define READ_DAMAGED "a requested message is damaged on this node: send the request to another one"
 #define READ_UNREADY "this replica is being brought up to date: send the request to another node"
 #define READ_NO_REPLICA "this node has no replica of the slot: send the request to another one"
-#define READ_WITHHELD "a damaged row has stopped this slot, and its log is being searched for deletes: try again"
-#define SLOT_HALTED                                                                                                    \
-    "a damaged row stops this slot, and no other node has it: restore a backup; reads with "                           \
-    "consistency=local still work"
+#define SLOT_HALTED "a damaged row stops this slot, and no other node has it: stop the node, and use 'lethed restore'"
 
 /* ---- store_reads.c --------------------------------------------------------------------------- */
 bool query_is_of_slot(const struct node *node, const struct msg_query *query, uint32_t slot);

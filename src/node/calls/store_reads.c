@@ -10,7 +10,9 @@
 static const char *unready_reason(const struct group *group)
 {
     if (replica_may(group, REPLICA_READ))
-        return atomic_load(&group->calls->is_withholding_all) && !MUTANT(read_before_withheld) ? READ_WITHHELD : NULL;
+        return NULL;
+    if (group->state == REPLICA_HALTED)
+        return SLOT_HALTED;
     return replica_is_absent(group) ? READ_NO_REPLICA : READ_UNREADY;
 }
 
@@ -117,8 +119,7 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
         *ret = (struct msg_answer){.err = checked, .text = arena_copy(arena, bytes_of_string(own.text))};
         return why_set(why, checked, "%s", own.text);
     }
-    withheld_filter(node, query, arena, ret);
-    return ret->err == err ? err : why_set(why, ret->err, "the message was deleted");
+    return err;
 }
 
 enum err node_try_ask(struct node *node, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,

@@ -173,8 +173,6 @@ void calls_new(struct node *node, call_handler *const *table)
     list_init(&calls->forwarded);
     list_init(&calls->asking);
     calls->forwarded_by_id = map_new();
-    calls->withheld = map_new();
-    mutex_init(&calls->withheld_lock);
     /* Responses to requests of an earlier process of this node may still arrive: no id is used
      * twice. */
     calls->last_request_id = store_identity(node->store)->boot << 32;
@@ -187,7 +185,6 @@ void calls_free(struct node *node)
     queue_batch_done(&calls->taken);
     heap_done(&calls->deadlines);
     map_free(calls->forwarded_by_id, NULL);
-    withheld_free(calls);
     free(calls->groups);
     free(calls);
 }

@@ -4,8 +4,8 @@
  *
  * A row that an entry needs (damage_stops_apply): the entry cannot be applied, and no later one may be
  * applied without it. So the slot stops before it. The replica is quarantined and gets a full install. If this
- * is the only voter, the slot takes no writes from then on, across restarts, and serves only `local` reads,
- * until there is another one.
+ * is the only voter, the slot answers no reads or writes from then on, across restarts, until there is another
+ * one. Its log can have acknowledged deletes that its rows lack.
  *
  * A row that only a reader needed (damage_found): the reader gets an error, everything else is served as
  * before. Then the slot is checked (check_job.c). If a majority has intact rows, the check finds that this
@@ -166,8 +166,6 @@ void damage_stops_apply(struct group *group, const char *text)
         node_fail(group->node, ERR_CORRUPT, text);
         return;
     }
-    if (group_is_only_voter(group))
-        withheld_load(group);               /* before other threads see the new state */
     if (group->state != REPLICA_INSTALLING) /* else the entry was handed to the disk before the install began */
         replica_enter(group, group->state == REPLICA_QUARANTINED ? REPLICA_DAMAGED : REPLICA_HALTED);
     receiver_halt(group);
@@ -175,10 +173,8 @@ void damage_stops_apply(struct group *group, const char *text)
         digest_quarantine_damaged(group, text);
         return;
     }
-    alarm_raise(group->node, NODE_ALARM_CORRUPT, "slot %u refuses writes: %s", group->slot, text);
-    log_error("node",
-              "a committed entry needs a damaged row, and no other node has it: the slot refuses "
-              "writes",
+    alarm_raise(group->node, NODE_ALARM_CORRUPT, "slot %u is halted: %s", group->slot, text);
+    log_error("node", "a committed entry needs a damaged row, and no other node has it: the slot is halted",
               "slot=%u applied=%" PRIu64 " detail=%s", group->slot, group->applied, LOG_QUOTED(text));
     group_touch(group);
 }

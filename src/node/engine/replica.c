@@ -10,7 +10,7 @@ static const struct {
 } states[REPLICA_STATES] = {
     [REPLICA_NORMAL] = {REPLICA_READ | REPLICA_VOTE | REPLICA_LEAD,
                         BIT(HALTED) | BIT(QUARANTINED) | BIT(INSTALLING) | BIT(REMOVING)},
-    [REPLICA_HALTED] = {REPLICA_READ | REPLICA_VOTE | REPLICA_LEAD, BIT(DAMAGED) | BIT(INSTALLING) | BIT(REMOVING)},
+    [REPLICA_HALTED] = {REPLICA_VOTE | REPLICA_LEAD, BIT(DAMAGED) | BIT(INSTALLING) | BIT(REMOVING)},
     [REPLICA_QUARANTINED] = {REPLICA_VOTE, BIT(DAMAGED) | BIT(INSTALLING) | BIT(REMOVING)},
     [REPLICA_DAMAGED] = {REPLICA_VOTE, BIT(INSTALLING) | BIT(REMOVING)},
     [REPLICA_INTERRUPTED] = {REPLICA_VOTE, BIT(INSTALLING) | BIT(REMOVING)},
@@ -37,6 +37,8 @@ bool replica_may(const struct group *group, enum replica_right right)
 {
     if (right == REPLICA_READ && replica_is_absent(group) && !MUTANT(stranger_serves))
         return false;
+    if (right == REPLICA_READ && group->state == REPLICA_HALTED && MUTANT(halted_is_read))
+        return true;
     return (states[group->state].rights & right) != 0 && !group->has_amnesia;
 }
 

@@ -546,28 +546,9 @@ START_TEST(a_single_node_refuses_a_delete_that_needs_a_damaged_row)
 }
 END_TEST
 
-static uint32_t refused_reads;
-
-static void check_turn_and_read(struct machine *machine)
-{
-    struct arena arena;
-    struct msg_page page;
-    check_turn(machine);
-    if (machine->node->groups[0].state != REPLICA_HALTED)
-        return;
-    arena_init(&arena);
-    struct msg_page_query query = {.channel = test_channel("c"), .from_seq = 5, .to_seq = 6, .limit = 10};
-    enum err err = test_page(machine->node, &query, &arena, &page);
-    ck_assert_msg(err == ERR_UNREADY || (err == OK && page.messages_count == 1), "%s", err_slug(err));
-    refused_reads += err == ERR_UNREADY;
-    arena_done(&arena);
-}
-
 /* The first entry after the crash needs a damaged row. The last one deletes message 5. */
-START_TEST(a_slow_log_of_a_halted_slot_is_searched_in_many_turns)
+START_TEST(a_halted_slot_answers_no_reads)
 {
-    static const struct world_observer observer = {
-        .turned = check_turn_and_read, .disk_ran = check_part, .sent = ignore_packet, .failed = refuse_failure};
     struct world *world = test_world(1, NULL);
     struct machine *machine = &world->machines[1];
     for (int i = 0; i < 6; i++)
@@ -578,21 +559,19 @@ START_TEST(a_slow_log_of_a_halted_slot_is_searched_in_many_turns)
     ck_assert_int_eq(store_flush(machine->store, NULL), OK);
     machine->is_background_stalled = true; /* no further flush */
     ck_assert_int_eq(delete_range(world, 2, 2), OK);
-    for (int i = 0; i < SLOW_ENTRIES; i++)
-        (void)test_send(world, 1, "x");
     ck_assert_int_eq(delete_range(world, 5, 5), OK);
     world_crash(world, 1, 0);
     machine->is_background_stalled = false;
     ck_assert(memdisk_spoil(machine->disk, STORE_MESSAGES, 1, 2)); /* seqs 2 and 3 */
     test_start(world, 1);
-    memdisk_time_log_reads(machine->disk, &machine->mono_us, SLOW_READ_US);
-    step_began_us = machine->mono_us;
-    world->observer = &observer;
-    ck_assert_msg(world_run(world, 3000), "%s", world->error);
-    uint32_t refused = refused_reads;
-    ck_assert_uint_gt(refused, 0);
-    check_turn_and_read(machine);
-    ck_assert_uint_eq(refused_reads, refused);
+    world_run(world, 3000);
+    ck_assert_int_eq(machine->node->groups[0].state, REPLICA_HALTED);
+    struct arena arena;
+    struct msg_page page;
+    struct msg_page_query query = {.channel = test_channel("c"), .from_seq = 5, .to_seq = 6, .limit = 10};
+    arena_init(&arena);
+    ck_assert_int_eq(test_page(machine->node, &query, &arena, &page), ERR_UNREADY);
+    arena_done(&arena);
     world_free(world);
 }
 END_TEST
@@ -833,5 +812,5 @@ Suite *suite_limits(void)
                       a_leader_with_a_nearly_full_disk_hands_over, a_node_with_a_nearly_full_disk_gets_no_leaderships,
                       a_slow_log_is_applied_in_many_jobs, a_slow_log_is_sent_in_many_turns,
                       slow_logs_are_sampled_in_many_turns, a_slow_log_is_not_searched_to_its_end,
-                      a_slow_log_of_a_halted_slot_is_searched_in_many_turns, a_renewal_of_many_log_files_is_continued);
+                      a_halted_slot_answers_no_reads, a_renewal_of_many_log_files_is_continued);
 }
