@@ -6983,10 +6983,6 @@ components:
           type: integer
           format: int64
           description: 'dry run: the channels of these messages'
-        idle_channels:
-          type: integer
-          format: int64
-          description: 'dry run: the channels that `max_idle` would remove, also empty ones, and those that were just imported'
       required:
       - name
       - channel_type
@@ -7032,9 +7028,7 @@ components:
         max_idle:
           type: string
           description: >-
-            A duration. This long after its last message, all messages of a channel are deleted. The channel is then
-            removed, with its name and its own limits. If it has such limits, it stays at least this long after its
-            creation.
+            A duration. This long after its last message, all messages of a channel are deleted. Its name stays.
         dry_run:
           type: boolean
           description: only count what the rule would delete now

@@ -639,11 +639,6 @@ def expiry(report, scale):
         run(f"{count:,} channels, ttl", 14, count, age_s, "ttl", ttl=age_s)
         rule(15, max_idle=f"{age_s}s")
         run(f"{count:,} channels, max_idle", 15, count, age_s, "max_idle")
-        began = time.monotonic()
-        rule(12, max_idle="1s")
-        lib.wait_until(lambda: not ask(node, "/v1/channels?type=12&limit=1", timeout=60)["channels"], 3600,
-                       "the channels are forgotten", pause=1, ignore=lib.Failure)
-        show(report, f"expiry: a new rule forgets {count:,} channels", seconds=time.monotonic() - began)
 
 
 def usage_of(*words):

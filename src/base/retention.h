@@ -12,7 +12,7 @@ enum { RULES_MAX = 256, RULE_NAME_MAX_BYTES = 64 };
 /* 0: no limit. */
 struct retention {
     uint64_t max_age_ms, max_messages, max_bytes;
-    uint64_t max_idle_ms; /* since the last message; then the channel is deleted and forgotten */
+    uint64_t max_idle_ms; /* since the last message; then all messages of the channel are deleted */
 };
 
 static inline bool retention_is_none(const struct retention *limits)

@@ -44,7 +44,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("max-age", 0, TEXT, &flags->max_age, "TIME", "delete messages that are older than TIME, such as 30d"),
         FLAG("max-messages", 0, NUMBER, &flags->max_messages, "N", "keep the newest N messages of each channel", .min = 1),
         FLAG("max-bytes", 0, NUMBER, &flags->max_bytes, "N", "keep the newest N bytes of payloads in each channel", .min = 1),
-        FLAG("max-idle", 0, TEXT, &flags->max_idle, "TIME", "remove a channel, with its messages and its name, TIME after its last message"),
+        FLAG("max-idle", 0, TEXT, &flags->max_idle, "TIME", "delete all messages of a channel TIME after its last one"),
         FLAG("through", 0, NUMBER, &flags->through_seq, "SEQ", "delete all messages up to SEQ", .min = 1, .is_given = &flags->has_through_seq),
         FLAG("keep", 0, NUMBER, &flags->keep, "N", "delete all but the newest N", .is_given = &flags->has_keep),
         FLAG("before", 0, TEXT, &flags->before, "TIME", "only messages older than TIME: RFC 3339, milliseconds since 1970, or -1h"),

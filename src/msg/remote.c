@@ -448,7 +448,7 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         return;
     case MSG_QUERY_RULES:
         retention_rules_fields(codec, &answer->rules.rules);
-        CODEC_NUMBERS(codec, &answer->rules.messages, &answer->rules.channels, &answer->rules.idle_channels);
+        CODEC_NUMBERS(codec, &answer->rules.messages, &answer->rules.channels);
         codec_channel(codec, &answer->rules.next, true);
         return;
     case MSG_QUERY_KINDS:

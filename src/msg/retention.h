@@ -36,7 +36,6 @@ struct msg_expired_query {
     uint64_t now_ms;
     const struct msg_due *channels; /* to look at; due_ms is not used */
     uint32_t count;
-    bool forgets;         /* plan FORGET for those that are idle and empty. This reads all rows of users in the slot */
     bool scans;           /* also look at some of the channels after `after` */
     struct channel after; /* id empty: from the beginning */
 };
@@ -45,8 +44,7 @@ struct msg_expired_channel {
     struct msg_due due;       /* a time that has passed: the commands may leave something that is due since then */
     struct command *commands; /* to propose; due has the time for a look at their result */
     uint32_t commands_count;
-    bool awaits_forget; /* it is idle and empty */
-    bool is_damaged;    /* rows cannot be read, so something may be left out */
+    bool is_damaged; /* rows cannot be read, so something may be left out */
 };
 
 struct msg_expired {
@@ -58,7 +56,7 @@ struct msg_expired {
     struct retention_rules rules;
 };
 
-/* Reads one snapshot. Apart from `forgets`, its work is bounded. All of *ret is in arena. A damaged block of channel
+/* Reads one snapshot. Its work is bounded. All of *ret is in arena. A damaged block of channel
  * rows leaves out the rest of the slot.
  * Errors: ERR_CORRUPT  the rules or the applied index cannot be read; ERR_DISK_FAILED */
 MUST_USE enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query, struct arena *arena,

@@ -220,7 +220,6 @@ struct msg_rules_query {
 struct msg_rules {
     struct retention_rules rules; /* of the slot */
     uint64_t messages, channels;  /* that the rule would delete, and their channels */
-    uint64_t idle_channels;       /* that it would forget */
     struct channel next;          /* no id: the slot has no more channels */
 };
 

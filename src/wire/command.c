@@ -66,7 +66,7 @@ static uint16_t flags_of_kind(uint8_t kind)
 {
     return kind == COMMAND_APPEND   ? COMMAND_ATOMIC
            : kind == COMMAND_DELETE ? COMMAND_CLAMP | COMMAND_PLANNED | COMMAND_ERASE
-           : kind == COMMAND_FORGET ? COMMAND_PLANNED | COMMAND_ERASE
+           : kind == COMMAND_FORGET ? COMMAND_ERASE
            : kind == COMMAND_EDIT   ? COMMAND_ERASE
                                     : 0;
 }
@@ -311,15 +311,13 @@ static void forgotten_user(struct codec *codec, struct bytes *from_uid)
     codec_block(codec, from_uid, MESSAGE_FROM_UID_MAX_BYTES);
 }
 
-static void forget_fields(struct codec *codec, struct command_forget *forget, bool is_planned)
+static void forget_fields(struct codec *codec, struct command_forget *forget)
 {
     codec_channel(codec, &forget->channel, false);
     CODEC_NUMBERS(codec, &forget->planned_at);
     CODEC_ARRAY(codec, forget->users, forget->users_count, FORGET_USERS_MAX, forgotten_user);
     codec_bool(codec, &forget->has_more_users);
     fields_codec(codec, delete_origin_fields(&forget->origin));
-    if (is_planned)
-        CODEC_NUMBERS(codec, &forget->max_idle_ms);
 }
 
 static void ttl_fields(struct codec *codec, struct command_ttl *row)
@@ -370,7 +368,7 @@ static void body_fields(struct codec *codec, struct command *command)
         user_deletion_fields(codec, &command->user_deletion);
         break;
     case COMMAND_FORGET:
-        forget_fields(codec, &command->forget, (command->flags & COMMAND_PLANNED) != 0);
+        forget_fields(codec, &command->forget);
         break;
     case COMMAND_CONSUMER:
         consumer_fields(codec, &command->consumer.stated);

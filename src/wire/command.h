@@ -46,7 +46,7 @@ enum command_kind {
 enum command_flag {
     COMMAND_ATOMIC = 1,  /* APPEND: all messages or none; one part only */
     COMMAND_CLAMP = 2,   /* DELETE: cut ranges at last_seq instead of refusing them */
-    COMMAND_PLANNED = 4, /* DELETE, FORGET: does nothing if the channel or its limits are no longer as planned */
+    COMMAND_PLANNED = 4, /* DELETE: does nothing if the channel or its limits are no longer as planned */
     COMMAND_ERASE = 8    /* DELETE, FORGET, EDIT: every node purges its files of the messages now */
 };
 
@@ -142,7 +142,6 @@ struct command_forget {
     const struct bytes *users; /* those who have a row for the channel; no one twice */
     uint32_t users_count;      /* at most FORGET_USERS_MAX */
     bool has_more_users;       /* the list is not complete, so the channel stays */
-    uint64_t max_idle_ms;      /* with COMMAND_PLANNED: this limit must still be in force */
     struct delete_origin origin;
 };
 

@@ -174,7 +174,7 @@ def test_settings_and_ages(_daemon):
         rule = {"name": "year", "channel_prefix": "aged", "max_age": "8760h"}
         lines = text_of([{"rule": rule}, line_of("aged", "old", timestamp=OLD), line_of("aged", "new"),
                          line_of("ttl", "old", timestamp=OLD, ttl="24h"), line_of("ttl", "new", ttl="24h"),
-                         {"channel_type": 2, "channel_id": "idle", "deleted": {"start_seq": 1, "end_seq": 5}, "timestamp": OLD}])
+                         line_of("idle", "old", timestamp=OLD)])
         counts, failed, errors = load(daemon, lines, expect=1)
         check(failed == [1] and "would delete 1 messages" in errors, counts, errors)
         limits = {"channel_type": 2, "channel_id": "busy", "retention": {"max_messages": 1}}
@@ -185,7 +185,7 @@ def test_settings_and_ages(_daemon):
         equal(load(daemon, text_of(other), "--yes", expect=1)[1], [1, 2])
         wait_until(lambda: payloads("aged") == payloads("ttl") == ["new"], PATIENCE, "the old ones expire")
         dry_run = {"channel_prefix": "idle", "max_idle": "30d", "dry_run": True}  # the rule spares the channel for a day
-        equal(client.ask("PUT", "/v1/retention/idle", dry_run, expect=200).json["idle_channels"], 1)
+        equal(client.ask("PUT", "/v1/retention/idle", dry_run, expect=200).json["messages"], 1)
 
 
 def test_resume(daemon):

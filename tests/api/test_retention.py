@@ -86,7 +86,7 @@ def test_rules(_daemon):
             check(word in put("bad", 400, **body)["detail"], body)
         put("-bad", 400, all=True, max_age="1d")
         found = put("a", channel_type=2, channel_prefix="a-", max_messages=2, dry_run=True)
-        equal((found["messages"], found["channels"], found["idle_channels"]), (5, 2, 0))
+        equal((found["messages"], found["channels"]), (5, 2))
         equal(client.get("/v1/retention", expect=200).json, {"rules": []})
 
         rule = put("a", channel_type=2, channel_prefix="a-", max_messages=2)
@@ -98,8 +98,7 @@ def test_rules(_daemon):
         put("idle", channel_prefix="idle", max_idle="1ms")
         client.ask("PUT", path_of((2, "a-2")) + "/retention", {"max_messages": 1}, expect=200)
         client.fill((2, "a-new"), 5)
-        until(counts, {"a-1": 2, "a-2": 1, "a-3": 4, "a-new": 2, "b-1": 4})
-        check(b"\"idle\"" not in client.get("/v1/deletes", expect=200).body, "the name of the idle channel")
+        until(counts, {"a-1": 2, "a-2": 1, "a-3": 4, "a-new": 2, "b-1": 4, "idle": 0})
         equal(client.delete("/v1/retention/a", expect=200).json, rule)
         client.delete("/v1/retention/a", expect=404)
         client.get("/v1/retention/a", expect=404)

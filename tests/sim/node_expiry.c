@@ -141,11 +141,7 @@ static const char *late_by(struct world *world, slot_id slot, const struct witne
             return "max_age";
     }
     uint64_t since_ms = channel->last_timestamp_ms != 0 ? channel->last_timestamp_ms : channel->created_ms;
-    const struct command_limits *own = &channel->limits;
-    if (count == 0 && (own->max_age_ms != 0 || own->max_messages != 0 || own->max_bytes != 0))
-        since_ms = MAX(since_ms, channel->created_ms);
-    if (channel->row_index != 0 && (count > 0 || !world_lacks_member(world, slot)) &&
-        is_overdue(world, slot, since_ms, limits.max_idle_ms, waited_ms) &&
+    if (count > 0 && is_overdue(world, slot, since_ms, limits.max_idle_ms, waited_ms) &&
         is_overdue(world, slot, channel->created_ms, MIN(limits.max_idle_ms, MSG_IMPORT_MS), waited_ms))
         return "max_idle";
     return max != 0 && count > max + max / SLACK ? "max_messages" : NULL;

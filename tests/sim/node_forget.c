@@ -43,13 +43,6 @@ bool witness_apply_forget(struct witness *witness, slot_id slot, uint64_t index,
     for (uint64_t i = 0; i < channel->last_seq; i++)
         if (channel->messages[i].delete_index == 0)
             return false;
-    if (command->max_idle_ms != 0) {
-        if (witness_limits(&witness->slots[slot], channel).max_idle_ms != command->max_idle_ms)
-            return false;
-        if (witness_last_seq(channel, index) > 0)
-            witness_check_expiry(witness, slot, channel, channel->last_seq, command->origin.reason);
-        tally_add(&witness->world->sim->events, "IDLE_FORGOTTEN", 1);
-    }
     for (uint64_t i = 0; i < channel->last_seq; i++)
         if (channel->messages[i].forget_index == 0)
             channel->messages[i].forget_index = index;

@@ -1008,7 +1008,7 @@ static const struct generator generator = {
     .converge_ticks = 900,
     .last = draw_last,
     .menu = "run tick disk deliver settle send retry delete erase-user unblock forget read retain campaign "
-            "transfer drain member consume CONSUMED rule TTL_EXPIRED AGE_EXPIRED IDLE_EXPIRED IDLE_FORGOTTEN "
+            "transfer drain member consume CONSUMED rule TTL_EXPIRED AGE_EXPIRED IDLE_EXPIRED "
             "build wipe crash restart forget-log link-down cut heal drop dup reorder hold release clog "
             "unclog "
             "backup journal restore fail-write fail-sync fail-promise fail-read damage "

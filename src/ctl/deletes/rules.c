@@ -44,18 +44,16 @@ static json_t *rule_of(const struct ctl_flags *flags, bool is_dry_run)
 /* Shows the counts of a dry run, or asks if they are not 0. */
 static int judge_counts(struct ctl *ctl, const json_t *counts)
 {
-    uint64_t messages = jtree_get_u64(counts, "messages", 0), idle = jtree_get_u64(counts, "idle_channels", 0);
+    uint64_t messages = jtree_get_u64(counts, "messages", 0);
     char count[CLIENT_COUNT_SIZE];
     struct buf text = BUF_INIT;
     int code = CTL_OK;
     buf_printf(&text, "would delete %s messages", client_count_text(messages, count));
     buf_printf(&text, " in %s channels now", client_count_text(jtree_get_u64(counts, "channels", 0), count));
-    if (idle > 0)
-        buf_printf(&text, ", and remove %s idle channels with their names", client_count_text(idle, count));
     if (ctl->flags.is_dry_run) {
         buf_put_u8(&text, '\n');
         code = ctl->is_json ? ctl_write_tree(ctl, counts, NULL) : ctl_write(buf_bytes(&text));
-    } else if (messages > 0 || idle > 0) {
+    } else if (messages > 0) {
         code = ctl_confirm(ctl, buf_string(&text), "Set the rule, and delete them permanently?");
     }
     buf_done(&text);

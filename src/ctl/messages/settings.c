@@ -176,13 +176,12 @@ static int check_dry_run(struct ctl_setting *setting, const char *path, json_t *
     json_t *reply = NULL;
     json_object_set_new(body, "dry_run", json_true());
     int code = call(setting, CLIENT_PUT, path, body, &reply);
-    unsigned long long messages = jtree_get_u64(reply, "messages", 0), idle = jtree_get_u64(reply, "idle_channels", 0);
+    unsigned long long messages = jtree_get_u64(reply, "messages", 0);
     json_object_del(body, "dry_run");
     json_decref(reply);
-    if (code != CTL_OK || messages + idle == 0)
+    if (code != CTL_OK || messages == 0)
         return code;
-    buf_printf(&setting->problem, "the rule would delete %llu messages and %llu idle channels now; --yes sets it",
-               messages, idle);
+    buf_printf(&setting->problem, "the rule would delete %llu messages now; --yes sets it", messages);
     return CTL_REFUSED;
 }
 

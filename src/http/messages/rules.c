@@ -160,7 +160,6 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
         struct channel next = answer.rules.next;
         state->counted.messages += answer.rules.messages;
         state->counted.channels += answer.rules.channels;
-        state->counted.idle_channels += answer.rules.idle_channels;
         state->counted.next = (struct channel){next.type, bytes_of(state->next_id, next.id.len)};
         scan->more = next.id.len > 0;
         if (scan->more)
@@ -177,7 +176,6 @@ static void show_counts(struct request *req)
     jwrite_member_bool(&req->out, "dry_run", true);
     jwrite_member_u64(&req->out, "messages", state->counted.messages);
     jwrite_member_u64(&req->out, "channels", state->counted.channels);
-    jwrite_member_u64(&req->out, "idle_channels", state->counted.idle_channels);
     buf_put_u8(&req->out, '}');
     reply_send(req, 200, MEDIA_JSON);
 }

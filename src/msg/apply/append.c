@@ -169,7 +169,6 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
     head->last_timestamp_ms = MAX(head->last_timestamp_ms, hole->timestamp_ms);
     (void)spare_import(slot, head, hole, entry->command->time_ms);
     head_put_row(msg, slot, head, entry->index);
-    expiry_add_channel(msg, slot, head); /* its time may be before that of its creation */
     plan->results[position].seq = hole->end_seq;
 }
 

@@ -110,14 +110,6 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
         note(msg, slot->id, due);
 }
 
-void expiry_add_channel(struct msg *msg, const struct slot *slot, const struct head *head)
-{
-    uint64_t since_ms = head->last_timestamp_ms != 0 ? head->last_timestamp_ms : head->row.created_ms;
-    uint64_t due_ms = look_ms(since_ms, limits_in_force(slot, head).max_idle_ms);
-    if (due_ms != MSG_NEVER)
-        note(msg, slot->id, (struct msg_due){head->channel, due_ms, MSG_NEVER});
-}
-
 void expiry_look_again(struct msg *msg, uint32_t slot, struct channel channel)
 {
     note(msg, slot, (struct msg_due){channel, 0, MSG_NEVER});

@@ -18,7 +18,6 @@ struct retention limits_in_force(const struct slot *slot, const struct head *hea
 /* Call it when the head includes the new message. */
 void expiry_add_message(struct msg *msg, const struct slot *slot, const struct head *head, uint64_t seq,
                         const struct row_message *row);
-void expiry_add_channel(struct msg *msg, const struct slot *slot, const struct head *head);
 void expiry_look_again(struct msg *msg, uint32_t slot, struct channel channel);
 void expiry_publish(struct msg *msg); /* the open batch is written */
 void expiry_done(struct msg *msg);

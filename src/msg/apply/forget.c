@@ -220,9 +220,6 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (err != OK || !head->exists || head->row.log_index > command->planned_at ||
         (head->row.deleted_count != head->last_seq && !MUTANT(forget_with_messages)))
         return err;
-    if ((entry->command->flags & COMMAND_PLANNED) != 0 &&
-        limits_in_force(slot, head).max_idle_ms != command->max_idle_ms && !MUTANT(forget_planned_anyway))
-        return OK;
     err = msg_apply_flush(msg, why); /* what it reads may be in the open batch */
     if (err != OK)
         return err;

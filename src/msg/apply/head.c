@@ -196,7 +196,6 @@ void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_
         head->row.number = message_id_of(0, index, (uint32_t)(slot->state.channels % ENTRY_MESSAGES_MAX));
         slot->state.channels++;
         slot->state_changed = true;
-        expiry_add_channel(msg, slot, head);
     }
     head->row.log_index = index;
     head->row.last_seq = head->last_seq;

@@ -139,26 +139,6 @@ static enum err find_users(struct planner *planner, struct why *why)
     return err == OK ? OK : why_set(why, err, "cannot read the users of slot %u", view->slot);
 }
 
-enum err forgets_add_users(const struct view *view, struct command_forget *const *commands, uint32_t count,
-                           struct arena *arena, struct why *why)
-{
-    struct planner planner = {
-        .query = &(struct msg_forgets_query){0}, .view = *view, .arena = arena, .by_name = map_new()};
-    struct candidate *candidates = arena_zero(arena, count * sizeof(*candidates));
-    struct buf key = BUF_INIT;
-    for (uint32_t i = 0; i < count; i++)
-        map_put(planner.by_name, name_key(commands[i]->channel, &key), &candidates[i]);
-    enum err err = find_users(&planner, why);
-    for (uint32_t i = 0; i < count; i++) {
-        commands[i]->users = candidates[i].users;
-        commands[i]->users_count = candidates[i].count;
-        commands[i]->has_more_users = candidates[i].has_more;
-    }
-    buf_done(&key);
-    map_free(planner.by_name, NULL);
-    return err;
-}
-
 /* The row of a selected user goes with the last command, so that the next plan has the channel again. */
 static void make_commands(const struct planner *planner, struct msg_forgets *ret)
 {

@@ -30,7 +30,6 @@ struct plan {
     uint64_t through_seq; /* delete messages up to this seq; 0: none */
     const char *reason;
     struct command_limits planned_for;
-    bool is_idle;
     uint64_t due_ms; /* of what is not due yet */
 };
 
@@ -207,13 +206,11 @@ static enum err by_bytes(struct plan *plan, struct why *why)
 }
 
 /* A restore can have lost the last messages of a channel. A sender can choose a timestamp, so a message after the restore
- * does not say when those were sent, and must not remove the limits of a new channel. */
+ * does not say when those were sent. */
 static uint64_t idle_since_ms(const struct plan *plan)
 {
     const struct view *view = plan->view;
     uint64_t since_ms = view->last_timestamp_ms != 0 ? view->last_timestamp_ms : view->row.created_ms;
-    if (view->first_seq == 0 && view->row.retention.len > 0 && !MUTANT(old_time_lifts_limits))
-        since_ms = MAX(since_ms, view->row.created_ms);
     return MUTANT(restored_is_idle) ? since_ms : MAX(since_ms, plan->restored_ms);
 }
 
@@ -226,14 +223,12 @@ static enum err make_plan(struct plan *plan, struct why *why)
                                                 .max_messages = limits->max_messages,
                                                 .max_bytes = limits->max_bytes,
                                                 .max_idle_ms = limits->max_idle_ms};
-    plan->is_idle =
-        limits->max_idle_ms != 0 && is_ripe(plan->now_ms, idle_since_ms(plan), limits->max_idle_ms, &plan->due_ms);
-    if (plan->is_idle && plan->spares_imports)
-        plan->is_idle =
-            is_ripe(plan->now_ms, view->row.created_ms, MIN(limits->max_idle_ms, MSG_IMPORT_MS), &plan->due_ms);
     if (view->first_seq == 0)
         return OK;
-    if (plan->is_idle) {
+    uint64_t idle_ms = limits->max_idle_ms;
+    if (idle_ms != 0 && is_ripe(plan->now_ms, idle_since_ms(plan), idle_ms, &plan->due_ms) &&
+        (!plan->spares_imports ||
+         is_ripe(plan->now_ms, view->row.created_ms, MIN(idle_ms, MSG_IMPORT_MS), &plan->due_ms))) {
         want(plan, view->last_seq, "max_idle", false);
         plan->planned_for.last_seq = view->last_seq;
         return OK;
@@ -305,14 +300,6 @@ static enum err look_at_limits(struct looks *looks, struct msg_expired_channel *
         command->delete_.planned_for = plan.planned_for;
         if (plan.through_seq - view->first_seq >= WHOLE_SEQS && !MUTANT(expiry_takes_part_for_all))
             item->due.due_ms = 0;
-    } else if (plan.is_idle && looks->query->forgets) {
-        struct command_forget forget = {.channel = item->due.channel,
-                                        .planned_at = view->applied.index,
-                                        .max_idle_ms = limits.max_idle_ms,
-                                        .origin = origin_for("max_idle")};
-        add_command(looks, item, (struct command){.kind = COMMAND_FORGET, .flags = COMMAND_PLANNED, .forget = forget});
-    } else {
-        item->awaits_forget = plan.is_idle;
     }
     return OK;
 }
@@ -405,8 +392,7 @@ static enum err look(struct looks *looks, struct msg_expired_channel *item, stru
     enum err err = OK;
     if (view->exists && !retention_is_none(&limits))
         err = note_damage(item, look_at_limits(looks, item, limits, why));
-    bool is_forgotten = item->commands_count > 0 && item->commands[0].kind == COMMAND_FORGET; /* with its ttls */
-    if (err == OK && !is_forgotten && !item->awaits_forget)
+    if (err == OK)
         err = note_damage(item, look_at_ttls(looks, item, why));
     if (item->commands_count > 0 && item->due.due_ms > looks->query->now_ms)
         item->due.due_ms = looks->query->now_ms + MSG_AGAIN_MS;
@@ -437,7 +423,7 @@ static enum err scan(struct looks *looks, struct why *why)
         view->exists = true;
         view->row = *store_iter_channel_row(iter);
         err = look(looks, item, why);
-        ret->count -= item->due.due_ms == MSG_NEVER && !item->awaits_forget && !item->is_damaged;
+        ret->count -= item->due.due_ms == MSG_NEVER && !item->is_damaged;
         if (rows == SCAN_ROWS || ret->count - looks->query->count == SCAN_CHANNELS) {
             ret->next = view->channel;
             break;
@@ -448,23 +434,6 @@ static enum err scan(struct looks *looks, struct why *why)
     return err != OK || done == OK || ret->has_damage
                ? err
                : why_set(why, done, "cannot list the channels of slot %u", view->slot);
-}
-
-/* If the users cannot be read, the channels stay for now. */
-static enum err add_users(struct looks *looks, struct why *why)
-{
-    const struct msg_expired *ret = looks->ret;
-    struct command_forget **forgets = arena_alloc(looks->arena, (ret->count + 1) * sizeof(*forgets));
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < ret->count; i++)
-        if (ret->channels[i].commands_count > 0 && ret->channels[i].commands[0].kind == COMMAND_FORGET)
-            forgets[count++] = &ret->channels[i].commands[0].forget;
-    enum err err = count == 0 ? OK : forgets_add_users(&looks->view, forgets, count, looks->arena, why);
-    for (uint32_t i = 0; err == ERR_CORRUPT && i < ret->count; i++) {
-        ret->channels[i].commands_count = 0;
-        ret->channels[i].is_damaged = true;
-    }
-    return err == ERR_CORRUPT ? OK : err;
 }
 
 enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query, struct arena *arena,
@@ -485,8 +454,6 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
     }
     if (err == OK && query->scans)
         err = scan(&looks, why);
-    if (err == OK && query->forgets)
-        err = add_users(&looks, why);
     view_close(view);
     return err;
 }
@@ -499,7 +466,6 @@ static enum err count_channel(struct view *view, const struct msg_rules_query *q
     struct plan plan = {
         .view = view, .now_ms = query->now_ms, .limits = query->rule.limits, .restored_ms = ret->rules.restored_ms};
     enum err err = make_plan(&plan, why);
-    ret->idle_channels += plan.is_idle;
     if (err != OK || view->first_seq == 0 || plan.through_seq < view->first_seq)
         return err;
     struct range range = {view->first_seq, plan.through_seq};

@@ -60,9 +60,6 @@ void reverse_messages(struct msg_message *items, uint32_t count);
 /* Describes a failed read in why. Returns err. */
 enum err view_fault(const struct view *view, enum err err, const char *what, uint64_t seq, struct why *why);
 
-/* Sets the users of FORGET commands, in arena. Reads all rows of users in the slot (forgets.c). */
-MUST_USE enum err forgets_add_users(const struct view *view, struct command_forget *const *commands, uint32_t count,
-                                    struct arena *arena, struct why *why);
 
 /* Lists the channels after query->next that msg_get_user would read, also those without messages. */
 MUST_USE enum err view_list_selected(const struct view *view, const struct msg_user_query *query, struct arena *arena,

@@ -11,12 +11,7 @@
  *
  * The slots take turns. A slot continues when its commands are applied, so the speed of the cluster sets the pace. One
  * that does not apply them holds up the others for at most a second. A channel has one look a second, however busy it is,
- * unless a look leaves work. Then it keeps its time, which tells how late it is.
- *
- * Idle channels are forgotten in groups, after their messages are deleted: each plan reads all rows of users in the
- * slot, so plans get a tenth of the time. They wait, up to FORGET_WAIT_MS, in two cases. While a member is behind,
- * because no delta reaches back before a FORGET. And while the expiry of any slot is late, because a FORGET costs several
- * times as much as a delete: messages go before names, and the disk thread gets no backlog that looks like a slow disk. */
+ * unless a look leaves work. Then it keeps its time, which tells how late it is. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -36,17 +31,14 @@ enum {
     AHEAD_MS = 3600000,
     SCAN_EARLY_MS = 600000, /* a scan begins this long before the first channel that it is for */
     DAMAGED_MS = 10000,     /* until damaged rows are read again */
-    STEP_CHANNELS = 256,    /* looks in one step, and commands of all slots for which a step waits */
-    LATE_MS = 2000,         /* a look is due, or a command is not applied, for longer: expiry is late */
-    FORGET_ONE_OF = 10,
-    FORGET_EVERY_MS = 3000, /* in one slot */
-    FORGET_WAIT_MS = 3600000
+    BACK_MS = 2000,         /* time goes back by more than this: the schedules are made anew */
+    STEP_CHANNELS = 256     /* looks in one step, and commands of all slots for which a step waits */
 };
 
-/* A channel in the schedule. During a look it is in no heap. */
+/* A channel in the schedule. During a look it is not in the heap. */
 struct item {
     struct heap_node node;
-    struct heap *heap; /* that has it; NULL: none */
+    bool is_due; /* it is in the heap */
     uint64_t ttl_from_ms;
     uint32_t key_len;
     uint8_t key[]; /* type and id */
@@ -57,7 +49,6 @@ struct schedule {
     raft_term term;    /* of the leadership that it is for; 0: none, and the schedule is empty */
     struct map *items; /* owned */
     struct heap due;
-    struct heap idle; /* channels to forget, by the time since which they wait */
 
     uint64_t scan_ms;     /* from this time on, channels that are not in the schedule can be due */
     uint64_t scanning_ms; /* scan_ms of the scan that is under way; MSG_NEVER: none is */
@@ -66,8 +57,6 @@ struct schedule {
 
     struct raft_pos proposed;      /* the last command */
     uint64_t proposed_ms, rest_ms; /* monotonic: when that was; no step begins before this time */
-    uint64_t forget_ms;            /* monotonic: no channel is forgotten before this time */
-    raft_index applied[2];         /* by this node, at the last two seconds */
     struct owed damage;            /* the schedule lacks what damaged rows hide */
     uint64_t damage_ms;            /* monotonic: when a step met them last */
 };
@@ -78,15 +67,12 @@ struct expiry {
     slot_id slot;           /* whose turn it is */
     bool is_active;         /* a slot may have something to do now */
     uint32_t unawaited;     /* commands that were proposed since the last wait */
-    uint64_t forget_ms;     /* as in struct schedule, for all slots */
-    bool is_late;           /* in some slot, at the last second */
 
     struct node_background_job job;
     bool is_busy, is_void; /* is_busy: the background thread owns the fields below. is_void: the schedule has ended */
     struct msg_expired_query query;
     struct arena arena;
     struct msg_expired found;
-    uint64_t took_us;
     enum err err;
     struct why why;
 };
@@ -101,7 +87,6 @@ static struct schedule *schedule_of(const struct group *group)
 static void schedule_end(struct schedule *schedule)
 {
     heap_done(&schedule->due);
-    heap_done(&schedule->idle);
     map_free(schedule->items, free);
     free((void *)schedule->after.id.data);
     *schedule = (struct schedule){.damage = schedule->damage, .damage_ms = schedule->damage_ms};
@@ -114,17 +99,15 @@ static struct bytes key_of(struct channel channel, uint8_t space[static 1 + CHAN
     return bytes_of(space, 1 + channel.id.len);
 }
 
-static void item_leave(struct item *item)
+static void item_leave(struct schedule *schedule, struct item *item)
 {
-    if (item->heap != NULL)
-        heap_remove(item->heap, &item->node);
-    item->heap = NULL;
+    if (item->is_due)
+        heap_remove(&schedule->due, &item->node);
+    item->is_due = false;
 }
 
-/* Makes the channel due in this heap at the given time, but not before from_ms, unless it is due earlier already. A look
- * comes before a FORGET. */
-static void schedule_add(struct schedule *schedule, struct heap *heap, const struct msg_due *due, uint64_t from_ms,
-                         uint64_t now_ms)
+/* Makes the channel due at the given time, but not before from_ms, unless it is due earlier already. */
+static void schedule_add(struct schedule *schedule, const struct msg_due *due, uint64_t from_ms, uint64_t now_ms)
 {
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
     struct bytes key = key_of(due->channel, space);
@@ -143,11 +126,11 @@ static void schedule_add(struct schedule *schedule, struct heap *heap, const str
         memcpy(item->key, key.data, key.len);
         map_put(schedule->items, key, item);
     }
-    if (item->heap == heap ? item->node.key <= due_ms : item->heap == &schedule->due)
+    if (item->is_due && item->node.key <= due_ms)
         return;
-    item_leave(item);
-    item->heap = heap;
-    heap_push(heap, &item->node, due_ms);
+    item_leave(schedule, item);
+    item->is_due = true;
+    heap_push(&schedule->due, &item->node, due_ms);
 }
 
 /* After its look, a channel stays only if it has got a new time. */
@@ -156,7 +139,7 @@ static void schedule_release(struct schedule *schedule, struct channel channel)
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
     struct bytes key = key_of(channel, space);
     const struct item *item = map_find(schedule->items, key);
-    if (item != NULL && item->heap == NULL)
+    if (item != NULL && !item->is_due)
         free(map_remove(schedule->items, key));
 }
 
@@ -179,7 +162,7 @@ static void take_due(void *arg, uint32_t slot, const struct msg_due *due)
     if (schedule->term == 0)
         return;
     if (due->channel.id.len > 0)
-        schedule_add(schedule, &schedule->due, due, now_ms + MSG_AGAIN_MS, now_ms);
+        schedule_add(schedule, due, now_ms + MSG_AGAIN_MS, now_ms);
     else if (!MUTANT(expiry_misses_rules))
         schedule->scan_ms = MIN(schedule->scan_ms, now_ms);
 }
@@ -207,9 +190,7 @@ static void step_run(struct node_background_job *job)
 {
     struct expiry *expiry = CONTAINER_OF(job, struct expiry, job);
     struct msg_expired *found = &expiry->found;
-    uint64_t began_us = node_now_us(job->node);
     expiry->err = msg_find_expired(job->node->msg, &expiry->query, &expiry->arena, found, &expiry->why);
-    expiry->took_us = node_now_us(job->node) - began_us;
     for (uint32_t i = 0; expiry->err == OK && i < found->count; i++)
         expiry->err = check_commands(&job->node->groups[expiry->query.slot], &found->channels[i], &expiry->why);
 }
@@ -261,9 +242,7 @@ static void take_channel(struct group *group, const struct msg_expired_channel *
     for (uint32_t i = 0; i < item->commands_count; i++)
         if (!propose(group, &item->commands[i]))
             due.due_ms = since_ms;
-    if (item->awaits_forget)
-        due.due_ms = now_ms;
-    schedule_add(schedule, item->awaits_forget ? &schedule->idle : &schedule->due, &due, since_ms, now_ms);
+    schedule_add(schedule, &due, since_ms, now_ms);
     schedule_release(schedule, due.channel);
 }
 
@@ -296,17 +275,13 @@ static void take_found(struct group *group)
     bool has_dropped = found->drops.count == 0 ||
                        propose(group, &(struct command){.kind = COMMAND_DROP_TTLS, .drop_ttls = found->drops});
     for (uint32_t i = 0; i < found->count; i++) {
-        bool was_due = i < expiry->query.count && !expiry->query.forgets;
+        bool was_due = i < expiry->query.count;
         take_channel(group, &found->channels[i], was_due ? expiry->query.channels[i].due_ms : now_ms, now_ms);
     }
     for (uint32_t i = 0; !has_dropped && i < found->drops.count; i++)
-        schedule_add(schedule, &schedule->due, &(struct msg_due){found->drops.rows[i].channel, 0, 0}, now_ms, now_ms);
+        schedule_add(schedule, &(struct msg_due){found->drops.rows[i].channel, 0, 0}, now_ms, now_ms);
     if (expiry->query.scans)
         take_scan(group, found, now_ms);
-    if (expiry->query.forgets) {
-        expiry->forget_ms = node->now_ms + expiry->took_us * (FORGET_ONE_OF - 1) / 1000;
-        schedule->forget_ms = expiry->query.count == STEP_CHANNELS ? 0 : node->now_ms + FORGET_EVERY_MS;
-    }
 }
 
 static void step_done(struct node_background_job *job)
@@ -343,33 +318,6 @@ static bool is_waiting(const struct group *group)
     return may_work(group) && schedule->term == group->term && group->applied < schedule->proposed.index;
 }
 
-static bool is_late(const struct group *group)
-{
-    const struct schedule *schedule = schedule_of(group);
-    const struct node *node = group->node;
-    if (is_waiting(group) && node->now_ms - schedule->proposed_ms > LATE_MS)
-        return true;
-    return schedule->term != 0 && first_due_ms(schedule) < node->upkeep->expiry->now_ms - LATE_MS;
-}
-
-static bool has_member_behind(const struct group *group)
-{
-    struct raft_status status;
-    raft_status(group->raft, &status);
-    bool ret = false;
-    for (uint32_t i = 0; i < status.peers_count; i++)
-        ret |= status.peers[i].applied < schedule_of(group)->applied[1] || !status.peers[i].active;
-    return ret && !MUTANT(idle_forces_full_copy);
-}
-
-static bool may_forget(const struct group *group, const struct expiry *expiry)
-{
-    const struct schedule *schedule = schedule_of(group);
-    uint64_t since_ms = first_ms(&schedule->idle), now_ms = expiry->now_ms;
-    return since_ms <= now_ms && group->node->now_ms >= MAX(schedule->forget_ms, expiry->forget_ms) &&
-           (now_ms - since_ms >= FORGET_WAIT_MS || !(expiry->is_late || has_member_behind(group)));
-}
-
 static void end_restore(struct group *group)
 {
     if (!group->is_restored)
@@ -382,8 +330,9 @@ static void end_restore(struct group *group)
 }
 
 /* Moves the channels that are due from the heap into the query. */
-static void ask_for(struct expiry *expiry, struct heap *heap)
+static void ask_for(struct expiry *expiry, struct schedule *schedule)
 {
+    struct heap *heap = &schedule->due;
     struct msg_expired_query *query = &expiry->query;
     struct msg_due *channels = arena_alloc(&expiry->arena, (MIN(heap->count, STEP_CHANNELS) + 1) * sizeof(*channels));
     query->channels = channels;
@@ -392,7 +341,7 @@ static void ask_for(struct expiry *expiry, struct heap *heap)
         struct bytes id = arena_copy(&expiry->arena, bytes_of(item->key + 1, item->key_len - 1));
         channels[query->count++] = (struct msg_due){{item->key[0], id}, item->node.key, item->ttl_from_ms};
         item->ttl_from_ms = MSG_NEVER;
-        item_leave(item);
+        item_leave(schedule, item);
     }
 }
 
@@ -416,17 +365,16 @@ static bool begin_step(struct group *group)
         schedule->scanning_ms = schedule->scan_ms;
         schedule->scan_ms = MSG_NEVER;
     }
-    bool scans = schedule->scanning_ms != MSG_NEVER, forgets = may_forget(group, expiry);
+    bool scans = schedule->scanning_ms != MSG_NEVER;
     /* What sends have made due since the scan does not count: there may always be some of it. */
     uint64_t restored_ms = MUTANT(restore_waits_for_quiet) ? now_ms : schedule->scanned_ms;
-    if (!scans && !forgets && first_ms(&schedule->due) > restored_ms && group->applied >= group->last_at_start)
+    if (!scans && first_ms(&schedule->due) > restored_ms && group->applied >= group->last_at_start)
         end_restore(group);
-    if (!scans && !forgets && first_ms(&schedule->due) > now_ms)
+    if (!scans && first_ms(&schedule->due) > now_ms)
         return false;
-    expiry->query = (struct msg_expired_query){
-        .slot = group->slot, .now_ms = now_ms, .forgets = forgets, .scans = scans && !forgets};
+    expiry->query = (struct msg_expired_query){.slot = group->slot, .now_ms = now_ms, .scans = scans};
     expiry->query.after = (struct channel){schedule->after.type, arena_copy(&expiry->arena, schedule->after.id)};
-    ask_for(expiry, forgets ? &schedule->idle : &schedule->due);
+    ask_for(expiry, schedule);
     expiry->is_busy = true;
     expiry->is_void = false;
     background_submit(node, &expiry->job);
@@ -444,7 +392,7 @@ static void take_time(struct node *node)
 {
     struct expiry *expiry = node->upkeep->expiry;
     uint64_t now_ms = node_time_ms(node);
-    for (uint32_t i = 0; now_ms + LATE_MS < expiry->now_ms && i < node->groups_count; i++)
+    for (uint32_t i = 0; now_ms + BACK_MS < expiry->now_ms && i < node->groups_count; i++)
         end_slot(expiry, i);
     expiry->now_ms = now_ms;
 }
@@ -460,7 +408,7 @@ void expiry_turn(struct node *node)
         node->now_ms - expiry->slots[expiry->slot].proposed_ms < NODE_SECOND_MS)
         return;
     expiry->unawaited = expiry->unawaited >= STEP_CHANNELS ? 0 : expiry->unawaited;
-    bool will_continue = node->now_ms < expiry->forget_ms; /* the pause after a plan is usually short */
+    bool will_continue = false;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         expiry->slot = (expiry->slot + 1) % node->groups_count;
         struct group *group = &node->groups[expiry->slot];
@@ -474,16 +422,12 @@ void expiry_turn(struct node *node)
 void expiry_second(struct node *node)
 {
     struct expiry *expiry = node->upkeep->expiry;
-    expiry->is_late = false;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         struct schedule *schedule = &expiry->slots[i];
         bool is_leader = group->role == RAFT_LEADER;
         if (schedule->term != 0 && (!may_work(group) || schedule->term != group->term))
             end_slot(expiry, i);
-        expiry->is_late |= is_late(group) && !MUTANT(names_before_messages);
-        schedule->applied[1] = schedule->applied[0];
-        schedule->applied[0] = group->applied;
         if (is_leader && !may_work(group))
             owed_set(&schedule->damage, node->now_ms, group->is_undecided ? "undecided" : "damaged");
         else if (!is_leader || node->now_ms - schedule->damage_ms > 2 * DAMAGED_MS)
@@ -501,9 +445,9 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     const struct node *node = group->node;
     int32_t slot = (int32_t)group->slot;
     const struct expiry *expiry = node->upkeep->expiry;
-    uint64_t now_ms = node_time_ms(node), idle_ms = first_ms(&schedule->idle);
+    uint64_t now_ms = node_time_ms(node);
     uint64_t due_ms = first_due_ms(schedule);
-    if (expiry->is_busy && !expiry->query.forgets && expiry->query.slot == group->slot && expiry->query.count > 0)
+    if (expiry->is_busy && expiry->query.slot == group->slot && expiry->query.count > 0)
         due_ms = MIN(due_ms, expiry->query.channels[0].due_ms);
     overdue_offer_owed(ret, NODE_WORK_EXPIRY, slot, &schedule->damage, node->now_ms);
     if (!time_is_trusted(node)) /* an alarm says so */
@@ -516,8 +460,6 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     if (due_ms < now_ms)
         overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)(now_ms - due_ms),
                       is_waiting(group) ? "not_applied" : NULL);
-    if (idle_ms < now_ms)
-        overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)(now_ms - idle_ms) - FORGET_WAIT_MS, NULL);
 }
 
 struct expiry *expiry_new(uint32_t slots)

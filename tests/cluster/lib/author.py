@@ -460,13 +460,11 @@ class Author(Caller):
         def has_expired():
             page = self.ask("GET", channel_path(ledger.channel) + "/messages?limit=1000").json
             ledger.delete(ledger.check(page["messages"], f"a page under {kind}"))
-            return page["last_seq"] == 0 if kind == "max_idle" else len(ledger.entries) == limit.get("max_messages", 0)
+            return len(ledger.entries) == limit.get("max_messages", 0)
         self.until(has_expired, f"{kind} is applied to {ledger.channel}", 0.5)
         if kind != "own limit":
             self.ask("DELETE", "/v1/retention/" + name, wanted=(200, 404))
-        if kind == "max_idle":
-            self.forgotten(ledger)
-        elif kind != "own limit" or self.doubts == doubts:  # a late attempt would bring the name back
+        if kind != "own limit" or self.doubts == doubts:  # a late attempt would bring the name back
             self.forget(ledger)
         self.world.did(kind)
 

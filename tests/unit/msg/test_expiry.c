@@ -34,20 +34,19 @@ static bool set_rule(struct rig *rig, uint64_t revision, struct retention limits
     return ret;
 }
 
-static struct msg_expired look_with(struct rig *rig, uint64_t now_ms, bool forgets)
+static struct msg_expired look_with(struct rig *rig, uint64_t now_ms)
 {
     const struct msg_due room = {.channel = channel_of("room")};
-    const struct msg_expired_query query = {
-        .slot = room_slot(), .now_ms = now_ms, .channels = &room, .count = 1, .forgets = forgets};
+    const struct msg_expired_query query = {.slot = room_slot(), .now_ms = now_ms, .channels = &room, .count = 1};
     struct msg_expired found;
     rig_flush(rig);
     ck_assert_ok(msg_find_expired(rig->msg, &query, &rig->arena, &found, NULL));
     return found;
 }
 
-static struct msg_expired_channel look(struct rig *rig, uint64_t now_ms, bool forgets)
+static struct msg_expired_channel look(struct rig *rig, uint64_t now_ms)
 {
-    return look_with(rig, now_ms, forgets).channels[0];
+    return look_with(rig, now_ms).channels[0];
 }
 
 /* Returns whether its only command has had an effect. */
@@ -89,11 +88,11 @@ START_TEST(each_message_goes_at_its_own_ttl)
     for (size_t i = 0; i < ARRAY_LEN(ttls); i++)
         send_with_ttl(&rig, ttls[i]);
     rig_delete(&rig, "room", 5, 5);
-    struct msg_expired_channel early = look(&rig, START_MS + 10000, false);
+    struct msg_expired_channel early = look(&rig, START_MS + 10000);
     ck_assert_uint_eq(early.commands_count, 0);
     ck_assert(early.due.due_ms > START_MS + 10000 && early.due.due_ms < START_MS + 11000);
-    ck_assert(carry_out(&rig, look(&rig, START_MS + 20000, false)));
-    struct msg_expired next = look_with(&rig, START_MS + 20000, false);
+    ck_assert(carry_out(&rig, look(&rig, START_MS + 20000)));
+    struct msg_expired next = look_with(&rig, START_MS + 20000);
     ck_assert_uint_eq(next.channels[0].commands_count, 0);
     ck_assert_uint_gt(next.channels[0].due.due_ms, START_MS + 500000);
     msg_result_free(
@@ -119,9 +118,23 @@ START_TEST(a_damaged_ttl_does_not_keep_later_messages)
     store_batch_put_raw(batch, STORE_DELETE_LOG, key_bytes(&key), bytes_of_string("\1damaged!"));
     ck_assert_ok(store_write(rig.store, batch, false, NULL));
     store_batch_free(batch);
-    struct msg_expired_channel item = look(&rig, START_MS + 20000, false);
+    struct msg_expired_channel item = look(&rig, START_MS + 20000);
     ck_assert(item.is_damaged && carry_out(&rig, item));
     ck_assert_uint_eq(rig_page(&rig, "room", 0, 0, 10, false).messages_count, 0);
+    rig_close(&rig);
+}
+END_TEST
+
+START_TEST(a_forgotten_channel_leaves_no_ttls)
+{
+    struct rig rig;
+    begin(&rig);
+    send_with_ttl(&rig, 500);
+    (void)rig_delete(&rig, "room", 1, 1);
+    const struct command forget = {.kind = COMMAND_FORGET,
+                                   .forget = {.channel = channel_of("room"), .planned_at = rig.index[room_slot()]}};
+    msg_result_free(rig_apply(&rig, room_slot(), &forget));
+    ck_assert_uint_eq(ttl_rows(&rig), 0);
     rig_close(&rig);
 }
 END_TEST
@@ -132,22 +145,12 @@ START_TEST(an_idle_channel_loses_against_a_send)
     begin(&rig);
     set_rule(&rig, 1, (struct retention){.max_idle_ms = 1000}, 0);
     send_with_ttl(&rig, 500);
-    struct msg_expired_channel plan = look(&rig, rig.time_ms = START_MS + 2000, false);
+    struct msg_expired_channel plan = look(&rig, rig.time_ms = START_MS + 2000);
     send_with_ttl(&rig, 0);
     ck_assert(!carry_out(&rig, plan));
-    ck_assert(carry_out(&rig, look(&rig, rig.time_ms = START_MS + 4000, false)));
-    ck_assert(look(&rig, rig.time_ms, false).awaits_forget);
-    plan = look(&rig, rig.time_ms, true);
-    send_with_ttl(&rig, 0);
-    ck_assert(!carry_out(&rig, plan));
-    ck_assert(carry_out(&rig, look(&rig, START_MS + 6000, false)));
-    ck_assert(carry_out(&rig, look(&rig, START_MS + 6000, true)));
-    ck_assert_uint_eq(ttl_rows(&rig), 0);
-    struct row_user_channel row;
-    ck_assert_int_eq(
-        store_get_user_channel(rig.store, NULL, room_slot(), bytes_of_string("ann"), channel_of("room"), &row),
-        ERR_NOT_FOUND);
-    ck_assert_uint_eq(look(&rig, START_MS + 6000, false).due.due_ms, MSG_NEVER);
+    ck_assert(carry_out(&rig, look(&rig, rig.time_ms = START_MS + 4000)));
+    struct msg_expired_channel empty = look(&rig, START_MS + DAY_MS);
+    ck_assert(empty.commands_count == 0 && empty.due.due_ms == MSG_NEVER); /* its name stays */
     rig_check(&rig, room_slot());
     rig_close(&rig);
 }
@@ -159,15 +162,12 @@ START_TEST(a_rule_that_has_changed_does_nothing_by_an_old_plan)
     begin(&rig);
     set_rule(&rig, 1, (struct retention){.max_age_ms = 1000}, 0);
     send_with_ttl(&rig, 0);
-    struct msg_expired_channel plan = look(&rig, START_MS + 2000, false);
+    struct msg_expired_channel plan = look(&rig, START_MS + 2000);
     ck_assert(set_rule(&rig, 3, (struct retention){.max_age_ms = DAY_MS}, 0));
     ck_assert(!set_rule(&rig, 2, (struct retention){.max_age_ms = 1000}, 0)); /* a late copy */
     ck_assert(!carry_out(&rig, plan));
     set_rule(&rig, 4, (struct retention){.max_idle_ms = 1000}, 0);
-    ck_assert(carry_out(&rig, look(&rig, START_MS + 2000, false)));
-    plan = look(&rig, START_MS + 2000, true);
-    set_rule(&rig, 5, (struct retention){0}, 0);
-    ck_assert(!carry_out(&rig, plan));
+    ck_assert(carry_out(&rig, look(&rig, START_MS + 2000)));
     rig_check(&rig, room_slot());
     rig_close(&rig);
 }
@@ -181,33 +181,10 @@ START_TEST(a_restored_channel_is_idle_from_the_restore_on)
     send_with_ttl(&rig, 0);
     set_rule(&rig, 1, (struct retention){.max_idle_ms = 1000}, START_MS + DAY_MS);
     rig_skip(&rig, channel_of("room"), 100);
-    ck_assert_uint_eq(look(&rig, START_MS + DAY_MS, false).commands_count, 0);
+    ck_assert_uint_eq(look(&rig, START_MS + DAY_MS).commands_count, 0);
     send_with_ttl(&rig, 0); /* with a time before the restore, as a sender can give it */
-    ck_assert_uint_eq(look(&rig, START_MS + DAY_MS, false).commands_count, 0);
-    ck_assert(carry_out(&rig, look(&rig, START_MS + DAY_MS + 2000, false)));
-    rig_close(&rig);
-}
-END_TEST
-
-START_TEST(an_old_timestamp_does_not_remove_the_limits_of_a_new_channel)
-{
-    struct rig rig;
-    begin(&rig);
-    const struct command limits = {.kind = COMMAND_SET_RETENTION,
-                                   .set_retention = {channel_of("room"), .max_messages = 5}};
-    const struct message_body message = message_of("x", NULL);
-    const struct command_part part = {.channel = channel_of("room"),
-                                      .messages = &message,
-                                      .originals = &(struct command_original){.timestamp_ms = 1},
-                                      .messages_count = 1};
-    rig.time_ms = 100ull * DAY_MS;
-    set_rule(&rig, 1, (struct retention){.max_idle_ms = 30ull * DAY_MS}, 0);
-    msg_result_free(rig_apply(&rig, room_slot(), &limits));
-    msg_result_free(rig_apply(&rig, room_slot(), &(struct command){.kind = COMMAND_APPEND, .append = {&part, 1}}));
-    ck_assert(carry_out(&rig, look(&rig, 102ull * DAY_MS, true)));
-    struct msg_expired_channel empty = look(&rig, 102ull * DAY_MS, true);
-    ck_assert_uint_eq(empty.commands_count, 0);
-    ck_assert(carry_out(&rig, look(&rig, empty.due.due_ms, true)));
+    ck_assert_uint_eq(look(&rig, START_MS + DAY_MS).commands_count, 0);
+    ck_assert(carry_out(&rig, look(&rig, START_MS + DAY_MS + 2000)));
     rig_close(&rig);
 }
 END_TEST
@@ -233,13 +210,13 @@ START_TEST(a_channel_is_not_idle_during_its_import)
     send_many(&rig, "room", 1, 0, START_MS);
     for (int i = 0; i < 3; i++) { /* it takes more than a day */
         rig.time_ms += DAY_MS * 3 / 4;
-        ck_assert_uint_eq(look(&rig, rig.time_ms, false).commands_count, 0);
+        ck_assert_uint_eq(look(&rig, rig.time_ms).commands_count, 0);
         send_many(&rig, "room", 1, 0, START_MS);
     }
-    struct msg_expired_channel early = look(&rig, rig.time_ms + DAY_MS, false);
+    struct msg_expired_channel early = look(&rig, rig.time_ms + DAY_MS);
     ck_assert_uint_eq(early.commands_count, 0);
     ck_assert_uint_lt(early.due.due_ms, rig.time_ms + DAY_MS + 3000);
-    ck_assert(carry_out(&rig, look(&rig, early.due.due_ms, false)));
+    ck_assert(carry_out(&rig, look(&rig, early.due.due_ms)));
     rig_close(&rig);
 }
 END_TEST
@@ -257,13 +234,13 @@ START_TEST(a_look_that_leaves_work_says_so)
             holes[i] = (struct range){seq, seq};
         rig_delete_ranges(&rig, "room", holes, ARRAY_LEN(holes), 0);
     }
-    struct msg_expired_channel first = look(&rig, NOW_MS, false);
+    struct msg_expired_channel first = look(&rig, NOW_MS);
     ck_assert_uint_le(first.due.due_ms, NOW_MS);
     ck_assert(carry_out(&rig, first));
-    struct msg_expired_channel rest = look(&rig, NOW_MS, false);
+    struct msg_expired_channel rest = look(&rig, NOW_MS);
     ck_assert_uint_eq(rest.due.due_ms, NOW_MS + MSG_AGAIN_MS);
     ck_assert(carry_out(&rig, rest));
-    ck_assert_uint_eq(look(&rig, NOW_MS, false).commands_count, 0);
+    ck_assert_uint_eq(look(&rig, NOW_MS).commands_count, 0);
     rig_close(&rig);
 }
 END_TEST
@@ -282,13 +259,13 @@ START_TEST(a_look_that_stops_at_many_edits_says_so)
         msg_result_free(rig_apply(&rig, room_slot(), &edit));
     }
     set_rule(&rig, 1, (struct retention){.max_bytes = 10}, 0);
-    struct msg_expired_channel first = look(&rig, START_MS, false);
+    struct msg_expired_channel first = look(&rig, START_MS);
     ck_assert_uint_le(first.due.due_ms, START_MS);
     ck_assert(carry_out(&rig, first));
-    struct msg_expired_channel rest = look(&rig, START_MS, false);
+    struct msg_expired_channel rest = look(&rig, START_MS);
     ck_assert_uint_eq(rest.due.due_ms, START_MS + MSG_AGAIN_MS);
     ck_assert(carry_out(&rig, rest));
-    ck_assert_uint_eq(look(&rig, START_MS, false).commands_count, 0);
+    ck_assert_uint_eq(look(&rig, START_MS).commands_count, 0);
     rig_close(&rig);
 }
 END_TEST
@@ -317,10 +294,10 @@ END_TEST
 
 Suite *suite_expiry(void)
 {
-    return UNIT_SUITE(
-        "expiry", 60, each_message_goes_at_its_own_ttl, an_idle_channel_loses_against_a_send,
-        a_rule_that_has_changed_does_nothing_by_an_old_plan, a_restored_channel_is_idle_from_the_restore_on,
-        a_channel_is_not_idle_during_its_import, a_look_that_leaves_work_says_so,
-        a_look_that_stops_at_many_edits_says_so, a_backlog_of_ttls_tells_its_age_and_leaves_room_for_others,
-        a_damaged_ttl_does_not_keep_later_messages, an_old_timestamp_does_not_remove_the_limits_of_a_new_channel);
+    return UNIT_SUITE("expiry", 60, each_message_goes_at_its_own_ttl, a_forgotten_channel_leaves_no_ttls,
+                      an_idle_channel_loses_against_a_send, a_rule_that_has_changed_does_nothing_by_an_old_plan,
+                      a_restored_channel_is_idle_from_the_restore_on, a_channel_is_not_idle_during_its_import,
+                      a_look_that_leaves_work_says_so, a_look_that_stops_at_many_edits_says_so,
+                      a_backlog_of_ttls_tells_its_age_and_leaves_room_for_others,
+                      a_damaged_ttl_does_not_keep_later_messages);
 }

@@ -510,7 +510,6 @@ static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struc
         SAME(rules.rules.revision);
         SAME(rules.messages);
         SAME(rules.channels);
-        SAME(rules.idle_channels);
     } else if (kind == MSG_QUERY_CONSUMERS) {
         SAME(consumers.count);
         SAME(consumers.run_last);
@@ -556,7 +555,7 @@ static struct msg_answer whole_answer(void)
         .since_index = 3};
     answer.consumers = (struct consumers){&consumer, 1, 8, 9};
     answer.lags = (struct msg_lags){numbers, 2, 9};
-    answer.rules = (struct msg_rules){.rules.revision = 3, .messages = 4, .channels = 5, .idle_channels = 6};
+    answer.rules = (struct msg_rules){.rules.revision = 3, .messages = 4, .channels = 5};
     return answer;
 }
 

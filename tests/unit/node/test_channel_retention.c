@@ -315,87 +315,16 @@ START_TEST(channels_cost_nothing_until_they_are_due)
 }
 END_TEST
 
-START_TEST(an_idle_channel_keeps_its_name_while_a_member_is_down)
+START_TEST(an_idle_channel_keeps_its_name)
 {
-    node_id leader;
-    struct world *world = test_world(3, &leader);
-    node_id down = leader % 3 + 1;
-    set_rule(world, leader, (struct retention){.max_idle_ms = 10000});
-    (void)test_send(world, leader, "x");
-    world_stop(world, down);
-    world_run(world, 10 * MINUTE_MS);
-    ck_assert_uint_eq(test_count(world, leader), 0);
-    ck_assert_uint_eq(test_state(world, leader).channels_count, 1);
-    world_run(world, 51 * MINUTE_MS); /* but not permanently */
-    ck_assert_uint_eq(test_state(world, leader).channels_count, 0);
-    (void)test_send(world, leader, "x");
-    world_run(world, MINUTE_MS);
-    test_start(world, down);
-    world_run(world, 30000);
-    ck_assert_uint_eq(test_state(world, down).channels_count, 0);
-    world_free(world);
-}
-END_TEST
-
-/* The node is slow: it makes a step in three seconds. */
-START_TEST(names_wait_while_messages_are_late)
-{
-    enum { CHANNELS = 1500 };
     struct world *world = test_world(1, NULL);
-    for (int i = 0; i < CHANNELS; i++) {
-        char name[16];
-        snprintf(name, sizeof(name), "b%d", i);
-        send_to(world, 1, name, 1);
+    set_rule(world, 1, (struct retention){.max_idle_ms = 10000});
+    for (int i = 0; i < 2; i++) {
+        (void)test_send(world, 1, "x");
+        world_run(world, MINUTE_MS);
+        ck_assert_uint_eq(test_count(world, 1), 0);
+        ck_assert_uint_eq(test_state(world, 1).channels_count, 1);
     }
-    world_run(world, 5000);
-    world->machines[1].is_background_stalled = true;
-    set_rule(world, 1, (struct retention){.max_idle_ms = 1000});
-    for (int i = 0; i < 100 && test_state(world, 1).channels_count == CHANNELS; i++) {
-        world_run(world, 3000);
-        (void)machine_background(&world->machines[1]);
-    }
-    struct msg_slot_state state = test_state(world, 1);
-    uint64_t forgotten = CHANNELS - state.channels_count; /* each has left a record */
-    ck_assert_uint_gt(forgotten, 0);
-    ck_assert_uint_eq(state.delete_log_count - forgotten, CHANNELS);
-    world->machines[1].is_background_stalled = false;
-    world_run(world, 10000);
-    ck_assert_uint_eq(test_state(world, 1).channels_count, 0);
-    world_free(world);
-}
-END_TEST
-
-static uint64_t slow_mono_us(void *arg)
-{
-    ((struct machine *)arg)->mono_us += 5000;
-    return machine_face.mono_us(arg);
-}
-
-/* Time passes in each background job, so a pause follows each plan. The names need six plans. */
-START_TEST(the_next_plan_for_idle_channels_follows_its_pause)
-{
-    enum { CHANNELS = 1500 };
-    struct world *world = test_world(1, NULL);
-    struct machine *machine = &world->machines[1];
-    for (int i = 0; i < CHANNELS; i++) {
-        char name[16];
-        snprintf(name, sizeof(name), "b%d", i);
-        send_to(world, 1, name, 1);
-    }
-    world_run(world, 5000);
-    machine->is_background_stalled = true;
-    set_rule(world, 1, (struct retention){.max_idle_ms = 1000});
-    uint64_t first_ms = 0;
-    for (int i = 0; i < 3000 && test_state(world, 1).channels_count > 0; i++) {
-        machine->node->world.mono_us = slow_mono_us;
-        (void)machine_background(machine);
-        machine->node->world.mono_us = machine_face.mono_us;
-        world_run(world, 10);
-        if (test_state(world, 1).channels_count == CHANNELS)
-            first_ms = machine_now_ms(machine);
-    }
-    ck_assert_uint_eq(test_state(world, 1).channels_count, 0);
-    ck_assert_uint_lt(machine_now_ms(machine) - first_ms, 1500);
     world_free(world);
 }
 END_TEST
@@ -535,9 +464,8 @@ Suite *suite_retention(void)
                       many_channels_expire_within_seconds, damaged_channels_do_not_stop_the_expiry_of_others,
                       other_deletes_void_an_expiry_only_if_it_would_delete_too_much,
                       a_damaged_channel_row_does_not_stop_the_expiry_of_others,
-                      channels_cost_nothing_until_they_are_due, an_idle_channel_keeps_its_name_while_a_member_is_down,
-                      names_wait_while_messages_are_late, a_restored_slot_is_read_when_nothing_is_due,
-                      late_expiry_is_overdue, sends_do_not_keep_a_restored_slot_from_being_read,
-                      a_busy_channel_has_one_delete_a_second, a_backlog_in_one_channel_is_overdue,
-                      the_next_plan_for_idle_channels_follows_its_pause);
+                      channels_cost_nothing_until_they_are_due, an_idle_channel_keeps_its_name,
+                      a_restored_slot_is_read_when_nothing_is_due, late_expiry_is_overdue,
+                      sends_do_not_keep_a_restored_slot_from_being_read, a_busy_channel_has_one_delete_a_second,
+                      a_backlog_in_one_channel_is_overdue);
 }
