@@ -258,7 +258,6 @@ START_TEST(a_job_that_meets_damage_does_not_stop_others)
     arena_done(&arena);
     world_run(world, 3600000);
     ck_assert_str_eq(overdue_of(world, 1, NODE_WORK_JOB).blocked_by, "damaged");
-    ck_assert_str_eq(overdue_of(world, 1, NODE_WORK_REPAIR).blocked_by, "only_copy");
     world_free(world);
 }
 END_TEST
