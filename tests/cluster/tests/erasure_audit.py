@@ -140,8 +140,8 @@ def run(context):
         node = restore(context, "restored-" + name, [backup, journal], SLOTS)
         found = find(read_files(node.data_dir), WANTED)
         expect(not found, f"before its start, the restored node has {found}")
-        try_again(node.start().wait_ready(60))
-        check_erased(context, [node], job)
+        check_erased(context, [node.start().wait_ready(60)], job)
+        try_again(node)  # a certificate does not cover later requests; the next purge removes their bytes
         check_name_goes_with_block(context, [node])
         for path in (DIRECT, ROOM):
             expect(send(node, path, ANN, PAYLOADS[path], "1").json.get("deleted"), f"a retry is stored in {path}")
