@@ -2817,7 +2817,7 @@ paths:
       - admin
       summary: Lists the alarms of this node.
       description: >-
-        `nospace`, `slow_disk`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
+        `nospace`, `slow_disk`, `stale_credentials`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
         `clock_jumped` confirms the new time for all nodes, and expiry continues. `diverged`, `corrupt`, `other_cluster` and
         `node_replaced` remain until they are cleared, also after a restart.
         `overdue` has the oldest item of each kind of background work that is late.
@@ -5739,6 +5739,7 @@ components:
           - clock_wrong
           - clock_unconfirmed
           - clock_jumped
+          - stale_credentials
           - other_cluster
           - node_replaced
         node:

@@ -114,21 +114,41 @@ void reload_watch_files(struct running *running)
     }
 }
 
+/* Returns an error while the set has changed, and the change cannot be used. */
+static enum err follow_set(struct running *running, enum file_set set, struct why *why)
+{
+    enum { CHANGES_MAX = 5 };
+    struct watch *watch = &running->watches[set];
+    uint64_t stamp = stamp_of(running->config, set);
+    watch->changes = stamp == watch->seen ? 0 : watch->changes + 1;
+    watch->seen = stamp;
+    if (stamp == watch->in_use)
+        return OK;
+    if (watch->changes == 0) /* not earlier: the first lines of a list of tokens are valid, too */
+        return take_set(running, set, why);
+    bool has_failed = watch->reported != watch->in_use;
+    return has_failed || watch->changes > CHANGES_MAX ? why_set(why, ERR_BUSY, "the files are still changing") : OK;
+}
+
 void reload_changed_files(struct running *running)
 {
     static const char *const options[FILE_SETS] = {"auth.tokens_file", "http.tls", "cluster.tls"};
+    struct buf detail = BUF_INIT;
     for (enum file_set set = 0; set < FILE_SETS; set++) {
         struct watch *watch = &running->watches[set];
         struct why why = {0};
-        uint64_t stamp = stamp_of(running->config, set);
-        bool is_at_rest = stamp == watch->seen; /* the first lines of a list of tokens are valid, too */
-        watch->seen = stamp;
-        if (!is_at_rest || stamp == watch->in_use || take_set(running, set, &why) == OK || stamp == watch->reported)
+        if (follow_set(running, set, &why) == OK)
             continue;
-        watch->reported = stamp;
+        buf_printf(&detail, "%sthe old files of '%s' stay in use until you correct the new ones: %s",
+                   detail.len > 0 ? "; " : "", options[set], why.text);
+        if (watch->changes > 0 || watch->seen == watch->reported)
+            continue;
+        watch->reported = watch->seen;
         log_error("lethed", "cannot use the changed files, the old ones stay in use", "option=%s detail=%s",
                   options[set], LOG_QUOTED(why.text));
     }
+    node_set_stale_credentials(running->node, detail.len > 0 ? buf_string(&detail) : NULL);
+    buf_done(&detail);
 }
 
 /* ---- applying ------------------------------------------------------------------------------------- */

@@ -20,6 +20,7 @@ enum file_set { FILES_TOKENS, FILES_HTTP_TLS, FILES_CLUSTER_TLS, FILE_SETS };
 /* Stamps of a set of files. A stamp changes when one of the files does. */
 struct watch {
     uint64_t in_use, seen, reported; /* before they were last read; at the last look; at the last logged failure */
+    unsigned changes;                /* looks in a row that have found a new stamp */
 };
 
 struct running {
@@ -43,7 +44,7 @@ void reload(struct running *running);
 /* Call it before the node first reads its tokens and certificates. */
 void reload_watch_files(struct running *running);
 /* Call it every second. Reads the sets of files that have changed, but not since the previous call. An invalid set
- * changes nothing, is logged once, and is tried again at each call. The configuration is not read. */
+ * changes nothing, is logged once, and is tried again at each call. Meanwhile an alarm is raised. The configuration is not read. */
 void reload_changed_files(struct running *running);
 
 #endif

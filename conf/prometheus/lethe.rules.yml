@@ -269,6 +269,14 @@ groups:
           summary: "Nothing expires on {{ $labels.instance }}: {{ $labels.kind }}"
           description: "'lethectl alarm list' says why, and what to do."
           runbook_url: file:///usr/share/doc/lethe/operations.md#clocks
+      - alert: LetheStaleCredentials
+        expr: lethe_alarms{kind="stale_credentials"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its changed tokens or certificates"
+          description: "The old ones stay in use, also those that were revoked. The node would not start again."
+          runbook_url: file:///usr/share/doc/lethe/operations.md#changed-tokens-or-certificates-are-not-used
       - alert: LetheCertificateEnds
         expr: lethe_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h

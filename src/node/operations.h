@@ -133,6 +133,7 @@ void node_plan_leaders(struct node *node, struct arena *arena, struct node_leade
     X(CLOCK_WRONG, "clock_wrong", false)                                                                               \
     X(CLOCK_UNCONFIRMED, "clock_unconfirmed", false)                                                                   \
     X(CLOCK_JUMPED, "clock_jumped", false)                                                                             \
+    X(STALE_CREDENTIALS, "stale_credentials", false)                                                                   \
     X(OTHER_CLUSTER, "other_cluster", true)                                                                            \
     X(NODE_REPLACED, "node_replaced", true)
 
@@ -161,5 +162,7 @@ uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KIN
  * Errors: ERR_NOT_FOUND  it is not raised
  *         ERR_CONFLICT   the cause still exists */
 MUST_USE enum err node_clear_alarm(struct node *node, enum node_alarm_kind kind, struct why *why);
+/* Raises the alarm stale_credentials with this detail. NULL ends it. Thread: any */
+void node_set_stale_credentials(struct node *node, const char *detail);
 
 #endif

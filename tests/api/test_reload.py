@@ -204,6 +204,9 @@ def test_files_are_read_when_they_change(_daemon):
     def expiries():
         return re.findall(r"expiry_timestamp_seconds{.*", daemon.ask("GET", "/metrics", expect=200).body.decode())
 
+    def stale():
+        return [one["detail"] for one in daemon.ask("GET", "/v1/alarms", expect=200).json["alarms"] if one["kind"] == "stale_credentials"]
+
     old, new = make("old", "10"), make("new", "20")
     make("expired", "0")
     shutil.copy(folder / "new/tokens", folder / "expired")
@@ -231,11 +234,15 @@ def test_files_are_read_when_they_change(_daemon):
 
         os.truncate(folder / "new/tokens", 40)  # meanwhile, the certificates are tried again
         wait_logged("option=auth.tokens_file", 1)
+        wait_until(lambda: any("auth.tokens_file" in detail for detail in stale()), 60, "an alarm names the tokens")
         equal(expiries(), before)
 
         (folder / "new/node-1.key").write_bytes(key)
         wait_until(lambda: not set(expiries()) & set(before), 60, "both certificates are new")
         equal(daemon.log_text().count("option=http.tls"), 1)
+        equal(len(stale()), 1)
+        shutil.copy(folder / "expired/tokens", folder / "new")
+        wait_until(lambda: not stale(), 60, "the alarm ends")
 
         for count, name in enumerate(("ca.crt", "revoked.crl"), 2):
             os.utime(folder / "new" / name)

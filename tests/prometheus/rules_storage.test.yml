@@ -255,6 +255,8 @@ tests:
         values: '0x4 1x40'
       - series: 'lethe_alarms{job="lethe",instance="c",kind="other_cluster"}'
         values: '0x4 1x40'
+      - series: 'lethe_alarms{job="lethe",instance="c",kind="stale_credentials"}'
+        values: '0x4 1x40'
       - series: 'lethe_alarms{job="lethe",instance="c",kind="clock_jumped"}'
         values: '0x4 1x40'
       - series: 'lethe_alarms{job="lethe",instance="c",kind="node_replaced"}'
@@ -270,6 +272,7 @@ tests:
           - {labels: '{alertname="LetheDataDamaged",severity="warning"}', value: 1}
           - {labels: '{alertname="LetheNodeReplaced",severity="warning"}', value: 1}
           - {labels: '{alertname="LetheOtherCluster",severity="critical"}', value: 1}
+          - {labels: '{alertname="LetheStaleCredentials",severity="warning"}', value: 1}
           - {labels: '{alertname="LetheWaitsForClocks",severity="warning"}', value: 1}
 
   - name: a consumer leaves a delete unconfirmed, and confirms it later

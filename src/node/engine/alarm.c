@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "base/alloc.h"
+#include "base/utf8.h"
 #include "node/engine/alarm.h"
 #include "node/engine/engine.h"
 #include "sys/log.h"
@@ -63,6 +64,7 @@ static void set_detail(struct node_alarm *alarm, const char *format, va_list arg
     for (char *at = alarm->detail; *at != '\0'; at++)
         if ((unsigned char)*at < 0x20 || *at == 0x7f)
             *at = ' ';
+    utf8_repair((uint8_t *)alarm->detail, strlen(alarm->detail)); /* it may have been cut */
 }
 
 static void raise_with(struct node *node, enum node_alarm_kind kind, bool counts, const char *format, va_list args)
@@ -115,6 +117,14 @@ void alarm_end(struct node *node, enum node_alarm_kind kind)
     mutex_lock(&node->alarms->lock);
     alarm_clear(&node->alarms->list[kind]);
     mutex_unlock(&node->alarms->lock);
+}
+
+void node_set_stale_credentials(struct node *node, const char *detail)
+{
+    if (detail == NULL)
+        alarm_end(node, NODE_ALARM_STALE_CREDENTIALS);
+    else
+        alarm_hold(node, NODE_ALARM_STALE_CREDENTIALS, "%s", detail);
 }
 
 static void find_diverged(const struct node *node, struct node_alarm *alarm)
