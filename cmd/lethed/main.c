@@ -156,6 +156,8 @@ static int run(int argc, char **argv, struct config *config)
 
     reload_watch_files(&running);
     enum err err = signal_open(&signals, &why);
+    if (err == OK && log_start_writer() != OK)
+        err = why_set(&why, ERR_IO, "cannot start the thread of the log");
     if (err == OK && setup_check_files(config, &why) != OK)
         err = ERR_BAD_CONFIG; /* before the data directory is opened */
     if (err == OK) {
@@ -185,6 +187,7 @@ static int run(int argc, char **argv, struct config *config)
     log_report_repeats(true);
     if (err == OK)
         log_info("lethed", "stopped");
+    log_stop_writer();
     return err == OK ? LETHED_OK : err == ERR_BAD_CONFIG ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
 }
 

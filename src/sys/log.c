@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Each line is built on the stack and written with one write(2), so lines of several threads do not mix, without
- * a lock.
+/* Each line is built on the stack and written with one write(2), so lines of several threads do not mix.
  *
  * Callers pass the fields as a string `key=value key=value`. Quoted values already have the escapes of JSON, so
  * the JSON format copies them. It writes whole numbers, true and false as they are and other values as strings.
@@ -398,7 +397,9 @@ static void mark_cut(char *text, size_t size)
     memcpy(text + len, "...", 4);
 }
 
-static void send_line(const char *text, size_t len)
+/* ---- writing a line ---- */
+
+static void write_line(const char *text, size_t len)
 {
     int fd = atomic_load_explicit(&out_fd, memory_order_relaxed);
     if (fd < 0)
@@ -410,6 +411,90 @@ static void send_line(const char *text, size_t len)
     /* The next line reports it. */
     if (put != (ssize_t)len)
         atomic_fetch_add(&dropped, 1);
+}
+
+/* A write to a full pipe or a hung disk cannot be interrupted. So this thread makes it, and its caller can stop waiting. */
+static struct {
+    struct mutex lock;
+    struct cond has_work, has_written;
+    struct thread thread;
+    bool is_running;
+    bool is_stuck; /* a caller has given up on the present line */
+    char text[LOG_LINE_MAX];
+    size_t len; /* 0: no line waits */
+    uint64_t written;
+} writer = {.lock = {PTHREAD_MUTEX_INITIALIZER}};
+
+static void writer_run(void *arg)
+{
+    (void)arg;
+    mutex_lock(&writer.lock);
+    while (writer.is_running || writer.len > 0) {
+        if (writer.len == 0) {
+            cond_wait(&writer.has_work, &writer.lock);
+            continue;
+        }
+        mutex_unlock(&writer.lock);
+        write_line(writer.text, writer.len);
+        mutex_lock(&writer.lock);
+        writer.len = 0;
+        writer.written++;
+        writer.is_stuck = false;
+        cond_broadcast(&writer.has_written);
+    }
+    mutex_unlock(&writer.lock);
+}
+
+/* Waits for the present line. It counts its waits, so that a pause of the process is not taken for a blocked stderr. */
+static void wait_written(void)
+{
+    enum { WAITS = 10 };
+    uint64_t before = writer.written;
+    for (int i = 0; i < WAITS && writer.written == before && !writer.is_stuck; i++)
+        cond_wait_for(&writer.has_written, &writer.lock, LOG_PATIENCE_MS / WAITS);
+    writer.is_stuck |= writer.written == before;
+}
+
+static void send_line(const char *text, size_t len)
+{
+    mutex_lock(&writer.lock);
+    while (writer.len > 0 && !writer.is_stuck)
+        wait_written();
+    bool is_direct = !writer.is_running && !writer.is_stuck;
+    if (writer.is_stuck) {
+        atomic_fetch_add(&dropped, 1);
+    } else if (!is_direct) {
+        memcpy(writer.text, text, len);
+        writer.len = len;
+        cond_signal(&writer.has_work);
+        wait_written();
+    }
+    mutex_unlock(&writer.lock);
+    if (is_direct)
+        write_line(text, len);
+}
+
+enum err log_start_writer(void)
+{
+    cond_init(&writer.has_work);
+    cond_init(&writer.has_written);
+    mutex_lock(&writer.lock);
+    enum err err = thread_start(&writer.thread, "lethe-log", writer_run, NULL);
+    writer.is_running = err == OK;
+    mutex_unlock(&writer.lock);
+    return err;
+}
+
+void log_stop_writer(void)
+{
+    mutex_lock(&writer.lock);
+    bool can_end = writer.is_running && writer.len == 0;
+    writer.is_running = false;
+    if (can_end)
+        cond_signal(&writer.has_work);
+    mutex_unlock(&writer.lock);
+    if (can_end)
+        thread_join(&writer.thread);
 }
 
 static void write_event(const struct event *event)
@@ -427,9 +512,12 @@ static void write_event(const struct event *event)
 /* Reports the number of lines dropped since the last report. */
 static void report_dropped(const char *time)
 {
+    mutex_lock(&writer.lock);
+    bool is_stuck = writer.is_stuck; /* the report would be dropped too */
+    mutex_unlock(&writer.lock);
     uint64_t now = atomic_load(&dropped);
     uint64_t reported = atomic_load(&dropped_reported);
-    if (now == reported || !atomic_compare_exchange_strong(&dropped_reported, &reported, now))
+    if (is_stuck || now == reported || !atomic_compare_exchange_strong(&dropped_reported, &reported, now))
         return;
     char fields[48];
     snprintf(fields, sizeof(fields), " lines=%" PRIu64, now - reported);

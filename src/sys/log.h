@@ -5,8 +5,8 @@
  *     2024-02-29T12:34:56.789Z warn net: cannot reach a peer, retrying peer=3 retry_ms=200
  *
  * Use LOG_QUOTED for values that come from outside or may contain spaces. Never log payloads or tokens.
- * Arguments are evaluated only if the line is written. Lines longer than LOG_LINE_MAX are cut. If stderr is
- * non-blocking and full, lines are dropped and counted; a later line reports how many.
+ * Arguments are evaluated only if the line is written. Lines longer than LOG_LINE_MAX are cut. If stderr does
+ * not take them, lines are dropped and counted; a later line reports how many.
  *
  * The general level does not apply to the modules "audit" and "access": their lines of level info and above are
  * always written, unless they have levels of their own. Thread: any. */
@@ -18,10 +18,11 @@
 #include <stdint.h>
 
 #include "base/check.h"
+#include "base/err.h"
 
 enum log_level { LOG_LEVEL_ERROR, LOG_LEVEL_WARN, LOG_LEVEL_INFO, LOG_LEVEL_DEBUG };
 enum log_format { LOG_FORMAT_TEXT, LOG_FORMAT_JSON };
-enum { LOG_LINE_MAX = 4096, LOG_QUOTE_SIZE = 512 };
+enum { LOG_LINE_MAX = 4096, LOG_QUOTE_SIZE = 512, LOG_PATIENCE_MS = 2000 };
 
 /* After the sentence: optional fields, as a printf format (a literal) and its values. */
 #define log_error(module, sentence, ...) LOG_AT(LOG_LEVEL_ERROR, module, sentence, __VA_ARGS__)
@@ -54,6 +55,10 @@ void log_set(enum log_level level, enum log_format format);
 void log_set_module(const char *module, enum log_level level);
 /* Makes the general level apply to all modules again. */
 void log_reset_modules(void);
+/* From now on, a line waits at most LOG_PATIENCE_MS for a stderr that blocks. Later ones are dropped until it has been
+ * written. Call it once, after signal_open. Errors: ERR_IO  the thread cannot be started */
+MUST_USE enum err log_start_writer(void);
+void log_stop_writer(void); /* does not wait for a stderr that blocks */
 /* For tests: writes lines to fd instead of stderr; -1: nowhere. */
 void log_set_fd(int fd);
 /* Writes "a line was repeated" for each log_every that left out lines and whose interval has ended; at_exit: for

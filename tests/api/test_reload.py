@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """SIGHUP: options of every kind change while the daemon runs. Options that need a restart are named, and an invalid
 file changes nothing. Tokens and certificates change without a signal."""
+import fcntl
 import json
 import os
 import pathlib
@@ -254,3 +255,18 @@ def test_files_are_read_when_they_change(_daemon):
         wait_logged("certificate has expired", 2)
         equal(expiries(), before)
         check("configuration" not in daemon.log_text().partition("serving")[2], daemon.log_text())
+
+
+def test_stderr_that_blocks(_daemon):
+    """The log is a pipe that is never read. The node drops lines, serves, and stops."""
+    daemon = Daemon("--log-access=true")
+    with subprocess.Popen([LETHED, *daemon.arguments], stderr=subprocess.PIPE) as daemon.process:
+        try:
+            daemon.wait_ready()
+            fcntl.fcntl(daemon.process.stderr, fcntl.F_SETPIPE_SZ, 8192)
+            wait_until(lambda: not re.search(rb"log_lines_dropped_total 0\n", daemon.ask("GET", "/metrics").body), 60,
+                       "lines are dropped", pause=0)
+            equal(daemon.stop(), 0)
+        finally:
+            daemon.kill()
+            shutil.rmtree(daemon.directory)
