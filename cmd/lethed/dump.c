@@ -10,6 +10,7 @@
  * applies them from the Raft log. A message says so. Replicas with the same applied index print the
  * same rows and digests, which tests compare. Exits with 1 if a stored digest differs from the one
  * recomputed from the rows. */
+#include "base/utf8.h"
 #include "base/hash.h"
 #include "lethed.h"
 #include "msg/msg.h"
@@ -33,7 +34,10 @@ struct dump {
 static enum err write_line(struct dump *dump, struct why *why)
 {
     buf_append_string(&dump->line, "\n");
-    bool is_written = fwrite(dump->line.data, 1, dump->line.len, stdout) == dump->line.len;
+    struct buf safe = BUF_INIT;
+    utf8_append_escaped(&safe, buf_bytes(&dump->line));
+    bool is_written = fwrite(safe.data, 1, safe.len, stdout) == safe.len;
+    buf_done(&safe);
     buf_clear(&dump->line);
     return is_written ? OK : why_set(why, ERR_IO, "cannot write to standard output");
 }

@@ -66,3 +66,32 @@ bool utf8_has_control(struct bytes bytes)
     }
     return found;
 }
+
+static bool is_unsafe(uint32_t code)
+{
+    return code < 0x20 || (code >= 0x7f && code < 0xa0) || code == 0x61c || code == 0x200e || code == 0x200f ||
+           (code >= 0x2028 && code <= 0x202e) || (code >= 0x2066 && code <= 0x2069);
+}
+
+size_t utf8_next(struct bytes text, uint32_t *ret_unsafe)
+{
+    size_t len = point_len(text.data, text.len);
+    uint32_t code = len <= 1 ? text.data[0] : text.data[0] & (0x7fu >> len);
+    for (size_t i = 1; i < len; i++)
+        code = code << 6 | (text.data[i] & 0x3fu);
+    *ret_unsafe = len == 0 ? 0xfffd : is_unsafe(code) ? code : UTF8_SAFE;
+    return len == 0 ? 1 : len;
+}
+
+void utf8_append_escaped(struct buf *out, struct bytes text)
+{
+    for (size_t i = 0, len; i < text.len; i += len) {
+        uint32_t code;
+        len = utf8_next(bytes_of(text.data + i, text.len - i), &code);
+        bool is_line_end = code == '\n' || (code == '\r' && i + 1 < text.len && text.data[i + 1] == '\n');
+        if (code == UTF8_SAFE || code == '\t' || is_line_end)
+            buf_append(out, text.data + i, len);
+        else
+            buf_printf(out, "\\u%04x", (unsigned)code);
+    }
+}

@@ -26,7 +26,10 @@ void client_line_set(struct client_line *line, const char *state, const char *te
     bool is_new = !line->is_drawn || strncmp(line->state, state, sizeof(line->state) - 1) != 0;
     if (line->is_quiet || (!is_new && now - line->drawn_ms < interval_ms(line)))
         return;
-    fprintf(stderr, line->is_terminal ? "\r\033[K%s" : "%s\n", text);
+    struct buf plain = BUF_INIT;
+    client_append_plain(bytes_of_string(text), &plain);
+    fprintf(stderr, line->is_terminal ? "\r\033[K%s" : "%s\n", buf_string(&plain));
+    buf_done(&plain);
     fflush(stderr);
     line->drawn_ms = now;
     line->is_drawn = true;

@@ -2,6 +2,7 @@
 #include "client/table.h"
 
 #include "base/alloc.h"
+#include "base/utf8.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -58,14 +59,13 @@ static size_t width_of(const char *text)
 
 void client_append_plain(struct bytes text, struct buf *out)
 {
-    for (size_t i = 0; i < text.len; i++) {
-        uint8_t c = text.data[i];
-        bool is_c1 = c == 0xc2 && i + 1 < text.len && text.data[i + 1] >= 0x80 && text.data[i + 1] < 0xa0;
-        buf_put_u8(out, c < 0x20 || c == 0x7f || is_c1 ? '?' : c);
-        if (is_c1) {
+    for (size_t i = 0, len; i < text.len; i += len) {
+        uint32_t unsafe;
+        len = utf8_next(bytes_of(text.data + i, text.len - i), &unsafe);
+        if (unsafe == UTF8_SAFE)
+            buf_append(out, text.data + i, len);
+        else
             buf_put_u8(out, '?');
-            i++;
-        }
     }
 }
 

@@ -199,18 +199,6 @@ static size_t escape(unsigned char byte, bool is_utf8, char ret_text[8])
     return 1;
 }
 
-/* Length of a code point of valid UTF-8 with this first byte. */
-static size_t point_len(unsigned char first)
-{
-    return first < 0x80 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4;
-}
-
-/* A C1 control character, two bytes in UTF-8. Some terminals interpret them. */
-static bool is_c1(const char *text)
-{
-    return (unsigned char)text[0] == 0xc2 && (unsigned char)text[1] < 0xa0;
-}
-
 /* Appends text as the inside of a JSON string. If it does not fit, appends "..." and returns false. */
 static bool line_escaped(struct line *line, const char *text, size_t len)
 {
@@ -218,12 +206,13 @@ static bool line_escaped(struct line *line, const char *text, size_t len)
     bool is_utf8 = utf8_is_valid(bytes_of(text, len));
     for (size_t i = 0; i < len;) {
         char piece[8];
-        size_t step = is_utf8 ? point_len((unsigned char)text[i]) : 1;
+        uint32_t unsafe = UTF8_SAFE;
+        size_t step = is_utf8 ? utf8_next(bytes_of(text + i, len - i), &unsafe) : 1;
         size_t size = step;
         if (step == 1)
             size = escape((unsigned char)text[i], is_utf8, piece);
-        else if (is_c1(text + i))
-            size = escape((unsigned char)text[i + 1], false, piece);
+        else if (unsafe != UTF8_SAFE)
+            size = (size_t)snprintf(piece, sizeof(piece), "\\u%04x", (unsigned)unsafe & 0xffff);
         else
             memcpy(piece, text + i, step);
         if ((size_t)(line->end - line->at) < size + mark) {
@@ -238,12 +227,13 @@ static bool line_escaped(struct line *line, const char *text, size_t len)
 
 static bool needs_quotes(struct bytes text)
 {
-    if (text.len == 0 || !utf8_is_valid(text) || utf8_has_control(text))
-        return true;
-    for (size_t i = 0; i < text.len; i++)
-        if (strchr(" \"\\=", text.data[i]) != NULL)
+    for (size_t i = 0, len; i < text.len; i += len) {
+        uint32_t unsafe;
+        len = utf8_next(bytes_of(text.data + i, text.len - i), &unsafe);
+        if (unsafe != UTF8_SAFE || strchr(" \"\\=", text.data[i]) != NULL)
             return true;
-    return false;
+    }
+    return text.len == 0;
 }
 
 const char *log_quote(char ret_text[LOG_QUOTE_SIZE], const char *text)
@@ -378,13 +368,11 @@ static void line_plain(struct line *line, const struct event *event)
 /* Replaces control characters and invalid UTF-8 in unquoted values. */
 static void clean(char *text)
 {
-    bool is_utf8 = utf8_is_valid(bytes_of_string(text));
-    for (; *text != '\0'; text++) {
-        unsigned char byte = (unsigned char)*text;
-        if (byte < 0x20 || byte == 0x7f || (byte >= 0x80 && !is_utf8))
-            *text = '?';
-        else if (is_utf8 && is_c1(text))
-            memcpy(text, "??", 2);
+    for (size_t i = 0, end = strlen(text), len; i < end; i += len) {
+        uint32_t unsafe;
+        len = utf8_next(bytes_of(text + i, end - i), &unsafe);
+        if (unsafe != UTF8_SAFE)
+            memset(text + i, '?', len);
     }
 }
 

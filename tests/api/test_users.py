@@ -1,9 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Users: what one wrote is counted, exported and deleted, in all channels."""
+import contextlib
+import os
+import pty
+import subprocess
 import time
 import urllib.parse
 
-from ..cluster.lib import STEADY, Daemon, TemporaryCluster, check, equal, retry, wait_job, wait_until
+from ..cluster.lib import LETHECTL, STEADY, Daemon, TemporaryCluster, check, equal, retry, wait_job, wait_until
 from .lib import Client, seqs
 from .test_access import Guarded, logged, make_token
 
@@ -255,3 +259,17 @@ def test_the_access_log_has_no_user_of_a_request_without_a_route(_daemon):
         daemon.ask("DELETE", "/v1/users/Winston/message", expect=404)
         wait_until(lambda: "status=404" in daemon.log_text() and "status=405" in daemon.log_text(), 60, "both are logged")
         check("Winston" not in daemon.log_text(), "the log has the name")
+
+
+def test_names_and_payloads_do_not_control_the_terminal(daemon):
+    Client(daemon).send((2, "users-terminal"), "a\u009b2J\u2067", from_uid="tty\u202e")
+    for words in ("get 2/users-terminal 1", "get 2/users-terminal 1 -o json", "get 2/users-terminal 1 --raw",
+                  "export 2/users-terminal", "user show tty\u202e", "get 2/none\u202e 1", "no\u202ecommand"):
+        master, terminal = pty.openpty()
+        subprocess.run([LETHECTL, "-s", daemon.address, *words.split()], stdout=terminal, stderr=terminal, timeout=60)
+        os.close(terminal)
+        shown = b""
+        with contextlib.suppress(OSError), open(master, "rb", buffering=0) as screen:
+            while part := screen.read(4096):
+                shown += part
+        check(shown and not set(shown.decode()) & set("\u009b\u2067\u202e"), f"{words}: {shown}")

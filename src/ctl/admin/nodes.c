@@ -153,7 +153,7 @@ static int preview(struct ctl *ctl, struct change *change)
     } else if (code == CTL_OK) {
         struct buf text = BUF_INIT;
         print_placement(plan, &text);
-        fputs(buf_string(&text), stderr);
+        ctl_tell("%s", buf_string(&text));
         buf_done(&text);
         code = ctl_confirm(ctl, change->harm, change->question);
     }

@@ -1,18 +1,41 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/utf8.h"
 #include "client/json.h"
 #include "client/url.h"
 #include "ctl/common/command.h"
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+
+static void tell(const char *format, va_list args)
+{
+    char *text;
+    struct buf safe = BUF_INIT;
+    int len = vasprintf(&text, format, args);
+    assert(len >= 0); /* out of memory */
+    utf8_append_escaped(&safe, bytes_of_string(text));
+    fputs(buf_string(&safe), stderr);
+    free(text);
+    buf_done(&safe);
+}
+
+void ctl_tell(const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    tell(format, args);
+    va_end(args);
+}
 
 int ctl_fail(int code, const char *format, ...)
 {
     va_list args;
     fputs("lethectl: ", stderr);
     va_start(args, format);
-    vfprintf(stderr, format, args);
+    tell(format, args);
     va_end(args);
     fputc('\n', stderr);
     return code;
@@ -133,9 +156,14 @@ int ctl_send(struct ctl *ctl, enum client_method method, const char *path, json_
 
 int ctl_write(struct bytes bytes)
 {
-    if (fwrite(bytes.data, 1, bytes.len, stdout) != bytes.len || fflush(stdout) != 0)
-        return ctl_fail(CTL_LOCAL, "cannot write to standard output");
-    return CTL_OK;
+    struct buf safe = BUF_INIT;
+    if (isatty(STDOUT_FILENO) == 1) {
+        utf8_append_escaped(&safe, bytes);
+        bytes = buf_bytes(&safe);
+    }
+    bool is_written = (bytes.len == 0 || fwrite(bytes.data, 1, bytes.len, stdout) == bytes.len) && fflush(stdout) == 0;
+    buf_done(&safe);
+    return is_written ? CTL_OK : ctl_fail(CTL_LOCAL, "cannot write to standard output");
 }
 
 int ctl_write_take(struct buf *text)

@@ -127,7 +127,9 @@ int ctl_run_full_sync(struct ctl *ctl);
 
 /* ---- call.c ---------------------------------------------------------------------------------- */
 
-/* Prints "lethectl: ..." on stderr and returns code. */
+/* Prints on stderr. Characters that a terminal would obey become escapes. */
+void ctl_tell(const char *format, ...) PRINTF_LIKE(1, 2);
+/* Likewise, prints "lethectl: ..." on stderr and returns code. */
 int ctl_fail(int code, const char *format, ...) PRINTF_LIKE(2, 3);
 /* Sends a request. CTL_OK for a status below 300; otherwise prints the error. */
 int ctl_call(struct ctl *ctl, const struct client_request *request, struct client_reply *reply);
@@ -145,7 +147,7 @@ int ctl_ask(struct ctl *ctl, const char *path, json_t **ret_node);
  * reply. *ret_location (may be NULL) gets the header Location. Prints errors. */
 int ctl_send(struct ctl *ctl, enum client_method method, const char *path, json_t *body, struct buf *ret_location,
              json_t **ret_node);
-/* Writes to stdout. CTL_LOCAL, with a message, if that fails. */
+/* Writes to stdout: exactly, unless that is a terminal, which gets escapes as in ctl_tell. CTL_LOCAL, with a message, if that fails. */
 int ctl_write(struct bytes bytes);
 int ctl_write_take(struct buf *text); /* the same, and releases text */
 /* Appends a JSON document in the form of -o: json indents it; ndjson has one line per item of its member

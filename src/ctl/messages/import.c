@@ -154,9 +154,9 @@ static void fail_lines(struct import *import, uint64_t first, uint64_t last, int
     if (import->code == CTL_OK)
         import->code = code;
     if (first == last)
-        fprintf(stderr, "line %llu: %s\n", (unsigned long long)first, text);
+        ctl_tell("line %llu: %s\n", (unsigned long long)first, text);
     else
-        fprintf(stderr, "lines %llu to %llu: %s\n", (unsigned long long)first, (unsigned long long)last, text);
+        ctl_tell("lines %llu to %llu: %s\n", (unsigned long long)first, (unsigned long long)last, text);
     mutex_unlock(&import->mutex);
 }
 

@@ -6,6 +6,8 @@
 #include "sys/clock.h"
 #include "text/times.h"
 
+#include <stdio.h>
+
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -377,7 +379,7 @@ int ctl_run_status(struct ctl *ctl)
         uint64_t begun_ms = clock_mono_ms();
         struct buf out = BUF_INIT;
         if (is_terminal && ctl->flags.has_watch)
-            buf_append_string(&out, CLEAR);
+            fputs(CLEAR, stdout); /* ctl_write sends it, and reports a failure */
         else if (!is_first && !ctl->is_json)
             buf_append_string(&out, "\n");
         code = draw(ctl, &out);

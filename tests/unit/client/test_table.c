@@ -49,9 +49,9 @@ START_TEST(test_control_characters_are_replaced)
     static const char *const heads[] = {"X"};
     struct client_table *table = client_table_new(heads, 1);
     struct buf out = BUF_INIT;
-    client_table_add(table, bytes_of("\x1b[2J\n\x7f\xc2\x9b\xc2\xa9", 10));
+    client_table_add(table, bytes_of("\x1b[2J\n\x7f\xc2\x9b\x9b\xe2\x81\xa9\xc2\xa9", 14));
     client_table_print(table, &out);
-    ck_assert_str_eq(buf_string(&out), "X\n?[2J????\xc2\xa9\n");
+    ck_assert_str_eq(buf_string(&out), "X\n?[2J?????\xc2\xa9\n");
     buf_done(&out);
     client_table_free(table);
 }
