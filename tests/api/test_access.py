@@ -272,12 +272,12 @@ def test_access_log(_daemon):
                       expect=201)
         it.ask("app", "GET", "/v1/channels/2/room%201/messages/7", expect=404)
         it.ask(None, "GET", "/v1/channels", expect=401, token="lethe_stray-token-of-32-letters-xyz")
-        it.ask(None, "GET", "/nowhere", expect=404)
+        it.ask(None, "GET", "/v1//users/somebody/messages", expect=404)
         line = logged(
             it.daemon, "access",
             f"token=app method=POST path=/v1/channels/2/room%201/messages status=201 code=ok bytes={len(sent.body)} us=",
             "status=404 code=seq_not_found", "token=- method=GET path=/v1/channels status=401 code=unauthorized",
-            "token=- method=- path=/nowhere status=404")[0]
+            "token=- method=- path=- status=404")[0]
         check(f" request_id={sent.headers['x-request-id']}" in line and " client=127.0.0.1:" in line, line)
         log = it.daemon.log_text()
         for secret in [*it.tokens.values(), SECRET, PLAIN, "stray-token", "somebody", "redirect"]:

@@ -244,13 +244,13 @@ static bool is_audited(const struct request *req)
 }
 
 /* Copies the target without its query, which may hold private data. The logs must not keep the name of a user who was
- * deleted, so a path with a user is that of the route table. */
+ * deleted, so a path with a user is that of the route table. A path without a route can have a name anywhere. */
 static const char *path_of(const struct request *req, char ret_text[LOG_QUOTE_SIZE])
 {
-    if (req->route != NULL && strstr(req->route->path, "{from_uid}") != NULL)
+    if (req->route == NULL)
+        return "-";
+    if (strstr(req->route->path, "{from_uid}") != NULL)
         return req->route->path;
-    if (bytes_has_prefix(req->target, bytes_of_string("/v1/users/"))) /* it has no route */
-        return "/v1/users/{from_uid}";
     const uint8_t *query = req->target.len == 0 ? NULL : memchr(req->target.data, '?', req->target.len);
     size_t len = query == NULL ? req->target.len : (size_t)(query - req->target.data);
     if (len >= LOG_QUOTE_SIZE)
