@@ -290,10 +290,7 @@ static void delete_done(struct request *req)
     if (reply_calls_error(req))
         return;
     assert(result != NULL);
-    if (result->deleted.err != OK)
-        reply_problem(req, result->deleted.err, NULL);
-    else
-        write_result(req, state, &result->deleted, result->deleted.logged ? result->log_index : 0);
+    write_result(req, state, &result->deleted, result->deleted.logged ? result->log_index : 0);
     msg_result_free(result);
 }
 

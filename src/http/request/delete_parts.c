@@ -66,7 +66,7 @@ static void send(struct request *req)
     uint32_t count = MIN(parts->left_count, HTTP_DELETED_AT_ONCE);
     struct command command = {
         .kind = COMMAND_DELETE,
-        .flags = parts->flags,
+        .flags = parts->flags | COMMAND_CLAMP, /* a channel that was forgotten meanwhile has nothing left to delete */
         .delete_ = {.channel = req->channel, .ranges = parts->left, .ranges_count = count, .origin = parts->origin}};
     parts->sent_ms = clock_mono_ms();
     if (!http_is_stopping(req->http)) /* each command has the whole time */

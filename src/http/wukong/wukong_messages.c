@@ -500,10 +500,7 @@ static void range_done(struct request *req)
     if (reply_calls_error(req))
         return;
     assert(result != NULL);
-    if (result->deleted.err != OK)
-        reply_problem(req, result->deleted.err, NULL);
-    else
-        write_deleted(req, result->deleted.deleted_count, result->deleted.start_seq, result->deleted.end_seq);
+    write_deleted(req, result->deleted.deleted_count, result->deleted.start_seq, result->deleted.end_seq);
     msg_result_free(result);
 }
 

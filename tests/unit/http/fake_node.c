@@ -68,6 +68,7 @@ struct node {
     struct jobs *jobs;
     uint32_t job_looks;
     uint32_t delete_parts; /* 0: deletes are not cut */
+    bool forgets;
     bool holds;
     uint32_t held;
     struct cond released;
@@ -204,7 +205,8 @@ static void fill_deleted(struct fake_channel *channel, const struct range *range
     ret->first_seq = first_seq(channel);
 }
 
-static void delete_(struct node *node, struct command_delete *command, uint32_t slot, struct msg_result *result)
+static void delete_(struct node *node, struct command_delete *command, uint16_t flags, uint32_t slot,
+                    struct msg_result *result)
 {
     if (node->delete_parts > 0) {
         command->ranges_count = 1;
@@ -213,8 +215,8 @@ static void delete_(struct node *node, struct command_delete *command, uint32_t 
     }
     struct fake_channel *channel = get_or_make(node, command->channel);
     for (uint32_t i = 0; i < command->ranges_count; i++) {
-        if (command->ranges[i].end > channel->count) {
-            result->deleted.err = ERR_END_BEYOND_LAST;
+        if (command->ranges[i].end > channel->count || node->forgets) {
+            result->deleted.err = (flags & COMMAND_CLAMP) != 0 ? OK : ERR_END_BEYOND_LAST;
             return;
         }
     }
@@ -298,7 +300,7 @@ static void apply(struct node *node, struct node_call *call)
             append_part(node, &command.append.parts[i], call->slot, result);
         assert(result->appends_count == count);
     } else if (command.kind == COMMAND_DELETE) {
-        delete_(node, &command.delete_, call->slot, result);
+        delete_(node, &command.delete_, command.flags, call->slot, result);
     } else if (command.kind == COMMAND_USER_DELETION) {
         user_deletion(node, &command.user_deletion, call->slot);
     }
@@ -994,6 +996,13 @@ void fake_node_fail_slot(struct node *node, uint32_t slot, enum err err)
 {
     mutex_lock(&node->lock);
     node->slot_fails[slot] = err;
+    mutex_unlock(&node->lock);
+}
+
+void fake_node_forget_before_deletes(struct node *node)
+{
+    mutex_lock(&node->lock);
+    node->forgets = true;
     mutex_unlock(&node->lock);
 }
 

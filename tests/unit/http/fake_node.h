@@ -23,6 +23,8 @@ void fake_node_delay(struct node *node, uint32_t delay_ms);
 /* Makes each delete command delete only its first range, as the real node does with many. After `parts` of them, the
  * next command is refused. */
 void fake_node_cut_deletes(struct node *node, uint32_t parts);
+/* Each delete command finds its channel forgotten, although the read before it has found messages. */
+void fake_node_forget_before_deletes(struct node *node);
 /* Makes reads of this node's store wait until this ends, as if the disk hung and nothing were in memory. */
 void fake_node_hold(struct node *node, bool holds);
 uint32_t fake_node_held(struct node *node);               /* how many are waiting */

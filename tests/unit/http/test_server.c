@@ -142,6 +142,17 @@ START_TEST(deletes_in_parts)
 }
 END_TEST
 
+START_TEST(a_delete_that_races_with_a_forget_succeeds)
+{
+    start();
+    ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
+    fake_node_forget_before_deletes(node);
+    ck_assert_int_eq(post("/v1/channels/2/room/deletes", "{\"seqs\":[1]}"), 200);
+    ck_assert(client_has(&client, "\"deleted_count\":0,") && client_has(&client, "\"last_seq\":0,"));
+    stop();
+}
+END_TEST
+
 /* Between the commands, requests of others have their turn. */
 START_TEST(deletes_of_many_seqs_are_several_commands)
 {
@@ -880,6 +891,7 @@ static const TTest *const *all_tests(size_t *ret_count)
     const TTest *const rows[] = {sends_reads_deletes,
                                  a_reply_that_lacks_a_header_is_not_sent,
                                  deletes_in_parts,
+                                 a_delete_that_races_with_a_forget_succeeds,
                                  deletes_of_many_seqs_are_several_commands,
                                  most_deletes_are_short,
                                  errors_have_their_status,
