@@ -144,7 +144,7 @@ static void limit_unsent(int fd)
 /* Otherwise the kernel needs a quarter of an hour to give up a tail whose client has lost its network. */
 static void limit_unacknowledged(const struct http *http, int fd)
 {
-    unsigned time_ms = 2 * (unsigned)http->shared.options.reply_timeout_ms;
+    unsigned time_ms = (unsigned)http->shared.options.reply_timeout_ms;
     (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &time_ms, sizeof(time_ms));
 }
 

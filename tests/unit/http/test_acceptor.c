@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Limits on connections and memory, changes of options, and the admin listener. */
 #include <arpa/inet.h>
+#include <netinet/tcp.h>
 #include <netinet/in.h>
 #include <poll.h>
 #include <stdatomic.h>
@@ -86,6 +87,26 @@ START_TEST(addresses)
     address_limits_release(&limits, first);
     ck_assert_uint_eq(map_count(limits.addresses), 0); /* unused addresses are forgotten */
     address_limits_done(&limits);
+}
+END_TEST
+
+/* Loopback loses no packets, so the test looks at the socket of the server. */
+START_TEST(a_client_without_network_is_given_up_in_time)
+{
+    struct client client;
+    unsigned longest_ms = 0;
+    set_options();
+    start();
+    client_open(&client, http_address(http));
+    ck_assert_int_eq(client_ask(&client, "GET", "/livez", NULL, NULL), 200);
+    for (int fd = 0; fd < 1024; fd++) {
+        unsigned ms = 0;
+        if (getsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &ms, &(socklen_t){sizeof(ms)}) == 0)
+            longest_ms = MAX(longest_ms, ms);
+    }
+    ck_assert_uint_eq(longest_ms, options.reply_timeout_ms);
+    client_close(&client);
+    stop();
 }
 END_TEST
 
@@ -607,7 +628,8 @@ END_TEST
 
 Suite *suite_acceptor(void)
 {
-    return UNIT_SUITE("acceptor", 60, addresses, connections_per_address_are_limited, idle_connections_make_room,
+    return UNIT_SUITE("acceptor", 60, addresses, a_client_without_network_is_given_up_in_time,
+                      connections_per_address_are_limited, idle_connections_make_room,
                       operators_have_connections_of_their_own, one_address_leaves_connections,
                       one_address_leaves_memory, announced_bodies_hold_nothing, memory_for_bodies_is_limited,
                       memory_for_replies_is_limited, two_event_loops_do_not_take_the_same_memory,
