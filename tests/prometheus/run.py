@@ -256,9 +256,8 @@ def test_a_node_that_is_down_shows(cluster):
     """Metrics of pending deletes, lag, slots at risk and unchecked replicas, while a node is down and after."""
     first, second, third = cluster.nodes
     others, rooms = (first, second), [f"/v1/channels/2/room-{number}/messages" for number in range(40)]
-    for room in rooms:
-        first.ask("POST", room, {"payload": "hi"})
-    third.stop()
+    slots = {first.insist("POST", room, {"payload": "hi"}).json["slot"] for room in rooms}
+    third.kill()
     retry(lambda: total([first], "lethe_slots_without_leader") == 0 and total(others, "lethe_slots_led") == 64, 60,
           "the other two nodes lead all slots")
     for room in rooms:
@@ -270,8 +269,8 @@ def test_a_node_that_is_down_shows(cluster):
           "all 40 deletes are pending on node 3, on no other node")
     retry(lambda: max(max(figures(scrape(node), pending + "_oldest_seconds", 'replica="3"')) for node in others) > 2, 60,
           "their age increases")
-    retry(lambda: total(others, "lethe_replica_lag_count") > 10, 60,
-          "node 3 lags by more than cluster.replica_lag_threshold")
+    retry(lambda: total(others, "lethe_replica_lag_count") >= len(slots), 60,
+          "node 3 lags in all slots with messages, also in those that it led")
     retry(lambda: total(others, "lethe_slots_at_risk") == 64, 60, "each slot is at risk")
     retry(lambda: total(others, "lethe_replicas", 'state="down"') == 64, 60, "each replica of node 3 is down")
     check(figures(scrape(first), "lethe_peer_up", 'peer="3"') == [0], "node 3 counts as up")

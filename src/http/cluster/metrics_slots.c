@@ -97,7 +97,7 @@ static void add_led(struct request *req, const struct node_slot *slot, struct su
             continue;
         sums->states[replica->state]++;
         sums->checked[replica->checked]++;
-        sums->lagging += replica->lag > node_lag_threshold(node);
+        sums->lagging += replica->unheard ? replica->state == NODE_DOWN : replica->lag > node_lag_threshold(node);
         add_pending(node, slot, replica, sums);
     }
     /* The slot would lose its majority with one more voter down. Slots that cannot lose any voter
@@ -131,7 +131,9 @@ static void write_replicas(struct buf *out, const char *prefix, const struct sum
         buf_printf(out, "%sreplicas_compared{result=\"%s\"} %llu\n", prefix, checked_names[i],
                    (unsigned long long)sums->checked[i]);
     write_gauge(out, prefix, "replica_lag_count",
-                "Follower replicas of slots led by this node that lag by more than the threshold.", sums->lagging);
+                "Follower replicas of slots led by this node that lag by more than the threshold, or are down "
+                "with an unknown lag.",
+                sums->lagging);
 }
 
 static void write_pending(struct request *req, const char *prefix, struct sums *sums)
