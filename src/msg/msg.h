@@ -117,7 +117,7 @@ MUST_USE enum err msg_preview_delete(struct msg *msg, const struct msg_delete_re
  * be found before. Errors: ERR_CORRUPT, ERR_DISK_FAILED, and those of command_decode */
 MUST_USE enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes encoded, struct why *why);
 /* Whether an encoded command is an edit that would get ERR_USER_BLOCKED now, or an append of which every message would.
- * In doubt: false. For an append it reads rows only for messages of blocked users that have a client_msg_no. It does not
+ * In doubt: false. For an append it reads rows only for messages of blocked users that have a client_msg_no or a condition. It does not
  * wait for a table. */
 bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded);
 /* Finds the messages of one user in a slot. If *ret has `more`, call it again with its next and next_seq. */

@@ -124,6 +124,14 @@ def test_block(daemon):
     job = begin(client, "mallory", "?block=1")
     refused = client.post("/v1/channels/2/users-block/messages", {"payload": "hi", "from_uid": "mallory"}, expect=403)
     equal(refused.json["code"], "user_blocked")
+    # A request that fails anyway does not tell who is blocked.
+    path, probe = "/v1/channels/2/users-block/messages", {"payload": "hi", "from_uid": "mallory"}
+    client.post(path, probe | {"expected_last_seq": 9}, expect=412)
+    client.post(path, probe | {"expected_last_seq": 1}, expect=403)
+    for messages in ([probe | {"client_msg_no": "n"}, probe | {"client_msg_no": "n", "payload": "other"}],
+                     [probe | {"expected_last_seq": 9}]):
+        answer = client.post(path + ":batch?atomic=1", {"messages": messages})
+        check(answer.status != 400 and b"user_blocked" not in answer.body, answer.body)
     client.send(room, from_uid="bob")
     equal(wait_for(client, job)["from_uid"], "mallory")  # needed as long as the user is blocked
     equal(figures(client, "mallory"), (0, 0, 0, True))

@@ -27,10 +27,10 @@ static struct msg_edit_result judge(const struct witness *witness, slot_id slot,
     if (now.version == edit->expected_version + 1 && bytes_is_equal(now.payload, edit->payload)) {
         ret.duplicate = true;
         ret.delete_index = now.index;
-    } else if (witness_is_blocked(witness, slot, message->from_uid)) {
-        ret.err = ERR_USER_BLOCKED;
     } else if (now.version != edit->expected_version) {
         ret.err = ERR_VERSION_MISMATCH;
+    } else if (witness_is_blocked(witness, slot, message->from_uid)) {
+        ret.err = ERR_USER_BLOCKED;
     }
     return ret;
 }

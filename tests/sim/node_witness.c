@@ -221,12 +221,12 @@ static void apply_message(struct witness *witness, slot_id slot, struct witness_
                                           .log_index = dedup->log_index,
                                           .duplicate = true,
                                           .deleted = first->delete_index != 0};
-    } else if (witness_is_blocked(witness, slot, message->from_uid)) {
-        ret->err = ERR_USER_BLOCKED;
     } else if (is_mismatch) {
         ret->err = ERR_SEQ_MISMATCH;
     } else if (witness_refuses_original(channel, original, time_ms, ret)) {
         tally_add(&witness->world->sim->events, err_slug(ret->err), 1);
+    } else if (witness_is_blocked(witness, slot, message->from_uid)) {
+        ret->err = ERR_USER_BLOCKED;
     } else if (original->end_seq != 0) {
         while (channel->last_seq < original->end_seq)
             model_append(witness, slot, channel, index, position, time_ms, message, original, false);

@@ -254,16 +254,17 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
             return;
         }
     }
-    if (user_is_blocked(slot, message->from_uid)) {
-        result->err = ERR_USER_BLOCKED;
-        return;
-    }
     if (part->mismatch) {
         result->err = ERR_SEQ_MISMATCH;
         return;
     }
     if (judge_original(entry, plan, part, original, position, part->head->last_timestamp_ms) != OK)
         return;
+    /* Last, so that a request that cannot succeed does not tell who is blocked. */
+    if (user_is_blocked(slot, message->from_uid)) {
+        result->err = ERR_USER_BLOCKED;
+        return;
+    }
     if (original->end_seq != 0) {
         store_hole(msg, slot, part, entry, plan, original, position);
         return;
@@ -306,8 +307,8 @@ static bool is_reused_inside(struct map *seen, struct hash128 id, const struct m
     return first != NULL && !bytes_is_equal(first->payload, message->payload);
 }
 
-/* Sets the error of each message. Returns false if one of them has an error. */
-static bool judge_atomic(const struct slot *slot, const struct entry *entry, const struct plan *plan)
+/* Sets the error of each message, apart from blocks. Returns false if one of them has an error. */
+static bool judge_atomic(const struct entry *entry, const struct plan *plan)
 {
     const struct command_append *append = &entry->command->append;
     bool fine = true;
@@ -323,11 +324,7 @@ static bool judge_atomic(const struct slot *slot, const struct entry *entry, con
             const struct dedup_hit *hit = is_named(message) ? &plan->hits[position] : NULL;
             bool known = hit != NULL && hit->found;
             bool reused = known ? hit->reused : hit != NULL && seen != NULL && is_reused_inside(seen, hit->id, message);
-            enum err err = reused                                     ? ERR_CLIENT_MSG_NO_REUSED
-                           : known                                    ? OK
-                           : user_is_blocked(slot, message->from_uid) ? ERR_USER_BLOCKED
-                           : mismatch                                 ? ERR_SEQ_MISMATCH
-                                                                      : OK;
+            enum err err = reused ? ERR_CLIENT_MSG_NO_REUSED : !known && mismatch ? ERR_SEQ_MISMATCH : OK;
             plan->results[position].err = err;
             if (err == OK && !known)
                 err = judge_original(entry, plan, &plan->parts[p], original_of(part, m), position, last_ms);
@@ -337,6 +334,22 @@ static bool judge_atomic(const struct slot *slot, const struct entry *entry, con
         }
     }
     map_free(seen, NULL);
+    return fine;
+}
+
+/* Likewise, for blocks. A retry has the result of the first request. */
+static bool judge_blocks(const struct slot *slot, const struct command_append *append, const struct plan *plan)
+{
+    bool fine = true;
+    for (uint32_t p = 0, position = 0; p < append->parts_count; p++) {
+        for (uint32_t m = 0; m < append->parts[p].messages_count; m++, position++) {
+            bool is_retry = plan->hits != NULL && plan->hits[position].found;
+            if (!is_retry && user_is_blocked(slot, append->parts[p].messages[m].from_uid)) {
+                plan->results[position].err = ERR_USER_BLOCKED;
+                fine = false;
+            }
+        }
+    }
     return fine;
 }
 
@@ -393,7 +406,7 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
         return err;
     bool atomic = (entry->command->flags & COMMAND_ATOMIC) != 0;
     plan.tails = plan.originals != NULL ? map_new() : NULL;
-    if (atomic && !judge_atomic(slot, entry, &plan))
+    if (atomic && !(judge_atomic(entry, &plan) && judge_blocks(slot, append, &plan)))
         fail_atomic(slot->id, &plan);
     else
         settle(msg, slot, entry, &plan);
@@ -423,13 +436,12 @@ enum err append_check(struct msg *reader, struct slot *slot, const struct comman
     return look_up_early(reader, slot, append, &(struct plan){0}, why);
 }
 
-bool append_has_no_retry(struct msg *reader, struct slot *slot, const struct command_append *append)
+bool append_is_acceptable(struct msg *reader, struct slot *slot, const struct command *command)
 {
     struct plan plan = {0};
-    bool ret = look_up_early(reader, slot, append, &plan, NULL) == OK;
+    bool ret = look_up_early(reader, slot, &command->append, &plan, NULL) == OK && plan.originals == NULL;
     for (uint32_t i = 0; ret && plan.hits != NULL && i < plan.messages_count; i++)
         ret = !plan.hits[i].found;
-    for (uint32_t i = 0; ret && plan.originals != NULL && i < plan.messages_count; i++)
-        ret = plan.originals[i].result.seq == 0;
-    return ret;
+    plan.results = arena_zero(&reader->arena, plan.messages_count * sizeof(*plan.results));
+    return ret && judge_atomic(&(struct entry){.command = command}, &plan);
 }

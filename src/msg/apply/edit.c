@@ -66,10 +66,10 @@ static void judge(struct msg_edit_result *result, const struct command_edit *edi
 {
     if (result->err != OK || result->duplicate)
         return;
-    if (is_blocked)
-        result->err = ERR_USER_BLOCKED;
-    else if (result->version != edit->expected_version && !MUTANT(edit_any_version))
+    if (result->version != edit->expected_version && !MUTANT(edit_any_version))
         result->err = ERR_VERSION_MISMATCH;
+    else if (is_blocked)
+        result->err = ERR_USER_BLOCKED;
 }
 
 static void replace(struct msg *msg, struct slot *slot, const struct entry *entry, struct target *target)
@@ -150,6 +150,7 @@ enum err edit_check(struct msg *reader, struct slot *slot, const struct command_
 {
     struct target target;
     enum err err = look_up(reader, slot, edit, &target, why);
+    judge(&target.result, edit, false);
     bool changes = err == OK && target.result.err == OK && !target.result.duplicate;
     *ret_sender = changes ? target.row.body.from_uid : BYTES_NONE;
     return err;

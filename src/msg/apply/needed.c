@@ -153,22 +153,24 @@ enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, co
     return err;
 }
 
-/* A retry has the result of the first request, also if its user is blocked. */
-static bool is_blocked(struct msg *msg, uint32_t slot, const struct command_append *append)
+/* A block refuses only what would be stored otherwise. */
+static bool is_blocked(struct msg *msg, uint32_t slot, const struct command *command)
 {
-    bool has_named = false;
-    for (uint32_t p = 0; p < append->parts_count; p++) {
-        for (uint32_t m = 0; m < append->parts[p].messages_count; m++) {
-            if (!user_is_known_blocked(msg, slot, append->parts[p].messages[m].from_uid))
+    const struct command_append *append = &command->append;
+    bool depends_on_rows = false;
+    for (const struct command_part *part = append->parts; part < append->parts + append->parts_count; part++) {
+        depends_on_rows |= part->originals != NULL || part->has_expected_last_seq || part->has_expected_delete_version;
+        for (uint32_t m = 0; m < part->messages_count; m++) {
+            if (!user_is_known_blocked(msg, slot, part->messages[m].from_uid))
                 return false;
-            has_named |= append->parts[p].messages[m].client_msg_no.len > 0 || append->parts[p].originals != NULL;
+            depends_on_rows |= part->messages[m].client_msg_no.len > 0;
         }
     }
-    if (!has_named)
+    if (!depends_on_rows)
         return true;
     struct msg reader;
     reader_open(&reader, msg->store);
-    bool ret = append_has_no_retry(&reader, &(struct slot){.id = slot, .applied = {.index = UINT64_MAX}}, append);
+    bool ret = append_is_acceptable(&reader, &(struct slot){.id = slot, .applied = {.index = UINT64_MAX}}, command);
     reader_close(&reader);
     return ret;
 }
@@ -194,9 +196,8 @@ bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded)
     struct command command;
     arena_init(&arena);
     bool was_forbidden = store_forbid_waiting(true);
-    bool ret =
-        command_decode(encoded, &arena, &command, NULL) == OK &&
-        (kind == COMMAND_EDIT ? is_edit_blocked(msg, slot, &command.edit) : is_blocked(msg, slot, &command.append));
+    bool ret = command_decode(encoded, &arena, &command, NULL) == OK &&
+               (kind == COMMAND_EDIT ? is_edit_blocked(msg, slot, &command.edit) : is_blocked(msg, slot, &command));
     store_forbid_waiting(was_forbidden);
     arena_done(&arena);
     return ret;

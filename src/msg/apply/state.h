@@ -231,8 +231,8 @@ MUST_USE enum err append_look_up_message(struct msg *msg, struct slot *slot, str
 /* Reads the rows that append_apply would read. */
 MUST_USE enum err append_check(struct msg *reader, struct slot *slot, const struct command_append *append,
                                struct why *why);
-/* Whether no message has a known client_msg_no. In doubt: false. */
-bool append_has_no_retry(struct msg *reader, struct slot *slot, const struct command_append *append);
+/* Whether all messages would be stored if no user were blocked. In doubt, as for an import: false. */
+bool append_is_acceptable(struct msg *reader, struct slot *slot, const struct command *command);
 MUST_USE enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that delete_apply would read. */
 MUST_USE enum err delete_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);

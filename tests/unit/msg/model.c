@@ -198,10 +198,10 @@ static void apply_append(struct model *model, uint64_t index, const struct comma
                 ck_assert_int_eq(got->err, ERR_CLIENT_MSG_NO_REUSED);
             } else if (dedup != NULL) {
                 expect_duplicate(channel, dedup, got);
-            } else if (model_is_blocked(&model->slots[channel->slot], message->from_uid)) {
-                ck_assert_int_eq(got->err, ERR_USER_BLOCKED);
             } else if (mismatch) {
                 ck_assert_int_eq(got->err, ERR_SEQ_MISMATCH);
+            } else if (model_is_blocked(&model->slots[channel->slot], message->from_uid)) {
+                ck_assert_int_eq(got->err, ERR_USER_BLOCKED);
             } else {
                 append_one(model, channel, channel_index, index, position, command->time_ms, message);
                 ck_assert_int_eq(got->err, OK);
