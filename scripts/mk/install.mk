@@ -38,7 +38,7 @@ install: install-programs man $(BUILD)/install/lethe.yaml ## install programs, m
 	    install -D -m 644 conf/completion/$${file##*/} $(INSTALL_SHARE)/$$file; done
 	install -D -m 644 -t $(INSTALL_SHARE)/lethe $(INSTALL_SAMPLES)
 	sed -i 's|file:///usr/|file://$(PREFIX)/|' $(INSTALL_SHARE)/lethe/lethe.rules.yml
-	install -m 755 scripts/convert-export $(INSTALL_SHARE)/lethe
+	install -m 755 scripts/convert-export scripts/make-certs $(INSTALL_SHARE)/lethe
 	install -D -m 755 -t $(INSTALL_SHARE)/lethe/ops $(INSTALL_OPS)
 	install -D -m 644 -t $(INSTALL_SHARE)/doc/lethe $(INSTALL_DOCS)
 	install -D -m 755 -t $(INSTALL_SHARE)/doc/lethe/examples $(INSTALL_EXAMPLES)
@@ -50,7 +50,7 @@ install: install-programs man $(BUILD)/install/lethe.yaml ## install programs, m
 
 uninstall: $(BUILD)/install/lethe.yaml ## remove installed files, but not data and changed configuration
 	rm -f $(PROGRAMS:%=$(INSTALL_BIN)/%) $(INSTALL_MAN:%=$(INSTALL_SHARE)/%) $(COMPLETIONS:%=$(INSTALL_SHARE)/%)
-	rm -f $(foreach file,$(INSTALL_SAMPLES) convert-export,$(INSTALL_SHARE)/lethe/$(notdir $(file)))
+	rm -f $(foreach file,$(INSTALL_SAMPLES) convert-export make-certs,$(INSTALL_SHARE)/lethe/$(notdir $(file)))
 	rm -f $(foreach file,$(INSTALL_OPS),$(INSTALL_SHARE)/lethe/ops/$(notdir $(file)))
 	rm -f $(foreach file,$(INSTALL_DOCS),$(INSTALL_SHARE)/doc/lethe/$(notdir $(file)))
 	rm -f $(INSTALL_EXAMPLES:docs/%=$(INSTALL_SHARE)/doc/lethe/%)

@@ -40,7 +40,7 @@ has_all() {
         share/man/man8/lethed.8 share/bash-completion/completions/lethectl share/zsh/site-functions/_lethectl \
         share/fish/vendor_completions.d/lethectl.fish share/lethe/lethe.yaml share/lethe/lethe.rules.yml \
         share/lethe/prometheus.yml share/lethe/lethe.json share/lethe/ops/rolling-restart share/lethe/ops/lib.sh \
-        share/lethe/ops/offsite share/lethe/convert-export \
+        share/lethe/ops/offsite share/lethe/convert-export share/lethe/make-certs \
         share/doc/lethe/README.md share/doc/lethe/operations.md share/doc/lethe/openapi.yaml share/doc/lethe/LICENSE \
         lib/systemd/system/lethed.service lib/sysusers.d/lethe.conf; do
         [ -s "$root/opt/lethe/$file" ] || { echo "no $file" && return 1; }
@@ -92,6 +92,34 @@ ops_run() {
     done
 }
 
+# lintian refuses a script whose interpreter the package does not name.
+interpreters_are_declared() {
+    ! grep -rlq '^#!.*python3' "$root/opt/lethe/share/lethe" ||
+        grep -Eq '^(Depends|Recommends|Suggests):.*python3' conf/debian/control
+}
+
+# Runs the commands of "Three nodes" with the installed programs, and checks its configuration.
+guide_has_no_warning() (
+    PATH=$root/opt/lethe/bin:$root/opt/lethe/share/lethe:$PATH
+    mkdir "$temp/guide" "$temp/guide/etc" && cd "$temp/guide" &&
+        sed -n '/^### Three nodes/,/^Each node has/s/^    //p' "$root/opt/lethe/share/doc/lethe/operations.md" |
+        sed 's|/etc/lethe|etc|g; s|-g lethe ||' >text &&
+        grep -E '^(make-certs|lethed|install) ' text | sh -e && grep -Ev '^(make-certs|lethed|install) ' text >lethe.yaml &&
+        [ "$(lethed --config lethe.yaml --node-name db1 --check-config 2>&1 | tee /dev/stderr)" = "the configuration is valid" ]
+)
+
+# Only root can give files to another owner.
+tools_keep_owner_and_mode() (
+    cd "$temp/guide" && "$root/opt/lethe/share/lethe/make-certs" --revoke certs db3 && chmod 640 certs/* &&
+        { [ "$(id -u)" -ne 0 ] || chown 1234:4321 certs/*; } && before=$(stat -c '%n %u %g %a' certs/*) &&
+        "$root/opt/lethe/share/lethe/make-certs" --revoke certs db2 &&
+        "$root/opt/lethe/share/lethe/make-certs" certs orders db1 &&
+        "$root/opt/lethe/bin/lethed" token --file certs/tokens --name app --roles read &&
+        [ "$(stat -c '%n %u %g %a' certs/*)" = "$before" ] && [ "$(grep -c . certs/revoked.txt)" -eq 2 ] &&
+        echo old >exported && ! "$root/opt/lethe/bin/lethectl" -s 127.0.0.1:1 --timeout 1s export --all --file exported &&
+        [ "$(cat exported*)" = old ]
+)
+
 keeps_a_changed_configuration() {
     echo "# mine" >>"$root/etc/lethe/lethe.yaml" && make_it install /opt/lethe && grep -q '^# mine' "$root/etc/lethe/lethe.yaml"
 }
@@ -113,6 +141,9 @@ run "the installed configuration is valid" configuration_is_valid
 run "the unit has the right paths" unit_names_prefix
 run "the alerts name the installed runbook" alerts_name_the_runbook
 run "the scripts for operators run" ops_run
+run "the package names the interpreters of its scripts" interpreters_are_declared
+run "the guide's configuration for three nodes has no warning" guide_has_no_warning
+run "tools keep the owner and mode of a file, and its content after a failure" tools_keep_owner_and_mode
 if command -v systemd-analyze >/dev/null 2>&1; then
     run "systemd accepts the unit" unit_verifies
 else
