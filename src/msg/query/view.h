@@ -60,7 +60,6 @@ void reverse_messages(struct msg_message *items, uint32_t count);
 /* Describes a failed read in why. Returns err. */
 enum err view_fault(const struct view *view, enum err err, const char *what, uint64_t seq, struct why *why);
 
-
 /* Lists the channels after query->next that msg_get_user would read, also those without messages. */
 MUST_USE enum err view_list_selected(const struct view *view, const struct msg_user_query *query, struct arena *arena,
                                      struct msg_user *ret);
