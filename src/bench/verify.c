@@ -268,7 +268,7 @@ static void check_missing(struct verify *verify, uint32_t channel)
             count_fault(verify, &result->wrong_place, channel, book->by_seq[i]->seq, "was given to two messages");
 }
 
-/* Returns the first seq up to last_seq that is not known, or 0. A restore or a recovery skips at least RESTORE_MARGIN
+/* Returns the first seq up to last_seq that is not known, or 0. A restore skips at least RESTORE_MARGIN
  * numbers by default, and no page lists them. An acknowledged message in such a gap is still reported as lost. */
 static uint64_t find_hole(const struct ranges *known, uint64_t last_seq)
 {

@@ -490,7 +490,7 @@ enum err store_open(const struct store_options *options, struct store **ret_stor
     free(path);
     if (is_unfinished && !MUTANT(unfinished_opens))
         return why_set(why, ERR_BAD_CONFIG,
-                       "a restore or recovery into '%s' has not ended. If it was interrupted, "
+                       "a restore into '%s' has not ended. If it was interrupted, "
                        "empty the directory and run it again",
                        options->dir);
     return store_open_on(rocks_new(options->dir), options, ret_store, why);

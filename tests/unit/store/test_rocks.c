@@ -5,6 +5,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -433,6 +434,20 @@ START_TEST(foreign_database_is_refused)
 }
 END_TEST
 
+START_TEST(an_interrupted_restore_cannot_be_opened)
+{
+    struct fixture f;
+    fixture_open(&f, ON_ROCKS);
+    fixture_close(&f);
+    char *path = store_path_in(f.options.dir, STORE_UNFINISHED);
+    ck_assert_int_eq(mkdir(path, 0700), 0);
+    assert_err(fixture_try(&f), ERR_BAD_CONFIG);
+    ck_assert_msg(strstr(f.why.text, "has not ended") != NULL, "%s", f.why.text);
+    free(path);
+    fixture_done(&f);
+}
+END_TEST
+
 static enum err get_message(struct fixture *f, struct channel channel, uint64_t seq)
 {
     struct store_value value;
@@ -555,11 +570,11 @@ END_TEST
 
 Suite *suite_rocks(void)
 {
-    Suite *suite = UNIT_SUITE("rocks", 60, all_settings_are_in_force, a_flipped_bit_inside_the_log_costs_nothing,
-                              rows_are_flushed_near_a_thousand_range_tombstones, the_store_reports_metrics,
-                              indexes_and_filters_are_inside_the_cache, foreign_database_is_refused,
-                              a_thread_that_must_not_wait_reads_only_what_is_in_memory,
-                              a_thread_that_must_not_wait_reads_no_index);
+    Suite *suite = UNIT_SUITE(
+        "rocks", 60, all_settings_are_in_force, a_flipped_bit_inside_the_log_costs_nothing,
+        rows_are_flushed_near_a_thousand_range_tombstones, the_store_reports_metrics,
+        indexes_and_filters_are_inside_the_cache, foreign_database_is_refused, an_interrupted_restore_cannot_be_opened,
+        a_thread_that_must_not_wait_reads_only_what_is_in_memory, a_thread_that_must_not_wait_reads_no_index);
     TCase *forking = tcase_create("rocks, forking");
     tcase_set_timeout(forking, 60);
     tcase_add_loop_test(forking, killed_writer_loses_nothing_acknowledged, 0, 5);
