@@ -388,8 +388,7 @@ static void save_positions(struct node *node)
             put_position(node, i);
     purge->is_saving = true;
     disk_add_task(node, NODE_DISK_WRITE, &purge->task);
-    if (!MUTANT(purged_is_not_synced))
-        disk_want_sync(node);
+    disk_want_sync(node);
 }
 
 static void continue_pass(struct node *node)
