@@ -304,24 +304,22 @@ static int set_block(const struct drill *drill, bool blocks)
     return code;
 }
 
-/* The retry puts a payload and the names into the Raft logs again, so the second certificate needs another purge. */
+/* A retry puts a payload and the names into the Raft logs again. The certificate of the job must cover it. */
 static int erase_user(const struct drill *drill)
 {
     json_t *reply = NULL;
     uint64_t sent_ms;
+    int code = send_values(drill, 0, 1, 1, &sent_ms);
+    if (code != CTL_OK)
+        return code;
     json_t *body = JTREE_OBJECT({"from_uid", jtree_bytes(bytes_of(drill->values[USER], NAME_BYTES))},
                                 {"forget_channels", json_true()}, {"erase", json_true()});
-    int code = ctl_send(drill->ctl, CLIENT_POST, "/v1/messages:delete", body, NULL, &reply);
-    const char *job = jtree_get_text(reply, "id", "");
+    code = ctl_send(drill->ctl, CLIENT_POST, "/v1/messages:delete", body, NULL, &reply);
     if (code == CTL_OK)
-        code = wait_for_certificate(drill, "job", job);
-    if (code == CTL_OK)
-        code = send_values(drill, 0, 1, 1, &sent_ms);
-    if (code == CTL_OK)
-        code = wait_for_certificate(drill, "job", job);
+        code = wait_for_certificate(drill, "job", jtree_get_text(reply, "id", ""));
     if (code == CTL_OK && !drill->ctl->is_json)
         code = ctl_write(
-            bytes_of_string("erased the sender and the channel, repeated a message, and got a certificate\n"));
+            bytes_of_string("repeated a message, erased the sender and the channel, and got a certificate\n"));
     json_decref(reply);
     return code;
 }
@@ -364,13 +362,13 @@ static int search_versions(const struct drill *drill)
     return code;
 }
 
-/* The retry of the send puts version 1 into the Raft logs again. */
+/* The retry of the send puts version 1 into the Raft logs again. The purge of the second edit must cover it. */
 static int erase_versions(struct drill *drill)
 {
     uint64_t sent_ms;
-    int code = edit_first(drill, 2, bytes_of_string("edited"));
+    int code = send_values(drill, 0, 1, 1, &sent_ms);
     if (code == CTL_OK)
-        code = send_values(drill, 0, 1, 1, &sent_ms);
+        code = edit_first(drill, 2, bytes_of_string("edited"));
     if (code == CTL_OK)
         code = wait_for_certificate(drill, "delete", buf_string(&drill->delete_id));
     if (code == CTL_OK)

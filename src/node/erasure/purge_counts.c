@@ -14,8 +14,10 @@ void purge_deleted(struct group *group, const struct msg_delete_result *deleted)
 {
     struct purge_counts *counts = &purge_slot_of(group)->counts;
     purge_look(group);
-    if (counts->is_counting)
-        add(&counts->left, (struct purge_count){1, deleted->deleted_count, deleted->deleted_bytes});
+    if (!counts->is_counting)
+        return;
+    add(&counts->left, (struct purge_count){1, deleted->deleted_count, deleted->deleted_bytes});
+    purge_due_add(group->node, &purge_slot_of(group)->due, deleted->deleted_at_ms); /* the metrics agree at once */
 }
 
 static void read_ahead(struct node *node, slot_id slot, uint64_t counted)

@@ -15,8 +15,7 @@ void purge_look(struct group *group)
     purge_slot_of(group)->due.is_read = false;
 }
 
-/* Notes that something from this time is not purged. */
-static void add_pending(const struct node *node, struct purge_due *due, uint64_t time_ms)
+void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time_ms)
 {
     if (due->since_ms == 0)
         due->known_ms = node->now_ms;
@@ -41,9 +40,9 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     slot->due.is_urgent = state.erase > purged;
     slot->due.is_undated |= state.floor > purged; /* the oldest records are gone */
     if (first.count > 0)
-        add_pending(node, &slot->due, first.oldest_ms);
+        purge_due_add(node, &slot->due, first.oldest_ms);
     else if (state.erase > purged || state.floor > purged)
-        add_pending(node, &slot->due, node_time_ms(node));
+        purge_due_add(node, &slot->due, node_time_ms(node));
     return OK;
 }
 
@@ -57,7 +56,7 @@ static enum err read_mark(struct group *group, struct purge_slot *slot)
         return err;
     /* A mark can be ahead of the applied entries. It counts as far as a pass can go. */
     if (MIN(mark.log_index, group->applied) > slot->purged.log_index) {
-        add_pending(group->node, &slot->due, mark.time_ms);
+        purge_due_add(group->node, &slot->due, mark.time_ms);
         slot->due.is_undated |= !slot->was_read; /* it may have replaced far older marks before the start */
     }
     slot->was_read = true;

@@ -58,6 +58,8 @@ void purge_put_mark(struct group *group, enum store_slot_key kind, raft_index in
 /* ---- purge_due.c ------------------------------------------------------------------------------ */
 /* Brings `due` up to date, unless its rows must first be read from the disk. Errors: ERR_CORRUPT, ERR_DISK_FAILED */
 MUST_USE enum err purge_due_read(struct group *group, struct purge_slot *slot);
+/* Notes that something from this time is not purged. */
+void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time_ms);
 bool purge_is_due(const struct node *node, const struct purge_slot *slot);
 void purge_offer_overdue(const struct group *group, struct node_metrics *ret);
 
