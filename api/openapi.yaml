@@ -857,6 +857,8 @@ paths:
         other form of it. If a request became several deletes, the certificate of its `delete_id` covers all of them.
       parameters:
       - $ref: '#/components/parameters/delete_id'
+      - $ref: '#/components/parameters/certificate_wait'
+      - $ref: '#/components/parameters/timeout'
       - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       responses:
@@ -1170,6 +1172,14 @@ paths:
         schema:
           type: string
           maxLength: 255
+      - name: salt
+        in: query
+        description: >-
+          32 random hex digits in lower case. A repeated request with the same salt continues the same job, for example after
+          a 504. Use a new salt for each erasure. By default, the node makes one.
+        schema:
+          type: string
+          example: 00112233445566778899aabbccddeeff
       - name: block
         in: query
         description: >-
@@ -2409,6 +2419,8 @@ paths:
         Keep the reply unchanged: `lethectl certificate verify` accepts no other form of it.
       parameters:
       - $ref: '#/components/parameters/job_id'
+      - $ref: '#/components/parameters/certificate_wait'
+      - $ref: '#/components/parameters/timeout'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -2436,10 +2448,13 @@ paths:
       - $ref: '#/components/parameters/job_id'
       - name: wait
         in: query
-        description: Waits until a job that deletes messages has ended, and all consumers concerned have confirmed it.
+        description: >-
+          Waits until a job that deletes messages has ended, and all nodes have purged its messages, or all consumers concerned
+          have confirmed it.
         schema:
           type: string
           enum:
+          - purged
           - confirmed
       - $ref: '#/components/parameters/timeout'
       - $ref: '#/components/parameters/pretty'
@@ -2804,7 +2819,7 @@ paths:
       - admin
       summary: Lists the alarms of this node.
       description: >-
-        `nospace`, `slow_disk`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
+        `nospace`, `slow_disk`, `stale_credentials`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
         `clock_jumped` confirms the new time for all nodes, and expiry continues. `diverged`, `corrupt`, `other_cluster` and
         `node_replaced` remain until they are cleared, also after a restart.
         `overdue` has the oldest item of each kind of background work that is late.
@@ -4767,11 +4782,6 @@ components:
         log_index:
           type: integer
           format: int64
-        first_index:
-          type: integer
-          format: int64
-          description: if it is known; no deleted message was stored before this log index
-          example: 17
         previous_index:
           type: integer
           format: int64
@@ -5149,7 +5159,7 @@ components:
           description: >-
             amnesia: the replica lost acknowledged log entries, and does not vote until it has them again. quarantined:
             its data is damaged or wrong, and it does not serve until a full copy replaces it.
-            halted: a committed entry needs a damaged row, and there is no other voter; only local reads are served.
+            halted: a committed entry needs a damaged row, and there is no other voter; the slot answers no reads or writes.
             leaving: the slot moved to other nodes, and this replica is about to be removed. left: the
             replica was removed.
         undecided:
@@ -5508,6 +5518,9 @@ components:
           description: messages are deleted only in channels whose ids begin so. null when a job with `forget_channels` has ended
         forget_channels:
           type: boolean
+        purged_everywhere:
+          type: boolean
+          description: only with `wait=purged`; whether all nodes have purged the messages. `detail` names one that has not
         consumers:
           $ref: '#/components/schemas/Confirmations'
         confirmed_everywhere:
@@ -5757,6 +5770,7 @@ components:
           - clock_wrong
           - clock_unconfirmed
           - clock_jumped
+          - stale_credentials
           - other_cluster
           - node_replaced
         node:
@@ -6696,6 +6710,12 @@ components:
             `from_uid`, only channels in which these users have written. Such a channel then looks as if it had never
             existed, but its next message gets a seq above all earlier ones.
           example: true
+        salt:
+          type: string
+          description: >-
+            32 random hex digits in lower case. A repeated request with the same salt continues the same job, for example after
+            a 504. Use a new salt for each erasure. By default, the node makes one.
+          example: 00112233445566778899aabbccddeeff
         block:
           type: boolean
           description: >-
@@ -6995,10 +7015,6 @@ components:
           type: integer
           format: int64
           description: 'dry run: the channels of these messages'
-        idle_channels:
-          type: integer
-          format: int64
-          description: 'dry run: the channels that `max_idle` would remove, also empty ones, and those that were just imported'
       required:
       - name
       - channel_type
@@ -7044,9 +7060,7 @@ components:
         max_idle:
           type: string
           description: >-
-            A duration. This long after its last message, all messages of a channel are deleted. The channel is then
-            removed, with its name and its own limits. If it has such limits, it stays at least this long after its
-            creation.
+            A duration. This long after its last message, all messages of a channel are deleted. Its name stays.
         dry_run:
           type: boolean
           description: only count what the rule would delete now
@@ -7537,6 +7551,14 @@ components:
       description: Only channels whose ids begin so. Needs `channel_type`. A token for a prefix must give this or `channel_id`.
       schema:
         type: string
+    certificate_wait:
+      name: wait
+      in: query
+      description: Waits until all nodes have purged the messages. The reply is 409 if `timeout` ends first.
+      schema:
+        type: string
+        enum:
+        - purged
     wait:
       name: wait
       in: query

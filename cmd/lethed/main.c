@@ -65,7 +65,8 @@ static void start_again(char **argv)
 static void on_fatal(enum err err, const char *text, void *arg)
 {
     if (err == ERR_REOPEN) {
-        log_error("lethed", "a table is damaged: restarting the process to repair it", "detail=%s", LOG_QUOTED(text));
+        log_error("lethed", "a table is damaged: restarting the process without compactions", "detail=%s",
+                  LOG_QUOTED(text));
         start_again(arg);
     }
     log_error("lethed", "fatal error, exiting", "code=%s detail=%s", err_slug(err), LOG_QUOTED(text));
@@ -155,6 +156,8 @@ static int run(int argc, char **argv, struct config *config)
 
     reload_watch_files(&running);
     enum err err = signal_open(&signals, &why);
+    if (err == OK && log_start_writer() != OK)
+        err = why_set(&why, ERR_IO, "cannot start the thread of the log");
     if (err == OK && setup_check_files(config, &why) != OK)
         err = ERR_BAD_CONFIG; /* before the data directory is opened */
     if (err == OK) {
@@ -184,6 +187,7 @@ static int run(int argc, char **argv, struct config *config)
     log_report_repeats(true);
     if (err == OK)
         log_info("lethed", "stopped");
+    log_stop_writer();
     return err == OK ? LETHED_OK : err == ERR_BAD_CONFIG ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
 }
 

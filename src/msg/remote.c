@@ -297,7 +297,7 @@ static void delete_result_fields(struct codec *codec, struct msg_delete_result *
     codec_bool(codec, &result->logged);
     codec_ranges(codec, &result->ranges, &result->ranges_count, DELETE_RANGES_MAX);
     CODEC_NUMBERS(codec, &result->start_seq, &result->end_seq, &result->deleted_count, &result->already_deleted,
-                  &result->first_seq, &result->last_seq, &result->deleted_at_ms, &result->first_index);
+                  &result->first_seq, &result->last_seq, &result->deleted_at_ms);
 }
 
 static void user_channel_fields(struct codec *codec, struct msg_user_channel *channel)
@@ -448,7 +448,7 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         return;
     case MSG_QUERY_RULES:
         retention_rules_fields(codec, &answer->rules.rules);
-        CODEC_NUMBERS(codec, &answer->rules.messages, &answer->rules.channels, &answer->rules.idle_channels);
+        CODEC_NUMBERS(codec, &answer->rules.messages, &answer->rules.channels);
         codec_channel(codec, &answer->rules.next, true);
         return;
     case MSG_QUERY_KINDS:

@@ -44,7 +44,6 @@ struct msg_delete_result {
     uint64_t deleted_count, already_deleted;
     uint64_t deleted_bytes; /* payloads; only known where the command was applied */
     uint64_t first_seq, last_seq, deleted_at_ms;
-    uint64_t first_index; /* only in a preview: as in struct delete_origin */
 };
 
 struct msg_edit_result {
@@ -224,7 +223,6 @@ struct msg_rules_query {
 struct msg_rules {
     struct retention_rules rules; /* of the slot */
     uint64_t messages, channels;  /* that the rule would delete, and their channels */
-    uint64_t idle_channels;       /* that it would forget */
     struct channel next;          /* no id: the slot has no more channels */
 };
 

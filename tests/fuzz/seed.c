@@ -290,14 +290,13 @@ static void encode_row(struct buf *value, uint32_t kind, struct rng *rng, struct
         break;
     case 8:
         record_delete_record_encode(
-            value, key,
-            &(struct row_delete_record){7, 9, {2, text}, ranges, 3, 40, 2, {text, text, text, 5, 0, 1}, {0}});
+            value, key, &(struct row_delete_record){7, 9, {2, text}, ranges, 3, 40, 2, {text, text, text, 5, 1}, {0}});
         break;
     case 9:
         record_dedup_encode(value, key, &(struct row_dedup){5, 6, 7, 1});
         break;
     case 10:
-        record_user_channel_encode(value, key, &(struct row_user_channel){7, 3, 5});
+        record_user_channel_encode(value, key, &(struct row_user_channel){7, 3});
         break;
     case 11:
         record_user_deletion_encode(
@@ -363,7 +362,6 @@ static void put_job(uint32_t number, struct buf *buf)
                                         .progress = 100000 * number,
                                         .created_ms = 1000,
                                         .text = "no room",
-                                        .subject = "nightly-1",
                                         .items = items,
                                         .items_count = number % 3});
 }
@@ -544,10 +542,12 @@ static const struct {
     const char *name;
     seed_maker *make;
 } makers[] = {
-    {"command", make_command}, {"packet", make_packet},         {"chunk", make_chunk},     {"hello", make_hello},
-    {"call", make_call},       {"frame", make_frame},           {"record", make_record},   {"cursor", make_cursor},
-    {"remote", make_remote},   {"operations", make_operations}, {"members", make_members}, {"answer", make_answer},
-    {"install", make_install}, {"fetch", make_fetch},           {"peer", make_peer},
+    {"command", make_command},       {"packet", make_packet},   {"chunk", make_chunk},
+    {"hello", make_hello},           {"call", make_call},       {"frame", make_frame},
+    {"record", make_record},         {"cursor", make_cursor},   {"remote", make_remote},
+    {"operations", make_operations}, {"members", make_members}, {"answer", make_answer},
+    {"install", make_install},       {"fetch", make_fetch},     {"peer", make_peer},
+    {"snapshot", make_operations},
 };
 
 static void make_folder(const char *path)

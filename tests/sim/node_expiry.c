@@ -101,7 +101,7 @@ void witness_check_expiry(struct witness *witness, slot_id slot, const struct wi
     }
 }
 
-void witness_check_restored_rules(struct witness *witness, struct msg *msg, uint64_t least_revision)
+void witness_check_restored_rules(struct witness *witness, struct msg *msg)
 {
     struct buf first = BUF_INIT, own = BUF_INIT;
     struct arena arena;
@@ -112,8 +112,8 @@ void witness_check_restored_rules(struct witness *witness, struct msg *msg, uint
         assert(err == OK);
         buf_clear(&own);
         retention_rules_encode(&found.rules, slot == 0 ? &first : &own);
-        if (found.rules.revision < least_revision || (slot > 0 && !bytes_is_equal(buf_bytes(&own), buf_bytes(&first))))
-            world_fail(witness->world, "I84: after a restore, slot %u has old rules, or others than slot 0", slot);
+        if (slot > 0 && !bytes_is_equal(buf_bytes(&own), buf_bytes(&first)))
+            world_fail(witness->world, "I84: after a restore, slot %u has other rules than slot 0", slot);
     }
     arena_done(&arena);
     buf_done(&first);
@@ -141,11 +141,7 @@ static const char *late_by(struct world *world, slot_id slot, const struct witne
             return "max_age";
     }
     uint64_t since_ms = channel->last_timestamp_ms != 0 ? channel->last_timestamp_ms : channel->created_ms;
-    const struct command_limits *own = &channel->limits;
-    if (count == 0 && (own->max_age_ms != 0 || own->max_messages != 0 || own->max_bytes != 0))
-        since_ms = MAX(since_ms, channel->created_ms);
-    if (channel->row_index != 0 && (count > 0 || !world_lacks_member(world, slot)) &&
-        is_overdue(world, slot, since_ms, limits.max_idle_ms, waited_ms) &&
+    if (count > 0 && is_overdue(world, slot, since_ms, limits.max_idle_ms, waited_ms) &&
         is_overdue(world, slot, channel->created_ms, MIN(limits.max_idle_ms, MSG_IMPORT_MS), waited_ms))
         return "max_idle";
     return max != 0 && count > max + max / SLACK ? "max_messages" : NULL;

@@ -228,12 +228,12 @@ static void apply_message(struct witness *witness, slot_id slot, struct witness_
                                           .log_index = dedup->log_index,
                                           .duplicate = true,
                                           .deleted = first->delete_index != 0};
-    } else if (is_blocked && !command_original_is_import(original)) {
-        ret->err = ERR_USER_BLOCKED;
     } else if (is_mismatch) {
         ret->err = ERR_SEQ_MISMATCH;
     } else if (witness_refuses_original(channel, original, time_ms, ret)) {
         tally_add(&witness->world->sim->events, err_slug(ret->err), 1);
+    } else if (is_blocked && !command_original_is_import(original)) {
+        ret->err = ERR_USER_BLOCKED;
     } else if (original->end_seq != 0) {
         while (channel->last_seq < original->end_seq)
             model_append(witness, slot, channel, index, position, time_ms, message, original, false);
@@ -465,6 +465,7 @@ void witness_apply(struct witness *witness, node_id node, slot_id slot, const st
         return;
     }
     *entry = (struct witness_entry){.is_applied = true,
+                                    .applied_ms = world_true_ms(witness->world),
                                     .kind = row->kind,
                                     .term = row->term,
                                     .committed_by = entry->committed_by,

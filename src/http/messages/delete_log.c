@@ -218,7 +218,7 @@ static void start_status(struct request *req, bool is_certificate)
     state->is_certificate = is_certificate;
     req->queries_count = 0; /* a request for a certificate can begin again */
     enum err err = read_id(req, state, &why);
-    if (err == OK)
+    if (err == OK && !is_certificate)
         err = read_wait(req, state, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
@@ -236,7 +236,8 @@ void delete_status_run(struct request *req)
 
 void delete_certificate_run(struct request *req)
 {
-    start_status(req, true);
+    if (certificate_read_wait(req))
+        start_status(req, true);
 }
 
 /* ---- lists of deletes ------------------------------------------------------------------------ */
@@ -277,8 +278,6 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
     jwrite_member_string(out, "request_id", record->origin.request_id);
     if (record->origin.previous_index != 0)
         jwrite_member_u64(out, "previous_index", record->origin.previous_index);
-    if (record->origin.first_index != 0)
-        jwrite_member_u64(out, "first_index", record->origin.first_index);
     buf_put_u8(out, '}');
 }
 

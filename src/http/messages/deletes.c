@@ -290,10 +290,7 @@ static void delete_done(struct request *req)
     if (reply_calls_error(req))
         return;
     assert(result != NULL);
-    if (result->deleted.err != OK)
-        reply_problem(req, result->deleted.err, NULL);
-    else
-        write_result(req, state, &result->deleted, result->deleted.logged ? result->log_index : 0);
+    write_result(req, state, &result->deleted, result->deleted.logged ? result->log_index : 0);
     msg_result_free(result);
 }
 
@@ -330,7 +327,6 @@ static void delete_resolved(struct request *req)
         write_result(req, state, preview, 0);
     } else {
         state->parts.flags = state->request.erase ? COMMAND_ERASE : 0;
-        state->parts.origin.first_index = preview->first_index;
         state->parts.ranges = preview->ranges;
         state->parts.ranges_count = preview->ranges_count;
         delete_parts_send(req, &state->parts, delete_done);

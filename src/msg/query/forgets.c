@@ -8,7 +8,6 @@ enum { PLAN_CHANNELS_MIN = 20000, PLANS_PER_SLOT = 4 };
 struct candidate {
     struct candidate *next;
     struct channel channel;
-    uint64_t first_index;  /* as in struct delete_origin */
     struct bytes selected; /* one user of the selection who has written in it; empty: none */
     struct bytes *users;   /* the others */
     uint32_t count, capacity;
@@ -45,9 +44,7 @@ static enum err consider(struct planner *planner, struct channel channel, const 
         return err;
     struct buf key = BUF_INIT;
     struct candidate *candidate = arena_alloc(planner->arena, sizeof(*candidate));
-    /* Skipped seqs may have been used by an earlier channel of this name. */
-    *candidate = (struct candidate){.channel = {channel.type, arena_copy(planner->arena, channel.id)},
-                                    .first_index = row->skipped.len > 0 ? 0 : created};
+    *candidate = (struct candidate){.channel = {channel.type, arena_copy(planner->arena, channel.id)}};
     *planner->last = candidate;
     planner->last = &candidate->next;
     map_put(planner->by_name, name_key(channel, &key), candidate);
@@ -142,26 +139,6 @@ static enum err find_users(struct planner *planner, struct why *why)
     return err == OK ? OK : why_set(why, err, "cannot read the users of slot %u", view->slot);
 }
 
-enum err forgets_add_users(const struct view *view, struct command_forget *const *commands, uint32_t count,
-                           struct arena *arena, struct why *why)
-{
-    struct planner planner = {
-        .query = &(struct msg_forgets_query){0}, .view = *view, .arena = arena, .by_name = map_new()};
-    struct candidate *candidates = arena_zero(arena, count * sizeof(*candidates));
-    struct buf key = BUF_INIT;
-    for (uint32_t i = 0; i < count; i++)
-        map_put(planner.by_name, name_key(commands[i]->channel, &key), &candidates[i]);
-    enum err err = find_users(&planner, why);
-    for (uint32_t i = 0; i < count; i++) {
-        commands[i]->users = candidates[i].users;
-        commands[i]->users_count = candidates[i].count;
-        commands[i]->has_more_users = candidates[i].has_more;
-    }
-    buf_done(&key);
-    map_free(planner.by_name, NULL);
-    return err;
-}
-
 /* The row of a selected user goes with the last command, so that the next plan has the channel again. */
 static void make_commands(const struct planner *planner, struct msg_forgets *ret)
 {
@@ -176,8 +153,7 @@ static void make_commands(const struct planner *planner, struct msg_forgets *ret
                                                          .planned_at = planner->view.applied.index,
                                                          .users = one->users,
                                                          .users_count = one->count,
-                                                         .has_more_users = one->has_more,
-                                                         .origin.first_index = one->first_index};
+                                                         .has_more_users = one->has_more};
     }
 }
 
