@@ -124,19 +124,19 @@ static void check_report(struct machine *machine, slot_id slot, struct purge_rep
     if (!purge_slot_of(group)->is_loaded) /* to ask would load it */
         return;
     raft_index purged = purge_get(group);
-    if (history->was_damaged || history->is_rolled_back || history->was_wiped || group->state == REPLICA_REMOVING ||
-        group->state == REPLICA_REMOVED) { /* it has not kept its files */
+    if (history->was_damaged || history->is_rolled_back || history->was_wiped || history->slots[slot].amnesia ||
+        group->state == REPLICA_REMOVING || group->state == REPLICA_REMOVED) { /* it has not kept its files */
         *last = (struct purge_report){0};
         return;
     }
     if (purged < last->purged)
         world_fail(machine->world, "I28: node %llu had purged slot %u up to %llu, and now says %llu", LLU(machine->id),
                    slot, LLU(last->purged), LLU(purged));
+    last->floor = MAX(last->floor, read_index(machine, slot, STORE_SLOT_FLOOR));
     if (purged <= last->purged)
         return;
     last->purged = purged;
-    if (last->earlier.log_index <= purge_slot_of(group)->times_floor ||
-        last->earlier.log_index <= read_index(machine, slot, STORE_SLOT_FLOOR))
+    if (last->earlier.log_index <= last->floor) /* its time is removed with the delete log */
         last->earlier = (struct row_mark){purged, purge_get_time(group, purged)};
     else if (purge_get_time(group, last->earlier.log_index) != last->earlier.time_ms)
         world_fail(machine->world, "I28: node %llu has changed the time at which it purged slot %u up to %llu",

@@ -32,9 +32,9 @@ struct slot_history {
     raft_index commit;
     uint64_t purged; /* deletes up to this log index are purged */
     struct purge_report {
-        raft_index purged;
-        struct row_mark earlier; /* one of the purges so far */
-    } reported;                  /* what the node would answer to a client */
+        raft_index purged, floor; /* floor: the highest one of the delete log so far */
+        struct row_mark earlier;  /* one of the purges so far */
+    } reported;                   /* what the node would answer to a client */
     bool amnesia, installing, quarantined;
 };
 

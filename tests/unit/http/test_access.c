@@ -100,13 +100,14 @@ START_TEST(every_route_checks_roles)
         char target[128];
         target_of(route, target, sizeof(target));
         bool is_open = (route->access & ACCESS_OPEN) != 0;
+        bool needs_two = strcmp(route->name, "snapshot") == 0;
         /* Some bodies are large. */
         const char *method = strcmp(route->method, "GET") == 0 ? "HEAD" : route->method;
         int status = ask(method, target, NULL, NULL);
         ck_assert_msg((status == 401) == !is_open, "%s %s without a token: %d", route->method, target, status);
         ck_assert_int_eq(client_has(&client, "WWW-Authenticate: Bearer realm=\"lethe\"\r\n"), !is_open);
         for (unsigned role = 0; role < ROLES_COUNT; role++) {
-            bool is_enough = is_open || (route->access & 1u << role) != 0;
+            bool is_enough = is_open || ((route->access & 1u << role) != 0 && !needs_two);
             status = ask_as(one_each[role][0], method, target, NULL);
             ck_assert_msg((status == 403) == !is_enough && status != 401, "%s %s as %s: %d", route->method, target,
                           one_each[role][0], status);

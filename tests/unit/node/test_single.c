@@ -181,11 +181,9 @@ START_TEST(applied_rows_become_durable_without_new_writes)
     ck_assert_uint_eq(view.applied_index, view.last_index);
     ck_assert_uint_eq(view.digest_index, view.applied_index);
     ck_assert_uint_eq(memdisk_unsynced_batches(world->machines[1].disk), 0);
-    struct node_metrics before, after;
-    node_get_metrics(world_node(world, 1), &before);
-    world_run(world, 10000);
-    node_get_metrics(world_node(world, 1), &after);
-    ck_assert_uint_eq(before.batches_total, after.batches_total); /* no unnecessary syncs */
+    uint64_t syncs = memdisk_syncs(world->machines[1].disk);
+    world_run(world, 30000);
+    ck_assert_uint_eq(memdisk_syncs(world->machines[1].disk), syncs); /* an idle node does not sync */
     world_free(world);
 }
 END_TEST
