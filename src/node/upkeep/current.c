@@ -11,7 +11,9 @@ void current_second(struct group *group, uint64_t time_ms)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
-    bool is_due = upkeep->current_ms == 0 || node->now_ms - upkeep->current_ms >= CURRENT_INTERVAL_MS;
+    /* All slots are due together, so that they share one sync. */
+    bool is_due =
+        upkeep->current_ms == 0 || node->now_ms / CURRENT_INTERVAL_MS != upkeep->current_ms / CURRENT_INTERVAL_MS;
     if (!is_due || !time_is_known(node) || replica_is_absent(group) || !replica_may(group, REPLICA_READ))
         return;
     struct raft_status status;

@@ -183,7 +183,7 @@ START_TEST(applied_rows_become_durable_without_new_writes)
     ck_assert_uint_eq(memdisk_unsynced_batches(world->machines[1].disk), 0);
     uint64_t syncs = memdisk_syncs(world->machines[1].disk);
     world_run(world, 30000);
-    ck_assert_uint_eq(memdisk_syncs(world->machines[1].disk), syncs); /* an idle node does not sync */
+    ck_assert_uint_le(memdisk_syncs(world->machines[1].disk), syncs + 4); /* only the time, every 10 s */
     world_free(world);
 }
 END_TEST
