@@ -2549,7 +2549,7 @@ paths:
       - admin
       summary: Lists the alarms of this node.
       description: >-
-        `nospace`, `slow_disk`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
+        `nospace`, `slow_disk`, `stale_credentials`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
         `clock_jumped` confirms the new time for all nodes, and expiry continues. `diverged`, `corrupt`, `other_cluster` and
         `node_replaced` remain until they are cleared, also after a restart.
         `overdue` has the oldest item of each kind of background work that is late.
@@ -4546,7 +4546,7 @@ components:
           description: >-
             amnesia: the replica lost acknowledged log entries, and does not vote until it has them again. quarantined:
             its data is damaged or wrong, and it does not serve until a full copy replaces it.
-            halted: a committed entry needs a damaged row, and there is no other voter; only local reads are served.
+            halted: a committed entry needs a damaged row, and there is no other voter; the slot answers no reads or writes.
             leaving: the slot moved to other nodes, and this replica is about to be removed. left: the
             replica was removed.
         undecided:
@@ -5164,6 +5164,7 @@ components:
           - clock_wrong
           - clock_unconfirmed
           - clock_jumped
+          - stale_credentials
           - other_cluster
           - node_replaced
         node:
@@ -6429,10 +6430,6 @@ components:
           type: integer
           format: int64
           description: 'dry run: the channels of these messages'
-        idle_channels:
-          type: integer
-          format: int64
-          description: 'dry run: the channels that `max_idle` would remove, also empty ones, and those that were just imported'
       required:
       - name
       - channel_type
@@ -6478,9 +6475,7 @@ components:
         max_idle:
           type: string
           description: >-
-            A duration. This long after its last message, all messages of a channel are deleted. The channel is then
-            removed, with its name and its own limits. If it has such limits, it stays at least this long after its
-            creation.
+            A duration. This long after its last message, all messages of a channel are deleted. Its name stays.
         dry_run:
           type: boolean
           description: only count what the rule would delete now

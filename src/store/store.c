@@ -353,7 +353,6 @@ static enum err load_applied(struct store *store, struct why *why)
     uint32_t slots = store->identity.slot_count;
     enum err err = OK;
     store->applied = alloc_array(slots, sizeof(*store->applied));
-    store->replaced = alloc_array(slots, sizeof(*store->replaced));
     for (uint32_t slot = 0; err == OK && slot < slots; slot++)
         err = store_get_applied(store, NULL, slot, &store->applied[slot]);
     return err == OK ? OK : damaged(why, err, "an applied position");
@@ -491,7 +490,7 @@ enum err store_open(const struct store_options *options, struct store **ret_stor
     free(path);
     if (is_unfinished && !MUTANT(unfinished_opens))
         return why_set(why, ERR_BAD_CONFIG,
-                       "a restore or recovery into '%s' has not ended. If it was interrupted, "
+                       "a restore into '%s' has not ended. If it was interrupted, "
                        "empty the directory and run it again",
                        options->dir);
     return store_open_on(rocks_new(options->dir), options, ret_store, why);
@@ -526,7 +525,6 @@ void store_close(struct store *store)
     store->engine->ops->close(store->engine);
     mutex_done(&store->applied_lock);
     free(store->applied);
-    free(store->replaced);
     free(store);
 }
 
@@ -631,6 +629,11 @@ bool store_is_flush_due(const struct store *store)
 {
     uint64_t bytes = atomic_load(&store->written_bytes) - atomic_load(&store->flushed_bytes);
     return bytes >= store->flush_bytes;
+}
+
+bool store_has_damage(struct store *store)
+{
+    return store->engine->ops->has_damage(store->engine);
 }
 
 enum err store_poll(struct store *store, struct why *why)

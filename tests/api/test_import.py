@@ -140,7 +140,7 @@ def test_times_of_neighbours(daemon):
 def test_dry_run_and_blocked_users(_daemon):
     with Daemon("--cluster-slot-count", "2") as daemon:
         client = Client(daemon)
-        ctl(daemon, "user", "delete", "ann", "--block", "--yes")
+        ctl(daemon, "messages", "delete", "--from-uid", "ann", "--block", "--yes")
         good = [line_of(name, "x", from_uid=user, timestamp=OLD, **({"message_seq": at} if name == "seqs" else {}))
                 for name in ("marks", "seqs") for at, user in enumerate(["ann", "bob", "ann", "ann", "bob"], 1)]
         good += [{"channel_type": 2, "channel_id": "marks", "retention": {"max_messages": 9}}, {"block": {"from_uid": "eve"}}]
@@ -210,7 +210,7 @@ def test_settings_and_ages(_daemon):
         rule = {"name": "year", "channel_prefix": "aged", "max_age": "8760h"}
         lines = text_of([{"rule": rule}, line_of("aged", "old", timestamp=OLD), line_of("aged", "new", timestamp=now),
                          line_of("ttl", "old", timestamp=OLD, ttl="24h"), line_of("ttl", "new", timestamp=now, ttl="24h"),
-                         {"channel_type": 2, "channel_id": "idle", "deleted": {"start_seq": 1, "end_seq": 5}, "timestamp": OLD}])
+                         line_of("idle", "old", timestamp=OLD)])
         counts, failed, errors = load(daemon, lines, expect=1)
         check(failed == [1] and "would delete 1 messages" in errors, counts, errors)
         limits = {"channel_type": 2, "channel_id": "busy", "retention": {"max_messages": 1}}
@@ -221,7 +221,7 @@ def test_settings_and_ages(_daemon):
         equal(load(daemon, text_of(other), "--yes", expect=1)[1], [1, 2])
         wait_until(lambda: payloads("aged") == payloads("ttl") == ["new"], PATIENCE, "the old ones expire")
         dry_run = {"channel_prefix": "idle", "max_idle": "30d", "dry_run": True}  # the rule spares the channel for a day
-        equal(client.ask("PUT", "/v1/retention/idle", dry_run, expect=200).json["idle_channels"], 1)
+        equal(client.ask("PUT", "/v1/retention/idle", dry_run, expect=200).json["messages"], 1)
 
 
 def test_resume(daemon):

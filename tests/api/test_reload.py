@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """SIGHUP: options of every kind change while the daemon runs. Options that need a restart are named, and an invalid
 file changes nothing. Tokens and certificates change without a signal."""
+import fcntl
 import json
 import os
 import pathlib
@@ -204,6 +205,9 @@ def test_files_are_read_when_they_change(_daemon):
     def expiries():
         return re.findall(r"expiry_timestamp_seconds{.*", daemon.ask("GET", "/metrics", expect=200).body.decode())
 
+    def stale():
+        return [one["detail"] for one in daemon.ask("GET", "/v1/alarms", expect=200).json["alarms"] if one["kind"] == "stale_credentials"]
+
     old, new = make("old", "10"), make("new", "20")
     make("expired", "0")
     shutil.copy(folder / "new/tokens", folder / "expired")
@@ -231,11 +235,15 @@ def test_files_are_read_when_they_change(_daemon):
 
         os.truncate(folder / "new/tokens", 40)  # meanwhile, the certificates are tried again
         wait_logged("option=auth.tokens_file", 1)
+        wait_until(lambda: any("auth.tokens_file" in detail for detail in stale()), 60, "an alarm names the tokens")
         equal(expiries(), before)
 
         (folder / "new/node-1.key").write_bytes(key)
         wait_until(lambda: not set(expiries()) & set(before), 60, "both certificates are new")
         equal(daemon.log_text().count("option=http.tls"), 1)
+        equal(len(stale()), 1)
+        shutil.copy(folder / "expired/tokens", folder / "new")
+        wait_until(lambda: not stale(), 60, "the alarm ends")
 
         for count, name in enumerate(("ca.crt", "revoked.crl"), 2):
             os.utime(folder / "new" / name)
@@ -247,3 +255,18 @@ def test_files_are_read_when_they_change(_daemon):
         wait_logged("certificate has expired", 2)
         equal(expiries(), before)
         check("configuration" not in daemon.log_text().partition("serving")[2], daemon.log_text())
+
+
+def test_stderr_that_blocks(_daemon):
+    """The log is a pipe that is never read. The node drops lines, serves, and stops."""
+    daemon = Daemon("--log-access=true")
+    with subprocess.Popen([LETHED, *daemon.arguments], stderr=subprocess.PIPE) as daemon.process:
+        try:
+            daemon.wait_ready()
+            fcntl.fcntl(daemon.process.stderr, fcntl.F_SETPIPE_SZ, 8192)
+            wait_until(lambda: not re.search(rb"log_lines_dropped_total 0\n", daemon.ask("GET", "/metrics").body), 60,
+                       "lines are dropped", pause=0)
+            equal(daemon.stop(), 0)
+        finally:
+            daemon.kill()
+            shutil.rmtree(daemon.directory)

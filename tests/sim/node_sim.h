@@ -32,9 +32,9 @@ struct slot_history {
     raft_index commit;
     uint64_t purged; /* deletes up to this log index are purged */
     struct purge_report {
-        raft_index purged;
-        struct row_mark earlier; /* one of the purges so far */
-    } reported;                  /* what the node would answer to a client */
+        raft_index purged, floor; /* floor: the highest one of the delete log so far */
+        struct row_mark earlier;  /* one of the purges so far */
+    } reported;                   /* what the node would answer to a client */
     bool amnesia, installing, quarantined;
 };
 
@@ -122,7 +122,7 @@ void machine_tear_promise(struct machine *machine);             /* unless a slot
 void machine_free_copy(struct machine *machine);
 void check_unharmed(struct world *world); /* I32 */
 enum step verb_damage(struct world *world, const struct words *words);
-void check_spoilt(struct machine *machine); /* notices that it is healed */
+bool machine_asks_for_replacement(const struct machine *machine); /* by an alarm that cannot be cleared */
 enum step verb_spoil(struct world *world, const struct words *words);
 enum step verb_compact(struct world *world, const struct words *words);
 enum step verb_lose_row(struct world *world, const struct words *words);

@@ -45,7 +45,7 @@ static json_t *rule_of(const struct ctl_flags *flags, bool is_dry_run)
 /* Shows the counts of a dry run, or asks if they are not 0. */
 static int judge_counts(struct ctl *ctl, const json_t *counts, const char *question)
 {
-    uint64_t messages = jtree_get_u64(counts, "messages", 0), idle = jtree_get_u64(counts, "idle_channels", 0);
+    uint64_t messages = jtree_get_u64(counts, "messages", 0);
     char count[CLIENT_COUNT_SIZE];
     struct buf text = BUF_INIT;
     int code = CTL_OK;
@@ -53,12 +53,10 @@ static int judge_counts(struct ctl *ctl, const json_t *counts, const char *quest
     if (json_object_get(counts, "channels") != NULL)
         buf_printf(&text, " in %s channels", client_count_text(jtree_get_u64(counts, "channels", 0), count));
     buf_append_string(&text, " now");
-    if (idle > 0)
-        buf_printf(&text, ", and remove %s idle channels with their names", client_count_text(idle, count));
     if (ctl->flags.is_dry_run) {
         buf_put_u8(&text, '\n');
         code = ctl->is_json ? ctl_write_tree(ctl, counts, NULL) : ctl_write(buf_bytes(&text));
-    } else if (messages > 0 || idle > 0) {
+    } else if (messages > 0) {
         code = ctl_confirm(ctl, buf_string(&text), question);
     }
     buf_done(&text);

@@ -12,12 +12,12 @@
  *   1. If its client_msg_no is known: the first result again, or CLIENT_MSG_NO_REUSED if the stored message has another payload.
  *      This comes first so that a retry has the same result, whatever condition it carries. If it names a new seq,
  *      this applies only if the first message is deleted or edited, and not older: a history can have a client_msg_no twice.
- *   2. USER_BLOCKED if its user may not send (users.c). An imported message becomes a hole instead.
- *   3. CHANNEL_EMPTY if its part expects a message in the channel, and there is none.
+ *   2. CHANNEL_EMPTY if its part expects a message in the channel, and there is none.
  *      SEQ_MISMATCH if the last seq before its part is not the expected one, or the channel had another number
  *      of deletes, or the message names a seq that is not the next one.
- *   4. TIMESTAMP_TOO_EARLY or TIMESTAMP_IN_FUTURE if it has such an original time. With an import mark and no seq, a time
+ *   3. TIMESTAMP_TOO_EARLY or TIMESTAMP_IN_FUTURE if it has such an original time. With an import mark and no seq, a time
  *      that is too early becomes that of the last message.
+ *   4. USER_BLOCKED if its user may not send (users.c). An imported message becomes a hole instead.
  *   5. It is stored.
  *
  * In an atomic command, one error prevents all messages from being stored. The others then fail with
@@ -183,7 +183,6 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
     head->last_timestamp_ms = MAX(head->last_timestamp_ms, hole->timestamp_ms);
     (void)spare_import(slot, head, hole, entry->command->time_ms);
     head_put_row(msg, slot, head, entry->index);
-    expiry_add_channel(msg, slot, head); /* its time may be before that of its creation */
     plan->results[position].seq = hole->end_seq;
 }
 
@@ -276,17 +275,18 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
             return;
         }
     }
-    bool is_blocked = user_is_blocked(slot, message->from_uid);
-    if (is_blocked && !command_original_is_import(original)) {
-        result->err = ERR_USER_BLOCKED;
-        return;
-    }
     if (part->mismatch != OK) {
         result->err = part->mismatch;
         return;
     }
     if (judge_original(entry, plan, part, original, position, part->head->last_timestamp_ms) != OK)
         return;
+    /* Last, so that a request that cannot succeed does not tell who is blocked. */
+    bool is_blocked = user_is_blocked(slot, message->from_uid);
+    if (is_blocked && !command_original_is_import(original)) {
+        result->err = ERR_USER_BLOCKED;
+        return;
+    }
     if (original->end_seq != 0) {
         store_hole(msg, slot, part, entry, plan, original, position);
         return;
@@ -350,8 +350,8 @@ static bool is_reused_inside(struct map *seen, struct hash128 id, const struct m
     return first != NULL && !bytes_is_equal(first->payload, message->payload);
 }
 
-/* Sets the error of each message. Returns false if one of them has an error. */
-static bool judge_atomic(const struct slot *slot, const struct entry *entry, const struct plan *plan)
+/* Sets the error of each message, apart from blocks. Returns false if one of them has an error. */
+static bool judge_atomic(const struct entry *entry, const struct plan *plan)
 {
     const struct command_append *append = &entry->command->append;
     bool fine = true;
@@ -367,10 +367,7 @@ static bool judge_atomic(const struct slot *slot, const struct entry *entry, con
             const struct dedup_hit *hit = is_named(message) ? &plan->hits[position] : NULL;
             bool known = hit != NULL && hit->found;
             bool reused = known ? hit->reused : hit != NULL && seen != NULL && is_reused_inside(seen, hit->id, message);
-            enum err err = reused                                     ? ERR_CLIENT_MSG_NO_REUSED
-                           : known                                    ? OK
-                           : user_is_blocked(slot, message->from_uid) ? ERR_USER_BLOCKED
-                                                                      : mismatch;
+            enum err err = reused ? ERR_CLIENT_MSG_NO_REUSED : known ? OK : mismatch;
             plan->results[position].err = err;
             if (err == OK && !known)
                 err = judge_original(entry, plan, &plan->parts[p], original_of(part, m), position, last_ms);
@@ -380,6 +377,22 @@ static bool judge_atomic(const struct slot *slot, const struct entry *entry, con
         }
     }
     map_free(seen, NULL);
+    return fine;
+}
+
+/* Likewise, for blocks. A retry has the result of the first request. */
+static bool judge_blocks(const struct slot *slot, const struct command_append *append, const struct plan *plan)
+{
+    bool fine = true;
+    for (uint32_t p = 0, position = 0; p < append->parts_count; p++) {
+        for (uint32_t m = 0; m < append->parts[p].messages_count; m++, position++) {
+            bool is_retry = plan->hits != NULL && plan->hits[position].found;
+            if (!is_retry && user_is_blocked(slot, append->parts[p].messages[m].from_uid)) {
+                plan->results[position].err = ERR_USER_BLOCKED;
+                fine = false;
+            }
+        }
+    }
     return fine;
 }
 
@@ -438,7 +451,7 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
         return err;
     bool atomic = (entry->command->flags & COMMAND_ATOMIC) != 0;
     plan.tails = plan.originals != NULL ? map_new() : NULL;
-    if (atomic && !judge_atomic(slot, entry, &plan))
+    if (atomic && !(judge_atomic(entry, &plan) && judge_blocks(slot, append, &plan)))
         fail_atomic(slot->id, &plan);
     else
         settle(msg, slot, entry, &plan);
@@ -468,11 +481,12 @@ enum err append_check(struct msg *reader, struct slot *slot, const struct comman
     return look_up_early(reader, slot, append, &(struct plan){0}, why);
 }
 
-bool append_has_no_retry(struct msg *reader, struct slot *slot, const struct command_append *append)
+bool append_is_acceptable(struct msg *reader, struct slot *slot, const struct command *command)
 {
     struct plan plan = {0};
-    bool ret = look_up_early(reader, slot, append, &plan, NULL) == OK;
+    bool ret = look_up_early(reader, slot, &command->append, &plan, NULL) == OK && plan.originals == NULL;
     for (uint32_t i = 0; ret && plan.hits != NULL && i < plan.messages_count; i++)
         ret = !plan.hits[i].found;
-    return ret;
+    plan.results = arena_zero(&reader->arena, plan.messages_count * sizeof(*plan.results));
+    return ret && judge_atomic(&(struct entry){.command = command}, &plan);
 }

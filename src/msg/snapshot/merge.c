@@ -247,8 +247,8 @@ static enum err take_from_journal(void *arg, const struct store_row *row, const 
  * the name of their channel, so that channel must still exist. */
 static void take_omitted(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw)
 {
-    if (row->family == STORE_CHANNELS &&
-        journal_find(merge->options.journal, row->channel, row->channel_row.log_index) != NULL)
+    const struct msg_journal *journal = merge->options.journal;
+    if (row->family == STORE_CHANNELS && journal_find(journal, row->channel, row->channel_row.log_index) != NULL)
         channel_of(merge, row->channel)->older =
             (struct row_channel){.last_seq = row->channel_row.last_seq,
                                  .last_timestamp_ms = row->channel_row.last_timestamp_ms,
@@ -259,7 +259,7 @@ static void take_omitted(struct msg_merge *merge, const struct store_row *row, c
     if (!is_dedup && !is_record)
         return;
     uint64_t index = is_dedup ? row->dedup.log_index : row->number;
-    if (journal_find(merge->options.journal, row->channel, index) == NULL && !MUTANT(restore_keeps_names))
+    if (journal_find(journal, row->channel, index) == NULL && !MUTANT(restore_keeps_names))
         return;
     if (is_dedup)
         put_dedup(merge, row, raw);

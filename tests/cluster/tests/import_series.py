@@ -155,7 +155,7 @@ class Story:
         expect(not whole_channel(self.node, (2, "late"))[0], "a message that was deleted after the backup has returned")
 
     def block(self):
-        ctl(self.node, "user", "delete", "c", "--block", "--before", "1971-01-01T00:00:00Z", "--yes")
+        ctl(self.node, "messages", "delete", "--from-uid", "c", "--block", "--before", "1971-01-01T00:00:00Z", "--yes")
         self.blocked.add("c")
 
 
