@@ -104,7 +104,8 @@ class Story:
         """Every command that requests cause, on the messages of store()."""
         room, limited, origin = f"/v1/channels/2/{tag}-room", f"/v1/channels/2/{tag}-limited", "operator=dpo&reason=asked"
         self.ask("DELETE", f"{room}/messages?start_seq={self.first(room) + 1}&end_seq={self.first(room) + 2}&{origin}")
-        self.ask("PUT", f"{room}/messages/{self.first(room) + 3}?{origin}", {"payload": "edited", "expected_version": 1})
+        self.ask("PUT", f"{room}/messages/{self.first(room) + 3}",
+                 {"payload": "edited", "expected_version": 1, "operator": "dpo", "reason": "asked"})
         self.ask("PUT", limited + "/retention", {"max_messages": 2, "max_bytes": 1 << 20, "max_age": "36500d"})
         self.ask("PUT", f"/v1/retention/{tag}", {"channel_type": 3, "channel_prefix": tag, "max_messages": 9, "max_idle": "36500d"})
         job = self.job("/v1/messages:delete", {"from_uid": f"{tag}-bob", "block": True, "forget_channels": True,
