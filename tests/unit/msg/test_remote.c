@@ -699,12 +699,12 @@ static enum err decode_queries(const void *data, size_t len)
 START_TEST(refused)
 {
     ck_assert_int_eq(DECODE("\x00"), ERR_BAD_FORMAT);                 /* no query */
-    ck_assert_int_eq(DECODE("\xff\x0f\x06\x02\x01"), ERR_BAD_FORMAT); /* a wrong count */
-    ck_assert_int_eq(DECODE("\x01\x06\x02\x01"
+    ck_assert_int_eq(DECODE("\xff\x0f\x05\x02\x01"), ERR_BAD_FORMAT); /* a wrong count */
+    ck_assert_int_eq(DECODE("\x01\x05\x02\x01"
                             "a\x00\x00\x00\x00"),
                      OK);                                                         /* a channel */
-    ck_assert_int_eq(DECODE("\x01\x06\x02\x00\x00\x00\x00\x00"), ERR_BAD_FORMAT); /* without a name */
-    ck_assert_int_eq(DECODE("\x01\x06\x02\x01\x00\x00\x00\x00\x00"), ERR_BAD_FORMAT);
+    ck_assert_int_eq(DECODE("\x01\x05\x02\x00\x00\x00\x00\x00"), ERR_BAD_FORMAT); /* without a name */
+    ck_assert_int_eq(DECODE("\x01\x05\x02\x01\x00\x00\x00\x00\x00"), ERR_BAD_FORMAT);
     ck_assert_int_eq(DECODE("\x01\x63\x02\x01"
                             "a"),
                      ERR_NOT_SUPPORTED); /* an unknown kind */
