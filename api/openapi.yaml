@@ -2291,7 +2291,7 @@ paths:
         example: true
       - name: slot
         in: query
-        description: Only this slot; 503 if the node does not hold it. The replies for all slots, joined in order, are a snapshot.
+        description: Only this slot; 503 if the node does not hold it. The replies for all slots, requested and joined in order, are a snapshot.
         schema:
           type: integer
           minimum: 0

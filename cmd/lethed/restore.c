@@ -109,14 +109,22 @@ static void on_warning(const char *text, void *arg)
     fprintf(stderr, "lethed restore: warning: %s\n", text);
 }
 
+static void print_times(struct restore_times known)
+{
+    char deletes[CLOCK_TEXT_SIZE], messages[CLOCK_TEXT_SIZE];
+    clock_format(known.deletes_ms, deletes);
+    clock_format(known.messages_ms, messages);
+    printf("Deletes are known up to %s. Later deletes may be undone.\n"
+           "Messages are known up to %s. Later messages may be lost.\n",
+           deletes, messages);
+}
+
 static void print_plan(const struct restore_plan *plan)
 {
-    char known[CLOCK_TEXT_SIZE], now[CLOCK_TEXT_SIZE];
-    clock_format(plan->known_ms, known);
+    char now[CLOCK_TEXT_SIZE];
     clock_format(clock_wall_ms(), now);
-    printf("Deletes are known up to %s. Later deletes may be undone, and later messages may be lost.\n"
-           "This machine's time is %s. What has expired by then is deleted when the node starts.\n",
-           known, now);
+    print_times(plan->known);
+    printf("This machine's time is %s. What has expired by then is deleted when the node starts.\n", now);
     if (plan->missing_count > 0)
         printf("%u of %u slots stay without messages.\n", plan->missing_count, plan->slot_count);
     (void)fflush(stdout);
@@ -173,6 +181,10 @@ static enum err run(const struct arguments *arguments, struct restore *restore, 
     random_fill(target.cluster.id, sizeof(target.cluster.id));
     catch_signals();
     err = restore_into(restore, arguments->data_dir, &target, &report, why);
+    if (err == OK && memcmp(&report.known, &plan->known, sizeof(report.known)) != 0) {
+        printf("Warning: a snapshot has slots that are older than its first one. These times are right:\n");
+        print_times(report.known);
+    }
     if (err == OK)
         print_report(arguments, &target, &report);
     return err;

@@ -28,6 +28,7 @@ struct restore {
     const char *first_name; /* of the source that the plan's cluster is from */
     struct file files[RESTORE_SOURCES_MAX];
     uint32_t files_count;
+    bool has_backup;
     struct replica *replicas; /* owned; for each slot, the newest one in the directories */
     enum restore_phase phase;
     uint32_t slot;
@@ -81,6 +82,7 @@ static enum err begin_file(struct restore *restore, const struct restore_source 
     file->reader = snapshot_reader_new();
     file->state = snapshot_reader_state(file->reader);
     enum err err = snapshot_read(file->reader, source->fd, &frame, why);
+    restore->has_backup |= !file->state->head.is_journal;
     return err == OK ? take_cluster(restore, source, &file->state->head, why) : err;
 }
 
@@ -182,24 +184,28 @@ static enum err choose_replica(struct restore *restore, struct why *why)
 }
 
 /* A snapshot has all slots, and knows each of them at least up to its beginning. */
+static struct restore_times find_times(const struct restore *restore)
+{
+    uint64_t files_ms = restore->plan.cluster.began_ms, backups_ms = files_ms, replicas_ms = UINT64_MAX;
+    for (const struct file *file = restore->files; file < restore->files + restore->files_count; file++) {
+        files_ms = MAX(files_ms, file->state->began_ms);
+        if (!file->state->head.is_journal || MUTANT(restore_one_time))
+            backups_ms = MAX(backups_ms, file->state->began_ms);
+    }
+    for (uint32_t slot = 0; slot < restore->plan.slot_count; slot++)
+        if (restore->has_backup || restore->replicas[slot].source != NULL)
+            replicas_ms = MIN(replicas_ms, restore->replicas[slot].known_ms);
+    replicas_ms = replicas_ms == UINT64_MAX ? 0 : replicas_ms;
+    return (struct restore_times){MAX(files_ms, replicas_ms), MAX(backups_ms, replicas_ms)};
+}
+
 static void plan_slots(struct restore *restore)
 {
     struct restore_plan *plan = &restore->plan;
-    uint64_t files_ms = plan->cluster.began_ms;
-    bool has_backup = false;
-    for (uint32_t i = 0; i < restore->files_count; i++) {
-        files_ms = MAX(files_ms, restore->files[i].state->began_ms);
-        has_backup |= !restore->files[i].state->head.is_journal;
-    }
-    plan->known_ms = UINT64_MAX;
-    for (uint32_t slot = 0; slot < plan->slot_count; slot++) {
-        const struct replica *replica = &restore->replicas[slot];
-        if (has_backup || replica->source != NULL)
-            plan->known_ms = MIN(plan->known_ms, MAX(files_ms, replica->known_ms));
-        else if (plan->missing_count++ == 0)
+    for (uint32_t slot = 0; !restore->has_backup && slot < plan->slot_count; slot++)
+        if (restore->replicas[slot].source == NULL && plan->missing_count++ == 0)
             plan->first_missing = slot;
-    }
-    plan->known_ms = plan->missing_count == plan->slot_count ? files_ms : plan->known_ms;
+    plan->known = find_times(restore);
 }
 
 enum err restore_begin(const struct restore_options *options, struct restore **ret, struct why *why)
@@ -514,6 +520,7 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
         err = purge(stores->result, &fill.discarded, why);
     if (err == OK)
         err = check_slots(restore, stores->result, why);
+    ret->known = find_times(restore);
     store_purge_done(&fill.discarded);
     free(known_ms);
     return err;

@@ -46,12 +46,17 @@ struct restore_options {
     void *arg;
 };
 
+/* In each slot that has messages, the sources have all that was acknowledged before these times. */
+struct restore_times {
+    uint64_t deletes_ms;
+    uint64_t messages_ms; /* earlier if a journal decides, because it has no messages */
+};
+
 struct restore_plan {
     char cluster_id[65];
     struct cluster_identity cluster; /* of the sources */
     uint32_t slot_count;
-    /* The sources know every delete that was acknowledged before this time, in each slot that has messages. */
-    uint64_t known_ms;
+    struct restore_times known;            /* from the first slot of each snapshot */
     uint32_t missing_count, first_missing; /* slots of which no source has the messages */
 };
 
@@ -70,6 +75,7 @@ struct restore_target {
 };
 
 struct restore_report {
+    struct restore_times known; /* earlier than in the plan if the slots of a snapshot were taken in another order */
     struct msg_merge_counts counts;
     struct msg_spread_result spread;
 };

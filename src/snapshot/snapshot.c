@@ -209,7 +209,7 @@ static enum err accept_begin(struct snapshot_reader *reader, struct bytes body, 
                       !cluster_identity_is_same(&head.cluster, &state->head.cluster)))
         return refuse(reader, ERR_BAD_FORMAT, "the slot is from another cluster or another kind of snapshot", why);
     state->head = head;
-    state->began_ms = is_first ? head.known_ms : state->began_ms;
+    state->began_ms = is_first ? head.known_ms : MIN(state->began_ms, head.known_ms);
     reader->is_in_slot = true;
     return OK;
 }

@@ -53,7 +53,7 @@ struct snapshot_frame {
 /* What a reader has accepted so far. */
 struct snapshot_state {
     struct snapshot_head head;     /* of the last BEGIN frame; zero before the first */
-    uint64_t began_ms;             /* known_ms of the first BEGIN frame */
+    uint64_t began_ms;             /* the earliest known_ms so far */
     uint32_t slots_done;           /* the file is complete if this is head.slot_count, and not 0 */
     struct snapshot_counts counts; /* of these slots */
     uint64_t bytes;

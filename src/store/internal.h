@@ -13,8 +13,7 @@
 
 /* Advice in the errors of a store that has lost acknowledged data. */
 #define STORE_RESYNC                                                                                                   \
-    "empty the data directory and start the node again, so that it is replaced (a cluster of "                         \
-    "one node: use 'lethed restore')"
+    "empty the data directory and start again, but only if the other nodes serve; otherwise use 'lethed restore'"
 
 enum {
     POINT_DELETES_MAX = 100, /* longer ranges are removed with a range tombstone */

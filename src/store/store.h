@@ -71,7 +71,7 @@ struct store_identity {
 };
 
 /* A restore builds in this folder of the data directory, moves the files up, and removes it. */
-#define STORE_UNFINISHED "unfinished"
+#define STORE_UNFINISHED "unfinished-lethe-restore"
 
 void store_options_init(struct store_options *options);
 /* Opens the database, or creates it if options->create is set. Unless read_only is set, it stores the

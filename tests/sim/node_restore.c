@@ -171,7 +171,7 @@ static struct bounds find_bounds(struct world *world, const struct restore_sourc
 static bool is_claimed(struct world *world, slot_id slot, uint64_t delete_index, const struct restore_plan *plan)
 {
     return delete_index != 0 && !world->sim->has_wrong_stamps &&
-           witness_at(world->sim->witness, slot, delete_index)->applied_ms + CLOCK_ERROR_MS < plan->known_ms;
+           witness_at(world->sim->witness, slot, delete_index)->applied_ms + CLOCK_ERROR_MS < plan->known.deletes_ms;
 }
 
 static void check_channel(struct world *world, struct msg *msg, slot_id slot, const struct witness_channel *want,

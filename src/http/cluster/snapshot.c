@@ -133,8 +133,8 @@ static enum err check_holds_all(struct node *node, struct why *why)
     return held == count
                ? OK
                : why_set(why, ERR_CONFLICT,
-                         "this node holds %u of %u slots: use 'lethectl backup', or get each 'slot' from a node "
-                         "that holds it, and join the replies in order",
+                         "this node holds %u of %u slots: use 'lethectl backup', or get one 'slot' after the other "
+                         "from a node that holds it, and join the replies",
                          held, count);
 }
 

@@ -61,7 +61,7 @@ def interrupt(folder, backup):
                           stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
         process.stdin.write(backup.read_bytes()[:-100])
         process.stdin.flush()
-        wait_until((into / "unfinished" / "db").exists, PATIENCE, "the restore writes")
+        wait_until((into / "unfinished-lethe-restore" / "db").exists, PATIENCE, "the restore writes")
         wait_until(lambda: process.send_signal(signal.SIGINT) or process.poll() is not None, PATIENCE, "it ends")
     expect(process.returncode == 1 and not into.exists(), f"exit code {process.returncode}")
 

@@ -158,7 +158,7 @@ START_TEST(a_lost_log_takes_back_the_time)
     }
     past_make_directory(past, &sources[0]);
     ck_assert_int_eq(restore(1), OK);
-    ck_assert(result.report.counts.messages == 1 && result.plan.known_ms > deleted_ms);
+    ck_assert(result.report.counts.messages == 1 && result.plan.known.deletes_ms > deleted_ms);
     struct store *store = memrestore_open(sources[0].disk, "test", 1, SLOTS);
     struct store_batch *batch = store_batch_new(store);
     store_truncate_suffix(batch, 0, 4); /* the delete */
@@ -167,12 +167,30 @@ START_TEST(a_lost_log_takes_back_the_time)
     store_batch_free(batch);
     store_close(store);
     ck_assert_int_eq(restore(1), OK);
-    ck_assert(result.report.counts.messages == 2 && result.plan.known_ms < deleted_ms);
+    ck_assert(result.report.counts.messages == 2 && result.plan.known.deletes_ms < deleted_ms);
     end();
 }
 END_TEST
 
 /* The operator has started a single node on an old copy of its directory, which gave the copy a higher term. */
+START_TEST(the_times_are_those_of_the_oldest_slot)
+{
+    begin();
+    send_some(1);
+    sources[0] = past_snapshot(past, false);
+    uint64_t backup_ms = past->time_ms;
+    send_some(2);
+    uint64_t first_ms = past->time_ms;
+    sources[1].kind = JOURNAL;
+    for (uint32_t slot = 0; slot < SLOTS; slot++, past->time_ms--) /* as if the last slot was taken first */
+        past_add_slot(past, &sources[1], false);
+    ck_assert_int_eq(restore(2), OK);
+    ck_assert(result.plan.known.messages_ms == backup_ms && result.report.known.messages_ms == backup_ms);
+    ck_assert(result.plan.known.deletes_ms == first_ms && result.report.known.deletes_ms == first_ms - (SLOTS - 1));
+    end();
+}
+END_TEST
+
 START_TEST(a_journal_counts_beside_an_old_copy)
 {
     begin();
@@ -277,9 +295,9 @@ END_TEST
 
 Suite *suite_cases(void)
 {
-    return UNIT_SUITE("cases", 60, every_cut_and_every_flipped_bit_is_found, a_missing_frame_is_found,
-                      sources_of_two_clusters_are_refused, a_damaged_replica_is_left_out,
-                      a_lost_log_takes_back_the_time, a_journal_counts_beside_an_old_copy,
-                      an_old_job_does_not_begin_again, a_forgotten_channel_leaves_no_name,
-                      a_repeated_slot_leaves_no_bytes, a_journal_ignores_expiries_and_edits);
+    return UNIT_SUITE(
+        "cases", 60, every_cut_and_every_flipped_bit_is_found, a_missing_frame_is_found,
+        sources_of_two_clusters_are_refused, a_damaged_replica_is_left_out, a_lost_log_takes_back_the_time,
+        the_times_are_those_of_the_oldest_slot, a_journal_counts_beside_an_old_copy, an_old_job_does_not_begin_again,
+        a_forgotten_channel_leaves_no_name, a_repeated_slot_leaves_no_bytes, a_journal_ignores_expiries_and_edits);
 }

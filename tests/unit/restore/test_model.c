@@ -468,7 +468,9 @@ static void check_slots(struct run *run, const struct expected *want, const stru
             check_job(run, want, jobs.items[i].job);
         if (want->has_messages[slot] &&
             want->decided[slot] < log->last.index) /* the first entry that it does not know */
-            ck_assert_uint_le(plan->known_ms, log->entries[want->decided[slot] - log->base.index].time_ms);
+            ck_assert_uint_le(plan->known.deletes_ms, log->entries[want->decided[slot] - log->base.index].time_ms);
+        if (want->has_messages[slot] && want->supplied[slot] < log->last.index)
+            ck_assert_uint_le(plan->known.messages_ms, log->entries[want->supplied[slot] - log->base.index].time_ms);
     }
     ck_assert_uint_eq(plan->missing_count, missing);
     for (uint32_t slot = 0; slot < SLOTS; slot++)

@@ -298,7 +298,7 @@ START_TEST(log_behind_its_promise_is_refused)
         fixture_close(&f);
         if (cases[i].refused) {
             assert_refused(&f, ERR_LOG_TOO_SHORT, "slot 63");
-            ck_assert(strstr(f.why.text, "so that it is replaced") != NULL);
+            ck_assert(strstr(f.why.text, "only if the other nodes serve") != NULL);
             f.options.accept_short_log = true;
         }
         assert_ok(fixture_try(&f));
@@ -381,7 +381,7 @@ START_TEST(an_interrupted_creation_is_repeated)
     forget_identity(&f);
     fixture_close(&f);
     assert_refused(&f, ERR_LOG_TOO_SHORT, "promise file is not");
-    ck_assert(strstr(f.why.text, "so that it is replaced") != NULL);
+    ck_assert(strstr(f.why.text, "only if the other nodes serve") != NULL);
     fixture_done(&f);
 }
 END_TEST
