@@ -392,6 +392,9 @@ static enum err merge_messages(struct fill *fill, struct why *why)
     struct file *file = next_file(fill->restore, false);
     enum err err = OK;
     note_highest(fill, replica->last);
+    if (end_of(fill, replica).index < replica->last.index)
+        warn(fill->restore, replica->source, "is restored without its last writes",
+             "the node did not know that they were committed, and the journal is from a later leader");
     if (replica->source != NULL && (file == NULL || pos_is_newer(end_of(fill, replica), version_of(file).pos)))
         err = merge_replica(fill, replica, why);
     for (; err == OK && file != NULL; file = next_file(fill->restore, false)) {

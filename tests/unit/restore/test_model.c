@@ -521,7 +521,8 @@ static struct memdisk *check_restore(struct run *run)
     for (uint32_t slot = 0; slot < SLOTS; slot++)
         expect_slot(run, chosen, count, slot, &want);
     ck_assert_msg(past_restore(run->past, chosen, count, &restore) == OK, "%s", restore.why.text);
-    ck_assert_str_eq(buf_string(&restore.warnings), "");
+    ck_assert_ptr_null(strstr(buf_string(&restore.warnings), "is not used"));
+    ck_assert_ptr_null(strstr(buf_string(&restore.warnings), "damaged"));
     want.supplier = past_state_at(run->past, want.supplied);
     want.decider = past_state_at(run->past, want.decided);
     want.result = state_open(memdisk_clone(restore.disk));
