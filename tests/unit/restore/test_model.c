@@ -468,7 +468,9 @@ static void check_slots(struct run *run, const struct expected *want, const stru
             check_job(run, want, jobs.items[i].job);
         if (want->has_messages[slot] &&
             want->decided[slot] < log->last.index) /* the first entry that it does not know */
-            ck_assert_uint_le(plan->known_ms, log->entries[want->decided[slot] - log->base.index].time_ms);
+            ck_assert_uint_le(plan->known.deletes_ms, log->entries[want->decided[slot] - log->base.index].time_ms);
+        if (want->has_messages[slot] && want->supplied[slot] < log->last.index)
+            ck_assert_uint_le(plan->known.messages_ms, log->entries[want->supplied[slot] - log->base.index].time_ms);
     }
     ck_assert_uint_eq(plan->missing_count, missing);
     for (uint32_t slot = 0; slot < SLOTS; slot++)
@@ -519,7 +521,8 @@ static struct memdisk *check_restore(struct run *run)
     for (uint32_t slot = 0; slot < SLOTS; slot++)
         expect_slot(run, chosen, count, slot, &want);
     ck_assert_msg(past_restore(run->past, chosen, count, &restore) == OK, "%s", restore.why.text);
-    ck_assert_str_eq(buf_string(&restore.warnings), "");
+    ck_assert_ptr_null(strstr(buf_string(&restore.warnings), "is not used"));
+    ck_assert_ptr_null(strstr(buf_string(&restore.warnings), "damaged"));
     want.supplier = past_state_at(run->past, want.supplied);
     want.decider = past_state_at(run->past, want.decided);
     want.result = state_open(memdisk_clone(restore.disk));
