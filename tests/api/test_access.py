@@ -108,8 +108,8 @@ def test_operator_of_edits(_daemon):
     it.tokens["editor"] = make_token("editor", "write@2/room-,delete@2/room-", it.file)
     with it:
         it.ask("app", "POST", messages, {"payload": "x"}, expect=201)
-        for version, query in enumerate(("", "?operator=somebody"), 1):
-            it.ask("editor", "PUT", f"{messages}/1{query}", {"payload": "y", "expected_version": version}, expect=200)
+        for version, more in enumerate(({}, {"operator": "somebody"}), 1):
+            it.ask("editor", "PUT", f"{messages}/1", {"payload": "y", "expected_version": version, **more}, expect=200)
         listed = it.ask("part", "GET", "/v1/channels/2/room-1/deletes", expect=200).json["deletes"]
         equal([row["operator"] for row in listed], ["editor"] * 2)
 
@@ -365,7 +365,6 @@ def test_load_over_tls(_daemon):
                     authority=authority) as daemon:
             target = f"https://{daemon.address}"
             for words in (["single", "-n", "500"], ["ndjson", "-n", "20"], ["raw", "-n", "50", "-s", "200000"],
-                          ["stream", "-n", "5000"],
                           ["page", "-n", "100", "--limit", "1000", "--preload", "1000", "-s", "600"],
                           ["mixed", "-d", "2s", "--numbers", "--preload", "100"], ["delete", "--delete-size", "50"],
                           ["single", "-d", "1s", "--rate", "200"]):

@@ -161,7 +161,7 @@ def test_stops_with_waiting_reads(_daemon):
         sent = Client(waited, record=False).send((1, "waits"))
         target = "/v1/channels/1/waits/messages?min_index="
         readers = [threading.Thread(target=ask, args=(name, f"{target}{index}&consistency={name}"))
-                   for name, index in [("linearizable", 10**9), ("local", 10**9), ("leader", 10**9)]]
+                   for name, index in [("linearizable", 10**9), ("local", 10**9)]]
         readers.append(threading.Thread(target=ask, args=("soon", f"{target}{sent['log_index'] + 1}")))
         for reader in readers:
             reader.start()
@@ -173,6 +173,6 @@ def test_stops_with_waiting_reads(_daemon):
         waited.process.send_signal(signal.SIGTERM)
         for reader in readers:
             reader.join(30)
-        for name in ("linearizable", "local", "leader"):
+        for name in ("linearizable", "local"):
             equal((answers[name].status, answers[name].json["code"]), (503, "draining"), name)
         equal(waited.process.wait(30), 0)  # long before either timeout

@@ -610,7 +610,8 @@ async function drawChannel() {
   const channel = { channel_type: type, channel_id: id }, path = pathOf(channel), here = hashOf(channel);
   const isPlaced = ["from", "before", "after"].includes(side) && /^[0-9]+$/.test(at);
   const [info, page, deletes] = await Promise.all([
-    read(path), read(path + "/messages?limit=20" + (isPlaced ? "&" + side + "_seq=" + at : "")), read(path + "/deletes?limit=1000")]);
+    read(path), read(path + "/messages?limit=20" + (isPlaced ? "&" + (side === "from" ? "start" : side) + "_seq=" + at : "")),
+    read(path + "/deletes?limit=1000")]);
   const ranges = deletes.deletes.flatMap((d) => d.replaced_version ? [] : d.ranges).concat(page.deleted);
   const seqs = page.messages.map((m) => m.message_seq), first = seqs.length ? seqs[0] : 0, last = seqs.length ? seqs.at(-1) : 0;
   const go = (name, where, usable) => el("button", { type: "button", "data-key": "go-" + name, disabled: !usable,
