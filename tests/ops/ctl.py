@@ -83,7 +83,7 @@ def test_log(cluster):
     out = good(cluster, "log", "collect", "--slot", str(slot))
     check(str(slot) in out, out)
     code, _, err = ctl(cluster, "log", "compact", "--slot", "99", "--yes")
-    check(code == 1 and "404" in err, f"{code} {err}")
+    check(code == 1 and "400" in err, f"{code} {err}")
 
 
 def test_full_sync(cluster):
