@@ -502,12 +502,11 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     ret->feature_level = node->level_shown;
     ret->replica_count = node->replica_count_shown;
     memcpy(ret->notice, node->notice, sizeof(ret->notice));
-    if (ret->notice[0] == 0 && node->peers_count > 1 && !time_is_known(node)) {
-        (void)snprintf(ret->notice, sizeof(ret->notice),
-                       "the time is unknown until the clocks of a majority agree: see the alarm clock_unconfirmed");
-    }
     cluster_peers(node, now_ms, ret);
     peers_list_down(node, now_ms, ret->down, sizeof(ret->down));
+    if (ret->notice[0] == 0 && node->peers_count > 1 && !time_is_known(node))
+        (void)snprintf(ret->notice, sizeof(ret->notice),
+                       "the time is unknown until the clocks of a majority agree (nodes that are down: %s)", ret->down);
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct node_slot *view = &node->driver->views->slots[i];
         node_id leader = leader_of(node, view, now_ms);

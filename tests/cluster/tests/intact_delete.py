@@ -113,7 +113,7 @@ def single_node_without_promises(context):
         restored.stop()
 
 
-def stopped_slot(context):
+def halted_slot(context):
     cluster, node = context.single(slot_count=1)
     node.start().wait_ready()
     send(node, "a")
@@ -125,9 +125,9 @@ def stopped_slot(context):
     delete_and_kill(node)
     flip(node, "db/*.sst", texts[40][500:512])
     node.start()
-    wait_until(lambda: "the slot refuses writes" in node.log_text(1), 60, "the slot stops")
-    expect_deleted(node)
-    expect(node.get(SECRET + "/1?consistency=local")[0] == 410, "the deleted message can be read by its seq")
+    wait_until(lambda: "the slot is halted" in node.log_text(1), 60, "the slot halts")
+    for path in (SECRET, SECRET + "/1"):
+        expect(node.get(path + "?consistency=local")[0] >= 500, f"a halted slot answers {path}")
     node.kill()
 
 
@@ -136,4 +136,4 @@ def run(context):
     only_voter(context)
     only_voter_without_promises(context)
     single_node_without_promises(context)
-    stopped_slot(context)
+    halted_slot(context)
