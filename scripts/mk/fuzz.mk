@@ -18,7 +18,7 @@ FUZZ_SANITIZE := address,undefined
 FUZZ_HELPERS := tests/unit/node/helpers.c tests/unit/wire/values.c tests/unit/wire/probe.c tests/fuzz/judge.c \
                 $(addprefix tests/unit/msg/,history.c model.c model_compare.c remote_probe.c rig.c transfer.c)
 FUZZ_SOURCES := $(FUZZ_HELPERS) $(wildcard $(patsubst %,src/%/*.c,base text wire sys store config snapshot restore certificate)) \
-                $(addprefix src/http/,messages/batch.c messages/message_input.c messages/payload.c \
+                $(addprefix src/http/,messages/batch.c messages/etag.c messages/message_input.c messages/payload.c \
                                       request/cursor.c request/json_fields.c request/path.c request/position.c request/query.c request/reply.c request/tokens.c) \
                 $(filter-out src/node/real/%,$(wildcard src/msg/*.c src/msg/*/*.c src/raft/*.c src/node/*.c src/node/*/*.c)) \
                 $(wildcard tests/lib/mem*.c tests/lib/world*.c)

@@ -194,8 +194,7 @@ static void do_delete(struct run *run)
 }
 
 /* Whether the delete covers this message. newer: number of visible messages after it. */
-static bool form_takes(const struct msg_delete_request *request, uint64_t seq, const struct model_message *message,
-                       uint64_t newer)
+static bool form_takes(const struct msg_delete_request *request, const struct model_message *message, uint64_t newer)
 {
     switch (request->form) {
     case MSG_DELETE_KEEP:
@@ -221,7 +220,7 @@ static void judge_preview(const struct model_channel *channel, const struct msg_
         for (uint32_t i = 0; i < got->ranges_count; i++)
             is_inside |= seq >= got->ranges[i].start && seq <= got->ranges[i].end;
         if (!message->deleted) {
-            ck_assert_int_eq(is_inside, form_takes(request, seq, message, newer));
+            ck_assert_int_eq(is_inside, form_takes(request, message, newer));
             expected += is_inside;
             newer++;
         }
