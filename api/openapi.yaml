@@ -5342,16 +5342,12 @@ components:
           type: string
           format: date-time
           description: backups that began before this time can have the messages
-        name_of_blocked_user:
-          type: boolean
-          description: the job blocked its user, whose name remains until the block is ended
         channel_names:
           type: string
-          description: which names of the channels of the messages remain
+          description: which names of the channels of the messages can remain; for a delete, always all
           enum:
           - all
           - not_forgotten
-          - none
         removed_nodes:
           $ref: '#/components/schemas/CertificateRemovedNodes'
         in_words:
@@ -5361,7 +5357,6 @@ components:
             type: string
       required:
       - backups_begun_before
-      - name_of_blocked_user
       - channel_names
       - removed_nodes
       - in_words

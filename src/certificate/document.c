@@ -296,13 +296,12 @@ uint32_t certificate_list_remains(const struct certificate *certificate, const c
     const struct certificate_job *job = first->job;
     uint32_t count = 0;
     ret[count++] = "Backups that began before the delete can have the messages.";
-    if (job != NULL && job->has_blocked)
-        ret[count++] = "The name of the blocked user remains until the block is ended.";
+    ret[count++] = "The name of a user remains while any block of that user exists.";
     if (job != NULL && job->selection.forget_channels)
         ret[count++] = "The names of channels that still have messages remain, and of those in which the user wrote "
                        "only before an earlier job.";
-    else if (job != NULL || first->record->channel.id.len > 0)
-        ret[count++] = "The names of the channels remain.";
+    else /* also if the record of a delete has lost the name: the files can still have it */
+        ret[count++] = "The names of the channels can remain.";
     if (first->removed_count > 0)
         ret[count++] = "The disks of removed nodes can have the messages.";
     if (job == NULL)
@@ -325,11 +324,7 @@ static void put_remains(struct buf *out, const struct certificate *certificate)
     jwrite_key(out, "remains");
     buf_put_u8(out, '{');
     put_time(out, "backups_begun_before", certificate_deleted_ms(certificate));
-    jwrite_member_bool(out, "name_of_blocked_user", job != NULL && job->has_blocked);
-    if (job == NULL)
-        jwrite_member_text(out, "channel_names", first->record->channel.id.len > 0 ? "all" : "none");
-    else
-        jwrite_member_text(out, "channel_names", job->selection.forget_channels ? "not_forgotten" : "all");
+    jwrite_member_text(out, "channel_names", job != NULL && job->selection.forget_channels ? "not_forgotten" : "all");
     put_removed(out, first);
     jwrite_key(out, "in_words");
     buf_put_u8(out, '[');

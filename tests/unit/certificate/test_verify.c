@@ -45,6 +45,25 @@ START_TEST(a_written_certificate_can_be_read)
 }
 END_TEST
 
+/* Other jobs can forget the channel and block the user, before or after the purge. */
+START_TEST(no_certificate_says_that_names_are_gone)
+{
+    struct sample sample;
+    struct buf document = BUF_INIT;
+    sample_init(&sample);
+    sample.record.channel.id = BYTES_NONE;
+    sample_write(&sample, &document);
+    ck_assert_ptr_nonnull(strstr(buf_string(&document), "\"channel_names\": \"all\""));
+    ck_assert_ptr_nonnull(strstr(buf_string(&document), "The names of the channels can remain."));
+    sample_be_job(&sample);
+    ck_assert(!sample.job.has_blocked);
+    sample_write(&sample, &document);
+    ck_assert_ptr_nonnull(strstr(buf_string(&document), "remains while any block of that user exists."));
+    buf_done(&document);
+    sample_done(&sample);
+}
+END_TEST
+
 START_TEST(a_written_certificate_of_a_job_can_be_read)
 {
     struct sample sample;
@@ -466,5 +485,6 @@ Suite *suite_verify(void)
                       an_issuer_cannot_change_what_members_signed, an_insider_cannot_hide_a_node,
                       the_issuer_signs_the_consumers, an_insider_cannot_change_when_a_job_ran,
                       a_key_that_nodes_share_counts_once, the_certificate_of_a_job_has_every_replica_of_every_slot,
-                      errors_say_what_is_wrong, the_largest_delete_fits, the_largest_job_fits);
+                      no_certificate_says_that_names_are_gone, errors_say_what_is_wrong, the_largest_delete_fits,
+                      the_largest_job_fits);
 }
