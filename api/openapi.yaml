@@ -3970,8 +3970,8 @@ components:
                 - purged
                 description: >-
                   purged: no data file of the node has the messages any more; backups can have them. applied: the node has confirmed that it has
-                  applied the delete. pending: it has not confirmed it yet. unknown: the node does not answer, and was
-                  already down when the current leader was elected; or it is no replica now, but may return.
+                  applied the delete. pending: it has not confirmed it yet. unknown: the node does not answer, and may
+                  have purged the messages; or it is no replica now, but may return.
               blocked_by:
                 description: >-
                   What the node waits for: node_down, no_answer or installing; may_return, if its removal or replacement
@@ -3999,7 +3999,8 @@ components:
           type:
           - boolean
           - 'null'
-          description: null if no replica is pending, but some are unknown
+          description: >-
+            null if no replica is pending, but the leader does not know whether an unknown one has applied the delete
         purged_everywhere:
           type:
           - boolean

@@ -158,7 +158,7 @@ static const char *describe(const struct ctl *ctl, const json_t *root, char *tex
     const char *verb = awaited(ctl);
     if (ctl->flags.is_confirmed)
         snprintf(text, size, "%sconfirmed by all consumers", is_done(ctl, root) ? "" : "not yet ");
-    else if (done == count)
+    else if (is_done(ctl, root))
         snprintf(text, size, "%s on all replicas", verb);
     else
         snprintf(text, size, "%s on %zu of %zu replicas", verb, done, count);

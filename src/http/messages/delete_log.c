@@ -79,14 +79,16 @@ static bool write_replicas(struct request *req, const struct status_state *state
     buf_put_u8(&req->out, '[');
     for (uint32_t i = 0; i < members->items_count; i++) {
         enum delete_state reached = state_of(&members->items[i], state->log_index);
-        write_replica(&req->out, &members->items[i], reached);
+        /* Only a replica itself knows whether it has purged. */
+        bool may_have_purged = reached == APPLIED && members->items[i].is_silent;
+        write_replica(&req->out, &members->items[i], may_have_purged ? UNKNOWN : reached);
         counts[reached]++;
-        silent += reached == APPLIED && members->items[i].is_silent;
+        silent += may_have_purged;
     }
     buf_put_u8(&req->out, ']');
     free(members);
     write_everywhere(&req->out, "applied_everywhere", APPLIED, counts);
-    counts[APPLIED] -= silent; /* only a replica itself knows whether it has purged */
+    counts[APPLIED] -= silent;
     counts[UNKNOWN] += silent;
     write_everywhere(&req->out, "purged_everywhere", PURGED, counts);
     return state->wait == WAIT_PURGED ? counts[UNKNOWN] + counts[PENDING] + counts[APPLIED] == 0

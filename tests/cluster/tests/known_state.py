@@ -58,7 +58,7 @@ def check_replicas(cluster, client, slots):
                    f"but node {down.id} is down")
             for other in cluster.others(down):
                 state = ask(other, "/v1/deletes/" + gone["delete_id"])
-                known = [replica["node"] for replica in state["replicas"] if replica["state"] == "applied"]
+                known = [replica["node"] for replica in state["replicas"] if replica["state"] != "pending"]
                 # A new leader does not know the state of a node that pauses.
                 expect(set(applied) <= set(known) or newest_term(cluster, sent["slot"]) > term,
                        f"node {node.id} says that {applied} have applied a delete, "

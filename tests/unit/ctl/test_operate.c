@@ -92,7 +92,7 @@ START_TEST(test_waits_for_a_delete)
                           "{\"node\":2,\"state\":\"pending\",\"blocked_by\":[\"node_down\"]}],"
                           "\"applied_everywhere\":false}";
     const char *applied = "{\"delete_id\":\"3-7\",\"replicas\":[{\"node\":1,\"state\":\"applied\"},"
-                          "{\"node\":2,\"state\":\"applied\"}],\"applied_everywhere\":true}";
+                          "{\"node\":2,\"state\":\"unknown\"}],\"applied_everywhere\":true}";
     struct probe probe = {
         .rows = {{"GET /v1/deletes/3-7 ", pending}, {"GET /v1/deletes/3-7?wait_for=applied&wait=", applied}}};
     ck_assert_int_eq(PROBE(&probe, "deletes", "3-7", "--wait=20s"), CTL_OK);

@@ -60,6 +60,7 @@ struct node {
     struct consumer_state consumer; /* without a name: none */
     uint32_t delay_ms;
     raft_index follower_applied;
+    bool is_follower_silent;
     uint32_t slots_full, slots_replaying;
     atomic_uint_fast64_t applied_shown;
     node_listener *on_news;
@@ -320,6 +321,7 @@ static struct node_admin *new_admin(struct node *node, const struct node_call *c
         struct node_admin_item *item = &admin->items[i];
         item->node = i + 1;
         item->applied = i == 0 ? node->log_index : node->follower_applied;
+        item->is_silent = i == 1 && node->is_follower_silent;
         item->first_before = 1;
         item->first_after = call->kind != NODE_CALL_COMPACT || call->compact.through_index == 0
                                 ? item->applied
@@ -1052,6 +1054,13 @@ void fake_node_set_follower(struct node *node, raft_index applied_index)
 {
     mutex_lock(&node->lock);
     node->follower_applied = applied_index;
+    mutex_unlock(&node->lock);
+}
+
+void fake_node_silence_follower(struct node *node)
+{
+    mutex_lock(&node->lock);
+    node->is_follower_silent = true;
     mutex_unlock(&node->lock);
 }
 

@@ -292,6 +292,10 @@ START_TEST(delete_status_waits_for_replicas)
     ck_assert_int_eq(ask("GET", target, NULL, NULL), 200);
     ck_assert(client_has(&client, "\"applied_everywhere\":true"));
     ck_assert(client_has(&client, "\"purged_everywhere\":false"));
+    fake_node_silence_follower(node); /* it may have purged */
+    ck_assert_int_eq(ask("GET", target, NULL, NULL), 200);
+    ck_assert(client_has(&client, "\"node\":2,\"state\":\"unknown\""));
+    ck_assert(client_has(&client, "\"applied_everywhere\":true"));
     stop();
 }
 END_TEST
