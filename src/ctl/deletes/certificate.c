@@ -318,36 +318,47 @@ static int report(const struct ctl *ctl, const struct verdict *verdict, struct b
                     "anyone can make such signatures: compare the keys with those of your cluster (--keys)");
 }
 
-int ctl_verify_certificate(struct ctl *ctl, const char *path, bool is_from_cluster)
+int ctl_read_keys(const struct ctl *ctl, struct buf *keys)
 {
-    struct buf document = BUF_INIT, keys = BUF_INIT;
+    const char *file = ctl->flags.keys;
+    struct why why = {.text = ""};
+    if (file != NULL && file_read(file, KEYS_MAX_BYTES, keys, &why) != OK)
+        return ctl_fail(CTL_LOCAL, "%s", why.text);
+    if (keys->len > 0 && keys->data[0] == '{')
+        return ctl_fail(CTL_USAGE, "%s is JSON: save the output of 'certificate keys' without -o", file);
+    return CTL_OK;
+}
+
+int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys, bool is_from_cluster)
+{
+    struct buf document = BUF_INIT;
     struct arena arena;
     struct verdict verdict = {.is_from_cluster = is_from_cluster};
     struct why why = {.text = ""};
-    const char *keys_file = ctl->flags.keys;
     int code = CTL_OK;
     arena_init(&arena);
-    if (file_read(path, CERTIFICATE_MAX_BYTES, &document, &why) != OK ||
-        (keys_file != NULL && file_read(keys_file, KEYS_MAX_BYTES, &keys, &why) != OK))
+    if (file_read(path, CERTIFICATE_MAX_BYTES, &document, &why) != OK)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
-    else if (keys.len > 0 && keys.data[0] == '{')
-        code = ctl_fail(CTL_USAGE, "%s is JSON: save the output of 'certificate keys' without -o", keys_file);
     else if (certificate_verify(buf_bytes(&document), &arena, &verdict.certificate, &why) != OK)
         code = ctl_fail(CTL_REFUSED, "%s: %s", path, why.text);
     else
         code = check_names(ctl, path, verdict.certificate.parts[0].statement.job, &arena, &verdict.named);
     if (code == CTL_OK) {
-        struct saved_keys saved = read_keys(buf_bytes(&keys), verdict.certificate.parts[0].statement.cluster, &arena);
+        struct saved_keys saved = read_keys(keys, verdict.certificate.parts[0].statement.cluster, &arena);
         verdict.has_saved_keys = check_keys(&verdict.certificate, &saved, &verdict.distrust) == OK;
         code = report(ctl, &verdict, buf_bytes(&document));
     }
     arena_done(&arena);
     buf_done(&document);
-    buf_done(&keys);
     return code;
 }
 
 int ctl_run_certificate_verify(struct ctl *ctl)
 {
-    return ctl_verify_certificate(ctl, ctl->words[0], false);
+    struct buf keys = BUF_INIT;
+    int code = ctl_read_keys(ctl, &keys);
+    if (code == CTL_OK)
+        code = ctl_verify_certificate(ctl, ctl->words[0], buf_bytes(&keys), false);
+    buf_done(&keys);
+    return code;
 }

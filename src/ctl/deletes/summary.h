@@ -18,8 +18,10 @@ void summary_append_details(const struct certificate *certificate, struct buf *o
 #define CTL_SALT_SUFFIX ".salt"
 /* Reads the salt of the certificate at path. Leaves salt empty if there is no such file. Prints errors. */
 int ctl_read_salt(const char *path, struct buf *salt);
-/* Checks the certificate in a file as `certificate verify` does, and prints the result. is_from_cluster: it was just
- * received from the cluster, so it counts without --keys. */
-int ctl_verify_certificate(struct ctl *ctl, const char *path, bool is_from_cluster);
+/* Reads the file of --keys, if there is one. Prints errors. */
+int ctl_read_keys(const struct ctl *ctl, struct buf *keys);
+/* Checks the certificate in a file as `certificate verify` does, and prints the result. keys: from ctl_read_keys.
+ * is_from_cluster: it was just received from the cluster, so it counts without --keys. */
+int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys, bool is_from_cluster);
 
 #endif

@@ -102,10 +102,10 @@ static int show_counts(struct ctl *ctl, const char *verb, const json_t *counts)
     return code;
 }
 
-static int confirm(struct ctl *ctl, const json_t *counts)
+static int confirm(struct ctl *ctl, const char *verb, const json_t *counts, const char *question)
 {
     struct buf text = BUF_INIT;
-    buf_append_string(&text, "would delete ");
+    buf_append_string(&text, verb);
     print_counts(ctl, counts, &text);
     if (ctl->flags.is_blocking)
         buf_append_string(&text, ", and refuse new ones");
@@ -114,7 +114,7 @@ static int confirm(struct ctl *ctl, const json_t *counts)
             &text, "\nSelected channels that are then empty are removed, with their names and retention limits.");
     buf_append_string(&text, "\nThe job also deletes them on nodes that are down, when these return. "
                              "Until then, it waits.");
-    int code = ctl_confirm(ctl, buf_string(&text), "Delete them permanently?");
+    int code = ctl_confirm(ctl, buf_string(&text), question);
     buf_done(&text);
     return code;
 }
@@ -165,16 +165,20 @@ static json_t *delete_body(const struct ctl_flags *flags, json_t *selector, cons
     return body;
 }
 
-/* Shows what the job would delete, and asks. With --dry-run it only shows, and with --yes it does neither. */
-static int preview(struct ctl *ctl, json_t *selector)
+/* Shows what the job would delete, and asks. With --dry-run it only shows, and with --yes it does neither.
+ * may_continue: the job may have begun earlier, and then keeps newer messages. With other arguments it is a new job, so the
+ * question is still needed. */
+static int preview(struct ctl *ctl, json_t *selector, bool may_continue)
 {
     const struct ctl_flags *flags = &ctl->flags;
+    const char *verb = may_continue ? "would delete at most " : "would delete ";
+    const char *question = may_continue ? "Continue the erasure?" : "Delete them permanently?";
     json_t *counts = NULL;
     if (flags->is_yes && !flags->is_dry_run)
         return CTL_OK;
     int code = ctl_send(ctl, CLIENT_POST, delete_path, delete_body(flags, selector, "dry_run"), NULL, &counts);
     if (code == CTL_OK)
-        code = flags->is_dry_run ? show_counts(ctl, "would delete ", counts) : confirm(ctl, counts);
+        code = flags->is_dry_run ? show_counts(ctl, verb, counts) : confirm(ctl, verb, counts, question);
     json_decref(counts);
     return code;
 }
@@ -184,7 +188,7 @@ int ctl_run_messages_delete(struct ctl *ctl)
     json_t *selector = NULL, *job = NULL;
     int code = ctl_selector(ctl, &selector);
     if (code == CTL_OK)
-        code = preview(ctl, selector);
+        code = preview(ctl, selector, false);
     if (code == CTL_OK && !ctl->flags.is_dry_run) {
         code = ctl_job_run(ctl, CLIENT_POST, delete_path, delete_body(&ctl->flags, selector, NULL), &job);
         if (code == CTL_UNKNOWN)
@@ -281,6 +285,23 @@ static int erase(struct ctl *ctl, json_t *selector, const char *salt)
     return code;
 }
 
+/* Says if the selector still matches messages. The certificate holds in any case, so the exit code does not change. */
+static void tell_newer(struct ctl *ctl, json_t *selector)
+{
+    struct buf text = BUF_INIT;
+    json_t *counts = NULL;
+    if (ctl_send(ctl, CLIENT_POST, delete_path, delete_body(&ctl->flags, selector, "dry_run"), NULL, &counts) !=
+        CTL_OK) {
+        ctl_fail(CTL_OK, "messages that came after the job began may remain: check with 'messages count'");
+    } else if (jtree_get_u64(counts, "messages", 0) > 0) {
+        print_counts(ctl, counts, &text);
+        ctl_fail(CTL_OK, "these came after the job began, and remain: %s", buf_string(&text));
+        ctl_fail(CTL_OK, "to erase them too, repeat the command with another --file");
+    }
+    json_decref(counts);
+    buf_done(&text);
+}
+
 static int check_erase_flags(const struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
@@ -302,31 +323,39 @@ static int check_erase_flags(const struct ctl *ctl)
 int ctl_run_erase(struct ctl *ctl)
 {
     const char *file = ctl->flags.file;
-    struct buf salt = BUF_INIT;
+    struct buf salt = BUF_INIT, keys = BUF_INIT;
     json_t *selector = NULL;
     int code = check_erase_flags(ctl);
     if (ctl->words_count > 0)
         ctl->flags.from_uid = ctl->words[0];
     if (code == CTL_OK)
         code = ctl_selector(ctl, &selector);
-    if (code == CTL_OK && !ctl->flags.is_dry_run)
+    if (code == CTL_OK)
+        code = ctl_read_keys(ctl, &keys);
+    if (code == CTL_OK && file != NULL)
         code = ctl_read_salt(file, &salt);
-    if (code == CTL_OK && salt.len > 0)
-        ctl_fail(CTL_OK, "%s" CTL_SALT_SUFFIX " exists: with the same arguments as before, this continues that erasure",
+    bool may_continue = salt.len > 0;
+    if (code == CTL_OK && may_continue)
+        ctl_fail(CTL_OK,
+                 "%s" CTL_SALT_SUFFIX " exists: with the same arguments as before, this continues that erasure, "
+                 "which keeps the messages that came after it began",
                  file);
     if (code == CTL_OK)
-        code = preview(ctl, selector);
+        code = preview(ctl, selector, may_continue);
     if (code == CTL_OK && !ctl->flags.is_dry_run) {
-        code = salt.len > 0 ? CTL_OK : save_salt(file, &salt);
+        code = may_continue ? CTL_OK : save_salt(file, &salt);
         if (code == CTL_OK)
             code = erase(ctl, selector, buf_string(&salt));
         if (code == CTL_OK) {
             ctl_fail(CTL_OK, "keep %s and %s" CTL_SALT_SUFFIX ": only the salt shows whom the certificate is for", file,
                      file);
-            code = ctl_verify_certificate(ctl, file, true);
+            code = ctl_verify_certificate(ctl, file, buf_bytes(&keys), true);
         }
+        if (code == CTL_OK && may_continue)
+            tell_newer(ctl, selector);
     }
     json_decref(selector);
     buf_done(&salt);
+    buf_done(&keys);
     return code;
 }

@@ -86,6 +86,8 @@ START_TEST(erase_asks_first)
     ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--yes", "--file", "LICENSE"), CTL_LOCAL);
     ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--yes", "--file", "/nonexistent/x"), CTL_LOCAL);
     ck_assert(!probe_sent(&probe, "salt"));
+    ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--yes", "--file", path, "--keys", "/nonexistent/x"), CTL_LOCAL);
+    ck_assert(!probe_sent(&probe, "salt"));
     free(path);
 }
 END_TEST
@@ -114,7 +116,13 @@ START_TEST(erase_continues_its_job)
         file_write_atomic(buf_string(&salt_path), bytes_of_string("00112233445566778899aabbccddeeff\n"), 0600, NULL),
         OK);
     probe.rows[2] = (struct probe_row){"GET /v1/jobs/" JOB "/certificate", .body = buf_string(&document)};
+    struct probe asked = {.rows = {{"POST /v1/messages:delete ", "{" COUNTS "}"}}};
+    ck_assert_int_eq(PROBE(&asked, "erase", "ann", "--file", path), CTL_NOT_CONFIRMED);
+    ck_assert(probe_told(&asked, "keeps the messages that came after") && probe_told(&asked, "at most 12 messages"));
+    probe.rows[0].times = 1;
+    probe.rows[3] = asked.rows[0];
     ck_assert_msg(PROBE(&probe, ERASE) == CTL_OK, "%s", probe.err);
+    ck_assert_msg(probe_told(&probe, "after the job began, and remain: 12 messages of ann"), "%s", probe.err);
     ck_assert(probe_said(&probe, "VALID: 2,514 messages were erased from all nodes.\n\nWhose:       ann\n"));
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", path, "--from-uid", "bob"), CTL_REFUSED);
     ck_assert_int_eq(PROBE(&probe, ERASE), CTL_LOCAL); /* it replaces no certificate */
