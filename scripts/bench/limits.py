@@ -26,8 +26,8 @@ feed       how far a feed is behind when a chat at its full rate ends, and the C
 stalled    memory and snapshots for 200 tails and feeds that are not read, and when their buffers are freed
 expiry     how late messages go: on an idle cluster (at most 5 s), and when 100,000 channels are due in one minute (at most
            60 s), by max_age, ttl and max_idle; CPU time while nothing is due in them, without and with a rule
-backup     a chat of 1 and 4 million messages: size, CPU time and memory of a backup, a journal and a restore, and the latency of
-           sends without and beside a backup
+backup     one node with a chat of 1 and 4 million messages: size, CPU time and memory of a backup, a journal and a restore, and
+           the latency of sends without and beside a backup
 
 --quick does a tenth of the work. `make bench-limits ARGS=...` first builds what is needed.
 """
@@ -650,7 +650,7 @@ def usage_of(*words):
 
 
 def backup(report, scale):
-    with Nodes() as cluster, tempfile.TemporaryDirectory(prefix="bench-backup-") as folder:
+    with Nodes(count=1) as cluster, tempfile.TemporaryDirectory(prefix="bench-backup-") as folder:
         stored = 0
 
         def write(kind):
