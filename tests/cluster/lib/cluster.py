@@ -9,6 +9,7 @@ from urllib.parse import urlencode
 
 from .checks import NO_REPLY, PATIENCE, Failure, check, wait_until
 from .daemon import FOR_FAULTS, Node
+from .model import pairs_of
 from .programs import free_port
 from .proxy import Proxy
 from .request import wait_job
@@ -163,12 +164,12 @@ class Cluster:
                 if state and state["replica_state"] not in ABSENT]
 
     def deletes(self, node):
-        """All records of the delete log of all slots, from GET /v1/deletes."""
+        """All records of the delete log of all slots, from GET /v1/deletes. Their ranges are pairs, as in a dump."""
         records, cursor = [], None
         while True:
             query = {"limit": 1000, **({"cursor": cursor} if cursor else {})}
             page = node.insist("GET", "/v1/deletes?" + urlencode(query), expect=200).json
-            records += page["deletes"]
+            records += [{**one, "ranges": pairs_of(one["ranges"])} for one in page["deletes"]]
             cursor = page.get("next_cursor")
             if not page["more"]:
                 return records
