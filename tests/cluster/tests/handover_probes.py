@@ -55,7 +55,7 @@ def hand_over(context, cluster):
     transfers, end = 0, time.monotonic() + context.seconds
     try:
         while (transfers < TRANSFERS_MIN or time.monotonic() < end or not answers) and not any(answers):
-            timed(cluster.admin, f"/v1/admin/slots/{transfers % SLOTS}/transfer-leader",
+            timed(cluster.admin, f"/v1/admin/slots/{transfers % SLOTS}:transfer-leader",
                   {"to": transfers // SLOTS % 3 + 1})
             transfers += 1
     finally:
