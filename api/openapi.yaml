@@ -1128,7 +1128,7 @@ paths:
         in: query
         description: >-
           32 random hex digits in lower case. A repeated request with the same salt continues the same job, for example after
-          a 504. Use a new salt for each erasure. By default, the node makes one.
+          a 504. Use a new salt for each erasure. By default, the node makes one. With a salt, `before` must be an absolute time.
         schema:
           type: string
           example: 00112233445566778899aabbccddeeff
@@ -1591,6 +1591,7 @@ paths:
       summary: >-
         Streams new messages, edits and deletes of a channel, until the client disconnects or the node stops.
       description: >-
+        The format is server-sent events, unless `Accept` asks for `application/x-ndjson`.
         Begins at `position`, after `after_seq`, or now. Only a position also brings the deletes of messages that the
         client has already, however old it is. Messages come in the order of their
         seqs. A delete can come before older messages, but never before a message that it deletes. The first read is
@@ -1646,6 +1647,7 @@ paths:
       summary: >-
         Streams the messages, edits and deletes of all channels that match, until the client disconnects or the node stops.
       description: >-
+        The format is lines of JSON, unless `Accept` asks for `text/event-stream`.
         A client that applies the events in their order has the same messages as the cluster, however old its cursor
         was.
         Events come at least once: store a message in place of any with the same channel and seq. The messages of a
@@ -3146,7 +3148,9 @@ components:
           maxLength: 255
         client_msg_no:
           type: string
-          description: The idempotency key. A retry with the same one and the same `from_uid` stores nothing.
+          description: >-
+            The idempotency key. A retry with the same one and the same `from_uid` stores nothing. If its message was edited
+            or deleted, a send counts as a duplicate whatever its payload, for `dedup.window_hours`.
           minLength: 1
           maxLength: 128
         expected_last_seq:
@@ -3275,6 +3279,7 @@ components:
           type: boolean
         deleted:
           type: boolean
+          description: The send is a duplicate of a message that has been deleted. Nothing was stored.
         slot:
           type: integer
           format: int64
@@ -3584,7 +3589,8 @@ components:
           maximum: 10000
           description: >-
             Return at most this number of the newest new messages of each channel; 1 is an inbox. It never limits deletes.
-            By default all new messages are returned.
+            By default all new messages are returned. With a position, no older message is sent when the last one is
+            deleted: sync that channel without a position.
         channels:
           type: array
           maxItems: 1024
@@ -6113,7 +6119,7 @@ components:
           type: string
           description: >-
             32 random hex digits in lower case. A repeated request with the same salt continues the same job, for example after
-            a 504. Use a new salt for each erasure. By default, the node makes one.
+            a 504. Use a new salt for each erasure. By default, the node makes one. With a salt, `before` must be an absolute time.
           example: 00112233445566778899aabbccddeeff
         block:
           type: boolean
@@ -6655,8 +6661,9 @@ components:
       in: header
       description: >-
         The ETag of the channel. If the channel has changed since, the request is refused (412). `*` only requires that
-        the channel has a message now, so it keeps a late answer out of a deleted conversation (412 `channel_empty`). A
-        batch needs `atomic` for this header.
+        the channel has a message now, so it keeps a late answer out of a deleted conversation (412 `channel_empty`).
+        `*` passes again once a deleted channel has a new message, so give each conversation its own channel, or use the ETag.
+        A batch needs `atomic` for this header.
       schema:
         type: string
     if_none_match:
@@ -6727,7 +6734,9 @@ components:
     after_seq:
       name: after_seq
       in: query
-      description: Starts the range after this seq. Not with `start_seq`.
+      description: >-
+        Starts the range after this seq. Not with `start_seq`. Deletes of older messages are not reported: use
+        `channels:sync` to keep a copy.
       schema:
         type: integer
         format: int64
@@ -6862,7 +6871,10 @@ components:
     batch_dry_run:
       name: dry_run
       in: query
-      description: Checks only the form of the messages and the token, and stores nothing. A valid message gets `status` 200 and `message_seq` 0.
+      description: >-
+        Stores nothing, and reads nothing that is stored. It checks the token, the form of the messages, and, without
+        `message_seq` or `import_mark`, that their timestamps are in order and not in the future.
+        A valid message gets `status` 200 and `message_seq` 0.
       schema:
         type: boolean
     clamp:

@@ -629,14 +629,14 @@ def expiry(report, scale):
             show(report, f"expiry: {name}", cpu_ms_per_s=(sum(cluster.cpu_s()) - before) * 1000 / seconds)
         rule(10, max_age="130s")  # long enough for the whole grace of two seconds
         run("idle cluster, max_age", 10, 20, 130, "max_age")
-        run("idle cluster, ttl", 11, 20, 3, "ttl", ttl=3)
+        run("idle cluster, ttl", 11, 20, 3, "ttl", ttl="3s")
         write_channels(node, 12, count)
         idle_cpu(f"{count:,} channels, no rule")
         rule(12, max_age="30d", max_idle="30d", max_messages=1000)
         idle_cpu(f"{count:,} channels, a rule, nothing due")
         rule(13, max_age=f"{age_s}s")
         run(f"{count:,} channels, max_age", 13, count, age_s, "max_age")
-        run(f"{count:,} channels, ttl", 14, count, age_s, "ttl", ttl=age_s)
+        run(f"{count:,} channels, ttl", 14, count, age_s, "ttl", ttl=f"{age_s}s")
         rule(15, max_idle=f"{age_s}s")
         run(f"{count:,} channels, max_idle", 15, count, age_s, "max_idle")
 

@@ -35,6 +35,12 @@ CASES = [
     ("GET", "/v1/channels/1/%zz/messages", None, None, 400, "bad_request", "escape"),
     ("GET", "/v1/channels/1/a%4/messages", None, None, 400, "bad_request", "escape"),
     ("POST", "/v1/channels/1/%00/messages", '{"payload":""}', None, 400, "bad_channel", "control"),
+    # guessed routes
+    ("GET", "/v1/channels/a/messages", None, None, 400, "bad_channel", "/v1/channels/{channel_type}/{channel_id}"),
+    ("POST", "/v1/channels/a/messages", None, None, 405, "method_not_allowed", "/v1/channels/{channel_type}/{channel_id}"),
+    ("DELETE", "/v1/users/ann", None, None, 405, "method_not_allowed", "DELETE /v1/users/{from_uid}/messages"),
+    ("GET", "/v1/users/ann/messages", None, None, 405, "method_not_allowed", "messages:export"),
+    ("PUT", "/v1/users/ann/block", None, None, 405, "method_not_allowed", "'block=1', it also blocks the user"),
     # invalid JSON
     ("POST", MESSAGES, "", None, 400, "bad_json", "empty"),
     ("POST", MESSAGES, "{", None, 400, "bad_json", "line 1"),

@@ -22,6 +22,33 @@ def test_json_batch(daemon):
     equal([m["payload"] for m in client.page(channel)["messages"]], ["hi", "AP8B", [1]])
 
 
+def test_dry_run_checks_times(daemon):
+    client, old, future = Client(daemon), 1600000000000, 9000000000000
+    path = "/v1/channels/2/dry-times/messages:batch?atomic=1"
+
+    def message(time, **more):
+        return {"payload": "x", **more} | ({"timestamp": time} if time else {})
+    for times in ((old + 1, old), (old, future), (None, old)):
+        body = {"messages": [message(time) for time in times]}
+        dry, real = client.post(path + "&dry_run=1", body), client.post(path, body)
+        check(dry.status >= 400, dry.body)
+        equal((dry.status, dry.json["code"], dry.json["index"]), (real.status, real.json["code"], 1))
+    client.post(path + "&dry_run=1", {"messages": [message(time) for time in (old, old, None, None)]}, expect=200)
+    body = {"messages": [message(time, channel_type=2, channel_id=name) for name, time in
+                         (("dry-a", old + 1), ("dry-b", old), ("dry-a", old), ("dry-b", future), ("dry-b", old))]}
+    for query in ("?dry_run=1", ""):
+        results = client.post("/v1/messages:batch" + query, body, expect=200).json["results"]
+        equal([one.get("code") for one in results], [None, None, "timestamp_too_early", "timestamp_in_future", None])
+
+
+def test_a_line_of_an_export_names_the_importer(daemon):
+    client, channel = Client(daemon), (2, "exported-line")
+    client.send(channel)
+    line = client.get(f"{path_of(channel)}/messages:export", expect=200).lines[0]
+    result = client.post("/v1/messages:batch", lines_of([line]), NDJSON, expect=200).lines[0]
+    check("lethectl import" in result["detail"], result)
+
+
 def test_ndjson_batch(daemon):
     client, channel = Client(daemon), (2, "ndjson")
     reply = client.post(f"{path_of(channel)}/messages:batch",

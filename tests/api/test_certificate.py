@@ -95,3 +95,8 @@ def test_a_request_with_the_same_salt_continues_its_job(daemon):
     equal(client.get(f"/v1/jobs/{later}?wait_for=purged&wait=300ms", expect=200).json["purged_everywhere"], False)
     for salt in ("", "ab", "G" * 32, 7):
         client.post("/v1/messages:delete", {**body, "salt": salt}, expect=400)
+    for reply in (client.post("/v1/messages:delete", {**body, "before": "-30d"}, expect=400),
+                  client.delete(f"/v1/users/salted/messages?before=-1s&salt={body['salt']}", expect=400)):
+        check("absolute time" in reply.json["detail"], reply.body)
+    fixed = {**body, "erase": False, "before": "2020-01-01T00:00:00Z"}
+    equal(client.post("/v1/messages:delete", fixed, expect=202).json, client.post("/v1/messages:delete", fixed, expect=202).json)

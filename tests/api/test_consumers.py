@@ -82,6 +82,8 @@ def test_a_consumer_confirms_a_delete(_daemon):
         # A cursor or a request with another filter confirms nothing.
         put(client, "rooms", 400, cursor=cursor_now(daemon), **rooms)
         put(client, "rooms", 409, cursor=cursor_now(daemon))
+        unfiltered = put(client, "rooms", 400, cursor=follow(daemon, "rooms", "channel_type=2&channel_prefix=room-"))
+        check("repeat the filter" in unfiltered["detail"], unfiltered)
         put(client, "rooms", cursor=follow(daemon, "rooms", "channel_type=2&channel_prefix=room-"), **rooms)
         equal(client.get(f"{status}?wait_for=confirmed", expect=200).json["confirmed_everywhere"], True)
 

@@ -126,7 +126,7 @@ def test_the_mark_passes_no_bad_line(daemon):
 def test_times_of_neighbours(daemon):
     client, channel = Client(daemon), (2, "neighbours")
     times = [{}, {"timestamp": OLD + 5}, {"timestamp": None}, {"timestamp": OLD, "version": 2, "edited_at": OLD + 1},
-             {"timestamp": OLD + 5}, {"timestamp": OLD + 9, "ttl": 4000000000}]
+             {"timestamp": OLD + 5}, {"timestamp": OLD + 9, "ttl": "4000000000s"}]
     lines = [line_of("neighbours", str(at), **time) for at, time in enumerate(times)]
     equal(load(daemon, text_of(lines[:5]))[0], {"stored": 5, "other_time": 3})
     now = client.send(channel)["timestamp"]

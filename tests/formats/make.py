@@ -88,7 +88,7 @@ class Story:
         """Messages with every field."""
         self.fill(f"{tag}-room", {"payload": "text é", "from_uid": "ann", "client_msg_no": "1"},
                   {"payload": "gone", "from_uid": "ann", "client_msg_no": "2"}, "gone", "gone before an edit",
-                  {"payload": "AAH/", "payload_encoding": "base64", "ttl": YEARS},
+                  {"payload": "AAH/", "payload_encoding": "base64", "ttl": f"{YEARS}s"},
                   {"payload": {"a": [1]}, "payload_encoding": "json"}, {"payload": "gone", "from_uid": f"{tag}-bob"})
         seq = self.first(self.fill(f"{tag}-imported", {"payload": "oldest", "timestamp": 1600000000000}))
         self.fill(f"{tag}-imported", {"skipped": {"start_seq": seq + 1, "end_seq": seq + 300}},
@@ -117,7 +117,7 @@ class Story:
         wait_until(lambda: self.count(limited) == 2, PATIENCE, "the limit applies")
 
     def expire(self):
-        path = self.fill("short", "stays", {"payload": "gone", "ttl": 1}, {"payload": "gone", "ttl": 1})
+        path = self.fill("short", "stays", {"payload": "gone", "ttl": "1s"}, {"payload": "gone", "ttl": "1s"})
         self.ask("DELETE", f"{path}/messages/{self.first(path) + 1}")  # its ttl stays in the index, and is dropped later
         wait_until(lambda: self.count(path) == 1, PATIENCE, "the ttl ends")
 

@@ -433,6 +433,30 @@ static void refuse_later_marks(struct request *req, struct batch *batch)
     }
 }
 
+/* Refuses the times that a real run would refuse in an empty channel. Imports have other rules, which depend on what
+ * is stored. */
+static void check_dry_times(struct request *req, struct batch *batch)
+{
+    uint64_t now_ms = node_time_ms(http_node(req->http));
+    uint64_t *last_by_place = arena_zero(&req->arena, PART_TABLE_SIZE * sizeof(*last_by_place));
+    for (struct message_input *item = batch->items; item < batch->items + batch->items_count; item++) {
+        if (item->err != OK || command_original_is_import(&item->original))
+            continue;
+        uint64_t *last_ms = &last_by_place[table_place(batch, item->channel)];
+        uint64_t time_ms = item->original.timestamp_ms != 0 ? item->original.timestamp_ms : now_ms;
+        if (time_ms >= *last_ms && time_ms <= now_ms) {
+            *last_ms = time_ms;
+            continue;
+        }
+        struct msg_append_result result = {.err = ERR_TIMESTAMP_TOO_EARLY, .timestamp_ms = *last_ms};
+        if (time_ms > now_ms)
+            result = (struct msg_append_result){.err = ERR_TIMESTAMP_IN_FUTURE, .timestamp_ms = now_ms};
+        item->err = result.err;
+        item->why = arena_alloc(&req->arena, sizeof(*item->why));
+        message_input_explain(item, &result, true, item->why);
+    }
+}
+
 static enum err read_if_match(struct request *req, struct batch *batch, bool is_atomic, struct why *why)
 {
     enum err err = etag_read(req, &batch->if_match, why);
@@ -501,6 +525,10 @@ static void start(struct request *req, bool with_channel)
     if (!is_dry_run)
         refuse_later_marks(req, batch);
     sort_items(req, batch);
+    if (is_dry_run)
+        check_dry_times(req, batch);
+    if (is_dry_run && is_atomic && refuse_atomic(req, batch))
+        return;
     if (check_size(req, batch) && (is_dry_run || !start_calls(req, batch)))
         write_results(req, batch);
 }

@@ -395,7 +395,9 @@ static enum err read_cursor(struct request *req, const struct jvalue *body, stru
     if (err != OK)
         return err;
     if (cursor.filter != feed_filter_hash(feed_filter_of(stated)))
-        return why_set(why, ERR_BAD_PARAMETER, "'cursor' was made with another 'channel_type' or 'channel_prefix'");
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'cursor' was made with another 'channel_type' or 'channel_prefix': "
+                       "repeat the filter of the consumer and its feed in this body");
     if (cursor.cluster != state->cluster)
         return why_set(why, ERR_UNKNOWN_HISTORY,
                        "'cursor' is from before a restore, or of another cluster: empty your copy and start again");

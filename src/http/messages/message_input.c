@@ -128,17 +128,14 @@ static enum err read_expected(struct request *req, struct message_input *item, c
     return OK;
 }
 
-/* text: a number of seconds, or a duration. */
+/* A number without a unit is refused: it could be meant as seconds or as milliseconds. */
 static enum err read_ttl(struct request *req, struct message_input *item, struct bytes text)
 {
-    uint64_t seconds = 0, ms;
-    if (times_parse_duration(text, UINT32_MAX * UINT64_C(1000), &ms))
-        seconds = ms % 1000 == 0 ? ms / 1000 : 0;
-    else if (!number_parse(text, UINT32_MAX, &seconds))
-        seconds = 0;
-    if (seconds == 0)
-        return wrong_type(req, item, "ttl", "1 to 4294967295 whole seconds, as a number or a duration like \"24h\"");
-    item->message.expire_s = (uint32_t)seconds;
+    uint64_t ms;
+    if (!times_parse_duration(text, UINT32_MAX * UINT64_C(1000), &ms) || ms == 0 || ms % 1000 != 0)
+        return wrong_type(req, item, "ttl",
+                          "a duration with a unit, like \"90s\" or \"24h\", of 1 to 4294967295 whole seconds");
+    item->message.expire_s = (uint32_t)(ms / 1000);
     return OK;
 }
 
@@ -294,6 +291,9 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
     struct why why;
     enum err err =
         json_fields_check(req, value, route->message_members != NULL ? route->message_members : route->members, &why);
+    if (err != OK && jvalue_find(value, "message_id") != NULL)
+        why_set(&why, err,
+                "unknown member 'message_id': the server sets it; to store an export, use 'lethectl import'");
     if (err != OK)
         return keep_why(req, item, &why);
     err = with_channel ? read_channel(req, item, value) : OK;
@@ -317,7 +317,7 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
         err = read_expected(req, item, value);
     const struct jvalue *ttl = jvalue_find(value, "ttl");
     if (err == OK && ttl != NULL)
-        err = read_ttl(req, item, ttl->kind == JVALUE_STRING ? ttl->string : ttl->raw);
+        err = read_ttl(req, item, ttl->kind == JVALUE_STRING ? ttl->string : BYTES_NONE);
     return err == OK ? read_original(req, item, value) : err;
 }
 

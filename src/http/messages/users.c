@@ -136,8 +136,13 @@ void selector_count_run(struct request *req)
 /* ---- deletes ---------------------------------------------------------------------------------- */
 typedef enum err job_reader(struct request *req, struct command_user_deletion *ret, bool *ret_dry_run, struct why *why);
 
-static enum err take_salt(struct request *req, struct bytes salt, struct why *why)
+/* before: the text of 'before', if the request has one. A relative time would make a retry another job. */
+static enum err take_salt(struct request *req, struct bytes salt, struct bytes before, struct why *why)
 {
+    if (before.len > 0 && before.data[0] == '-')
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "with a 'salt', 'before' must be an absolute time, so that a retry continues the same job: "
+                       "give RFC 3339 or milliseconds since 1970");
     if (!certificate_is_salt(salt))
         return why_set(why, ERR_BAD_PARAMETER, "'salt' must be %d random hex digits in lower case",
                        CERTIFICATE_SALT_DIGITS);
@@ -147,7 +152,7 @@ static enum err take_salt(struct request *req, struct bytes salt, struct why *wh
 
 static enum err read_query(struct request *req, struct command_user_deletion *ret, bool *ret_dry_run, struct why *why)
 {
-    struct bytes salt;
+    struct bytes salt, before;
     enum err err = query_texts(&req->query, delete_origin_given(&ret->origin), why);
     if (err == OK)
         err = query_bool(&req->query, "dry_run", ret_dry_run, why);
@@ -158,8 +163,13 @@ static enum err read_query(struct request *req, struct command_user_deletion *re
     if (err == OK)
         err = query_bool(&req->query, "forget_channels", &ret->selection.forget_channels, why);
     if (query_find(&req->query, "salt", &salt) && err == OK)
-        err = take_salt(req, salt, why);
+        err = take_salt(req, salt, query_find(&req->query, "before", &before) ? before : BYTES_NONE, why);
     return err == OK ? selector_of_user(req, &ret->selection, why) : err;
+}
+
+static struct bytes string_or_none(const struct jvalue *value)
+{
+    return value != NULL && value->kind == JVALUE_STRING ? value->string : BYTES_NONE;
 }
 
 static enum err read_body(struct request *req, struct command_user_deletion *ret, bool *ret_dry_run, struct why *why)
@@ -177,7 +187,7 @@ static enum err read_body(struct request *req, struct command_user_deletion *ret
     if (err == OK)
         err = json_fields_bool(body, "forget_channels", &ret->selection.forget_channels, why);
     const struct jvalue *salt = err == OK ? jvalue_find(body, "salt") : NULL;
-    return salt == NULL ? err : take_salt(req, salt->kind == JVALUE_STRING ? salt->string : BYTES_NONE, why);
+    return salt == NULL ? err : take_salt(req, string_or_none(salt), string_or_none(jvalue_find(body, "before")), why);
 }
 
 /* No node keeps the salt. */

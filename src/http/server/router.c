@@ -11,6 +11,9 @@
 #include "text/number.h"
 #include "text/words.h"
 
+#define CHANNEL_HINT                                                                                                   \
+    "; the path of a channel is /v1/channels/{channel_type}/{channel_id}, as in /v1/channels/2/room/messages"
+
 /* Returns whether a path segment matches one part of a pattern, which has len bytes. "{name}suffix"
  * matches every longer segment with that suffix, and sets *name and its *value. */
 static bool segment_fits(const char *part, size_t len, struct bytes segment, struct bytes *name, struct bytes *value)
@@ -96,7 +99,7 @@ static enum err read_channel_type(struct request *req, struct bytes value, struc
 {
     uint64_t number = 0;
     if (!number_parse(value, UINT8_MAX, &number))
-        return why_set(why, ERR_BAD_CHANNEL, "'channel_type' must be a whole number from 0 to 255");
+        return why_set(why, ERR_BAD_CHANNEL, "'channel_type' must be a whole number from 0 to 255" CHANNEL_HINT);
     req->channel.type = (uint8_t)number;
     return OK;
 }
@@ -199,6 +202,17 @@ void request_set_id(struct request *req)
     req->id[2 * sizeof(random)] = '\0';
 }
 
+/* Returns what to add to the error for a path or a method that has no route. */
+static const char *route_hint(const struct path *path)
+{
+    if (path->count < 3 || !bytes_is_equal(path->segments[0], bytes_of_string("v1")))
+        return "";
+    if (bytes_is_equal(path->segments[1], bytes_of_string("users")))
+        return "; GET /v1/users/{from_uid}/messages:export reads the messages of a user, and "
+               "DELETE /v1/users/{from_uid}/messages deletes them; with 'block=1', it also blocks the user";
+    return path->count <= 4 && bytes_is_equal(path->segments[1], bytes_of_string("channels")) ? CHANNEL_HINT : "";
+}
+
 static enum err find_route(struct request *req, const char *method, struct why *why)
 {
     enum err err = path_parse(req->target, &req->arena, &req->path, why);
@@ -206,7 +220,7 @@ static enum err find_route(struct request *req, const char *method, struct why *
         return err;
     const struct route *found = routes_find_path(&req->path);
     if (found == NULL)
-        return why_set(why, ERR_NO_ROUTE, "unknown path");
+        return why_set(why, ERR_NO_ROUTE, "unknown path%s", route_hint(&req->path));
     struct exchange *ex = exchange_of(req);
     ex->is_head = strcmp(method, "HEAD") == 0;
     req->route = routes_find_method(found, ex->is_head ? "GET" : method);
@@ -214,7 +228,7 @@ static enum err find_route(struct request *req, const char *method, struct why *
         return OK;
     ex->allow = routes_allow(found, &req->arena);
     if (strcmp(method, "OPTIONS") != 0)
-        return why_set(why, ERR_METHOD_NOT_ALLOWED, "this path only allows %s", ex->allow);
+        return why_set(why, ERR_METHOD_NOT_ALLOWED, "this path only allows %s%s", ex->allow, route_hint(&req->path));
     return OK;
 }
 

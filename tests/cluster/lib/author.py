@@ -79,7 +79,7 @@ class Author(Caller):
         number = self.new_number()
         item = {"payload": text_of(number), "client_msg_no": number, "from_uid": sender or self.name}
         if ledger is self.brief and not sender and self.random.random() < 0.4:
-            item["ttl"] = self.random.randint(2, 20)
+            item["ttl"] = f"{self.random.randint(2, 20)}s"
             self.world.did("ttl")
         return item
 
@@ -105,7 +105,7 @@ class Author(Caller):
             result = results[item["client_msg_no"]]
             entry = Entry(item["client_msg_no"], item["from_uid"], message_id=result["message_id"],
                           timestamp=result["timestamp"],
-                          expires_at=result["timestamp"] + 1000 * item["ttl"] if "ttl" in item else None)
+                          expires_at=result["timestamp"] + 1000 * int(item["ttl"][:-1]) if "ttl" in item else None)
             entry.is_sent_once = self.doubts == doubts
             new[ledger].append((result["message_seq"], entry))
             ledger.index = max(ledger.index, result["log_index"])

@@ -17,7 +17,7 @@ def run(context):
     node = context.single(slot_count=4)[1].start().wait_ready(60)
     ask(node, "PUT", "/v1/retention/lifted", {"channel_type": 2, "max_messages": 2}, 200)
     sent = ask(node, "POST", "/v1/messages:batch", {"messages": [
-        {"channel_type": 2, "channel_id": f"c{i}", "payload": "x"} | ttl for i in range(CHANNELS) for ttl in ({}, {"ttl": 3})]}, 200)[1]
+        {"channel_type": 2, "channel_id": f"c{i}", "payload": "x"} | ttl for i in range(CHANNELS) for ttl in ({}, {"ttl": "3s"})]}, 200)[1]
     equal(sent["failed"], 0)
     backup = back_up(context, [node])
     ask(node, "PUT", "/v1/retention/added", {"channel_type": 3, "max_messages": 1}, 200)
