@@ -15,8 +15,8 @@ from lib.programs import LETHECTL, LETHED, run as run_program
 from lib.rescue import back_up, lethed, served, write_journal
 
 TITLE = "snapshots with curl; bad sources; owners of a restored directory"
-CI_SECONDS = 1
-SECONDS = 1
+CI_SECONDS = 40
+SECONDS = 40
 NOBODY = 65534
 
 
