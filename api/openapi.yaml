@@ -2552,7 +2552,7 @@ paths:
       summary: Lists the alarms of this node.
       description: >-
         `nospace`, `slow_disk`, `stale_credentials`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
-        `clock_jumped` confirms the new time for all nodes, and sends and expiry continue. `diverged`, `corrupt`, `other_cluster` and
+        `clock_jumped` confirms the new time for all nodes, and expiry continues. `diverged`, `corrupt`, `other_cluster` and
         `node_replaced` remain until they are cleared, also after a restart.
         `overdue` has the oldest item of each kind of background work that is late.
       parameters:

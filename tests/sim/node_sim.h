@@ -193,8 +193,7 @@ bool world_may_finalize(struct world *world);
 enum step verb_build(struct world *world, const struct words *words);
 void check_level(struct world *world);
 /* ---- node_time.c ------------------------------------------------------------------------------ */
-void check_time(struct machine *machine);                       /* after each turn */
-void check_message_time(struct world *world, uint64_t time_ms); /* of each send and edit in the log */
+void check_time(struct machine *machine); /* after each turn */
 void check_time_restarted(struct machine *machine);
 enum step verb_trust(struct world *world, const struct words *words);
 /* Corrects all clocks, unless those of a majority of the members are right. in: the nodes that count; NULL: all */

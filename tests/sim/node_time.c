@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Cluster time. A node needs the clocks of a majority (I85), stops expiry and sends after a large jump (I86), says when
- * it waits (I87), and waits no longer than it must (I88). I43 and I44 check the time itself.
+/* Cluster time. A node needs the clocks of a majority (I85), stops expiry after a large jump (I86), says when it waits
+ * (I87), and waits no longer than it must (I88). I43 and I44 check the time itself.
  *
  *   trust N    the operator clears the alarm clock_jumped of node N
  */
@@ -55,15 +55,6 @@ void check_time(struct machine *machine)
     if (!has_alarm(machine, NODE_ALARM_CLOCK_UNCONFIRMED) && !has_alarm(machine, NODE_ALARM_CLOCK_JUMPED) &&
         machine->history->turns_without_alarm++ > 0) /* the turn in which it joins a cluster does not count */
         world_fail(world, "I87: node %llu waits for the clocks without an alarm", LLU(machine->id));
-}
-
-void check_message_time(struct world *world, uint64_t time_ms)
-{
-    for (node_id id = 1; id <= world->nodes; id++) /* a new or restored cluster has no brake */
-        if (world->machines[id].history == NULL || !world->machines[id].history->has_trusted_time)
-            return;
-    if (time_ms > MAX(world->sim->trusted_ms, world_true_ms(world)) + JUMP_MS + HEARD_MS)
-        world_fail(world, "I86: a message gets the time %llu after a jump", LLU(time_ms));
 }
 
 void check_time_restarted(struct machine *machine)

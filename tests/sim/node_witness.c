@@ -414,8 +414,6 @@ static void apply_command(struct witness *witness, slot_id slot, uint64_t index,
 {
     if (command->kind != COMMAND_MEMBERS) /* that one does not wait for a time */
         check_stamp(witness, slot, index, command->time_ms);
-    if (command_stores(command->kind))
-        check_message_time(witness->world, command->time_ms);
     if (command->kind == COMMAND_APPEND)
         apply_append(witness, slot, index, command);
     else if (command->kind == COMMAND_DELETE)

@@ -104,7 +104,7 @@ static void print_job(const struct certificate *certificate, const struct select
     print_users(job, named, out);
     begin_line("What:", out);
     print_messages(total.messages, out);
-    buf_append_string(out, ": all that were sent before ");
+    buf_append_string(out, ": all with a timestamp before ");
     print_time(before_ms == 0 ? total.began_ms : MIN(before_ms, total.began_ms), out);
     print_channels(&job->selection, named, out);
     begin_line("Job:", out);

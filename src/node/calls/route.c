@@ -54,12 +54,6 @@ static void route_propose(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_UNREADY, "the replicas of this slot differ and no state has a majority");
         return;
     }
-    if (time_is_braked(node) && command_stores(command_kind_of(blob_bytes(call->command))) &&
-        !MUTANT(stamps_under_brake)) {
-        waiter_finish(node, call, ERR_UNREADY,
-                      "sends and edits are refused, because the time has jumped ahead: see the alarm clock_jumped");
-        return;
-    }
     if (replica_is_halted(group)) { /* it leads because there is no other voter */
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
         return;

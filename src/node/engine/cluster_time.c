@@ -9,8 +9,7 @@
  *   3. Things expire only while a majority confirms the time.
  *   4. The brake: nothing expires while the time is more than TIME_JUMP_MS ahead of the *trusted time*. That is the last
  *      time at which things could expire, here or on a member that answers. An operator who clears the alarm makes the
- *      present time the trusted one. A new or restored cluster has no trusted time, and so no brake. The brake also refuses
- *      sends and edits: times in a channel never fall, so one wrong timestamp would pass to all later messages.
+ *      present time the trusted one. A new or restored cluster has no trusted time, and so no brake.
  *
  * An alarm is raised whenever one of these rules makes writes or expiry wait. Only the trusted time is stored. */
 #include <stdlib.h>
@@ -103,11 +102,6 @@ bool time_is_known(const struct node *node)
 bool time_is_trusted(const struct node *node)
 {
     return atomic_load(&node->time->expiry_offset_ms) != TIME_NO_OFFSET;
-}
-
-bool time_is_braked(const struct node *node)
-{
-    return node->time->is_braked;
 }
 
 /* ---- the members' clocks --------------------------------------------------------------------- */
@@ -219,12 +213,12 @@ static void follow_brake(struct node *node, const struct poll *poll)
     bool has_jumped = poll->trusted_ms != 0 && now_ms > poll->trusted_ms + TIME_JUMP_MS && !MUTANT(no_brake);
     if (has_jumped && !time->is_braked) {
         uint64_t days = (now_ms - poll->trusted_ms) / TIME_DAY_MS;
-        log_warn("node", "the time has jumped ahead, sends and expiry stop until the alarm is cleared", "days=%" PRIu64,
+        log_warn("node", "the time has jumped ahead, nothing expires until the alarm is cleared", "days=%" PRIu64,
                  days);
         alarm_raise(node, NODE_ALARM_CLOCK_JUMPED,
-                    "sends are refused and nothing expires, because the time has jumped ahead by %" PRIu64
-                    " days: correct the clocks if they are wrong, otherwise run 'lethectl alarm clear %" PRIu64
-                    "-clock_jumped'",
+                    "nothing expires, because the time has jumped ahead by %" PRIu64
+                    " days: correct the clocks if they "
+                    "are wrong, otherwise run 'lethectl alarm clear %" PRIu64 "-clock_jumped'",
                     days, (uint64_t)node->options.id);
     } else if (!has_jumped && time->is_braked) {
         alarm_end(node, NODE_ALARM_CLOCK_JUMPED);

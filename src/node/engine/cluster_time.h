@@ -22,7 +22,5 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
 bool time_is_known(const struct node *node);
 /* Whether things may expire: a majority confirms the time now, and the brake is off. Thread: any */
 bool time_is_trusted(const struct node *node);
-/* Whether the brake is on. The time may then be far ahead, and no message may get it. */
-bool time_is_braked(const struct node *node);
 
 #endif

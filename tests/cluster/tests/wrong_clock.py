@@ -65,7 +65,7 @@ def one_of_three(context):
 
 
 def single(context):
-    """A single node starts with a clock that is 31 days ahead. Sends and expiry wait until the operator clears the alarm."""
+    """A single node starts with a clock that is 31 days ahead. Nothing expires until the operator clears the alarm."""
     _, node = context.single()
     preload = Preload(node)
     node.start(wrapper=preload.wrapper).wait_ready()
@@ -75,15 +75,13 @@ def single(context):
     preload.clock(31 * DAY)
     node.start(wrapper=preload.wrapper).wait_ready()
     wait_for_alarm(node, "clock_jumped", True)
-    refusal = lambda: str(ask(node, "POST", "/v1/channels/2/a/messages", {"payload": "x"}))
-    wait_until(lambda: "clock_jumped" in refusal(), PATIENCE, "a send is refused because of the jump")
+    expect(send(node, "a") > 30 * DAY, "new messages follow the clock")
     status = node.ask("POST", "/v1/channels/2/a/deletes", {"before": "-30d"}).status
     expect(status == 503, f"a delete by age returned {status}")
     time.sleep(2)
-    expect(count(node, "a") == 1, "a message has expired or was stored after the jump")
+    expect(count(node, "a") == 2, "a message has expired after the jump")
     served(node, "POST", f"/v1/alarms/{node.id}-clock_jumped:clear", {})
-    wait_until(lambda: count(node, "a") == 0, PATIENCE, "the old message expires")
-    expect(send(node, "a") > 30 * DAY, "new messages follow the clock")
+    wait_until(lambda: count(node, "a") == 1, PATIENCE, "the old message expires")
     expect(not alarms(node), "an alarm stays")
 
 

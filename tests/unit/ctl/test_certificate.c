@@ -104,7 +104,7 @@ START_TEST(verify_says_what_a_job_has_deleted)
             "UNPROVEN: the certificate says that 2,514 messages were erased from all nodes, but its keys were not "
             "checked.\n\n"
             "Whose:       users whom the certificate does not name; check a name with --from-uid\n"
-            "What:        2,514 messages: all that were sent before 2025-06-15 15:06:40.098 UTC\n"
+            "What:        2,514 messages: all with a timestamp before 2025-06-15 15:06:40.098 UTC\n"
             "Where:       all channels of type 0 whose id begins with room-; those that became empty were removed\n"
             "Job:         user-0123456789abcdef\n"
             "Asked by:    anna\n"

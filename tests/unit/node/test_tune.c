@@ -122,18 +122,14 @@ START_TEST(delete_log_retention_changes_at_runtime)
 }
 END_TEST
 
-static void delete_one(struct world *world, uint64_t seq)
+static void send_and_delete(struct world *world)
 {
     struct test_call call;
+    uint64_t seq = test_send(world, 1, "payload");
     ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_delete("c", seq, seq), 1000), OK);
     test_wait(world, &call, 1000);
     ck_assert_int_eq(call.call.err, OK);
     test_call_done(&call);
-}
-
-static void send_and_delete(struct world *world)
-{
-    delete_one(world, test_send(world, 1, "payload"));
 }
 
 START_TEST(a_delete_record_from_the_future_expires_with_a_later_one)
@@ -143,13 +139,10 @@ START_TEST(a_delete_record_from_the_future_expires_with_a_later_one)
     struct world *world = one(3, &options);
     options.node.delete_log_retention_ms = 120000;
     tune(world, 1, &options);
-    uint64_t seqs[5];
-    for (int i = 0; i < 5; i++)
-        seqs[i] = test_send(world, 1, "payload");
     world->machines[1].wall_shift_ms += year_ms;
     world_run(world, 15000);
     for (int i = 0; i < 5; i++)
-        delete_one(world, seqs[i]);
+        send_and_delete(world);
     world->machines[1].wall_shift_ms -= year_ms;
     world_run(world, 15000);
     send_and_delete(world);
