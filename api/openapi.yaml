@@ -3168,7 +3168,7 @@ components:
           type: string
           description: >-
             The message is deleted this long after its `timestamp`, with an ordinary delete (operator `retention`, reason
-            `ttl`). 1 to 4294967295 whole seconds, as a duration like `"90s"`, `"24h"` or `"7d"`.
+            `ttl`). 1 to 4294967295 whole seconds, as a duration like `"90s"`, `"24h"` or `"7d"`. Without a unit, it is seconds.
       required:
       - payload
     OriginalMembers:

@@ -71,11 +71,10 @@ def test_old_messages_are_deleted(daemon):
 def test_a_message_has_a_ttl(daemon):
     client, channel = Client(daemon), (6, "ttl")
     path = path_of(channel) + "/messages"
-    for ttl in (60000, "60", 0, -1, 1.5, "0s", "1500ms", "soon", "", f"{2 ** 32}s", True, None, [1]):
+    for ttl in (0, -1, 1.5, "0s", "1500ms", "soon", "", 2 ** 32, True, None, [1]):
         check("'ttl'" in client.post(path, {"payload": "x", "ttl": ttl}, expect=400).json["detail"], ttl)
-    reply = client.post(path + "?ttl=60", "x", {"Content-Type": "application/octet-stream"}, expect=400)
-    check('"90s"' in reply.json["detail"], reply.body)
-    for more in ({"ttl": "7d"}, {"ttl": "1s"}, {}, {"ttl": f"{2 ** 32 - 1}s"}):
+    client.post(path + "?ttl=0", "x", {"Content-Type": "application/octet-stream"}, expect=400)
+    for more in ({"ttl": "7d"}, {"ttl": 1}, {}, {"ttl": 2 ** 32 - 1}):
         client.send(channel, **more)
     client.post(path + "?ttl=1s", "x", {"Content-Type": "application/octet-stream"}, expect=201)
     client.post("/message/send", {"channel_type": 6, "channel_id": "ttl", "from_uid": "u", "payload": "eA==", "expire": 1}, expect=200)

@@ -128,14 +128,17 @@ static enum err read_expected(struct request *req, struct message_input *item, c
     return OK;
 }
 
-/* A number without a unit is refused: it could be meant as seconds or as milliseconds. */
+/* text: a number of seconds, or a duration. */
 static enum err read_ttl(struct request *req, struct message_input *item, struct bytes text)
 {
-    uint64_t ms;
-    if (!times_parse_duration(text, UINT32_MAX * UINT64_C(1000), &ms) || ms == 0 || ms % 1000 != 0)
-        return wrong_type(req, item, "ttl",
-                          "a duration with a unit, like \"90s\" or \"24h\", of 1 to 4294967295 whole seconds");
-    item->message.expire_s = (uint32_t)(ms / 1000);
+    uint64_t seconds = 0, ms;
+    if (times_parse_duration(text, UINT32_MAX * UINT64_C(1000), &ms))
+        seconds = ms % 1000 == 0 ? ms / 1000 : 0;
+    else if (!number_parse(text, UINT32_MAX, &seconds))
+        seconds = 0;
+    if (seconds == 0)
+        return wrong_type(req, item, "ttl", "1 to 4294967295 whole seconds, as a number or a duration like \"24h\"");
+    item->message.expire_s = (uint32_t)seconds;
     return OK;
 }
 
@@ -317,7 +320,7 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
         err = read_expected(req, item, value);
     const struct jvalue *ttl = jvalue_find(value, "ttl");
     if (err == OK && ttl != NULL)
-        err = read_ttl(req, item, ttl->kind == JVALUE_STRING ? ttl->string : BYTES_NONE);
+        err = read_ttl(req, item, ttl->kind == JVALUE_STRING ? ttl->string : ttl->raw);
     return err == OK ? read_original(req, item, value) : err;
 }
 
