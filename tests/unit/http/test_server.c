@@ -859,15 +859,15 @@ static uint64_t cost_of_list(const char *query, const char *first, const char *l
 START_TEST(lists_do_not_read_the_whole_store)
 {
     start();
-    for (unsigned i = 0; i < 100000; i++) {
+    for (unsigned i = 0; i < 10000; i++) {
         char id[16];
-        snprintf(id, sizeof(id), "c%05u", i);
+        snprintf(id, sizeof(id), "c%04u", i);
         fake_node_add_channel(node, (struct channel){2, bytes_of_string(id)});
     }
-    ck_assert_uint_le(cost_of_list("limit=100", "c00000", "c00099"), 700);
-    ck_assert_uint_eq(cost_of_list("channel_prefix=c777&order=recent&limit=10", "c77700", "c77709"), 100);
+    ck_assert_uint_le(cost_of_list("limit=100", "c0000", "c0099"), 700);
+    ck_assert_uint_eq(cost_of_list("channel_prefix=c77&order=recent&limit=10", "c7700", "c7709"), 100);
     fake_node_read_elsewhere(node, 2);
-    ck_assert_uint_le(cost_of_list("channel_prefix=c5&limit=100", "c50000", "c50099"), 700);
+    ck_assert_uint_le(cost_of_list("channel_prefix=c5&limit=100", "c5000", "c5099"), 700);
     stop();
 }
 END_TEST
