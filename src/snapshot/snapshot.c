@@ -248,7 +248,7 @@ static struct bytes body_of(struct bytes frame)
 enum err snapshot_next(struct snapshot_reader *reader, struct snapshot_frame *ret, struct why *why)
 {
     size_t left = reader->input.len - reader->accepted;
-    *ret = (struct snapshot_frame){SNAPSHOT_NO_FRAME};
+    *ret = (struct snapshot_frame){.kind = SNAPSHOT_NO_FRAME};
     if (left == 0)
         return OK;
     const uint8_t *start = reader->input.data + reader->accepted;
