@@ -40,7 +40,7 @@ $(BUILD)/fuzz/fuzz-%: $(BUILD)/fuzz/clang/tests/fuzz/fuzz_%.o $(BUILD)/fuzz/clan
 	$(say) LINK $@
 	$(Q)$(CLANG) -fsanitize=fuzzer,$(FUZZ_SANITIZE) -o $@ $^ $(FUZZ_LIBS)
 
-FUZZ_NEEDS := $(BUILD)/fuzz/cc.a $(TEST_LIB) $(call archives,http $(NEED_http) config certificate)
+FUZZ_NEEDS := $(BUILD)/fuzz/cc.a $(TEST_LIB) $(call archives,restore http $(NEED_http) config certificate)
 $(BUILD)/fuzz/cc.a: $(FUZZ_HELPERS:%.c=$(BUILD)/%.o) scripts/mk/fuzz.mk
 	$(archive)
 
