@@ -195,6 +195,25 @@ def test_reload(_daemon):
         it.ask(None, "GET", "/v1/cluster", expect=401)
 
 
+def test_a_snapshot_ends_when_its_token_may_not_read(_daemon):
+    with Guarded("--cluster-slot-count", "1") as it, socket.socket() as link:
+        for _ in range(24):  # more than the buffers of the connection
+            it.ask("app", "POST", "/v1/channels/2/room/messages", {"payload": base64.b64encode(os.urandom(600_000)).decode()}, 201)
+        token = make_token("backup", "admin,read", it.file)
+        it.daemon.reload("reloaded the tokens count=4")
+        link.settimeout(60)
+        link.connect(("127.0.0.1", it.daemon.port))
+        link.sendall(f"GET /v1/admin/snapshot HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n"
+                     "Connection: close\r\n\r\n".encode())
+        equal(link.recv(12), b"HTTP/1.1 200")
+        with open(it.file, encoding="utf-8") as file:
+            lines = [re.sub(r"^backup \S+", "backup admin", line) for line in file if not line.startswith("ops")]
+        with open(it.file, "w", encoding="utf-8") as file:
+            file.writelines(lines)
+        it.daemon.reload("reloaded the tokens count=3")
+        check(not link.makefile("rb").read().endswith(b"\r\n0\r\n\r\n"), "the snapshot is complete")
+
+
 SECRET = "Zm9yLW5vYm9keS1lbHNl"  # valid as text and as base64
 PLAIN = base64.b64decode(SECRET).decode()
 

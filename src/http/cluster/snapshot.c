@@ -80,6 +80,8 @@ static enum stream_next stream_more(struct request *req)
     enum err err = OK;
     if (stream->head.slot == stream->end_slot)
         return STREAM_ENDS;
+    if (!access_has_role_everywhere(req, ROLE_READ)) /* the token has changed */
+        return STREAM_BREAKS;
     switch (http_is_stopping(req->http) ? STAGE_FAILED : stream->stage) {
     case STAGE_ASK:
         ask(req, stream, NULL);
