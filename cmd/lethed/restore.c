@@ -162,6 +162,13 @@ static void print_report(const struct arguments *arguments, const struct restore
            cluster_identity_text(&target->cluster).text, report->spread.seq_base);
 }
 
+/* Slots come from several nodes, whose times differ a little. */
+static bool is_earlier(struct restore_times a, struct restore_times b)
+{
+    enum { SKEW_MS = 1000 };
+    return a.deletes_ms + SKEW_MS < b.deletes_ms || a.messages_ms + SKEW_MS < b.messages_ms;
+}
+
 static enum err run(const struct arguments *arguments, struct restore *restore, struct why *why)
 {
     const struct restore_plan *plan = restore_plan(restore);
@@ -181,7 +188,7 @@ static enum err run(const struct arguments *arguments, struct restore *restore, 
     random_fill(target.cluster.id, sizeof(target.cluster.id));
     catch_signals();
     err = restore_into(restore, arguments->data_dir, &target, &report, why);
-    if (err == OK && memcmp(&report.known, &plan->known, sizeof(report.known)) != 0) {
+    if (err == OK && is_earlier(report.known, plan->known)) {
         printf("Warning: a snapshot has slots that are older than its first one. These times are right:\n");
         print_times(report.known);
     }
