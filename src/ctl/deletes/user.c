@@ -172,7 +172,8 @@ static int preview(struct ctl *ctl, json_t *selector, bool may_continue)
 {
     const struct ctl_flags *flags = &ctl->flags;
     const char *verb = may_continue ? "would delete at most " : "would delete ";
-    const char *question = may_continue ? "Continue the erasure?" : "Delete them permanently?";
+    const char *question =
+        may_continue ? "Delete them permanently, or continue the earlier erasure?" : "Delete them permanently?";
     json_t *counts = NULL;
     if (flags->is_yes && !flags->is_dry_run)
         return CTL_OK;
