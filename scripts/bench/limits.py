@@ -671,9 +671,12 @@ def backup(report, scale):
             cpu_s, largest_mib = usage_of(lib.LETHED, "restore", "--from", f"{folder}/backup", f"{folder}/journal",
                                           "--data-dir", f"{folder}/{count}", "--yes")
             show(report, f"backup: {count:,}, restore", cpu_s=cpu_s, largest_mib=largest_mib)
+
+        def discard():  # backups belong on another machine: their files must not occupy the node's disk
+            return usage_of(lib.LETHECTL, "backup", "--quiet", "--server", cluster.servers())
         p99_ms = {False: [], True: []}
         for turn, is_beside in enumerate((False, True) * 3):
-            with beside(lambda: write("backup"), 0.1) if is_beside else contextlib.nullcontext():
+            with beside(discard, 0.1) if is_beside else contextlib.nullcontext():
                 got = cluster.chat("-r", 2000, "-n", 20000, "--stored", stored + 20000 * turn)
             p99_ms[is_beside].append(latency(got)["p99_ms"])
         alone_ms, beside_ms = map(statistics.median, p99_ms.values())
