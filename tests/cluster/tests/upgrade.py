@@ -168,8 +168,7 @@ def run(context):
     cluster.nodes[0].start().wait_ready()
     add(context, cluster, joiner)
     wait_done(cluster.nodes)
-    status, document = ask(cluster.nodes[1], "POST", "/v1/admin/upgrade:finalize", {})
-    expect(status == 409, f"finalized with mixed builds: {status} {document}")
+    document = cluster.nodes[1].insist("POST", "/v1/admin/upgrade:finalize", {}, expect=409).json
     context.note("early: " + document["detail"])
     load.nodes = list(cluster.nodes)
     roll(context, cluster, NEXT, "again")
