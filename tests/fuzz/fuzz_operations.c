@@ -228,7 +228,7 @@ static void judge_preview(const struct model_channel *channel, const struct msg_
     ck_assert_uint_eq(got->deleted_count, expected);
 }
 
-/* Deletes that the leader resolves into ranges: through, keep, before, all. */
+/* Deletes that the leader resolves into ranges: keep, before, all. */
 static void do_delete_form(struct run *run)
 {
     static const enum msg_delete_form forms[] = {MSG_DELETE_KEEP, MSG_DELETE_BEFORE, MSG_DELETE_ALL};
