@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Image with lethed, lethectl and lethe-bench, and the scripts of scripts/ops, for x86-64 or arm64.
+# Image with lethed, lethectl and the scripts of scripts/ops, for x86-64 or arm64.
 # It runs as an unprivileged user.
 #
 #   docker build -t lethe .
@@ -19,7 +19,7 @@ COPY scripts/install-deps scripts/install-deps
 RUN scripts/install-deps build
 COPY . .
 ARG JOBS=2
-RUN make -j "$JOBS" install-programs DESTDIR=/out PREFIX=/usr && strip /out/usr/bin/* && rm -rf build
+RUN make -j "$JOBS" install-programs CFLAGS=-g0 DESTDIR=/out PREFIX=/usr && strip /out/usr/bin/* && rm -rf build
 # The packages of the shared libraries that the programs need. Their names differ between releases.
 RUN objdump -p /out/usr/bin/* | awk '$1 == "NEEDED" { print "*/" $2 }' | xargs dpkg-query --search >/owners \
     && cut -d : -f 1 /owners | sort -u >/packages
@@ -41,7 +41,6 @@ COPY LICENSE /usr/share/doc/lethe/copyright
 # Fails if a library is missing.
 RUN ["lethed", "--version"]
 RUN ["lethectl", "--version"]
-RUN ["lethe-bench", "--help"]
 
 # Not the root of the volume, so that 'lethed restore' can build a new data directory beside it.
 ENV LETHE_NODE_DATA_DIR=/var/lib/lethe/data

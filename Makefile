@@ -21,18 +21,20 @@ comma := ,
 SUFFIX := $(if $(SANITIZE),-$(subst $(comma),-,$(SANITIZE)))$(if $(FAILPOINTS),-failpoints)$(if $(FEATURE_LEVEL),-level-$(FEATURE_LEVEL))
 BUILD ?= build$(SUFFIX)
 # A build for tests compiles only a part of the sources again. All other objects are those of the plain build.
-#   FAILPOINTS=1              sources that contain failpoints or mutants
+#   FAILPOINTS=1              sources that contain failpoints, and the mutated copies of tests/mutants
 #   SANITIZE=address,...      the programs, but not their tests
 PLAIN := $(BUILD)
 COMPILED_AGAIN := %
 ifneq ($(FAILPOINTS),)
 PLAIN := $(patsubst %-failpoints,%,$(BUILD))
-COMPILED_AGAIN := $(shell grep -rlE --include='*.c' 'MUTANT|FAILPOINT|failpoint_start' src cmd)
+MUTANT_FILES := $(wildcard tests/mutants/*.txt)
+MUTATED := $(sort $(shell sed -n 's/^in //p' $(MUTANT_FILES)))
+COMPILED_AGAIN := $(MUTATED) $(shell grep -rlE --include='*.c' 'FAILPOINT|failpoint_start' src cmd)
 else ifneq ($(filter address%,$(SANITIZE)),)
 PLAIN := $(patsubst %$(SUFFIX),%,$(BUILD))
 COMPILED_AGAIN := src/% cmd/% tests/unit/msg/main.c
 endif
-object_of = $(if $(filter $(COMPILED_AGAIN),$(1)),$(BUILD),$(PLAIN))/$(1:.c=.o)
+object_of = $(if $(filter $(COMPILED_AGAIN),$(1)),$(BUILD)$(if $(filter $(MUTATED),$(1)),/mutated),$(PLAIN))/$(1:.c=.o)
 objects_of = $(foreach source,$(1),$(call object_of,$(source)))
 VERSION := $(shell cat VERSION)
 ifneq ($(CROSS_COMPILE),)
@@ -162,7 +164,7 @@ endef
 .SECONDARY:
 .PHONY: all
 all: $(PROGRAMS:%=$(BUILD)/bin/%) ## build the programs, in $(BUILD)/bin
-	@echo "built $^; try: make check"
+	@echo "built $^; to start a node: make run"
 
 # ---- compile, archive, link -------------------------------------------------------------------
 sources = $(wildcard src/$(1)/*.c src/$(1)/*/*.c src/$(1)/*/*/*.c)
@@ -180,6 +182,12 @@ $(1)/%.o: %.c
 	    $$(INCLUDE_$$(firstword $$(subst /, ,$$*))) $$(if $$(filter tests/unit/%,$$*),$$(QUICK)) -c -o $$@ $$<
 endef
 $(foreach folder,$(sort $(BUILD) $(PLAIN)),$(eval $(call object_rule,$(folder))))
+
+$(BUILD)/mutated/%.c: %.c $(MUTANT_FILES) tests/mutants/catalog.py
+	$(Q)$(PYTHON) tests/mutants/catalog.py $< $@
+$(BUILD)/mutated/%.o: $(BUILD)/mutated/%.c
+	$(say) CC $<
+	$(Q)$(CC) $(CFLAGS_ALL) -iquote $(*D) -include tests/mutants/mutant.h -Wno-misleading-indentation -c -o $@ $<
 
 INCLUDE_tests = -iquote tests/lib -iquote tests/sim -iquote . $(TEST_PACKAGE_FLAGS)
 # Unit tests take longer to compile than to run.

@@ -65,8 +65,11 @@ paths:
       security: []
       tags:
       - health
-      summary: Reports whether this node can serve requests, and its replicas are up to date.
-      description: With `exclude=leaders`, an election does not change the answer. Use this for rolling updates.
+      summary: Reports whether this node serves requests as well as any other node.
+      description: >-
+        A node is ready if it reaches the leaders of the slots, and its replicas are up to date. An election does not
+        count, and neither does a slot without a majority while this node reaches most nodes. After a start, a node
+        waits once for all slots. For rolling updates, use `exclude=leaders`.
       parameters:
       - $ref: '#/components/parameters/verbose'
       - $ref: '#/components/parameters/exclude'
@@ -551,6 +554,7 @@ paths:
       - $ref: '#/components/parameters/until'
       - $ref: '#/components/parameters/operator'
       - $ref: '#/components/parameters/reason'
+      - $ref: '#/components/parameters/all_deletes'
       - $ref: '#/components/parameters/limit'
       - $ref: '#/components/parameters/cursor'
       - $ref: '#/components/parameters/consistency'
@@ -878,6 +882,7 @@ paths:
       - $ref: '#/components/parameters/only_channel_prefix'
       - $ref: '#/components/parameters/operator'
       - $ref: '#/components/parameters/reason'
+      - $ref: '#/components/parameters/all_deletes'
       - $ref: '#/components/parameters/since'
       - $ref: '#/components/parameters/until'
       - $ref: '#/components/parameters/limit'
@@ -998,6 +1003,7 @@ paths:
       description: >-
         The job covers the messages that were stored before the request. After an error with status 503 or
         504, repeat the request: the job may have begun in some slots, and deletes there.
+        A token for some channels gets 409 while 8 of its jobs run.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -1092,6 +1098,7 @@ paths:
       description: >-
         The job covers all messages that were stored before the request. After an error with status 503 or
         504, repeat the request: the job may have begun in some slots, and deletes there.
+        A token for some channels gets 409 while 8 of its jobs run.
       parameters:
       - $ref: '#/components/parameters/sender'
       - $ref: '#/components/parameters/reason'
@@ -2444,7 +2451,7 @@ paths:
       - admin
       summary: >-
         Moves slots so that they are spread evenly over nodes and zones. With `dry_run`, returns only the plan. Use this
-        after the zones of nodes have changed.
+        after the zones of nodes have changed, or to change the number of replicas.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -2452,7 +2459,7 @@ paths:
         content:
           application/json:
             schema:
-              $ref: '#/components/schemas/DryRunRequest'
+              $ref: '#/components/schemas/PlaceSlotsRequest'
       responses:
         '200':
           description: The plan. Nothing was changed.
@@ -3188,8 +3195,8 @@ components:
             it has another message or is skipped, this message and the later ones of its channel get 409. So do they
             if it is deleted, and `timestamp` is after that of every message that the channel has had.
             A message of a blocked user becomes a hole: its result is `deleted`, but no duplicate.
-        import_mark:
-          $ref: '#/components/schemas/ImportMark'
+        import_position:
+          $ref: '#/components/schemas/ImportPosition'
         version:
           type: integer
           format: int64
@@ -3203,11 +3210,11 @@ components:
           type: integer
           format: int64
           description: In place of `ttl`. It must be whole seconds after `timestamp`.
-    ImportMark:
+    ImportPosition:
       type: object
       description: >-
         The place of a message in the history that it is imported from. Marks are ordered by `timestamp`, then by `count`.
-        A channel keeps the highest one. A message with a mark and without `message_seq` is stored only if its mark is
+        A channel keeps the highest one. A message with a position and without `message_seq` is stored only if its position is
         higher; otherwise it is a duplicate with `message_seq` 0. If its time is too early, it gets that of the last
         message. If its user is blocked, it becomes a hole. It gets 409 if a forgotten channel may have had the name, and
         `batch_failed` after an invalid message of its batch. Not in atomic batches.
@@ -3240,8 +3247,8 @@ components:
           type: integer
           format: int64
           description: The time of its last message.
-        import_mark:
-          $ref: '#/components/schemas/ImportMark'
+        import_position:
+          $ref: '#/components/schemas/ImportPosition'
     NewChannelMessage:
       allOf:
       - $ref: '#/components/schemas/NewMessage'
@@ -3726,8 +3733,8 @@ components:
         delete_version:
           type: integer
           format: int64
-        import_mark:
-          $ref: '#/components/schemas/ImportMark'
+        import_position:
+          $ref: '#/components/schemas/ImportPosition'
         retention:
           type: object
           description: The channel's own limits, if it has any. Only in lists.
@@ -3838,7 +3845,9 @@ components:
       type: object
       properties:
         delete_id:
-          description: of the last record
+          description: >-
+            The id of the last record. null if nothing has changed: a delete of messages that are deleted already
+            leaves a record only with `erase`.
           type:
           - string
           - 'null'
@@ -3977,11 +3986,13 @@ components:
                 description: >-
                   purged: no data file of the node has the messages any more; backups can have them. applied: the node has confirmed that it has
                   applied the delete. pending: it has not confirmed it yet. unknown: the node does not answer, and may
-                  have purged the messages; or it is no replica now, but may return.
+                  have purged the messages; or it is no replica now, but may return. After slots have moved, a node without
+                  the slot is listed too, unless it answers that its files have none of the messages.
               blocked_by:
                 description: >-
                   What the node waits for: node_down, no_answer or installing; may_return, if its removal or replacement
-                  is not done or was cancelled, so that it can get the slot back with what it has; retry, if its Raft log has got a payload
+                  is not done or was cancelled, so that it can get the slot back with what it has; former_replica, if it has given up
+                  the slot and not purged it yet; no_replica, if it gets the slot and has nothing of it yet; retry, if its Raft log has got a payload
                   that was not stored, and may be the deleted one (the node then purges again); or, while it purges: snapshot, iterator, manifest,
                   compaction, write_ahead_log, transfer, replica_behind, not_durably_applied, raft_log, disk, damaged_table or
                   error. An operator may have to act on node_down and the last three. Empty if the node waits for nothing.
@@ -4219,7 +4230,7 @@ components:
           - integer
           - 'null'
           format: int64
-          description: Records up to this log index were removed. null if the list covers several slots
+          description: The list is complete above this log index. null if the list covers several slots
         more:
           type: boolean
         next_cursor:
@@ -4299,6 +4310,17 @@ components:
     DryRunRequest:
       type: object
       properties:
+        dry_run:
+          type: boolean
+    PlaceSlotsRequest:
+      type: object
+      properties:
+        replica_count:
+          type: integer
+          minimum: 1
+          maximum: 7
+          description: The new number of replicas of each slot. Without it, the number stays.
+          example: 3
         dry_run:
           type: boolean
     AddNodeRequest:
@@ -6690,7 +6712,7 @@ components:
       in: query
       description: >-
         Number that the client gave the message. For a send, only allowed if the body is not JSON. A read without
-        `from_uid` searches 10,000 messages, the newest first; `next_cursor` continues with older ones. With
+        `from_uid` searches up to 10,000 messages, the newest first; `next_cursor` continues with older ones. With
         `from_uid`, it finds only messages that arrived within `dedup.window_hours`, or a little earlier.
       schema:
         type: string
@@ -6862,6 +6884,12 @@ components:
       schema:
         type: string
         maxLength: 256
+    all_deletes:
+      name: all
+      in: query
+      description: Also lists expiries and edits. By default, a list has only the deletes that a client asked for.
+      schema:
+        type: boolean
     dry_run:
       name: dry_run
       in: query
@@ -6873,7 +6901,7 @@ components:
       in: query
       description: >-
         Stores nothing, and reads nothing that is stored. It checks the token, the form of the messages, and, without
-        `message_seq` or `import_mark`, that their timestamps are in order and not in the future.
+        `message_seq` or `import_position`, that their timestamps are in order and not in the future.
         A valid message gets `status` 200 and `message_seq` 0.
       schema:
         type: boolean

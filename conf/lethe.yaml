@@ -38,16 +38,16 @@ http:
   # Host and port at which clients reach this node. lethectl finds the other nodes by it. Empty: http.listen. If that is 0.0.0.0 or [::]: the host of this node in cluster.members, with the port of http.listen.
   # Must be a string. Applied by a restart.
   #advertise: ""
-  # Number of threads that serve client connections.
+  # Number of threads that serve client connections. Unless it is set, a larger machine gets one for every two processors and 256 MiB, up to 32.
   # Must be a whole number, from 1 to 128 threads. Applied by a restart.
   #threads: 2
-  # Maximum number of client connections. One client address can have three quarters of them. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy.
+  # Maximum number of client connections. One client address can have three quarters of them. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy. Unless it is set, it is at most 4 for each MiB of the machine or container.
   # Must be a whole number, from 1 to 64000 connections. Applied by a reload (SIGHUP).
   #max_connections: 16000
   # Maximum number of connections from one address (IPv6: from one /64 network). Further ones are closed. 0: only the limit of http.max_connections.
   # Must be a whole number, from 0 to 64000 connections. Applied by a reload (SIGHUP).
   #max_connections_per_address: 0
-  # Maximum memory for request bodies, and for replies until clients have read them. Further requests get 503 busy.
+  # Maximum memory for request bodies, and for replies until clients have read them. Further requests get 503 busy. Unless it is set, it is at most an eighth of the memory of the machine or container.
   # Must be a size like 8MiB or a number of bytes, from 8MiB to 1TiB. Applied by a reload (SIGHUP).
   #max_inflight_bytes: 512MiB
   # Maximum size of a request body. Larger requests get 413.
@@ -89,7 +89,7 @@ cluster:
   # Replace a node automatically if it returns with an empty data directory, and every slot has a majority without it. The value on the leader of slot 0 counts.
   # Must be true or false. Applied by a reload (SIGHUP).
   #auto_replace: true
-  # Number of replicas of each slot. A cluster with fewer nodes has one replica per node.
+  # Number of replicas of each slot with which a new or restored cluster begins. To change it later, use 'lethectl replicas set'. A cluster with fewer nodes has one replica per node.
   # Must be a whole number, from 1 to 7 replicas. Cannot be changed later.
   #replica_count: 3
   # Number of slots. Each channel belongs to one slot, and each slot is a Raft group.
@@ -143,10 +143,10 @@ cluster:
 
 # Records of deletes.
 delete_log:
-  # Minimum time to keep a record. If a replica has not applied it, it is kept longer.
+  # Time to keep a record. If a replica has not applied it, it is kept longer.
   # Must be a whole number, from 0 to 36500 days. Applied by a reload (SIGHUP).
   #retention_days: 30
-  # Maximum number of records per slot. The oldest are removed first; replicas that missed them need a full copy.
+  # Number of newest records that a slot keeps completely. Of older ones, only requested deletes stay, and replicas that missed one need a full copy.
   # Must be a whole number, from 1 to 1000000000 records. Applied by a reload (SIGHUP).
   #max_records: 1000000
 

@@ -6,10 +6,10 @@
  *   {"slot":n,"applied_index":..,"digest":"..","recomputed":"..","fits":true,...}   per slot in use
  *   {"slots":n,"fits":true}                 the last line
  *
- * If the node was killed, rows of its last 10 minutes can be missing until it has started again: it
- * applies them from the Raft log. A message says so. Replicas with the same applied index print the
- * same rows and digests, which tests compare. Exits with 1 if a stored digest differs from the one
- * recomputed from the rows. */
+ * If the node was killed, rows of its last 10 minutes can be missing until it has started again: it then applies
+ * them from the Raft log. The dump prints a notice in that case. Replicas with the same applied index print the same
+ * rows and digests, which tests compare. Exits with 1 if a stored digest differs from the one recomputed from the
+ * rows. */
 #include "base/utf8.h"
 #include "base/hash.h"
 #include "lethed.h"
@@ -25,7 +25,7 @@ struct dump {
     struct store *store; /* owned */
     struct msg *msg;     /* owned */
     struct buf line;
-    uint64_t slots_used, unapplied; /* unapplied: entries of the Raft log */
+    uint64_t slots_used, unapplied; /* unapplied: Raft log entries that are not applied yet */
     bool is_inconsistent;
 };
 
@@ -291,7 +291,7 @@ static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, stru
     buf_printf(line, ",\"fits\":%s", fits ? "true" : "false");
     put_u64(line, "messages", check.messages);
     put_u64(line, "channels", check.channels);
-    put_u64(line, "intervals", check.intervals);
+    put_u64(line, "deleted_ranges", check.deleted_ranges);
     put_u64(line, "delete_records", check.delete_records);
     put_u64(line, "dedup_rows", check.dedup_rows);
     put_u64(line, "floor", state.floor);
@@ -321,7 +321,7 @@ static enum err dump_all(struct dump *dump, const char *dir, bool with_rows, str
     store_options_init(&options);
     options.dir = dir;
     options.read_only = true;
-    options.cluster_id = NULL; /* any cluster and node */
+    options.cluster_id = NULL; /* accept the store of any cluster and node */
     options.node_id = 0;
     options.slot_count = 0;
     enum err err = store_open(&options, &dump->store, why);

@@ -7,7 +7,7 @@
 
 enum lethed_exit {
     LETHED_OK = 0,
-    LETHED_CANNOT_START = 1, /* or a subcommand failed */
+    LETHED_CANNOT_START = 1, /* the node could not start, or a subcommand failed */
     LETHED_BAD_CONFIG = 2,   /* wrong file, environment or flags; nothing was changed */
     LETHED_FATAL = 70        /* failed write, damaged data or hung stop: read the log before a restart */
 };
@@ -17,7 +17,7 @@ struct subcommand {
     const char *usage;        /* the text of --help, above the flags */
     const struct flag *flags; /* --help is added */
     size_t flags_count;
-    struct flag_words *words; /* NULL: it takes only flags */
+    struct flag_words *words; /* receives the arguments that are not flags; NULL: there must be none */
 };
 
 /* Parses the words after argv[0], the name of the subcommand. Returns false if it has printed the help or an error: the

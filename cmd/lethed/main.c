@@ -9,11 +9,13 @@
 #include "setup.h"
 #include "sys/failpoint.h"
 #include "sys/log.h"
+#include "sys/process.h"
 #include "sys/notify.h"
 #include "sys/signal.h"
 #include "sys/thread.h"
 
 #include <errno.h>
+#include <malloc.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -21,10 +23,27 @@
 
 enum { REPLIES_TIMEOUT_MS = 2000, REPEATS_MS = 1000, STOP_GRACE_MS = 15000 };
 
-/* Read by jemalloc. Freed memory is kept for up to a minute, so that the next memtable uses the pages of the last one.
- * Page faults are expensive in virtual machines (docs/performance.md). */
+/* The options of the allocator jemalloc, which reads this variable. Freed memory is kept for up to a minute, so that
+ * RocksDB's next memtable reuses the pages of the last one: page faults are expensive in virtual machines
+ * (docs/performance.md). */
 extern const char *malloc_conf;
 const char *malloc_conf = "narenas:4,dirty_decay_ms:60000";
+extern int mallctl(const char *name, void *old, size_t *old_len, void *value, size_t len) __attribute__((weak));
+
+/* With less than 1 GiB of memory, makes the allocator return freed memory at once; otherwise the kernel could kill
+ * the process for lack of memory. Call it before other threads start. */
+static void limit_allocator(void)
+{
+    enum { LITTLE_BYTES = 1 << 30, MAPPED_BYTES = 128 << 10 };
+    ssize_t decay_ms = 0;
+    if (process_get_limits("").memory_bytes >= LITTLE_BYTES)
+        return;
+    bool is_set = mallctl == NULL ? mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES) == 1 && mallopt(M_ARENA_MAX, 4) == 1
+                                  : mallctl("arenas.dirty_decay_ms", NULL, NULL, &decay_ms, sizeof(decay_ms)) == 0 &&
+                                        mallctl("arena.0.dirty_decay_ms", NULL, NULL, &decay_ms, sizeof(decay_ms)) == 0;
+    if (!is_set)
+        fprintf(stderr, "lethed: the allocator may keep freed memory\n");
+}
 
 /* ---- printing ---------------------------------------------------------------------------------- */
 
@@ -53,12 +72,12 @@ static int answer(const struct config *config, enum config_action action)
 
 /* ---- running ----------------------------------------------------------------------------------- */
 
-/* Replaces this process by a new one of the same program, as after a crash. The process id stays, so a service
- * manager does not notice. */
+/* Replaces this process with a new instance of the same program, which recovers as after a crash. The process id
+ * stays the same, so a service manager does not notice. */
 static void start_again(char **argv)
 {
     log_report_repeats(true);
-    execv("/proc/self/exe", argv); /* all files are opened with O_CLOEXEC */
+    execv("/proc/self/exe", argv); /* no descriptors leak: all files are opened with O_CLOEXEC */
     log_error("lethed", "cannot start again", "detail=%s", strerror(errno));
 }
 
@@ -96,14 +115,16 @@ static void wait_for_stop(struct signal_source *signals, struct running *running
     }
 }
 
-/* Ends the process if its stop takes too long. A thread that waits for a hung volume cannot be interrupted, and nothing
- * that it uses can be freed. For the data, such an exit is like a kill. */
+/* A watchdog that ends the process if the shutdown takes too long. A thread that waits for a hung disk cannot be
+ * interrupted, and nothing that it uses can be freed. For the data, such an exit is the same as a kill. */
 struct stop_limit {
     struct thread thread;
     struct mutex lock;
     struct cond stopped;
     bool has_stopped;
-    uint32_t seconds; /* left; they do not pass while the process is paused */
+    /* Remaining time. It is counted down, not compared with a clock, so that a pause of the process does not use it
+     * up. */
+    uint32_t seconds;
 };
 
 static void stop_limit_run(void *arg)
@@ -129,7 +150,7 @@ static void stop(struct running *running)
     if (thread_start(&limit.thread, "lethe-stop", stop_limit_run, &limit) != OK)
         log_warn("lethed", "cannot limit the time of the stop");
     http_stop(running->http, REPLIES_TIMEOUT_MS);
-    shown_free(running->shown);
+    config_view_free(running->config_view);
     node_stop(running->node, timeout_ms);
     mutex_lock(&limit.lock);
     limit.has_stopped = true;
@@ -147,7 +168,7 @@ static int run(int argc, char **argv, struct config *config)
     struct running running = {.argc = argc, .argv = argv, .config = config};
     struct why why = {0};
 
-    running.shown = shown_new(config, NULL);
+    running.config_view = config_view_new(config, NULL);
     setup_log(config);
     for (size_t i = 0; i < config->warnings.count; i++)
         log_warn("config", "suspicious configuration", "detail=%s", LOG_QUOTED(config->warnings.items[i]));
@@ -159,7 +180,7 @@ static int run(int argc, char **argv, struct config *config)
     if (err == OK && log_start_writer() != OK)
         err = why_set(&why, ERR_IO, "cannot start the thread of the log");
     if (err == OK && setup_check_files(config, &why) != OK)
-        err = ERR_BAD_CONFIG; /* before the data directory is opened */
+        err = ERR_BAD_CONFIG; /* report bad files before the data directory is opened */
     if (err == OK) {
         setup_members(config, members);
         const struct node_options node_options = setup_node(config, members);
@@ -168,7 +189,7 @@ static int run(int argc, char **argv, struct config *config)
     }
     if (err == OK) {
         struct http_options http_options = setup_http(config);
-        http_options.config = running.shown->values;
+        http_options.config = running.config_view->values;
         http_options.config_count = CONFIG_OPTIONS_COUNT;
         err = http_start(&http_options, running.node, &running.http, &why);
     }
@@ -197,8 +218,9 @@ int main(int argc, char **argv)
     enum config_action action = CONFIG_RUN;
     struct why why = {0};
     int code = LETHED_BAD_CONFIG;
-    (void)umask(077); /* tables and logs hold payloads */
+    (void)umask(077); /* the data files contain message payloads, so only this user may read them */
     failpoint_start();
+    limit_allocator();
     if (argc > 1 && strcmp(argv[1], "dump") == 0)
         return lethed_dump(argc - 1, argv + 1);
     if (argc > 1 && strcmp(argv[1], "restore") == 0)

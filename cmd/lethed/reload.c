@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks everything before it applies anything: the configuration, tokens and certificates. Then
- * node_tune, http_tune and log_set apply the new values; node.stop_timeout is read when the node
- * stops. */
+/* Implements reload.h. A reload validates the configuration, tokens and certificates before it applies any of them.
+ * Then node_tune, http_tune and log_set apply the new values; node.stop_timeout is read when the node stops. */
 #include "reload.h"
 
 #include "base/alloc.h"
@@ -22,27 +21,27 @@ static const char *text_of(const struct config *config, enum config_option optio
     return ret;
 }
 
-struct shown *shown_new(const struct config *config, const struct config *next)
+struct config_view *config_view_new(const struct config *config, const struct config *next)
 {
-    struct shown *shown = alloc_zero(sizeof(*shown));
-    arena_init(&shown->texts);
+    struct config_view *config_view = alloc_zero(sizeof(*config_view));
+    arena_init(&config_view->texts);
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         enum config_option option = (enum config_option)i;
         bool is_other = next != NULL && !config_is_reloadable(option) && !config_is_equal(config, next, option);
-        shown->values[i] =
+        config_view->values[i] =
             (struct http_config_value){.key = config_key(option),
-                                       .value = text_of(config, option, &shown->texts),
+                                       .value = text_of(config, option, &config_view->texts),
                                        .source = config_source_name(config->sources[i]),
                                        .is_reloadable = config_is_reloadable(option),
-                                       .after_restart = is_other ? text_of(next, option, &shown->texts) : NULL};
+                                       .after_restart = is_other ? text_of(next, option, &config_view->texts) : NULL};
     }
-    return shown;
+    return config_view;
 }
 
-void shown_free(struct shown *shown)
+void config_view_free(struct config_view *config_view)
 {
-    arena_done(&shown->texts);
-    free(shown);
+    arena_done(&config_view->texts);
+    free(config_view);
 }
 
 /* ---- logging ------------------------------------------------------------------------------------- */
@@ -71,11 +70,12 @@ static void log_changes(const struct config *before, const struct config *after,
 
 /* ---- tokens and certificates ---------------------------------------------------------------------- */
 
-/* stat follows symbolic links, so the stamp also changes if a link on the way to the file is replaced. */
+/* Mixes a file's inode, size and change time into stamp. stat follows symbolic links, so the stamp also changes if a
+ * link on the path to the file is replaced. */
 static uint64_t add_stamp(uint64_t stamp, const char *path)
 {
     struct stat status;
-    if (stat(path, &status) != 0) /* also if the option is empty */
+    if (stat(path, &status) != 0) /* the file is missing, or the option is not set */
         status = (struct stat){0};
     const uint64_t fields[] = {status.st_ino, (uint64_t)status.st_size, (uint64_t)status.st_ctim.tv_sec,
                                (uint64_t)status.st_ctim.tv_nsec};
@@ -114,7 +114,7 @@ void reload_watch_files(struct running *running)
     }
 }
 
-/* Returns an error while the set has changed, and the change cannot be used. */
+/* Polls one set of files, and loads it if it has changed. Returns an error while the changed files cannot be used. */
 static enum err follow_set(struct running *running, enum file_set set, struct why *why)
 {
     enum { CHANGES_MAX = 5 };
@@ -124,7 +124,8 @@ static enum err follow_set(struct running *running, enum file_set set, struct wh
     watch->seen = stamp;
     if (stamp == watch->in_use)
         return OK;
-    if (watch->changes == 0) /* not earlier: the first lines of a list of tokens are valid, too */
+    /* Load the files only if they are unchanged since the last poll: a half-written token file may look valid. */
+    if (watch->changes == 0)
         return take_set(running, set, why);
     bool has_failed = watch->reported != watch->in_use;
     return has_failed || watch->changes > CHANGES_MAX ? why_set(why, ERR_BUSY, "the files are still changing") : OK;
@@ -153,7 +154,8 @@ void reload_changed_files(struct running *running)
 
 /* ---- applying ------------------------------------------------------------------------------------- */
 
-/* take_set checks and applies in one step, so all sets are checked first. */
+/* Loads all sets of files. take_set applies a set immediately, so all are validated first, to avoid a partial
+ * reload. */
 static enum err take_files(struct running *running, struct why *why)
 {
     enum err err = setup_check_files(running->config, why);
@@ -177,10 +179,10 @@ static enum err take(struct running *running, struct why *why)
 
 static void show(struct running *running, const struct config *configured)
 {
-    struct shown *before = running->shown;
-    running->shown = shown_new(running->config, configured);
-    http_show_config(running->http, running->shown->values, CONFIG_OPTIONS_COUNT);
-    shown_free(before);
+    struct config_view *before = running->config_view;
+    running->config_view = config_view_new(running->config, configured);
+    http_show_config(running->http, running->config_view->values, CONFIG_OPTIONS_COUNT);
+    config_view_free(before);
 }
 
 void reload(struct running *running)
@@ -190,7 +192,8 @@ void reload(struct running *running)
     struct why why = {0};
     enum err err = config_load(running->argc, running->argv, environ, &fresh, &action, &why);
     if (err == OK) {
-        config_exchange_reloadable(running->config, &fresh); /* fresh now has the old values */
+        /* Swap the reloadable options. `fresh` then has their old values, for the rollback below. */
+        config_exchange_reloadable(running->config, &fresh);
         err = take(running, &why);
         if (err != OK)
             config_exchange_reloadable(running->config, &fresh);

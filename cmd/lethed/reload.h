@@ -8,8 +8,9 @@
 #include "http/http.h"
 #include "node/node.h"
 
-/* The reply to GET /v1/admin/config: current values, and those after a restart. No option is secret. */
-struct shown {
+/* The configuration as GET /v1/admin/config shows it: the current values, and those that a restart would apply. All
+ * options are shown, because none holds a secret. */
+struct config_view {
     struct http_config_value values[CONFIG_OPTIONS_COUNT];
     struct arena texts;
 };
@@ -17,34 +18,38 @@ struct shown {
 /* Files that are valid only together, and are read together. */
 enum file_set { FILES_TOKENS, FILES_HTTP_TLS, FILES_CLUSTER_TLS, FILE_SETS };
 
-/* Stamps of a set of files. A stamp changes when one of the files does. */
+/* Tracks changes of one set of files by its stamp, which is a hash of their inodes, sizes and change times. */
 struct watch {
-    uint64_t in_use, seen, reported; /* before they were last read; at the last look; at the last logged failure */
-    unsigned changes;                /* looks in a row that have found a new stamp */
+    /* in_use: the stamp of the files that are loaded. seen: the stamp at the last poll. reported: the stamp of the
+     * last files whose failure was logged, or else the same as in_use. */
+    uint64_t in_use, seen, reported;
+    unsigned changes; /* consecutive polls that have found a new stamp */
 };
 
 struct running {
     int argc;
     char **argv;
-    struct config *config; /* borrowed: the current one */
-    struct node *node;     /* borrowed */
-    struct http *http;     /* borrowed */
-    struct shown *shown;   /* owned */
+    struct config *config;           /* borrowed; the configuration in use */
+    struct node *node;               /* borrowed */
+    struct http *http;               /* borrowed */
+    struct config_view *config_view; /* owned */
     struct watch watches[FILE_SETS];
 };
 
-/* next: the configuration after a restart; NULL: the same. The caller owns the result. */
-struct shown *shown_new(const struct config *config, const struct config *next);
-void shown_free(struct shown *shown);
+/* Builds the values for GET /v1/admin/config. `next` is the configuration that a restart would apply, or NULL if it
+ * is the same. The caller frees the result with config_view_free. */
+struct config_view *config_view_new(const struct config *config, const struct config *next);
+void config_view_free(struct config_view *config_view);
 
 /* Applies all reloadable options, and logs which other options have changed. If the configuration or a
  * file that it names is invalid, nothing changes, and the error is logged. */
 void reload(struct running *running);
 
-/* Call it before the node first reads its tokens and certificates. */
+/* Records the stamps of the token and certificate files. Call it before the node first reads them. */
 void reload_watch_files(struct running *running);
-/* Call it every second. Reads the sets of files that have changed, but not since the previous call. An invalid set
- * changes nothing, is logged once, and is tried again at each call. Meanwhile an alarm is raised. The configuration is not read. */
+/* Polls the token and certificate files; call it every second. Loads each set of files that has changed and has then
+ * stayed the same since the previous call. If a set is invalid, the old one stays in use, the error is logged once,
+ * and an alarm is raised until a later call succeeds. The configuration file is not read. */
 void reload_changed_files(struct running *running);
 
 #endif

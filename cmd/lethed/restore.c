@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* lethed restore: the command line of src/restore. It says up to when the sources know deletes, and asks before it writes. */
+/* lethed restore: the command line of src/restore. It shows up to which time the sources contain deletes and
+ * messages, and asks for confirmation before it writes. */
 #include "lethed.h"
 #include "node/node.h"
 #include "restore/restore.h"
@@ -26,7 +27,7 @@ struct arguments {
 
 static volatile sig_atomic_t is_interrupted;
 
-/* Not a FLAG_LIST, because a path may contain commas. */
+/* Adds a source. --from is not a FLAG_LIST, because that splits at commas, which a path may contain. */
 static enum err add_path(const struct flag *flag, const char *text, struct why *why)
 {
     struct arguments *arguments = flag->target;
@@ -40,7 +41,8 @@ static enum err add_path(const struct flag *flag, const char *text, struct why *
     return OK;
 }
 
-/* As subcommand_parse. Words that are no flags are sources too, so that --from takes a list such as backups/x-*. */
+/* Parses the command line. The result and *ret_code are those of subcommand_parse. Arguments that are not flags are
+ * sources too, so that a shell pattern such as backups/x-* can follow --from. */
 static bool parse(int argc, char **argv, struct arguments *to, int *ret_code)
 {
     /* clang-format off */
@@ -80,13 +82,14 @@ static void on_signal(int number)
     is_interrupted = 1;
 }
 
-/* Lets the restore remove its files before the process ends. Without SA_RESTART, a signal also ends a read from a pipe. */
+/* Catches termination signals, so that the restore can remove its files before the process ends. SA_RESTART is not
+ * set, so a signal also interrupts a read from a pipe. */
 static void catch_signals(void)
 {
     const struct sigaction action = {.sa_handler = on_signal};
     (void)sigaction(SIGINT, &action, NULL);
     (void)sigaction(SIGTERM, &action, NULL);
-    if (signal(SIGHUP, SIG_IGN) != SIG_IGN) /* nohup has not disabled it */
+    if (signal(SIGHUP, SIG_IGN) != SIG_IGN) /* keep SIGHUP ignored under nohup */
         (void)sigaction(SIGHUP, &action, NULL);
     (void)signal(SIGPIPE, SIG_IGN);
 }
@@ -130,7 +133,7 @@ static void print_plan(const struct restore_plan *plan)
     (void)fflush(stdout);
 }
 
-/* Asks on the terminal, because standard input can be a source. */
+/* Asks for confirmation. If standard input is a source, the answer is read from /dev/tty. */
 static enum err confirm(const struct arguments *arguments, struct why *why)
 {
     char line[16] = "";
@@ -142,16 +145,18 @@ static enum err confirm(const struct arguments *arguments, struct why *why)
     if (terminal != stdin)
         (void)fclose(terminal);
     bool is_yes = has_line && (strcasecmp(line, "y\n") == 0 || strcasecmp(line, "yes\n") == 0);
-    return is_yes ? OK : why_set(why, ERR_CLOSED, "not confirmed");
+    return is_yes ? OK : why_set(why, ERR_INTERRUPTED, "not confirmed");
 }
 
 static void print_report(const struct arguments *arguments, const struct restore_target *target,
                          const struct restore_report *report)
 {
-    printf("Restored %" PRIu64 " messages in %" PRIu64 " channels into '%s'.\n", report->counts.messages,
-           report->counts.channels, arguments->data_dir);
+    printf("Restored %" PRIu64 " message%s in %" PRIu64 " channel%s into '%s'.\n", report->counts.messages,
+           report->counts.messages == 1 ? "" : "s", report->counts.channels, report->counts.channels == 1 ? "" : "s",
+           arguments->data_dir);
     if (report->counts.dropped > 0)
-        printf("Left out %" PRIu64 " messages that the journal knows as deleted or edited.\n", report->counts.dropped);
+        printf("Left out %" PRIu64 " message%s that the journal knows as deleted or edited.\n", report->counts.dropped,
+               report->counts.dropped == 1 ? "" : "s");
     if (report->spread.jobs_cancelled > 0)
         printf("%u jobs had not reached all slots of the sources, and are now cancelled: see 'lethectl job list', and "
                "repeat them.\n",
@@ -162,7 +167,8 @@ static void print_report(const struct arguments *arguments, const struct restore
            cluster_identity_text(&target->cluster).text, report->spread.seq_base);
 }
 
-/* Slots come from several nodes, whose times differ a little. */
+/* Whether deletes_ms or messages_ms of `a` is more than a second before the same field of `b`. The tolerance is
+ * needed because the slots of a snapshot come from several nodes. */
 static bool is_earlier(struct restore_times a, struct restore_times b)
 {
     enum { SKEW_MS = 1000 };

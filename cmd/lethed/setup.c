@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Implements setup.h: passes the configuration to the log, node and HTTP modules. */
 #include "setup.h"
 
 #include "http/http.h"
@@ -16,14 +17,14 @@ void setup_log(const struct config *config)
     enum log_format format = LOG_FORMAT_TEXT;
     bool is_known = log_level_parse(config->log_level, &level);
     is_known = log_format_parse(config->log_format, &format) && is_known;
-    assert(is_known); /* config has checked the values */
+    assert(is_known); /* config_load has validated the values */
     log_set(level, format);
     log_reset_modules();
     for (size_t i = 0; i < config->log_modules.count; i++) {
         char module[32] = "";
         const char *item = config->log_modules.items[i];
         const char *word = strchr(item, '=');
-        assert(word != NULL && (size_t)(word - item) < sizeof(module)); /* config has checked it */
+        assert(word != NULL && (size_t)(word - item) < sizeof(module)); /* config_load has validated the item */
         memcpy(module, item, (size_t)(word - item));
         is_known = log_level_parse(word + 1, &level);
         assert(is_known);
@@ -57,6 +58,8 @@ struct node_options setup_node(const struct config *config, const struct node_me
     struct node_options options;
     node_options_init(&options);
     CONFIG_TABLE(COPY, CONFIG_SKIP, CONFIG_SKIP)
+    options.buffer_bytes = config->buffer_bytes;
+    options.store_threads = config->store_threads;
     options.members = members;
     options.members_count = (uint32_t)config->members_count;
     snprintf(options.listen, sizeof(options.listen), "%s", config->members_count > 0 ? config->cluster_listen : "");

@@ -8,9 +8,9 @@
 #include "node/node.h"
 
 void setup_log(const struct config *config);
-/* members has NODE_MEMBERS_MAX elements. */
+/* Fills members, an array of NODE_MEMBERS_MAX elements, from cluster.members. */
 void setup_members(const struct config *config, struct node_member *members);
-/* Both borrow strings of config, and members. */
+/* The returned options borrow the strings of config, and the array members. */
 struct node_options setup_node(const struct config *config, const struct node_member *members);
 struct http_options setup_http(const struct config *config);
 /* Checks the tokens file and the certificates.

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the subcommands share. */
+/* Argument parsing and output that the subcommands dump, restore and token share. */
 #include "base/alloc.h"
 #include "lethed.h"
 

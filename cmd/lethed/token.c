@@ -16,7 +16,7 @@ struct token_options {
     bool from_stdin;
 };
 
-/* As subcommand_parse. */
+/* Parses the command line. The result and *ret_code are those of subcommand_parse. */
 static bool parse(int argc, char **argv, struct token_options *options, int *ret_code)
 {
     /* clang-format off */

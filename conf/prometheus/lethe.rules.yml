@@ -5,7 +5,7 @@
 #
 # While LetheNodeDown fires, other alerts that this node would cause are suppressed. If one Prometheus watches several
 # clusters, give the targets of each cluster a different label `cluster`.
-# runbook_url is a section of the operations guide, which the Debian package installs. It says what to do.
+# runbook_url is the alert's section of docs/reference/alerts.md, which the Debian package installs.
 # Tests: tests/prometheus, run by `make alerts-check`.
 groups:
   - name: lethe_availability
@@ -19,7 +19,7 @@ groups:
         annotations:
           summary: "Slots have no leader: their channels refuse writes"
           description: "Writes and linearizable reads fail with 503. A majority of the replicas of these slots is down or unreachable."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#slots-without-a-leader
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethenoleader
       - alert: LetheRequestsFail
         expr: >
           sum by (job, cluster, instance) (rate(lethe_http_requests_total{code="5xx",route!="readyz"}[1m]))
@@ -30,7 +30,7 @@ groups:
         annotations:
           summary: "More than 5 % of the requests to {{ $labels.instance }} fail"
           description: "lethe_http_errors_total has the error codes."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#requests-fail
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#letherequestsfail
       - alert: LetheNodeDown
         expr: up{job="lethe"} == 0
         for: 1m
@@ -38,14 +38,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is down"
           description: "Prometheus could not reach this node for a minute. Its slots remain available while a majority of their replicas is up."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#a-node-is-down
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethenodedown
       - alert: LetheNodeRestarts
         expr: changes(process_start_time_seconds{job="lethe"}[15m]) >= 3
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} started {{ $value }} times in 15 minutes"
           description: "The process exits and is restarted. Its log shows why it exited."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#a-node-restarts-again-and-again
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethenoderestarts
       - alert: LetheQuorumAtRisk
         expr: >
           lethe_slots_at_risk > 0
@@ -55,7 +55,7 @@ groups:
         annotations:
           summary: "{{ $value }} slots led by {{ $labels.instance }} would lose their majority if one more node fails"
           description: "All nodes are up, but some do not reach each other."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#quorum-at-risk
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethequorumatrisk
       - alert: LetheLeadersUnstable
         expr: >
           increase(lethe_leader_changes_total[15m]) > 4 * lethe_slots
@@ -67,7 +67,7 @@ groups:
         annotations:
           summary: "Leaders change frequently, as seen by {{ $labels.instance }}"
           description: "{{ $value | printf \"%.0f\" }} recent changes. Possible causes are slow disks, packet loss and an overloaded CPU."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#leaders-change-again-and-again
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#letheleadersunstable
 
   - name: lethe_replicas
     rules:
@@ -80,14 +80,14 @@ groups:
         annotations:
           summary: "Node {{ $labels.replica }} lags by {{ $value | printf \"%.0f\" }} entries in slot {{ $labels.slot }}"
           description: "The lag is the last log index of the leader minus the last one that the replica confirmed."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#a-replica-lags
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethereplicalagging
       - alert: LetheCatchupFails
         expr: increase(lethe_catchup_failed_total[15m]) > 3
         labels: {severity: warning}
         annotations:
           summary: "Replicas fail to catch up from {{ $labels.instance }}"
           description: "{{ $value | printf \"%.0f\" }} failures in 15 minutes. The replica stays out of date and does not serve reads."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#catch-up-fails-or-always-needs-a-full-copy
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethecatchupfails
       - alert: LetheFullSyncsRepeat
         expr: >
           increase(lethe_replica_full_sync_total[1h]) > 2 * lethe_slots
@@ -98,14 +98,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} receives full copies repeatedly"
           description: "{{ $value | printf \"%.0f\" }} recent full copies. A new node needs only one per slot."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#catch-up-fails-or-always-needs-a-full-copy
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethefullsyncsrepeat
       - alert: LetheReplicasUndecided
         expr: lethe_slots_undecided > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} slots refuse writes, because their replicas differ without a majority"
           description: "An operator must decide which replica is right."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#replicas-have-diverged
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethereplicasundecided
       - alert: LetheReplicaDiverged
         expr: >
           lethe_alarms{kind="diverged"} > 0
@@ -114,7 +114,7 @@ groups:
         annotations:
           summary: "A replica on {{ $labels.instance }} differed from the others"
           description: "It does not serve, and is replaced by a copy of the others. This alert ends when the alarm is cleared."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#replicas-have-diverged
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethereplicadiverged
       - alert: LetheReplicasUnchecked
         expr: >
           lethe_replicas_compared{result="unchecked"} > 0
@@ -124,7 +124,7 @@ groups:
         annotations:
           summary: "{{ $value }} replicas could not be compared with those on {{ $labels.instance }} for an hour"
           description: "They lag or do not answer. Differences would not be detected."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#a-replica-lags
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethereplicasunchecked
       - alert: LetheReplicaForgot
         expr: lethe_slots_amnesia > 0
         for: 10m
@@ -132,7 +132,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has lost acknowledged data of {{ $value }} slots"
           description: "It does not vote in these slots until it has received the data from the other nodes."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#a-replica-forgot-what-it-promised
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethereplicaforgot
 
   - name: lethe_deletes
     rules:
@@ -145,7 +145,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.replica }} has not applied a delete for {{ $value | humanizeDuration }}"
           description: "The deleted messages are still stored on that node."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#deletes-are-pending-on-a-replica
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethedeletespending
       - alert: LetheTooManyDeleteRecords
         expr: lethe_message_delete_records_count > 100000
         for: 1h
@@ -153,7 +153,7 @@ groups:
         annotations:
           summary: "Slot {{ $labels.slot }} on {{ $labels.instance }} has {{ $value | printf \"%.0f\" }} delete records"
           description: "Records are removed after delete_log.retention_days, if all replicas have applied them."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#too-many-delete-records
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethetoomanydeleterecords
 
   - name: lethe_storage
     rules:
@@ -164,7 +164,7 @@ groups:
         annotations:
           summary: "The disks are full: {{ $value }} slots refuse new messages with 507"
           description: "Reads and deletes continue. New messages are accepted again when there is enough free space."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#a-disk-is-full
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethediskfull
       - alert: LetheDiskNearlyFull
         expr: >
           (lethe_disk_free_bytes < 2 * lethe_disk_soft_free_bytes or lethe_disk_free_bytes < 0.1 * lethe_disk_total_bytes)
@@ -174,7 +174,7 @@ groups:
         annotations:
           summary: "{{ $value | humanize1024 }}B are free on the disk of {{ $labels.instance }}"
           description: "New messages are refused when the disks of a majority have less than storage.soft_free_bytes."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#a-disk-is-full
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethedisknearlyfull
       - alert: LetheDiskFillsUp
         expr: >
           predict_linear(lethe_disk_free_bytes[6h], 24 * 3600) < lethe_disk_soft_free_bytes
@@ -185,7 +185,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day"
           description: "This is a projection from the last six hours."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#a-disk-is-full
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethediskfillsup
       - alert: LetheFsyncSlow
         expr: >
           histogram_quantile(0.99, sum by (instance, le) (rate(lethe_fsync_seconds_bucket[5m]))) > 0.25
@@ -194,7 +194,7 @@ groups:
         annotations:
           summary: "Disk writes on {{ $labels.instance }} are slow: the 99th percentile is {{ $value | humanizeDuration }}"
           description: "All client writes wait for the disk. After a write that takes 1.5 s, the node gives up its leaderships."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#a-disk-is-slow
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethefsyncslow
       - alert: LetheWritesStall
         expr: >
           lethe_rocksdb_writes_stopped > 0
@@ -204,7 +204,7 @@ groups:
         annotations:
           summary: "RocksDB slows down or stops writes on {{ $labels.instance }}"
           description: "Compaction is slower than the incoming writes."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#a-disk-is-slow
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethewritesstall
       - alert: LetheLogTooLarge
         expr: lethe_raft_log_count > 1000000
         for: 5m
@@ -212,14 +212,14 @@ groups:
         annotations:
           summary: "The log of slot {{ $labels.slot }} on {{ $labels.instance }} has {{ $value | printf \"%.0f\" }} entries"
           description: "Log compaction is too slow, or a lagging replica prevents it."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#a-log-is-too-large
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethelogtoolarge
       - alert: LetheDataDamaged
         expr: lethe_alarms{kind="corrupt"} > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found damaged data on its disk"
           description: "It is repaired from other replicas, if they have it. This alert ends when the alarm is cleared."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#a-row-is-damaged
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethedatadamaged
       - alert: LetheSnapshotOld
         expr: time() - lethe_rocksdb_oldest_snapshot_timestamp_seconds > 7200
         for: 5m
@@ -227,7 +227,7 @@ groups:
         annotations:
           summary: "A snapshot on {{ $labels.instance }} has been open for more than two hours"
           description: "Deleted data stays on the disk until it is closed."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#an-old-snapshot-is-open
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethesnapshotold
       - alert: LetheWorkOverdue
         expr: max without (blocked_by) (lethe_background_overdue_seconds) > 0
         for: 1m
@@ -235,7 +235,7 @@ groups:
         annotations:
           summary: "Background work ({{ $labels.work }}) on {{ $labels.instance }} is {{ $value | humanizeDuration }} late"
           description: "lethectl status shows the slot, and what blocks the work."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#background-work-is-overdue
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#letheworkoverdue
 
   - name: lethe_machine
     rules:
@@ -245,14 +245,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has the data of another cluster than the nodes that call it"
           description: "It refuses writes. It may have started without its volume."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#a-node-belongs-to-another-cluster
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#letheothercluster
       - alert: LetheNodeReplaced
         expr: lethe_alarms{kind="node_replaced"} > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has lost its data directory, and has replaced itself"
           description: "The old volume may still have messages that were deleted since."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#a-node-has-replaced-itself
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethenodereplaced
       - alert: LetheClockWrong
         expr: lethe_alarms{kind="clock_wrong"} > 0
         for: 5m
@@ -260,7 +260,7 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from those of the other nodes"
           description: "The node uses the time of the others."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#clocks
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#letheclockwrong
       - alert: LetheWaitsForClocks
         expr: lethe_alarms{kind=~"clock_unconfirmed|clock_jumped"} > 0
         for: 5m
@@ -268,7 +268,7 @@ groups:
         annotations:
           summary: "Nothing expires on {{ $labels.instance }}: {{ $labels.kind }}"
           description: "'lethectl alarm list' says why, and what to do."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#clocks
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethewaitsforclocks
       - alert: LetheStaleCredentials
         expr: lethe_alarms{kind="stale_credentials"} > 0
         for: 2m
@@ -276,7 +276,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use its changed tokens or certificates"
           description: "The old ones stay in use, also those that were revoked. The node would not start again."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#changed-tokens-or-certificates-are-not-used
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethestalecredentials
       - alert: LetheCertificateEnds
         expr: lethe_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h
@@ -284,7 +284,7 @@ groups:
         annotations:
           summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "After that, clients or the other nodes refuse connections."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#a-certificate-ends
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethecertificateends
       - alert: LetheFewDescriptorsLeft
         expr: process_open_fds{job="lethe"} > 0.85 * process_max_fds
         for: 5m
@@ -292,4 +292,4 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} open file descriptors, close to the limit"
           description: "At the limit it cannot accept connections or open files."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#few-descriptors-are-left
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethefewdescriptorsleft

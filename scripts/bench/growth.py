@@ -12,9 +12,10 @@ channels  1,000, 100,000, 1,000,000: writes of 64 clients, and pages of 100 mess
 clients   1 to 1,024: writes
 payload   32 B to 1 MiB: writes of 16 clients
 
-Each part uses a new cluster on loopback. The results are medians of the rounds. Writes the tables
+Each part uses a new cluster on loopback. Each measurement begins when earlier writes are flushed and compacted.
+The results are medians of the rounds, with the lowest and the highest value. Writes the tables
 to docs/growth.md, the plots to docs/images, and all results to docs/growth.json; parts that are not run keep
-their stored results, so --only '' just writes the page. --quick takes about three minutes.
+their stored results, so --only '' just writes the page. --quick uses smaller stores and shorter runs.
 """
 import argparse
 import glob
@@ -40,15 +41,22 @@ def human(number):
     return f"{number:,}"
 
 
-def figures(got, what="requests_per_s"):
-    return {"per_s": got[what], **latency(got)}
+def settle(cluster):
+    cluster.flush()
+    cluster.settle_tables()
+
+
+def settled_rate(run, cluster, *flags):
+    settle(cluster)
+    got = cluster.load(*flags, "-d", f"{run.seconds}s", "--warmup", "1s")
+    return {"per_s": got["requests_per_s"], **latency(got)}
 
 
 def slots(run):
     for count in (1, 16, 64, 256):
         with Nodes(f"--cluster-slot-count={count}") as cluster:
-            got = figures(cluster.load("single", "-c", 64, "--channels", 256, "-d", f"{run.seconds}s", "--warmup", "1s"))
-            time.sleep(3)
+            got = settled_rate(run, cluster, "single", "-c", 64, "--channels", 256)
+            settle(cluster)
             before = sum(cluster.cpu_s())
             time.sleep(run.seconds)
             got["idle_percent"] = 100 * (sum(cluster.cpu_s()) - before) / run.seconds / 3
@@ -59,10 +67,8 @@ def channels(run):
     for count in (1000, 100000) if run.quick else (1000, 100000, 1000000):
         with Nodes() as cluster:
             cluster.load("batch", "-c", 16, "-b", 100, "--channels", count, "--prefix", "c", "-n", min(count, 20000))
-            got = figures(cluster.load("single", "-c", 64, "--channels", count, "--prefix", "c", "-d", f"{run.seconds}s",
-                               "--warmup", "1s"))
-            pages = figures(cluster.load("page", "-c", 64, "--channels", count, "--prefix", "c", "--preload", 0, "-d",
-                                 f"{run.seconds}s", "--warmup", "1s"))
+            got = settled_rate(run, cluster, "single", "-c", 64, "--channels", count, "--prefix", "c")
+            pages = settled_rate(run, cluster, "page", "-c", 64, "--channels", count, "--prefix", "c", "--preload", 0)
             got.update({f"page_{key}": value for key, value in pages.items()})
             got["memory_mib"] = cluster.largest_mib()
             yield count, got
@@ -121,9 +127,8 @@ def nodes(run):
         def total(name):
             return sum(cluster.metric(node, name) for node in cluster.nodes)
         cluster.chat("-c", 4, "-b", 1000, "-n", stored // 1000)
-        cluster.flush()
         for count in (3, 4, 6, 9):
-            cluster.settle_tables()
+            settle(cluster)
             cpu_before, copied_before = sum(cluster.cpu_s()), total("peer_received_bytes_total")
             add_nodes(cluster, count)
             cluster.settle_tables()
@@ -142,13 +147,13 @@ def nodes(run):
 def clients(run):
     with Nodes() as cluster:
         for count in (1, 4, 16, 64, 256, 1024):
-            yield count, figures(cluster.load("single", "-c", count, "-d", f"{run.seconds}s", "--warmup", "1s"))
+            yield count, settled_rate(run, cluster, "single", "-c", count)
 
 
 def payload(run):
     with Nodes() as cluster:
         for size in (32, 128, 1024, 16384, 131072, 1048576):
-            got = figures(cluster.load("single", "-c", 16, "-s", size, "-d", f"{run.seconds}s", "--warmup", "1s"))
+            got = settled_rate(run, cluster, "single", "-c", 16, "-s", size)
             got["mib_per_s"] = got["per_s"] * size / 2**20
             yield size, got
 
@@ -217,7 +222,7 @@ def sizing_lines(bytes_each):
              f"**This table is computed, not measured.** It takes {bytes_each:.0f} bytes for a message, as in the largest store above. That includes",
              "the rows for retries, which are removed after `dedup.window_hours`. It assumes three replicas, and nodes with 32 GiB of memory and",
              "2 TiB of SSD, half of which stays free for logs, compactions and the slots of a lost node. Copies run at their",
-             "[default rate](operations.md#rates). The last column is for three nodes and 64 slots, and names what the row above does not meet.", "",
+             "[default rate](reference/sizing.md#rates). The last column is for three nodes and 64 slots, and names what the row above does not meet.", "",
              "| messages | tables of one replica, GiB | nodes | tables of a node, GiB | hours to replace a node | `cluster.slot_count` | first limit |",
              "|--:|--:|--:|--:|--:|--:|---|"]
     before = 0
@@ -232,7 +237,7 @@ def sizing_lines(bytes_each):
         before = total
     return lines + [
         "", "Two limits depend on the traffic, and not on the size. A node needs the CPU time of the tables above. And sends cost more when",
-        "the active channels, or the hashes of one `dedup.window_hours`, outgrow [their cache](operations.md#memory).", "",
+        "the active channels, or the hashes of one `dedup.window_hours`, outgrow [their cache](reference/sizing.md#memory).", "",
         "### Choosing `cluster.slot_count`", "",
         "The number of slots cannot change later, so choose it for the largest size that you expect. Take the smallest power of two that gives:", "",
         "- at most 8 GiB of tables in a slot. A slot moves as a whole, and its copy must end within an hour. Two copies of this size at once take",
@@ -240,6 +245,14 @@ def sizing_lines(bytes_each):
         "- at least 8 slots for each node. A node leads whole slots, so with fewer the load is uneven.", "",
         "Do not take many more. Each slot has a Raft log of up to 64 MiB, and writes share less work, as the next table shows. More slots do not",
         "help a single busy channel: it always belongs to one slot.", ""]
+
+
+def with_spread(row, ends, key):
+    """A median, and the lowest and highest value of the rounds if they differ."""
+    def text(value):
+        return f"{value:,.0f}" if row[key] >= 100 or isinstance(row[key], int) else f"{value:,.2f}"
+    lowest, highest = map(text, ends.get(key, (row[key], row[key])))
+    return text(row[key]) + f" ({lowest} to {highest})" * (lowest != highest)
 
 
 def part_lines(name, part, images):
@@ -253,7 +266,7 @@ def part_lines(name, part, images):
              f"| {x_name} | " + " | ".join(NAMES[key] for key in keys) + " |" + " relative to the best |" * is_rate,
              "|---" * (len(keys) + 1 + is_rate) + "|"]
     for x, row in rows:
-        cells = [f"{row[key]:,.0f}" if row[key] >= 100 or isinstance(row[key], int) else f"{row[key]:,.2f}" for key in keys]
+        cells = [with_spread(row, part.get("spread", {}).get(str(x), {}), key) for key in keys]
         lines.append(f"| {human(x)} | {' | '.join(cells)} |" + f" {row[y_key] / best:.2f} |" * is_rate)
     return lines + [""]
 
@@ -265,7 +278,8 @@ def write_page(path, report):
              "This page shows how Lethe behaves with more messages, nodes, slots, channels and clients, and with larger payloads.",
              "`scripts/bench/growth.py` generates it, with all nodes and the load generator on one machine. The first two parts play",
              "[a chat](benchmarks.md#a-chat-compared-with-postgresql), and count CPU time and bytes. The parts from Slots on measure rates of",
-             "three nodes; their last column compares each row with the best one. Do not compare results of different machines.", ""]
+             "three nodes; their last column compares each row with the best one. Do not compare results of different machines.",
+             "A part with several rounds shows the median, and the lowest and highest value in parentheses.", ""]
     for name in PARTS:
         if name == "slots" and "messages" in report:
             lines += sizing_lines(report["messages"]["rows"][-1][1]["table_bytes"])
@@ -280,7 +294,7 @@ def main():
     parser.add_argument("--only", default=",".join(PARTS))
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--seconds", type=int)
-    parser.add_argument("--rounds", type=int, default=1)
+    parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--output", default=os.path.join(lib.ROOT, "docs", "growth.md"))
     options = parser.parse_args()
     options.seconds = options.seconds or (3 if options.quick else 8)
@@ -293,7 +307,11 @@ def main():
                 taken.setdefault(x, []).append(row)
                 print(f"{name:9} {human(x):>11}  " + "  ".join(f"{NAMES[k]} {v:,.2f}" for k, v in row.items()), flush=True)
         rows = [[x, {key: statistics.median(row[key] for row in every) for key in every[0]}] for x, every in taken.items()]
-        results[name] = {"machine": machine(), "seconds": options.seconds, "rounds": options.rounds, "quick": options.quick, "rows": rows}
+        spread = {str(x): {key: [end(row[key] for row in every) for end in (min, max)] for key in every[0]} for x, every in taken.items()}
+        for x, row in rows:
+            print(f"{name:9} {human(x):>11}  median: " + "  ".join(f"{NAMES[k]} {with_spread(row, spread[str(x)], k)}" for k in row))
+        results[name] = {"machine": machine(), "seconds": options.seconds, "rounds": options.rounds, "quick": options.quick, "rows": rows,
+                         "spread": spread}
     report = {}
     if os.path.exists(stored):
         with open(stored, encoding="utf8") as file:

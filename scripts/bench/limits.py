@@ -2,8 +2,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """bench-limits: measures overload, failover and other limits of three nodes on this machine.
 
-    scripts/bench/limits.py [overload] [greedy] [failover] [idle] [start] [deletes] [erasure] [purge] [users] [backlog] [memory]
-                            [slow-reads] [sync] [readers] [feed] [stalled] [expiry] [backup] [--quick] [--json FILE] [--store DIR]
+    scripts/bench/limits.py [overload] [greedy] [failover] [idle] [start] [deletes] [erasure] [purge] [users] [backlog] [blocks]
+                            [memory] [slow-reads] [restart] [sync] [readers] [nine] [feed] [stalled] [expiry] [backup]
+                            [--quick | --scale PART] [--json FILE] [--store DIR]
 
 overload   the maximum rate, then 0.9, 2 and 10 times that rate on a fixed schedule with clients that respect
            Retry-After, and 1,024 clients that do not: accepted and refused requests, latency, memory
@@ -17,11 +18,15 @@ purge      bytes that one node writes to erase a user who wrote in five rooms, i
 users      export and deletion of a million messages of one user in 10,000 channels, while others send 5,000 messages/s and
            one node is down
 backlog    CPU time for each job when 100 and 1,000 jobs for one user each begin at once, and whether they end in order
+blocks     CPU time of one node to delete and to erase an account, at first and when 10,000 are blocked
 memory     memory of the largest node, and bytes written to disk, for each kind of load of bench-compare
 slow-reads a chat of 100,000 rooms with 16 messages each, just after a restart, without and with 1 ms added to each pread: sends
            and old pages of 64 clients in all rooms, and the latency of one client in a busy room beside them
+restart    CPU time of a send to one of 100,000 channels in the first 10 s after a restart of all nodes, and when they have settled
 sync       CPU time of all nodes for a sync of 200 unchanged channels, and for 200 page reads that find nothing new
 readers    CPU time of a send at one node, without and beside 10,000 idle tails and syncs, and their memory
+nine       nine nodes: CPU time and reads between nodes for 10,000 idle waiting syncs, and the CPU time of a send and a page
+           compared with three nodes, at the same load for each node
 feed       how far a feed is behind when a chat at its full rate ends, and the CPU time that it adds
 stalled    memory and snapshots for 200 tails and feeds that are not read, and when their buffers are freed
 expiry     how late messages go: on an idle cluster (at most 5 s), and when 100,000 channels are due in one minute (at most
@@ -233,11 +238,11 @@ def sends_beside_deletes(report, scale):
              purges=min(metrics("purges_total")), oldest_s=max(ages))
 
 
-def fill(targets, gigabytes):
-    """Stores this many GB of random bytes, which the tables cannot compress."""
-    left = iter(range(round(gigabytes * 1e9 / 100 / 16383)))
+def fill(targets, gigabytes, stored=0, batch=100):
+    """Adds random bytes, which the tables cannot compress, until 1,000 rooms have this many GB. The rooms take turns."""
+    left = iter(range(*(round(size * 1e9 / batch / 16383) for size in (stored, gigabytes))))
     bodies = [json.dumps({"messages": [{"payload": base64.b64encode(os.urandom(16383)).decode(), "payload_encoding": "base64"}
-                                       for _ in range(100)]}).encode() for _ in range(3)]  # a block has one payload
+                                       for _ in range(batch)]}).encode() for _ in range(3)]  # a block has one payload
 
     def send(target, path, body):
         status, _, reply = target.get(path, 60, "POST", body, lib.JSON)
@@ -286,11 +291,12 @@ def purge(report, scale, sizes=(3, 9)):
             for room in range(5):
                 ask(node, f"/v1/channels/2/fill-{room * 199}/messages", {"payload": "hi", "from_uid": user}, timeout=60)
         for gigabytes in (size * scale for size in sizes):
+            step = (gigabytes - stored) / 10
             for _ in range(10):  # their messages are in all levels
                 write("ann")
                 write("bob")
-                fill([node], (gigabytes - stored) / 10)
-            stored = gigabytes
+                fill([node], stored + step, stored, max(1, round(100 * scale)))
+                stored += step
             # The first purge also moves the newest messages of others down, which RocksDB would do later anyway.
             for user, when in (("ann", "after sends"), ("bob", "after a purge")):
                 lib.wait_until(is_quiet, 900, "the compactions end", pause=0)
@@ -369,6 +375,36 @@ def backlog(report, scale):
             ends = [ask(target, f"/v1/jobs/{job}", timeout=60)["ended_at"] for job in jobs[::max(1, count // 20)]]
             show(report, f"backlog: {count:,} jobs", cpu_ms_per_job=costs[-1], times_the_first=costs[-1] / costs[0],
                  in_order=None not in ends and ends == sorted(ends))
+
+
+def blocks(report, scale):
+    count, numbers = round(10000 * scale), itertools.count()
+    with Nodes(count=1) as cluster:
+        node = cluster.node(1)
+
+        def begin(erases):
+            user = f"u{next(numbers)}"
+            ask(node, "/v1/channels/2/room/messages", {"payload": "hi", "from_uid": user}, timeout=60)
+            return ask(node, f"/v1/users/{user}/messages?block=1&erase={erases:d}", method="DELETE", timeout=60)["id"]
+
+        def wait(job, erases=False):
+            path = f"/v1/jobs/{job}" + "/certificate" * erases
+            lib.wait_until(lambda: node.ask("GET", path, timeout=60).status == 200 if erases
+                           else ask(node, path, timeout=60)["state"] == "done", 900, "the job ends", pause=0.5)
+
+        def cost_ms(erases, accounts=10):
+            wait(begin(True), True)  # so that no earlier work is left
+            cluster.settle_tables()
+            before = cluster.cpu_s()[0]
+            for _ in range(accounts):
+                wait(begin(erases), erases)
+            return 1000 * (cluster.cpu_s()[0] - before) / accounts
+        first_ms = [cost_ms(erases) for erases in (False, True)]
+        for done in range(0, count, 100):
+            wait([begin(False) for _ in range(min(100, count - done))][-1])
+        for erases, name in enumerate(("deleting", "erasing")):
+            ms = cost_ms(erases)
+            show(report, f"blocks: {name} an account, {count:,} blocked", cpu_ms=ms, the_first=first_ms[erases], ratio=ms / first_ms[erases])
 
 
 def memory(report, scale):
@@ -451,6 +487,33 @@ def slow_reads(report, scale, kept=None):
             show(report, f"slow-reads: {name}, slow / fast", **{key: got["slow"][key] / fast for key, fast in got["fast"].items()})
 
 
+def restart(report, scale):
+    """Both runs have the same number of sends, also on a machine that is too slow for the rate."""
+    rooms, sends = round(100000 * scale), round(30000 * scale)
+    chat = ("--uniform", "--channels", rooms)
+    with Nodes() as cluster:
+        def cost_us(stored):
+            before = sum(cluster.cpu_s())
+            cluster.chat(*chat, "--stored", stored, "-c", 64, "--rate", 3000, "-n", sends)
+            return 1e6 * (sum(cluster.cpu_s()) - before) / sends
+
+        def fill_all(stored):
+            cluster.chat(*chat, "--stored", stored, "-c", 4, "-b", 1000, "-n", 4 * rooms // 1000)
+            return stored + 4 * rooms
+        stored = fill_all(0)
+        for node in cluster.nodes:
+            node.terminate()
+        for node in cluster.nodes:
+            lib.equal(node.wait_end(120), 0, f"the exit code of node {node.id}")
+        cluster.start()
+        first_us = cost_us(stored)
+        stored = fill_all(stored + sends)
+        cluster.wait_spread()
+        cluster.settle_tables()
+        settled_us = cost_us(stored)
+        show(report, f"restart: {sends:,} sends to {rooms:,} channels", cpu_us=first_us, settled=settled_us, ratio=first_us / settled_us)
+
+
 def sync(report, scale):
     rounds, rooms = round(100 * scale), [{"channel_type": 2, "channel_id": f"room-{n}"} for n in range(200)]
     with Nodes() as cluster:
@@ -521,6 +584,56 @@ def readers(report, scale):
     show(report, "readers: 10,000 idle ones", per_s=round(statistics.mean(rates)), readers_at_the_end=min(left),
          cpu_us=statistics.mean(costs[True]),
          without=statistics.mean(costs[False]), ratio=sum(costs[True]) / sum(costs[False]), kib_per_reader=grown[0] * 1024 / 10000)
+
+
+def idle_syncs(report, cluster, count, seconds):
+    """Each sync waits for ten channels."""
+    def measure():
+        def totals():
+            return sum(cluster.cpu_s()), sum(cluster.metric(node, "reads_forwarded_total") for node in cluster.nodes)
+        before = totals()
+        time.sleep(seconds)
+        return [after - earlier for after, earlier in zip(totals(), before)]
+    rooms = [{"channel_type": 2, "channel_id": f"idle-{n}"} for n in range(1000)]
+    known = [{**room, "position": one["position"]}
+             for room, one in zip(rooms, ask(cluster.node(1), "/v1/channels:sync", {"channels": rooms}, 60)["channels"])]
+    without_s, _ = measure()
+    with contextlib.ExitStack() as stack:
+        def waiting():
+            return sum(cluster.metric(node, "http_readers") for node in cluster.nodes)
+
+        def add_some():
+            """In steps, because a node refuses too many first reads at once."""
+            missing = count - int(waiting())
+            for _ in range(min(missing, 200)):
+                n = next(numbers)
+                stack.enter_context(begin_request(cluster.nodes[n % len(cluster.nodes)], "/v1/channels:sync?wait=45s",
+                                                  {"channels": known[n % 100::100]}))
+            return missing <= 0
+        numbers = itertools.count()
+        lib.wait_until(add_some, 33, "the syncs wait", 0.1)
+        time.sleep(2)
+        with_s, reads = measure()
+        show(report, f"nine: {count:,} idle syncs", waiting_at_the_end=waiting(), reads_between_nodes=reads, cpu_s=with_s,
+             without=without_s, ratio=with_s / without_s)
+
+
+def nine(report, scale):
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    costs = {}
+    for count in (3, 9):
+        with Nodes(count=count) as cluster:
+            cluster.wait_spread()
+            if count == 9:
+                idle_syncs(report, cluster, round(10000 * scale), 10)
+            for kind, mix in (("send", "append=100"), ("page", "recent=100")):
+                before, requests = sum(cluster.cpu_s()), round(2500 * count * scale)
+                cluster.chat("--channels", 200, "--mix", mix, "--rate", 250 * count, "-n", requests,
+                             "--stored", requests if kind == "page" else 0)
+                costs[kind, count] = 1e6 * (sum(cluster.cpu_s()) - before) / requests
+    for kind in ("send", "page"):
+        show(report, f"nine: a {kind}, 250/s for each node", cpu_us=costs[kind, 9], three_nodes=costs[kind, 3],
+             ratio=costs[kind, 9] / costs[kind, 3])
 
 
 @contextlib.contextmanager
@@ -598,7 +711,7 @@ def lateness(node, kind, times, age_s, reason):
                    "the messages are gone", pause=5, ignore=lib.Failure)
     deleted, cursor = [], ""
     while cursor is not None:
-        page = ask(node, f"/v1/deletes?reason={reason}&limit=1000{cursor}", timeout=60)
+        page = ask(node, f"/v1/deletes?all=true&reason={reason}&limit=1000{cursor}", timeout=60)
         deleted += [one for one in page["deletes"] if one["channel_type"] == kind and one["deleted_count"]]
         cursor = page["next_cursor"] and "&cursor=" + page["next_cursor"]
     lib.equal(len(deleted), len(times), "deletes")
@@ -684,21 +797,22 @@ def backup(report, scale):
 
 
 PARTS = {"overload": overload, "greedy": greedy, "failover": failover, "idle": idle, "start": start, "deletes": deletes, "erasure": erasure, "purge": purge, "users": users,
-         "backlog": backlog, "memory": memory, "slow-reads": slow_reads, "sync": sync, "readers": readers, "feed": feed,
-         "stalled": stalled, "expiry": expiry, "backup": backup}
+         "backlog": backlog, "blocks": blocks, "memory": memory, "slow-reads": slow_reads, "restart": restart, "sync": sync,
+         "readers": readers, "nine": nine, "feed": feed, "stalled": stalled, "expiry": expiry, "backup": backup}
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("parts", nargs="*", choices=[*PARTS, []], help="default: all")
-    parser.add_argument("--quick", action="store_true", help="a tenth of the work")
+    parser.add_argument("--scale", type=float, default=1, help="this part of the work")
+    parser.add_argument("--quick", action="store_const", dest="scale", const=0.1, help="a tenth of the work")
     parser.add_argument("--json", help="write all results to this file")
     parser.add_argument("--store", help="slow-reads: keep the filled store in this folder, and use it again")
     options = parser.parse_args()
     PARTS["slow-reads"] = functools.partial(slow_reads, kept=options.store)
     report = {"machine": machine()}
     for part in options.parts or PARTS:
-        PARTS[part](report, 0.1 if options.quick else 1)
+        PARTS[part](report, options.scale)
     if options.json:
         with open(options.json, "w", encoding="utf8") as file:
             json.dump(report, file, indent=1)

@@ -1,11 +1,21 @@
 # SPDX-License-Identifier: Apache-2.0
 
-.PHONY: api-check client-check proxy-check
+.PHONY: api-check client-check clients-check proxy-check
 api-check: all ## test the HTTP API of a running lethed against api/openapi.yaml (T=name)
 	$(Q)$(RUN_SUITE).api.run $(T)
 
 client-check: $(BUILD)/bin/lethed ## generate Go clients from api/openapi.yaml, and use one; skipped without Go
 	$(Q)$(RUN_SUITE).client.run
 
-proxy-check: all ## test the nginx and HAProxy configurations of docs/proxies.md (T=nginx)
+clients-check: $(BUILD)/bin/lethed ## test the Python and the TypeScript client with three nodes
+	$(Q)$(RUN_SUITE).clients.run
+
+proxy-check: all ## test the nginx and HAProxy configurations of docs/guides/proxy.md (T=nginx)
 	$(Q)$(RUN_SUITE).proxies.run $(T)
+
+.PHONY: assistant assistant-check
+assistant: ## run the example assistant on localhost:8000; it needs a node (make run)
+	$(Q)scripts/client-python docs/examples/assistant/server.py
+
+assistant-check: $(BUILD)/bin/lethed ## test the example assistant in headless Chromium
+	$(Q)$(RUN_SUITE).clients.assistant

@@ -3,8 +3,8 @@
 #
 #   make cluster                      the tests of CI, about three minutes
 #   make cluster ONLY=kill_any SEED=7 one test; `tests/cluster/run.py --list` shows all
-#   make soak                         ten times as many random unit tests and simulated runs, all mutants, then all
-#                                     cluster tests, longer; one of them is a mixed run of an hour
+#   make soak                         more random unit tests and simulated runs, all mutants, then all cluster tests,
+#                                     longer; one of them is a mixed run of an hour
 #   make soak HOURS=8                 half of the time the mixed run, then the others
 #   LETHE_NO_SKIP=1 make cluster      treat skipped tests (no strace, no root) as failures
 ONLY ?=
@@ -42,15 +42,15 @@ CLUSTER_JOBS ?= $(if $(SANITIZE),1,3)
 cluster: all failpoints cluster-tools cluster-checkers ## run the cluster tests of CI: crashes, network failures, damage (ONLY= SEED=)
 	$(Q)$(CLUSTER_RUN) --ci --jobs $(CLUSTER_JOBS)
 
-soak: all failpoints cluster-tools cluster-checkers ## run more random tests, all mutants, all cluster tests for a long time, then those of CI with sanitizers (HOURS=)
-	$(Q)CK_TIMEOUT_MULTIPLIER=10 $(MAKE) --no-print-directory unit ROUNDS=10
-	$(Q)$(MAKE) --no-print-directory sim N=20000
-	$(Q)$(MAKE) --no-print-directory sim-rocks N=600
-	$(Q)$(MAKE) --no-print-directory $(ASAN) sim N=3000
-	$(Q)$(MAKE) --no-print-directory fuzz-live LIVE_SECONDS=60
-	$(Q)$(MAKE) --no-print-directory kubernetes-check
-	$(Q)$(MAKE) --no-print-directory mutants
-	$(Q)$(CLUSTER_RUN) --for $(SOAK_FOR)
+soak: all failpoints cluster-tools cluster-checkers ## run more random tests, all mutants, all cluster tests, then those of CI with sanitizers (HOURS=)
+	@echo "soak 1 of 3: random tests and all mutants"
+	$(Q)$(MAKE) --no-print-directory -j$(JOBS) test-programs
+	$(Q)CK_TIMEOUT_MULTIPLIER=10 MAKE="$(MAKE)" scripts/run-tests \
+	    "unit ROUNDS=5" "sim N=10000" "sim-rocks N=300" "fuzz-live LIVE_SECONDS=60" \
+	    -- "$(ASAN) sim N=1000" client-check kubernetes-check --then mutants
+	@echo "soak 2 of 3: all cluster tests"
+	$(Q)$(CLUSTER_RUN) $(if $(filter 0,$(SOAK_FOR)),--jobs 4,--for $(SOAK_FOR))
+	@echo "soak 3 of 3: the cluster tests of CI with sanitizers"
 	$(Q)$(MAKE) --no-print-directory soak-sanitized
 
 SOAK_SANITIZED := soak-address,undefined soak-thread

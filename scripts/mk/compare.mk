@@ -9,7 +9,10 @@ $(BUILD)/tools/slow-reads.so: tests/bench/slow_reads.c
 	$(say) CC $@
 	$(Q)$(CC) -std=gnu11 -D_GNU_SOURCE -O2 -U_FORTIFY_SOURCE -Wall -Wextra $(filter -Werror,$(WARN)) -fPIC -shared -o $@ $<
 
-.PHONY: bench-compare bench-limits bench-quick
+.PHONY: bench-aged bench-compare bench-limits bench-quick
+bench-aged: all ## compare requests in a channel after a million deletes with those in a new channel
+	$(Q)BUILD=$(BUILD) $(PYTHON) scripts/bench/aged.py $(ARGS)
+
 bench-limits: all $(BUILD)/tools/slow-reads.so ## measure overload, failover, slow reads and other limits (ARGS=slow-reads)
 	$(Q)BUILD=$(BUILD) $(PYTHON) scripts/bench/limits.py $(ARGS)
 

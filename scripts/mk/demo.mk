@@ -2,14 +2,15 @@
 # First steps.
 .PHONY: demo run
 
-demo: ## install dependencies, build, and demonstrate Lethe with real data (NODES=1: one node)
+demo: ## install what is missing, build, and show Lethe on three nodes with real data
 	$(Q)scripts/install-deps build
-	$(Q)$(MAKE) --no-print-directory -j $(JOBS) all
-	$(Q)BIN=$(BUILD)/bin scripts/demo
+	$(Q)scripts/progress "Building Lethe" $(words $(foreach module,$(MODULES),$(call sources,$(module)))) \
+	    $(MAKE) --no-print-directory -j $(JOBS) all
+	$(Q)BIN=$(BUILD)/bin scripts/demo $(BUILD)/history.ndjson
 
 .PHONY: demo-check
 demo-check: all $(if $(EMULATOR),$(PROGRAMS:%=$(BUILD)/emulated/%)) ## test the demonstration
-	$(Q)BIN=$(if $(EMULATOR),$(BUILD)/emulated,$(BUILD)/bin) scripts/demo
+	$(Q)BIN=$(if $(EMULATOR),$(BUILD)/emulated,$(BUILD)/bin) scripts/demo $(BUILD)/history.ndjson
 	@echo "1 passed, 0 failed"
 
 $(BUILD)/emulated/%: $(BUILD)/bin/%
@@ -18,7 +19,3 @@ $(BUILD)/emulated/%: $(BUILD)/bin/%
 
 run: all ## start a node on loopback, with its data in $(BUILD)/data
 	$(Q)exec $(BUILD)/bin/lethed --data-dir $(BUILD)/data
-
-.PHONY: config-file
-config-file: $(BUILD)/bin/lethed ## regenerate conf/lethe.yaml from src/config/options.h
-	$(Q)$< --print-config --annotated >conf/lethe.yaml

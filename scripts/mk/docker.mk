@@ -1,16 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 # The container image, and the tests of the tools for operators.
 #
-#   make docker BASE=lethe-base:trixie     without a registry; create the base with scripts/base-image
-BASE ?= debian:13-slim
+# BASE is an image of Debian 12 or 13. scripts/base-image provides lethe-base:SUITE, also without a registry.
+BASE ?= lethe-base:trixie
 TAG ?= lethe:$(VERSION)
+REVISION = $(shell git rev-parse --short HEAD 2>/dev/null)
 
 .PHONY: docker docker-check kubernetes-check ops-check
 docker: ## build the container image (BASE= TAG=)
+	$(if $(filter lethe-base:%,$(BASE)),$(Q)scripts/base-image $(BASE))
 	$(Q)docker build --build-arg BASE=$(BASE) --build-arg VERSION=$(VERSION) \
-	    --build-arg REVISION=$(shell git rev-parse --short HEAD 2>/dev/null) -t $(TAG) .
+	    --build-arg REVISION=$(REVISION) -t $(TAG) .
 
-docker-check: kubernetes-check ## test the container image, conf/compose and conf/kubernetes; skipped without a container engine
+docker-check: $(BUILD)/bin/lethe-bench kubernetes-check ## test the container image, conf/compose and conf/kubernetes; skipped without a container engine
 	$(Q)$(RUN_SUITE).docker.run
 
 kubernetes-check: ## decode conf/kubernetes with the types of Kubernetes; skipped without Go

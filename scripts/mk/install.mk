@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-# Installation, and the Debian package.
+# Installation, the Debian package, and releases.
 #
 #   make install                          below /usr/local; configuration in /etc/lethe
 #   make install PREFIX=/usr DESTDIR=dir  for packaging: below dir as if it were /
 #   make uninstall                        removes installed files, but not data and changed configuration
 #   make deb                              $(BUILD)/deb/lethe_VERSION_ARCHITECTURE.deb
+#   make release                          $(BUILD)/release: source archive, package, image and checksums
 SYSCONFDIR ?= /etc
 UNITDIR ?= $(PREFIX)/lib/systemd/system
 SYSUSERSDIR ?= $(PREFIX)/lib/sysusers.d
@@ -12,17 +13,19 @@ INSTALL_BIN = $(DESTDIR)$(PREFIX)/bin
 INSTALL_SHARE = $(DESTDIR)$(PREFIX)/share
 INSTALL_CONFIG = $(DESTDIR)$(SYSCONFDIR)/lethe/lethe.yaml
 
+INSTALL_PROGRAMS := lethed lethectl
 INSTALL_OPS := $(filter-out %.md,$(wildcard scripts/ops/*))
 INSTALL_EXAMPLES := $(wildcard docs/examples/*.py)
 INSTALL_DOCS := README.md ARCHITECTURE.md CHANGELOG.md LICENSE api/openapi.yaml $(filter-out docs/README.md,$(wildcard docs/*.md))
+INSTALL_PAGES := $(wildcard docs/guides/*.md docs/reference/*.md)
 INSTALL_MAN = $(foreach page,$(notdir $(MAN_PAGES)),man/man$(patsubst .%,%,$(suffix $(page)))/$(page))
 INSTALL_SAMPLES := conf/lethe.yaml conf/prometheus/lethe.rules.yml conf/prometheus/prometheus.yml conf/grafana/lethe.json
 
 .PHONY: install install-programs uninstall install-check
-install-programs: all
+install-programs: $(INSTALL_PROGRAMS:%=$(BUILD)/bin/%)
 	$(if $(FAILPOINTS),$(error a build with FAILPOINTS is for tests only))
 	install -d $(INSTALL_BIN)
-	install -m 755 $(PROGRAMS:%=$(BUILD)/bin/%) $(INSTALL_BIN)
+	install -m 755 $^ $(INSTALL_BIN)
 
 # The installed configuration sets only the data directory of the service: the defaults of later versions apply with an
 # upgrade. An existing one is not replaced.
@@ -41,7 +44,8 @@ install: install-programs man $(BUILD)/install/lethe.yaml ## install programs, m
 	install -m 755 scripts/convert-export scripts/make-certs $(INSTALL_SHARE)/lethe
 	install -D -m 755 -t $(INSTALL_SHARE)/lethe/ops $(INSTALL_OPS)
 	install -D -m 644 -t $(INSTALL_SHARE)/doc/lethe $(INSTALL_DOCS)
-	install -D -m 755 -t $(INSTALL_SHARE)/doc/lethe/examples $(INSTALL_EXAMPLES)
+	set -e; for page in $(INSTALL_PAGES:docs/%=%); do install -D -m 644 docs/$$page $(INSTALL_SHARE)/doc/lethe/$$page; done
+	install -D -m 644 -t $(INSTALL_SHARE)/doc/lethe/examples $(INSTALL_EXAMPLES)
 	install -D -m 644 conf/systemd/lethe.sysusers $(DESTDIR)$(SYSUSERSDIR)/lethe.conf
 	install -d $(DESTDIR)$(UNITDIR) $(dir $(INSTALL_CONFIG))
 	sed -e 's|/usr/local/|$(PREFIX)/|' -e 's|/etc/lethe/|$(SYSCONFDIR)/lethe/|' conf/systemd/lethed.service \
@@ -49,17 +53,17 @@ install: install-programs man $(BUILD)/install/lethe.yaml ## install programs, m
 	test -e $(INSTALL_CONFIG) || install -m 644 $(BUILD)/install/lethe.yaml $(INSTALL_CONFIG)
 
 uninstall: $(BUILD)/install/lethe.yaml ## remove installed files, but not data and changed configuration
-	rm -f $(PROGRAMS:%=$(INSTALL_BIN)/%) $(INSTALL_MAN:%=$(INSTALL_SHARE)/%) $(COMPLETIONS:%=$(INSTALL_SHARE)/%)
+	rm -f $(INSTALL_PROGRAMS:%=$(INSTALL_BIN)/%) $(INSTALL_MAN:%=$(INSTALL_SHARE)/%) $(COMPLETIONS:%=$(INSTALL_SHARE)/%)
 	rm -f $(foreach file,$(INSTALL_SAMPLES) convert-export make-certs,$(INSTALL_SHARE)/lethe/$(notdir $(file)))
 	rm -f $(foreach file,$(INSTALL_OPS),$(INSTALL_SHARE)/lethe/ops/$(notdir $(file)))
 	rm -f $(foreach file,$(INSTALL_DOCS),$(INSTALL_SHARE)/doc/lethe/$(notdir $(file)))
-	rm -f $(INSTALL_EXAMPLES:docs/%=$(INSTALL_SHARE)/doc/lethe/%)
+	rm -f $(patsubst docs/%,$(INSTALL_SHARE)/doc/lethe/%,$(INSTALL_EXAMPLES) $(INSTALL_PAGES))
 	rm -f $(DESTDIR)$(UNITDIR)/lethed.service $(DESTDIR)$(SYSUSERSDIR)/lethe.conf
 	if cmp -s $(BUILD)/install/lethe.yaml $(INSTALL_CONFIG); then rm -f $(INSTALL_CONFIG); fi
-	-rmdir $(INSTALL_SHARE)/lethe/ops $(INSTALL_SHARE)/lethe $(INSTALL_SHARE)/doc/lethe/examples $(INSTALL_SHARE)/doc/lethe
+	-rmdir $(INSTALL_SHARE)/lethe/ops $(INSTALL_SHARE)/lethe $(addprefix $(INSTALL_SHARE)/doc/lethe/,examples guides reference) $(INSTALL_SHARE)/doc/lethe
 	if [ -d $(dir $(INSTALL_CONFIG)) ]; then rmdir --ignore-fail-on-non-empty $(dir $(INSTALL_CONFIG)); fi
 
-install-check: all man ## test install and uninstall in an empty folder
+install-check: man ## test install and uninstall in an empty folder
 	$(Q)BUILD=$(BUILD) MAKE="$(MAKE)" tests/package/install.sh
 
 # ---- the same source with another version and a higher feature level, for testing upgrades; only files
@@ -90,26 +94,50 @@ $(foreach program,$(PROGRAMS),$(eval $(call next_rules,$(program))))
 next: $(NEXT_PROGRAMS) ## build the programs with another version, for testing upgrades (NEXT_VERSION= NEXT_FEATURE_LEVEL=)
 
 # ---- the Debian package -----------------------------------------------------------------------
-# $(call build_deb,VERSION,ENVIRONMENT): builds in a copy of the tree, with conf/debian as debian. The settings of this make
-# are not passed on.
+DEB_TREE = $(BUILD)/deb/lethe
+# $(call build_deb,VERSION,ENVIRONMENT): builds in the copy of the tree. The settings of this make are not passed on.
 define build_deb
-$(Q)scripts/install-deps build deb
-$(Q)rm -rf $(BUILD)/deb/lethe && mkdir -p $(BUILD)/deb/lethe
-$(Q)cp -R Makefile LICENSE *.md api cmd conf docs scripts src tests $(BUILD)/deb/lethe
-$(Q)cd $(BUILD)/deb/lethe && cp -R conf/debian debian && echo '$(1)' >VERSION && \
+$(Q)cd $(DEB_TREE) && rm -rf debian && cp -R conf/debian debian && echo '$(1)' >VERSION && \
     sed -i '1s/(.*)/($(subst -,~,$(1)))/' debian/changelog && \
     env -u MAKEFLAGS -u MAKELEVEL -u BUILD -u SANITIZE -u FAILPOINTS $(2) DEB_BUILD_OPTIONS="$${DEB_BUILD_OPTIONS:-nocheck terse}" \
-    dpkg-buildpackage --build=binary --no-sign
+    dpkg-buildpackage --build=binary --no-sign --no-pre-clean --check-builddeps
 endef
 
 .PHONY: deb deb-next deb-check
 deb: ## build the Debian package in $(BUILD)/deb, and check it with lintian
+	$(Q)scripts/install-deps build deb
+	$(Q)rm -rf $(BUILD)/deb && mkdir -p $(DEB_TREE)
+	$(Q)cp -R Makefile LICENSE *.md api cmd conf docs scripts src tests $(DEB_TREE)
 	$(call build_deb,$(VERSION))
-	$(Q)lintian --fail-on error $(BUILD)/deb/lethe_$(subst -,~,$(VERSION))_*.changes
+	$(Q)lintian --fail-on error $(BUILD)/deb/lethe_*.changes
 
-# The package of the next version, for tests.
+# The package of the next version, for tests. It uses the objects of `make deb` again.
 deb-next: deb
-	$(call build_deb,$(NEXT_VERSION),DEB_CPPFLAGS_APPEND=-DLETHE_FEATURE_LEVEL=$(NEXT_FEATURE_LEVEL))
+	$(Q)cd $(DEB_TREE) && touch $(NEXT_FILES)
+	$(call build_deb,$(NEXT_VERSION),BUILD=build FEATURE_LEVEL=$(NEXT_FEATURE_LEVEL))
 
-deb-check: deb-next ## test the Debian package with systemd in a container; skipped without a container engine
+deb-check: deb-next ## test the Debian package and the guides for operators in containers with systemd; skipped without a container engine
+	$(Q)MAKE="$(MAKE)" scripts/run-tests deb-service-check deb-guides-check
+
+# The two parts of deb-check, with the packages that exist.
+.PHONY: deb-service-check deb-guides-check
+deb-service-check:
 	$(Q)$(RUN_SUITE).package.run
+
+deb-guides-check:
+	$(Q)$(RUN_SUITE).package.guides
+
+# ---- a release: the package and the image are built from the archive, so they contain nothing that is not committed ----
+RELEASE = $(BUILD)/release
+RELEASE_TREE = $(BUILD)/release-tree
+
+.PHONY: release
+release: ## build the source archive, the package and the image of the last commit, with checksums, in $(BUILD)/release (BASE=)
+	$(Q)git diff --quiet HEAD || { echo "release: commit your changes first" >&2; exit 1; }
+	$(Q)rm -rf $(RELEASE) $(RELEASE_TREE) && mkdir -p $(RELEASE) $(RELEASE_TREE)
+	$(Q)git -c tar.umask=022 archive --prefix=lethe-$(VERSION)/ --output=$(RELEASE)/lethe-$(VERSION).tar.gz HEAD
+	$(Q)tar -xzf $(RELEASE)/lethe-$(VERSION).tar.gz -C $(RELEASE_TREE) --strip-components=1
+	$(Q)$(MAKE) --no-print-directory -C $(RELEASE_TREE) BUILD=build REVISION=$(REVISION) docker deb
+	$(Q)cp $(RELEASE_TREE)/build/deb/lethe_*.deb $(RELEASE)
+	$(Q)docker save --output $(RELEASE)/lethe-$(VERSION)-image.tar $(TAG) && gzip -n $(RELEASE)/*-image.tar
+	$(Q)cd $(RELEASE) && chmod 644 lethe* && sha256sum lethe* >SHA256SUMS && cat SHA256SUMS

@@ -1,16 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 # Manual pages, made from the programs' own tables, and completions.
-MAN_PAGES := $(BUILD)/man/lethectl.1 $(BUILD)/man/lethe-bench.1 $(BUILD)/man/lethed.8
+MAN_PAGES := $(BUILD)/man/lethectl.1 $(BUILD)/man/lethed.8
 
 $(BUILD)/man/lethectl.1: $(BUILD)/bin/lethectl
 	@mkdir -p $(@D)
 	$(say) MAN $@
 	$(Q)$(EMULATOR) $< help man >$@
-
-$(BUILD)/man/lethe-bench.1: $(BUILD)/bin/lethe-bench scripts/tools/help-to-man
-	@mkdir -p $(@D)
-	$(say) MAN $@
-	$(Q)$(EMULATOR) $< --help | scripts/tools/help-to-man lethe-bench 1 $(VERSION) "measure and verify a Lethe cluster" >$@
 
 $(BUILD)/man/lethed.8: $(BUILD)/bin/lethed scripts/tools/help-to-man
 	@mkdir -p $(@D)
@@ -24,5 +19,5 @@ COMPLETIONS := bash-completion/completions/lethectl zsh/site-functions/_lethectl
 .PHONY: man man-check
 man: $(MAN_PAGES) ## generate the manual pages, in $(BUILD)/man
 
-man-check: $(MAN_PAGES) ## test the manual pages, the shell completion and the syntax of flags
+man-check: all $(MAN_PAGES) ## test the manual pages, the shell completion and the syntax of flags
 	$(Q)BUILD=$(BUILD) tests/ops/man.sh

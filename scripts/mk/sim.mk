@@ -7,7 +7,7 @@ SIM_SHARED := language scenario simulate tally
 SIM_CORE := core_model core_disk core_checks core_backend core_expect
 SIM_NODE := node_sim node_witness node_clients node_checks node_expect \
             node_converge node_members node_versions node_audit node_damage node_restore node_purge node_users node_forget node_expiry \
-            node_time node_import node_rolling node_space node_volumes node_readers node_consumers node_edits node_progress node_backend
+            node_time node_import node_rolling node_space node_volumes node_readers node_waiters node_consumers node_edits node_progress node_backend
 sim_objs = $(patsubst %,$(PLAIN)/tests/sim/%.o,$(1))
 SIM_CORE_LIBS := $(call archives,raft base)
 SIM_NODE_LIBS := $(TEST_LIB) $(call archives,restore snapshot text node $(NEED_node))
@@ -50,7 +50,7 @@ sim-rocks: $(BUILD)/sim/sim-node ## run simulated clusters with RocksDB (SEED= N
 
 sim: sim-core sim-node sim-founding ## run simulated clusters (SEED= N=)
 
-# Runs without one safety rule of tests/mutants.txt: all, those of CI, or M="name name".
+# Runs without one safety rule of tests/mutants: all, those of CI, or M="name name".
 .PHONY: mutants mutants-quick
 mutants: ## test that a program without one safety rule fails a test (M= names)
 	$(Q)BUILD=$(BUILD) scripts/mutants $(M)

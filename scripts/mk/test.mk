@@ -21,7 +21,9 @@ check: ## two minutes: lint, unit, scenario, a short simulation
 	$(Q)MAKE="$(MAKE)" scripts/run-tests lint "unit -j$(JOBS)" "scenario" "sim N=50"
 
 # Built first, because several steps use it.
-.PHONY: test-programs
+.PHONY: test-programs sanitized-programs threaded-programs
+sanitized-programs: $(UNIT_MODULES:%=$(BUILD)/unit/%) $(addprefix $(BUILD)/sim/,scenario sim-core sim-node)
+threaded-programs: $(addprefix $(BUILD)/unit/,$(THREADED_MODULES) $(patsubst %/,%,$(dir $(THREADED_SUITES))))
 test-programs: all cluster-tools man $(UNIT_MODULES:%=$(BUILD)/unit/%) $(addprefix $(BUILD)/sim/,scenario sim-core sim-node)
 
 # The numbers are small, because more of the same finds little: `make soak` runs more. The unit tests run with
@@ -30,18 +32,18 @@ test: ## install the tools, and run the tests of CI; the last line is "N passed,
 	$(Q)scripts/install-deps build test
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) test-programs
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) failpoints
+	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(ASAN) sanitized-programs
+	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(TSAN) threaded-programs
 	$(Q)CK_TIMEOUT_MULTIPLIER=4 MAKE="$(MAKE)" scripts/run-tests \
-	    cluster "$(TSAN) -j$(JOBS) unit-threads ROUNDS=0.2" mutants-quick \
-	    -- alerts-check ui-check \
-	    -- ops-check api-check proxy-check "fuzz-live LIVE_SECONDS=6" guide-check client-check demo-check man-check \
-	    formats-check install-check valgrind \
+	    cluster "$(TSAN) -j$(JOBS) unit-threads ROUNDS=0.2" \
+	    -- alerts-check ui-check assistant-check clients-check guide-check demo-check \
+	    -- ops-check api-check proxy-check "fuzz-live LIVE_SECONDS=6" man-check formats-check install-check valgrind \
 	    --nice "$(ASAN) -j$(JOBS) unit ROUNDS=0.2" "$(ASAN) -j$(JOBS) fuzz-replay" \
-	    "$(ASAN) -j$(JOBS) scenario" "$(ASAN) -j$(JOBS) sim N=50" \
-	    --nice lint scenario "sim N=300" "sim-rocks N=20" \
+	    --nice lint "$(ASAN) scenario" "$(ASAN) sim N=50" "sim N=300" "sim-rocks N=20" mutants-quick \
 	    --then $(THEN)
 
-unit-threads: $(THREADED_MODULES:%=$(BUILD)/unit/%) | $(foreach suite,$(THREADED_SUITES),$(BUILD)/unit/$(patsubst %/,%,$(dir $(suite))))
-	$(Q)TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" scripts/run-programs $$((2 * $(JOBS))) $^
+unit-threads: threaded-programs
+	$(Q)TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" scripts/run-programs $$((2 * $(JOBS))) $(THREADED_MODULES:%=$(BUILD)/unit/%)
 	$(Q)for suite in $(THREADED_SUITES); do \
 	    T=$$suite TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" $(BUILD)/unit/$${suite%/*} || exit 1; \
 	done

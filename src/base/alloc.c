@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Wrappers of malloc, calloc and realloc that abort the process when memory runs out. */
 #include "base/alloc.h"
 
 #include <assert.h>

@@ -13,8 +13,8 @@ void *alloc_zero(size_t size);                /* zeroed */
 void *alloc_array(size_t count, size_t size); /* zeroed; aborts on overflow */
 /* Changes the size of an array; aborts on overflow. */
 void *alloc_resize(void *ptr, size_t count, size_t size);
-/* Makes room for one more element after the first count: doubles *capacity if necessary. Returns the array,
- * which may have moved. */
+/* Ensures that an array with `count` elements has capacity for one more, by doubling *capacity if necessary. Returns
+ * the array, which may have moved. */
 void *alloc_grow(void *array, uint32_t count, uint32_t *capacity, size_t size);
 char *alloc_string(const char *text);                 /* copy of a string */
 char *alloc_string_len(const char *text, size_t len); /* copy of len bytes, NUL added */

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* An arena allocates from a list of chunks by advancing an offset in the newest chunk, and frees all chunks
+ * together. */
 #include "base/arena.h"
 
 #include <stdlib.h>
@@ -8,7 +10,7 @@
 #include "base/check.h"
 
 struct arena_chunk {
-    struct arena_chunk *next; /* the previous one */
+    struct arena_chunk *next; /* the next older chunk */
     size_t used, capacity;
     _Alignas(16) uint8_t data[];
 };
@@ -44,14 +46,14 @@ void arena_clear(struct arena *arena)
     free_from(newest->next);
     newest->next = NULL;
     newest->used = 0;
-    /* Do not keep the memory of one very large request. */
+    /* Free an oversized chunk too, so that one very large request does not keep its memory. */
     if (newest->capacity > ARENA_CHUNK_MAX) {
         free(newest);
         arena->chunks = NULL;
     }
 }
 
-/* Doubles the chunk size up to ARENA_CHUNK_MAX. */
+/* Adds a chunk of at least `size` bytes. Each chunk is twice as large as the last, up to ARENA_CHUNK_MAX. */
 static void add_chunk(struct arena *arena, size_t size)
 {
     size_t capacity = ARENA_CHUNK_MIN;

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Reference counting for blobs, the immutable byte strings that threads share. */
 #include "base/blob.h"
 
 #include <stdlib.h>

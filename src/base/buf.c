@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The growing byte buffer and the bounds-checked reader on which all binary formats are built. */
 #include "base/buf.h"
 
 #include <endian.h>
@@ -70,11 +71,11 @@ void buf_printf(struct buf *buf, const char *format, ...)
     va_list again;
     va_copy(again, args);
     buf_reserve(buf, 64);
-    size_t room = buf->capacity - buf->len;
-    int len = vsnprintf((char *)buf->data + buf->len, room, format, args);
+    size_t space = buf->capacity - buf->len;
+    int len = vsnprintf((char *)buf->data + buf->len, space, format, args);
     va_end(args);
     assert(len >= 0);
-    if ((size_t)len >= room) {
+    if ((size_t)len >= space) {
         buf_reserve(buf, (size_t)len + 1);
         vsnprintf((char *)buf->data + buf->len, (size_t)len + 1, format, again);
     }

@@ -37,7 +37,7 @@ void buf_put_le32(struct buf *buf, uint32_t value);
 void buf_put_le64(struct buf *buf, uint64_t value);
 void buf_put_varint(struct buf *buf, uint64_t value);    /* LEB128, at most 10 bytes */
 void buf_put_block(struct buf *buf, struct bytes bytes); /* varint length, then the bytes */
-/* Overwrites four existing bytes (asserts). */
+/* Overwrites the four bytes at offset, which must exist. */
 void buf_set_le32(struct buf *buf, size_t offset, uint32_t value);
 
 /* Reads forward over borrowed bytes. A read past the end sets `failed`; it and all later reads return 0
@@ -56,7 +56,8 @@ uint32_t reader_le32(struct reader *reader);
 uint64_t reader_le64(struct reader *reader);
 uint16_t reader_be16(struct reader *reader);
 uint64_t reader_be64(struct reader *reader);
-/* Fails on encodings longer than necessary: each value has exactly one. */
+/* Reads a LEB128 number. Fails if the encoding is longer than necessary, so that each value has exactly one
+ * encoding. */
 uint64_t reader_varint(struct reader *reader);
 struct bytes reader_bytes(struct reader *reader, size_t len); /* borrowed from the input */
 struct bytes reader_block(struct reader *reader);             /* varint length, then the bytes */

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Validates channel names, and computes a channel's slot and hash. Stored data depends on the slot. */
 #include "base/channel.h"
 
 #include "base/crc.h"
@@ -9,11 +10,6 @@ uint32_t channel_slot(struct channel channel, uint32_t slot_count)
 {
     assert(slot_count > 0 && slot_count <= SLOTS_MAX);
     return crc32_ieee(channel.id) % slot_count;
-}
-
-uint32_t channel_short_hash(struct channel channel)
-{
-    return (uint32_t)(hash64_of(channel.id, channel.type) & UINT16_MAX);
 }
 
 uint64_t channel_hash(struct channel channel)

@@ -13,7 +13,7 @@ struct channel {
     struct bytes id; /* borrowed; channel_check says what it may be */
 };
 
-/* Slot of the channel: CRC-32 of its id modulo slot_count. The type does not count. */
+/* Returns the slot (shard) of a channel: the CRC-32 of its id modulo slot_count. The type has no effect. */
 uint32_t channel_slot(struct channel channel, uint32_t slot_count);
 /* Checks an id: 1 to 255 bytes of UTF-8 without control characters, and neither "." nor "..".
  * Errors: ERR_BAD_CHANNEL, with the reason in why */
@@ -23,21 +23,21 @@ static inline bool channel_is_equal(struct channel a, struct channel b)
     return a.type == b.type && bytes_is_equal(a.id, b.id);
 }
 
-/* Holds the rows of forgotten channels in a slot. channel_check refuses this id, so no client can name it. */
+/* To forget an empty channel is to remove it together with its name. Each slot stores what it must still know of
+ * such channels under this pseudo-channel. channel_check refuses its id, so no client can name it. */
 #define CHANNEL_FORGOTTEN ((struct channel){0, bytes_of(".", 1)})
-/* 16 bits of a hash of type and id: too few to tell the name. */
-uint32_t channel_short_hash(struct channel channel);
-/* 52 bits of a hash of type and id, never 0. For tables in memory. */
+/* Returns 52 bits of a hash of type and id, never 0. Use it only for tables in memory. */
 uint64_t channel_hash(struct channel channel);
 
-/* What a delete record has in place of the name of a forgotten channel. A feed names the channel by it. */
+/* Identifies a forgotten channel, whose name was removed. Delete records and the change feed have this in place of
+ * the name. */
 struct channel_trace {
     uint64_t number; /* row_channel.number: unique in the slot, and not derived from the name */
-    uint32_t hash;   /* channel_short_hash */
-    bool is_last;    /* this record removed the channel */
+    bool is_last;    /* this delete record is the one that removed the channel */
 };
 
-/* A message id is made of the slot (12 bits), the log index of the entry (40) and the position in the entry (11). */
+/* A message id is made of the slot (12 bits), the log index of the entry (40 bits) and the number of the message
+ * within the entry (11 bits). */
 enum { MESSAGE_ID_POSITION_BITS = 11, MESSAGE_ID_INDEX_BITS = 40, ENTRY_MESSAGES_MAX = 2048 };
 static inline uint64_t message_id_of(uint32_t slot, uint64_t log_index, uint32_t position)
 {

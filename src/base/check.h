@@ -13,28 +13,18 @@
 #define MUST_USE __attribute__((warn_unused_result))
 #define PRINTF_LIKE(fmt, args) __attribute__((format(printf, fmt, args)))
 
-/* The struct whose member ptr points to. */
+/* Returns the struct of this type that contains the member to which ptr points. */
 #define CONTAINER_OF(ptr, type, member) ((type *)(void *)((char *)(ptr) - offsetof(type, member)))
 
 #define ARRAY_LEN(a) (sizeof(a) / sizeof((a)[0]))
 
-/* They evaluate an argument twice. A library may have included those of <sys/param.h>. */
+/* MIN and MAX evaluate an argument twice. A library header may already have defined them through <sys/param.h>. */
 #ifndef MIN
 #define MIN(a, b) (((a) < (b)) ? (a) : (b))
 #define MAX(a, b) (((a) > (b)) ? (a) : (b))
 #endif
 
-/* Whether to ignore the safety rule `name`: true in a test build (`make failpoints`) that was started with
- * LETHE_MUTANT=name in its environment. Other builds contain no trace of it. The rules are in
- * tests/mutants.txt. Thread: any. */
-#ifdef LETHE_FAILPOINTS
-#define MUTANT(name) mutant_is(#name)
-int mutant_is(const char *name);
-#else
-#define MUTANT(name) 0
-#endif
-
-/* Converts a void * back to a struct with the member `unsigned magic`, and asserts its value. */
+/* Assigns the void pointer `from` to ret, and asserts that the struct's member `magic` equals type_magic. */
 #define CAST_OBJ(ret, from, type_magic)                                                                                \
     do {                                                                                                               \
         (ret) = (from);                                                                                                \

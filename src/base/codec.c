@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The codec functions for single values. Each one either writes or reads its value, as codec.h describes. */
 #include "base/codec.h"
 
 #include <string.h>
@@ -57,7 +58,7 @@ void codec_numbers(struct codec *codec, uint64_t *const *values, size_t count)
         codec_u64(codec, values[i], UINT64_MAX);
 }
 
-/* Fixed size: its bytes are random, and a varint would be longer. */
+/* A hash is stored as 16 fixed bytes, because varints of random numbers would be longer. */
 void codec_hash(struct codec *codec, struct hash128 *value)
 {
     if (!codec_is_reading(codec)) {
@@ -138,7 +139,6 @@ void codec_channel(struct codec *codec, struct channel *value, bool may_be_none)
 void codec_trace(struct codec *codec, struct channel_trace *value)
 {
     CODEC_NUMBERS(codec, &value->number);
-    codec_u32(codec, &value->hash, UINT16_MAX);
     codec_bool(codec, &value->is_last);
 }
 
@@ -151,7 +151,8 @@ void codec_count(struct codec *codec, uint32_t *count, uint32_t max)
     }
 }
 
-/* Each range is its distance from the end of the one before, and its length less one. */
+/* Each range is stored as two varints: the distance from the end of the previous range to its start, and end -
+ * start. */
 void codec_ranges(struct codec *codec, const struct range **ranges, uint32_t *count, uint32_t max)
 {
     codec_count(codec, count, max);

@@ -10,12 +10,12 @@
  *         codec_u32(codec, &point->y, POINT_MAX);
  *     }
  *
- * Reading trusts nothing. If bytes are missing or a value is above its limit, the codec fails: this value and
- * all later ones are 0 or empty. Call codec_is_done() once, after the last field. Memory is allocated only
- * for elements that can be in the bytes that are left.
+ * Reading trusts nothing. If bytes are missing or a value is above its limit, the codec fails: this value and all
+ * later ones are 0 or empty. Call codec_is_done() once, after the last field. An array is allocated only if the
+ * remaining input is long enough for its elements.
  *
- * Writing does not modify the value, so a const struct may be passed with a cast. Limits are for the
- * reader: the writer must keep to them. Not thread-safe. */
+ * Writing does not modify the value, so a const struct may be passed with a cast. Only reading checks the limits; a
+ * caller that writes must keep to them. Not thread-safe. */
 #ifndef BASE_CODEC_H
 #define BASE_CODEC_H
 
@@ -46,13 +46,13 @@ static inline bool codec_is_reading(const struct codec *codec)
     return codec->out == NULL;
 }
 
-/* Reading: all bytes were read and every value was valid. */
+/* After reading: whether all bytes were consumed and every value was valid. */
 static inline bool codec_is_done(const struct codec *codec)
 {
     return reader_is_done(&codec->in);
 }
 
-/* Reading fails unless is_valid. */
+/* Makes reading fail unless is_valid. Has no effect when writing. */
 static inline void codec_check(struct codec *codec, bool is_valid)
 {
     codec->in.failed |= codec_is_reading(codec) && !is_valid;
@@ -63,7 +63,7 @@ void codec_bool(struct codec *codec, bool *value);
 void codec_u16(struct codec *codec, uint16_t *value, uint16_t max);
 void codec_u32(struct codec *codec, uint32_t *value, uint32_t max);
 void codec_u64(struct codec *codec, uint64_t *value, uint64_t max);
-/* Numbers without a limit: CODEC_NUMBERS(codec, &page->first_seq, &page->last_seq). */
+/* Writes or reads uint64_t values that have no limit: CODEC_NUMBERS(codec, &page->first_seq, &page->last_seq). */
 #define CODEC_NUMBERS(codec, ...)                                                                                      \
     codec_numbers(codec, (uint64_t *const[]){__VA_ARGS__},                                                             \
                   sizeof((uint64_t *const[]){__VA_ARGS__}) / sizeof(uint64_t *))
@@ -71,17 +71,18 @@ void codec_numbers(struct codec *codec, uint64_t *const *values, size_t count);
 void codec_hash(struct codec *codec, struct hash128 *value);
 /* Exactly size bytes, without a length. */
 void codec_fixed(struct codec *codec, void *value, size_t size);
-/* Borrows from the input. */
+/* A byte string of at most max bytes, preceded by its length. Reading borrows it from the input. */
 void codec_block(struct codec *codec, struct bytes *value, size_t max);
 /* All bytes that are left, without a length. Borrows from the input. */
 void codec_rest(struct codec *codec, struct bytes *value);
 /* A string in an array of size bytes, with its NUL. A longer one, or one with a NUL inside, is refused. */
 void codec_string(struct codec *codec, char *value, size_t size);
-/* Travels as its slug. A slug that this build does not know is read as ERR_OUTCOME_UNKNOWN. */
+/* An error code, stored as its slug (base/err.h). An unknown slug is read as ERR_OUTCOME_UNKNOWN. */
 void codec_err(struct codec *codec, enum err *value);
-/* may_be_none: an empty id is accepted and means no channel. */
+/* The type and id of a channel. With may_be_none, an empty id is accepted and means no channel. */
 void codec_channel(struct codec *codec, struct channel *value, bool may_be_none);
-/* Only after a channel without an id. */
+/* What identifies a forgotten channel in place of its name. In a record, it follows the channel only if the
+ * channel's id is empty. */
 void codec_trace(struct codec *codec, struct channel_trace *value);
 /* Ascending ranges that do not overlap. */
 void codec_ranges(struct codec *codec, const struct range **ranges, uint32_t *count, uint32_t max);

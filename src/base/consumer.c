@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Validates, encodes and compares consumers, the named readers of the change feed (consumer.h). */
 #include "base/consumer.h"
 
 #include "base/utf8.h"
@@ -42,7 +43,7 @@ void consumer_fields(struct codec *codec, struct consumer *consumer)
 {
     codec_block(codec, &consumer->name, CONSUMER_NAME_MAX_BYTES);
     codec_block(codec, &consumer->owner, CONSUMER_OWNER_MAX_BYTES);
-    codec_u32(codec, &consumer->channel_types, UINT8_MAX + 1);
+    codec_u32(codec, &consumer->channel_type.encoded, TYPE_FILTER_ENCODED_MAX);
     codec_block(codec, &consumer->channel_prefix, CHANNEL_ID_MAX_BYTES);
     CODEC_NUMBERS(codec, &consumer->cluster);
     CODEC_ARRAY(codec, consumer->indexes, consumer->slots_count, SLOTS_MAX, index_fields);
@@ -65,23 +66,23 @@ void consumers_fields(struct codec *codec, struct consumers *consumers)
 
 struct selection consumer_filter(const struct consumer *consumer)
 {
-    return (struct selection){.channel_types = consumer->channel_types, .channel_prefix = consumer->channel_prefix};
+    return (struct selection){.channel_type = consumer->channel_type, .channel_prefix = consumer->channel_prefix};
 }
 
-enum err consumer_check_same(const struct consumer *stored, const struct consumer *stated)
+enum consumer_outcome consumer_check_same(const struct consumer *stored, const struct consumer *stated)
 {
-    if (stored->owner.len > 0 && stated->owner.len > 0 && !bytes_is_equal(stored->owner, stated->owner) &&
-        !MUTANT(consumer_any_owner))
-        return ERR_FORBIDDEN;
-    bool has_same_filter = stored->channel_types == stated->channel_types &&
+    if (stored->owner.len > 0 && stated->owner.len > 0 && !bytes_is_equal(stored->owner, stated->owner))
+        return CONSUMER_OTHER_OWNER;
+    bool has_same_filter = type_filter_get(stored->channel_type) == type_filter_get(stated->channel_type) &&
                            bytes_is_equal(stored->channel_prefix, stated->channel_prefix);
-    return has_same_filter || MUTANT(consumer_any_filter) ? OK : ERR_CONFLICT;
+    return has_same_filter ? CONSUMER_ACCEPTED : CONSUMER_OTHER_FILTER;
 }
 
 bool consumer_filter_meets(struct selection filter, const struct selection *selection)
 {
     struct bytes prefix = filter.channel_prefix;
-    if (filter.channel_types != 0 && selection->channel_types != 0 && filter.channel_types != selection->channel_types)
+    if (type_filter_is_set(filter.channel_type) &&
+        !type_filter_matches(selection->channel_type, (uint8_t)type_filter_get(filter.channel_type)))
         return false;
     if (selection->channel_id.len > 0)
         return bytes_has_prefix(selection->channel_id, prefix);
@@ -90,12 +91,12 @@ bool consumer_filter_meets(struct selection filter, const struct selection *sele
 
 uint64_t consumer_confirmed(const struct consumer *consumer, uint64_t cluster, uint32_t slot)
 {
-    bool is_of_cluster = consumer->cluster == cluster || MUTANT(restore_keeps_confirmed);
+    bool is_of_cluster = consumer->cluster == cluster;
     return is_of_cluster && slot < consumer->slots_count ? consumer->indexes[slot] : 0;
 }
 
-struct consumer_place consumer_place_in(const struct consumer *consumer, uint64_t cluster, uint32_t slot)
+struct consumer_position consumer_position_in(const struct consumer *consumer, uint64_t cluster, uint32_t slot)
 {
-    return (struct consumer_place){consumer->channel_types, consumer->channel_prefix,
-                                   consumer_confirmed(consumer, cluster, slot)};
+    return (struct consumer_position){consumer->channel_type, consumer->channel_prefix,
+                                      consumer_confirmed(consumer, cluster, slot)};
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A consumer is a named reader of the feed. Slot 0 stores its name, its filter and its cursor. Thread: any. */
+/* A consumer is a named reader of the change feed. Slot 0 stores its name, its filter and its cursor, so that the
+ * cluster can tell which deletes the consumer has confirmed. Thread: any. */
 #ifndef BASE_CONSUMER_H
 #define BASE_CONSUMER_H
 
@@ -8,23 +9,24 @@
 
 enum { CONSUMERS_MAX = 64, CONSUMER_NAME_MAX_BYTES = 64, CONSUMER_OWNER_MAX_BYTES = 64 };
 
-/* What a client states about a consumer. Strings are borrowed. */
+/* A consumer as a client's request describes it. Strings are borrowed. */
 struct consumer {
     struct bytes name;
-    struct bytes owner;          /* the name of the token that created it; empty: none was needed */
-    uint32_t channel_types;      /* its filter, as in struct selection */
-    struct bytes channel_prefix; /* likewise */
-    /* Its cursor: it has applied the entries of each slot of this cluster up to the slot's index. */
+    struct bytes owner;              /* name of the token that created the consumer; empty: no token was needed */
+    struct type_filter channel_type; /* filter: only channels of this type */
+    struct bytes channel_prefix;     /* filter: only channels whose ids have this prefix */
+    /* The cursor: in the cluster with the id `cluster`, the consumer has processed slot i up to the log index
+     * indexes[i]. */
     uint64_t cluster;
     const uint64_t *indexes;
-    uint32_t slots_count; /* of indexes; at most SLOTS_MAX. A later slot has the index 0 */
+    uint32_t slots_count; /* length of indexes, at most SLOTS_MAX; slots beyond it have the index 0 */
 };
 
 /* A consumer as slot 0 stores it. */
 struct consumer_state {
     struct consumer stated;
-    uint64_t since_index; /* of the entry with which it began: its creation, or its first cursor after a restore */
-    uint64_t created_ms;  /* the time of that entry */
+    uint64_t since_index; /* log index of the consumer's creation, or of its first cursor after a restore */
+    uint64_t created_ms;  /* time of the entry at since_index */
     uint64_t updated_ms;
 };
 
@@ -32,14 +34,27 @@ struct consumer_state {
 struct consumers {
     struct consumer_state *items; /* ascending by name */
     uint32_t count;
-    uint64_t run_after, run_last; /* the entries of slot 0 after run_after, through run_last, changed only consumers */
+    /* The latest unbroken sequence of log entries in slot 0 that changed only consumers: from run_after + 1 to
+     * run_last. Storing a cursor adds such an entry, which the consumer would then have to confirm in turn. To end
+     * that cycle, a consumer that has confirmed run_after counts as having confirmed run_last. */
+    uint64_t run_after, run_last;
 };
 
-/* What a slot must know of a consumer to find the deletes that it has not confirmed. */
-struct consumer_place {
-    uint32_t channel_types;
+/* A consumer's filter, and how far it has confirmed one slot. The slot needs these to find the deletes that the
+ * consumer has not confirmed. */
+struct consumer_position {
+    struct type_filter channel_type;
     struct bytes channel_prefix;
     uint64_t confirmed; /* log index; 0: nothing */
+};
+
+/* The result of a request to change a consumer. Every value but the first is a reason why nothing has changed. */
+enum consumer_outcome {
+    CONSUMER_ACCEPTED,
+    CONSUMER_OTHER_OWNER,  /* the consumer belongs to another token */
+    CONSUMER_OTHER_FILTER, /* the consumer exists with another filter */
+    CONSUMER_OTHER_CURSOR, /* the request's cursor does not continue the stored cursor */
+    CONSUMER_TOO_MANY,     /* the cluster, or the owner, has as many consumers as it may */
 };
 
 /* A name has 1 to 64 ASCII letters, digits, '-', '_' and '.', and begins with a letter or a digit.
@@ -47,21 +62,23 @@ struct consumer_place {
 MUST_USE enum err consumer_check_name(struct bytes name, struct why *why);
 /* Checks the name and the limits of the other fields. Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err consumer_check(const struct consumer *consumer, struct why *why);
-/* Reading fails unless the result passes consumer_check. */
+/* Write or read consumers (base/codec.h). Reading fails unless each consumer passes consumer_check. */
 void consumer_fields(struct codec *codec, struct consumer *consumer);
 void consumers_fields(struct codec *codec, struct consumers *consumers);
 
 struct selection consumer_filter(const struct consumer *consumer);
-/* Whether `stated` may change `stored`. Errors: ERR_CONFLICT  another filter; ERR_FORBIDDEN  another owner */
-MUST_USE enum err consumer_check_same(const struct consumer *stored, const struct consumer *stated);
-/* Whether a reader with this filter may have messages of the selection. Conditions that are withheld count as met. */
+/* Checks that the request `stated` has the owner and the filter of `stored`. An empty owner matches every owner. */
+MUST_USE enum consumer_outcome consumer_check_same(const struct consumer *stored, const struct consumer *stated);
+/* Whether some channel can match both a consumer's filter and a selection. A condition that selection_withhold has
+ * removed counts as matching. */
 bool consumer_filter_meets(struct selection filter, const struct selection *selection);
 /* Returns the log index up to which the consumer has confirmed a slot of the cluster; 0: nothing. A cursor of another
  * cluster confirms nothing. So a restore, which gives the cluster a new id, resets all consumers. */
 uint64_t consumer_confirmed(const struct consumer *consumer, uint64_t cluster, uint32_t slot);
-/* The result borrows from consumer. */
-struct consumer_place consumer_place_in(const struct consumer *consumer, uint64_t cluster, uint32_t slot);
-/* Since when a consumer has had a delete to confirm that was made at deleted_ms; 0 for 0, which means no delete. */
+/* Returns the consumer's filter and confirmed log index for one slot. The result borrows from consumer. */
+struct consumer_position consumer_position_in(const struct consumer *consumer, uint64_t cluster, uint32_t slot);
+/* Returns the time since which a delete made at deleted_ms has waited for the consumer's confirmation. That is never
+ * before the consumer was created. Returns 0 if deleted_ms is 0, which means that no delete is waiting. */
 static inline uint64_t consumer_pending_since(const struct consumer_state *state, uint64_t deleted_ms)
 {
     return deleted_ms == 0 ? 0 : MAX(deleted_ms, state->created_ms);

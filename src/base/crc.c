@@ -105,6 +105,6 @@ uint32_t crc32c(struct bytes bytes)
 
 uint32_t crc32_ieee(struct bytes bytes)
 {
-    /* data may be NULL if len is 0, which has a special meaning for zlib. */
+    /* bytes.data may be NULL when the length is 0, and zlib treats NULL as a request for the initial value. */
     return bytes.len == 0 ? 0 : (uint32_t)crc32_z(0, bytes.data, bytes.len);
 }

@@ -1,26 +1,29 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The origin of a delete: who asked for it, and why. It passes unchanged from the request to the delete record, and
- * from there to replies and certificates. A job passes it on to its deletes. Thread: any. */
+ * from there to replies and certificates. A job (a delete across many channels) gives its origin to each delete that
+ * it makes. Thread: any. */
 #ifndef BASE_DELETE_ORIGIN_H
 #define BASE_DELETE_ORIGIN_H
 
 #include "base/fields.h"
 
-enum { DELETE_TEXT_MAX_BYTES = 256 }; /* also of the id of a job */
+enum { DELETE_TEXT_MAX_BYTES = 256 }; /* limit of each text below, and of a job's id */
 
 /* The texts are in UTF-8. */
 struct delete_origin {
-    struct bytes request_id; /* or the id of the job that deleted; in the job itself: empty */
+    struct bytes request_id; /* id of the request or job that made the delete; empty in the origin that a job stores */
     struct bytes operator_name, reason;
     uint64_t
-        previous_index; /* a request that became several deletes: log index of the one before; 0: this is the first */
-    /* Not 0: an edit has deleted only the text of one message, which had this version */
+        /* If one request was split into several deletes: the log index of the previous one. 0 for the first. */
+        previous_index;
+    /* If this record describes an edit: the version of the message whose payload the edit replaced. Otherwise 0. */
     uint64_t replaced_version;
 };
 
 #define DELETE_OPERATOR_RETENTION "retention"
 
-/* A client can name any operator, but its requests have an id. */
+/* Whether a retention limit caused the delete. The operator name alone is not proof, since a client can give any
+ * name. But a client's delete always has a request id. */
 static inline bool delete_is_by_retention(const struct delete_origin *origin)
 {
     return origin->request_id.len == 0 &&
@@ -30,6 +33,12 @@ static inline bool delete_is_by_retention(const struct delete_origin *origin)
 static inline bool delete_is_edit(const struct delete_origin *origin)
 {
     return origin->replaced_version != 0;
+}
+
+/* Whether a client asked for the delete, directly or with a job. Expiries and edits are not requested deletes. */
+static inline bool delete_is_requested(const struct delete_origin *origin)
+{
+    return !delete_is_by_retention(origin) && !delete_is_edit(origin);
 }
 
 static inline struct fields delete_origin_fields(const struct delete_origin *origin)
@@ -44,14 +53,14 @@ static inline struct fields delete_origin_fields(const struct delete_origin *ori
     return (struct fields){table, ARRAY_LEN(table), (void *)origin};
 }
 
-/* The fields that are texts: all but the last two. */
+/* Returns the table of the text fields: request_id, operator and reason. */
 static inline struct fields delete_origin_texts(const struct delete_origin *origin)
 {
     struct fields all = delete_origin_fields(origin);
     return (struct fields){all.table, all.count - 2, all.record};
 }
 
-/* The fields that a client gives: all texts but the first. */
+/* Returns the table of the fields that a client supplies: operator and reason. */
 static inline struct fields delete_origin_given(const struct delete_origin *origin)
 {
     struct fields texts = delete_origin_texts(origin);

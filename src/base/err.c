@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Looks up the slug, sentence and kind of an error code in the table of err.h. */
 #include "base/err.h"
 
 #include <assert.h>

@@ -78,6 +78,7 @@
     X(LOCKED, "locked", BROKEN, "in use by another process")                                                           \
     X(IO, "io", BROKEN, "a system call failed")                                                                        \
     X(CLOSED, "closed", BROKEN, "the peer closed the connection")                                                      \
+    X(INTERRUPTED, "interrupted", BROKEN, "the caller stopped the operation before its end")                           \
     X(TIMEOUT, "timeout", BROKEN, "timed out")                                                                         \
     X(WOULD_WAIT, "would_wait", BROKEN, "the data is not in memory, and this thread must not wait for the disk")
 

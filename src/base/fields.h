@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A table that describes the members of a struct. The binary form, the limits, the copy and the hash
- * (store/rowhash.c) of such a record all follow from its table, so they cannot disagree. message.h is an example.
+/* A table (an array of struct field) describes the members of a struct. The struct's binary form, its limits, its
+ * copy and its hash (store/rowhash.c) are all derived from the table, so they cannot disagree. message.h has an
+ * example.
  *
- * The binary form is a varint with one bit for each field that is not empty or zero, and then those fields. So a
- * new row at the end of a table changes neither the bytes nor the hash of existing records. Thread: any. */
+ * The binary form is a varint with one bit for each field that is not empty or zero, and then those fields. So
+ * adding a field at the end of a table changes neither the bytes nor the hash of existing records. Thread: any. */
 #ifndef BASE_FIELDS_H
 #define BASE_FIELDS_H
 
@@ -11,7 +12,7 @@
 
 #include "base/codec.h"
 
-enum { FIELDS_MAX = 32 }; /* rows of a table */
+enum { FIELDS_MAX = 32 }; /* the most fields that a table can have */
 
 enum field_type {
     FIELD_BYTES,  /* struct bytes of at most max bytes */
@@ -25,18 +26,18 @@ struct field {
     size_t offset, size;
     uint64_t max;
 };
-/* The offset and the size of a member, for a row of a table. */
+/* The offset and the size of a member, for the initializer of a struct field. */
 #define FIELD_AT(record, member) offsetof(struct record, member), sizeof(((struct record *)0)->member)
 
-/* A record with its table. Both are borrowed. */
+/* A struct (the record), and the table that describes its members. Both are borrowed. */
 struct fields {
     const struct field *table;
     uint32_t count;
     void *record;
 };
 
-/* Every message passes through these functions. Inlined with a constant table, and with the loop unrolled, they
- * compile to the code that one would write for the struct. */
+/* These functions run for every message, so they must be fast. Inlined with a constant table and unrolled, they
+ * compile to the same code as functions written by hand for the struct. */
 #define FIELDS_INLINE static inline __attribute__((always_inline))
 #define FIELDS_EACH(i, fields) _Pragma("GCC unroll 32") for (uint32_t i = 0; i < (fields).count; i++)
 
@@ -60,7 +61,8 @@ FIELDS_INLINE struct bytes fields_content(struct fields fields, uint32_t i)
     return *fields_bytes(fields, i);
 }
 
-/* The value of a number, the length of bytes, or whether an array has a byte other than zero. */
+/* Returns a number for field i that is 0 only if the field is empty: the value of a FIELD_NUMBER, the length of a
+ * FIELD_BYTES, or 1 for a FIELD_ARRAY with a byte other than zero. */
 FIELDS_INLINE uint64_t fields_number(struct fields fields, uint32_t i)
 {
     const uint8_t *at = fields_member(fields, i);
@@ -92,7 +94,7 @@ FIELDS_INLINE size_t fields_len(struct fields fields)
     return ret;
 }
 
-/* Errors: ERR_BAD_PARAMETER  a field is above its limit */
+/* Checks each field against its limit. Errors: ERR_BAD_PARAMETER. */
 MUST_USE FIELDS_INLINE enum err fields_check(struct fields fields, struct why *why)
 {
     FIELDS_EACH (i, fields) {
@@ -105,7 +107,7 @@ MUST_USE FIELDS_INLINE enum err fields_check(struct fields fields, struct why *w
     return OK;
 }
 
-/* Writes or reads the record, as base/codec.h describes. Reading needs a record of zeros, and checks the limits. */
+/* Writes or reads the record, as base/codec.h describes. Reading requires a zeroed record, and checks the limits. */
 FIELDS_INLINE void fields_codec(struct codec *codec, struct fields fields)
 {
     uint32_t present = codec_is_reading(codec) ? 0 : fields_present(fields);
@@ -124,11 +126,11 @@ FIELDS_INLINE void fields_codec(struct codec *codec, struct fields fields)
             codec_u32(codec, fields_member(fields, i), (uint32_t)field->max);
         else
             codec_u64(codec, fields_member(fields, i), field->max);
-        codec_check(codec, fields_number(fields, i) != 0); /* a record has only one binary form */
+        codec_check(codec, fields_number(fields, i) != 0); /* a present field is not empty, so the encoding is unique */
     }
 }
 
-/* Copies what the record borrows into one allocation of arena, and points the record there. */
+/* Copies the record's byte strings into one allocation of arena, and points the record to the copies. */
 FIELDS_INLINE void fields_keep(struct arena *arena, struct fields fields)
 {
     uint8_t *at = arena_alloc(arena, fields_len(fields));

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Wrappers of the XXH3 hash functions of the xxHash library. */
 #include "base/hash.h"
 
 #include <stdio.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Hashes (XXH3 with a seed), and sums of them. Replicas compare the sum of the hashes of their rows: the
- * order does not matter, and a removed row is subtracted. This finds faults of software and hardware, but
- * does not protect against attackers. Thread: any. */
+/* Hashes (XXH3 with a seed), and sums of them. Replicas compare the sum of the hashes of their rows. With a sum, the
+ * order of the rows does not matter, and the hash of a removed row can be subtracted. This finds faults of software
+ * and hardware, but does not protect against attackers. Thread: any. */
 #ifndef BASE_HASH_H
 #define BASE_HASH_H
 
@@ -11,11 +11,11 @@ struct hash128 {
     uint64_t low, high;
 };
 
-/* key: a constant; stored hashes depend on it. */
+/* Hashes bytes, with key as the seed. Use a constant key, and never change it: stored hashes depend on it. */
 struct hash128 hash128_of(struct bytes bytes, uint64_t key);
 uint64_t hash64_of(struct bytes bytes, uint64_t key);
-/* For telling pairs apart. A number cannot serve as the key there: with keys that differ little, short strings that
- * differ little have the same hash64_of. */
+/* Hashes a number together with a byte string. Do not pass the number to hash64_of as its key instead: similar keys
+ * with similar short strings can give the same hash. */
 uint64_t hash64_of_pair(uint64_t number, struct bytes bytes);
 static inline struct hash128 hash128_add(struct hash128 a, struct hash128 b)
 {

@@ -6,7 +6,8 @@
 #include "base/alloc.h"
 #include "base/check.h"
 
-/* Places are 1-based, so the parent of place p is p / 2. Place p is nodes[p - 1]. */
+/* A binary min-heap in an array. Positions (`place`) are 1-based, so the parent of position p is p / 2, and its node
+ * is nodes[p - 1]. */
 
 void heap_init(struct heap *heap)
 {

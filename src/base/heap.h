@@ -9,8 +9,8 @@
 #include <stdint.h>
 
 struct heap_node {
-    uint64_t key, order; /* owned by the heap while the node is in it */
-    size_t place;        /* 1-based; 0: not in a heap */
+    uint64_t key, order; /* the deadline, and a counter that breaks ties; only the heap may change them */
+    size_t place;        /* 1-based position in the heap's array; 0: not in a heap */
 };
 
 struct heap {

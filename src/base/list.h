@@ -42,7 +42,7 @@ static inline struct list *list_first(const struct list *head)
     return head->next == head ? NULL : head->next;
 }
 
-/* for: each link of a list. The body may remove, move or free this one, but no other. */
+/* Loops over the links of a list. The body may remove, move or free the current item, but no other. */
 #define LIST_EACH(item, head)                                                                                          \
     for (struct list *item = (head)->next, *item##_next = item->next; item != (head);                                  \
          item = item##_next, item##_next = item->next)

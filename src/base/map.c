@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An array of entries, and a hash table of their numbers with open addressing and linear probing. A removed
- * entry stays in both, marked, until map_put rebuilds them. Entries hold keys of up to 16 bytes; longer keys
- * have memory of their own. */
+/* The hash map consists of an array of entries, and a table of entry numbers with open addressing and linear
+ * probing. A removed entry keeps its space in both until map_put rebuilds them. Keys of up to 16 bytes are stored in
+ * the entry; longer keys are allocated separately. */
 #include "base/map.h"
 
 #include <stdlib.h>

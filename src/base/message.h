@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The body of a message: what its sender gives. The log command, the stored row and the answer to a query all
- * contain this struct. Thread: any. */
+/* The body of a message: the fields that its sender supplies. The log command, the stored row and the answer to a
+ * query all contain this struct. Thread: any. */
 #ifndef BASE_MESSAGE_H
 #define BASE_MESSAGE_H
 
@@ -21,21 +21,24 @@ struct message_body {
     struct bytes payload; /* bytes, or compact UTF-8 JSON */
     struct bytes from_uid, client_msg_no, topic;
     uint8_t salt[MESSAGE_SALT_BYTES]; /* random, so that a hash reveals nothing about a deleted message */
-    uint8_t payload_encoding;         /* enum payload_encoding of the request, used in replies */
-    uint8_t header[3];                /* WuKongIM: no_persist, red_dot, sync_once */
+    uint8_t payload_encoding;         /* enum payload_encoding in which the payload was sent; replies use the same */
+    /* three flags from the API of WuKongIM, a chat server: no_persist, red_dot, sync_once */
+    uint8_t header[3];
     uint8_t setting;
-    uint32_t expire_s;  /* the ttl, from the timestamp on; 0: none */
-    uint32_t edits;     /* its version is one more */
+    uint32_t expire_s;  /* time to live, counted from the message's timestamp; 0: none */
+    uint32_t edits;     /* number of edits; the message's version is edits + 1 */
     uint64_t edited_ms; /* time of the last edit; 0: none */
 };
 
-/* The place of a message in the history that it is imported from. A channel keeps the highest one (msg/apply/original.c). */
-struct import_mark {
-    uint64_t time_ms; /* the latest time of the history up to this message; 0: none had a time */
-    uint64_t count;   /* of the messages since that time was reached, including this one; 0: there is no mark */
+/* An import position: where a message stands among the messages of its channel in the input of an import. A channel
+ * stores the highest one that it has imported, so that a repeated import skips the messages up to there
+ * (msg/apply/original.c). */
+struct import_position {
+    uint64_t time_ms; /* the highest timestamp of the channel up to this message; 0: no message had one */
+    uint64_t count;   /* messages since time_ms first appeared, including this one; 0: no position is set */
 };
 
-static inline bool import_mark_is_after(struct import_mark a, struct import_mark b)
+static inline bool import_position_is_after(struct import_position a, struct import_position b)
 {
     return a.time_ms != b.time_ms ? a.time_ms > b.time_ms : a.count > b.count;
 }
@@ -45,7 +48,7 @@ static inline uint64_t message_version(const struct message_body *body)
     return (uint64_t)body->edits + 1;
 }
 
-/* When the ttl of a message ends. It must have one. */
+/* Returns the time at which a message expires. body->expire_s must not be 0. */
 static inline uint64_t message_expires_ms(const struct message_body *body, uint64_t timestamp_ms)
 {
     return timestamp_ms + body->expire_s * UINT64_C(1000);

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Validates, orders and parses the names of nodes. */
 #include "base/name.h"
 
 #include <stdlib.h>
@@ -23,7 +24,8 @@ uint64_t name_number(const char *name)
 
 int name_compare(const char *a, const char *b)
 {
-    uint64_t left = name_number(a) - 1, right = name_number(b) - 1; /* no number: the highest */
+    /* name_number returns 0 for a name that is not a number. 0 - 1 wraps around, so such a name sorts last. */
+    uint64_t left = name_number(a) - 1, right = name_number(b) - 1;
     return left != right ? (left < right ? -1 : 1) : strcmp(a, b);
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The name of a node ('node.name'). It stays when the node gets another data directory, and with it another id.
- * Thread: any. */
+/* The name of a node (the option 'node.name'). A node that starts again with a new data directory gets a new id, but
+ * keeps its name. Thread: any. */
 #ifndef BASE_NAME_H
 #define BASE_NAME_H
 
@@ -11,9 +11,9 @@ enum { NAME_SIZE = 64 }; /* with the NUL; a label of a host name fits */
 #define NAME_RULE "1 to 63 letters, digits, '-' and '_'"
 
 bool name_is_valid(struct bytes name);
-/* The id from 1 to 65535 that the name spells; 0: it is not such a number. */
+/* Returns the value of a name that is a decimal number from 1 to 65535, or 0 for any other name. */
 uint64_t name_number(const char *name);
-/* Orders like strcmp, but numbers come first, by their value. */
+/* Compares like strcmp, except that names which are numbers (name_number) sort first, by value. */
 int name_compare(const char *a, const char *b);
 /* Splits "[NAME@]HOST:PORT". NAME defaults to the first label of HOST. *ret_address borrows from text, and is not checked.
  * Errors: ERR_BAD_PARAMETER  NAME is invalid, or is missing and HOST is an IP address */

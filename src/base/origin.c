@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* https://www.w3.org/TR/trace-context/ section 3.2: version "-" trace-id "-" parent-id "-" flags, in lower
- * case. Versions above 00 may append "-" and more; ff is invalid. */
+/* Validates request ids, and parses the `traceparent` header. Its format (https://www.w3.org/TR/trace-context/,
+ * section 3.2) is version "-" trace-id "-" parent-id "-" flags, in lower case. Versions above 00 may append "-" and
+ * more; version ff is invalid. */
 #include "base/origin.h"
 
 #include <string.h>
@@ -34,7 +35,7 @@ static bool is_hex(const uint8_t *at, size_t len)
     return true;
 }
 
-/* Hex digits, not all 0. */
+/* Whether the text is a valid trace-id or parent-id: lower-case hex digits that are not all 0. */
 static bool is_name(const uint8_t *at, size_t len)
 {
     bool has_bit = false;

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* A set of integers, kept as a sorted array of ranges that neither overlap nor touch. */
 #include "base/ranges.h"
 
 #include "base/alloc.h"
@@ -18,7 +19,7 @@ void ranges_done(struct ranges *ranges)
     ranges_init(ranges);
 }
 
-/* Number of the first interval with end >= value, or count. */
+/* Returns the position of the first range with end >= value, or count if there is none. */
 static size_t first_ending_from(const struct ranges *ranges, uint64_t value)
 {
     size_t low = 0, high = ranges->count;
@@ -32,7 +33,7 @@ static size_t first_ending_from(const struct ranges *ranges, uint64_t value)
     return low;
 }
 
-/* Replaces the old items from at on with one item. */
+/* Replaces `old` items, starting at position `at`, with one item. With old == 0 this inserts the item. */
 static void splice_one(struct ranges *ranges, size_t at, size_t old, struct range item)
 {
     if (old == 0 && ranges->count == ranges->capacity) {
@@ -49,7 +50,7 @@ static void splice_one(struct ranges *ranges, size_t at, size_t old, struct rang
 void ranges_add(struct ranges *ranges, uint64_t start, uint64_t end)
 {
     assert(start <= end);
-    /* Also joins intervals that end at start - 1 or begin at end + 1. */
+    /* The - 1 and + 1 also merge ranges that only touch the new one. */
     size_t at = first_ending_from(ranges, start == 0 ? 0 : start - 1);
     size_t after = at;
     struct range item = {start, end};

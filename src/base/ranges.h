@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A set of uint64, stored as intervals. Not thread-safe. */
+/* A set of uint64, stored as ranges. Not thread-safe. */
 #ifndef BASE_RANGES_H
 #define BASE_RANGES_H
 
@@ -9,14 +9,14 @@
 
 #include "base/check.h"
 
-/* Ranges of one delete. The same limit holds wherever a delete is carried: HTTP, log, record. */
+/* The most ranges that one delete can have. The limit is the same in HTTP requests, log entries and delete records. */
 enum { DELETE_RANGES_MAX = 10000 };
 
 struct range {
     uint64_t start, end; /* both inclusive; start <= end */
 };
 
-/* The number of values that are in both. */
+/* Returns the number of values that are in both ranges. */
 static inline uint64_t range_overlap(struct range a, struct range b)
 {
     uint64_t start = MAX(a.start, b.start), end = MIN(a.end, b.end);

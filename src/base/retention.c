@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Validates and encodes retention rules, and computes the limits that apply to a channel. */
 #include "base/retention.h"
 
 #include "base/consumer.h"
@@ -18,7 +19,7 @@ enum err retention_check_name(struct bytes name, struct why *why)
 
 struct selection retention_filter(const struct retention_rule *rule)
 {
-    return (struct selection){.channel_types = rule->channel_types, .channel_prefix = rule->channel_prefix};
+    return (struct selection){.channel_type = rule->channel_type, .channel_prefix = rule->channel_prefix};
 }
 
 enum err retention_check_rule(const struct retention_rule *rule, struct why *why)
@@ -52,7 +53,7 @@ void retention_rule_fields(struct codec *codec, struct retention_rule *rule)
 {
     struct retention *limits = &rule->limits;
     codec_block(codec, &rule->name, RULE_NAME_MAX_BYTES);
-    codec_u32(codec, &rule->channel_types, UINT8_MAX + 1);
+    codec_u32(codec, &rule->channel_type.encoded, TYPE_FILTER_ENCODED_MAX);
     codec_block(codec, &rule->channel_prefix, CHANNEL_ID_MAX_BYTES);
     CODEC_NUMBERS(codec, &limits->max_age_ms, &limits->max_messages, &limits->max_bytes, &limits->max_idle_ms);
     codec_check(codec, retention_check_rule(rule, NULL) == OK);
@@ -89,7 +90,7 @@ struct retention retention_of(const struct retention_rules *rules, struct channe
 {
     for (const struct retention_rule *rule = rules->items; rules->count > 0 && rule < rules->items + rules->count;
          rule++) {
-        if ((rule->channel_types != 0 && rule->channel_types != channel.type + 1u) ||
+        if (!type_filter_matches(rule->channel_type, channel.type) ||
             !bytes_has_prefix(channel.id, rule->channel_prefix))
             continue;
         lower(&own.max_age_ms, rule->limits.max_age_ms);

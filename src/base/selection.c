@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Validates and evaluates selections, the conditions that choose messages for a delete job, a count or an export. */
 #include "base/selection.h"
 
 #include <stdlib.h>
@@ -69,7 +70,7 @@ uint32_t selection_count_users(const struct selection *selection)
 
 bool selection_has_channel(const struct selection *selection, struct channel channel)
 {
-    return (selection->channel_types == 0 || selection->channel_types == channel.type + 1u) &&
+    return type_filter_matches(selection->channel_type, channel.type) &&
            (selection->channel_id.len == 0 || bytes_is_equal(channel.id, selection->channel_id)) &&
            bytes_has_prefix(channel.id, selection->channel_prefix);
 }
@@ -84,6 +85,6 @@ void selection_withhold(struct selection *selection)
 {
     withhold(selection, &selection->from_uid, SELECTION_FROM_UID);
     withhold(selection, &selection->channel_id, SELECTION_CHANNEL_ID);
-    if (selection->forget_channels) /* it may be the whole name of one of them */
+    if (selection->forget_channels) /* the prefix may be the whole name of a channel that the job forgets */
         withhold(selection, &selection->channel_prefix, SELECTION_CHANNEL_PREFIX);
 }

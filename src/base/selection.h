@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The messages that a job deletes, or that a query counts or exports: those that meet all conditions that are set.
- * Thread: any. */
+/* A selection (in the API: a selector) describes the messages that a delete job removes, or that a query counts or
+ * exports. A message is selected if it meets all conditions that are set. Thread: any. */
 #ifndef BASE_SELECTION_H
 #define BASE_SELECTION_H
 
@@ -8,23 +8,51 @@
 
 enum {
     SELECTION_USERS_MAX = 1000,
-    SELECTION_USERS_MAX_BYTES = 64 * 1024, /* of their names together */
+    SELECTION_USERS_MAX_BYTES = 64 * 1024, /* total length of the users' names */
     SELECTION_HASH_DIGITS = 64,
-    SELECTION_SEPARATOR = '\n' /* no name of a user has a control character */
+    SELECTION_SEPARATOR = '\n' /* separates names in from_uid; a name cannot contain a control character */
 };
 
-/* Conditions that are names. */
+/* The bits of selection.withheld, one for each condition that contains a name. */
 enum { SELECTION_FROM_UID = 1, SELECTION_CHANNEL_ID = 2, SELECTION_CHANNEL_PREFIX = 4, SELECTION_NAMES = 7 };
 
+/* Matches the channels of one type, or of all types. A zeroed filter matches all. Use the functions below. */
+struct type_filter {
+    uint32_t encoded; /* as all formats store the filter: 0 for all types, else the type plus 1 */
+};
+enum { CHANNEL_TYPE_ANY = -1, TYPE_FILTER_ENCODED_MAX = UINT8_MAX + 1 };
+
+/* type: 0 to 255, or CHANNEL_TYPE_ANY */
+static inline struct type_filter type_filter_of(int type)
+{
+    return (struct type_filter){(uint32_t)(type + 1)};
+}
+/* Returns the type, or CHANNEL_TYPE_ANY. */
+static inline int type_filter_get(struct type_filter filter)
+{
+    return (int)filter.encoded - 1;
+}
+static inline bool type_filter_is_set(struct type_filter filter)
+{
+    return type_filter_get(filter) != CHANNEL_TYPE_ANY;
+}
+static inline bool type_filter_matches(struct type_filter filter, uint8_t type)
+{
+    return !type_filter_is_set(filter) || type_filter_get(filter) == type;
+}
+
 struct selection {
-    struct bytes from_uid;  /* only messages of these users: their names, ascending, with separators between them */
-    uint64_t before_ms;     /* only messages from before this time; 0: all */
-    uint32_t channel_types; /* only channels of this type, plus 1; 0: all */
-    struct bytes channel_prefix; /* only channels whose ids begin so */
-    struct bytes channel_id;     /* only channels with this id; not together with channel_prefix */
-    bool forget_channels;        /* a job also removes the channels and their names */
-    uint8_t withheld;            /* conditions that selection_withhold has removed. With one, it must not select */
-    struct bytes names_hash;     /* of a job: from certificate_hash_names. It stays when the names are withheld */
+    struct bytes from_uid; /* only messages of these users: their names, ascending, with separators between them */
+    uint64_t before_ms;    /* only messages from before this time; 0: all */
+    struct type_filter channel_type; /* only channels of this type */
+    struct bytes channel_prefix;     /* only channels whose ids have this prefix */
+    struct bytes channel_id;         /* only channels with this id; not together with channel_prefix */
+    bool forget_channels;            /* a job also removes the channels and their names */
+    /* The conditions that selection_withhold has removed, as SELECTION_* bits. If any bit is set, the selection
+     * would match too much, and must not be used to select messages. */
+    uint8_t withheld;
+    /* for a job: a salted hash of the names (certificate_hash_names); selection_withhold keeps it */
+    struct bytes names_hash;
 };
 
 static inline struct fields selection_fields(const struct selection *selection)
@@ -32,7 +60,7 @@ static inline struct fields selection_fields(const struct selection *selection)
     static const struct field table[] = {
         {"from_uid", FIELD_BYTES, FIELD_AT(selection, from_uid), SELECTION_USERS_MAX_BYTES},
         {"before", FIELD_NUMBER, FIELD_AT(selection, before_ms), UINT64_MAX},
-        {"channel_types", FIELD_NUMBER, FIELD_AT(selection, channel_types), UINT8_MAX + 1},
+        {"channel_types", FIELD_NUMBER, FIELD_AT(selection, channel_type.encoded), TYPE_FILTER_ENCODED_MAX},
         {"channel_prefix", FIELD_BYTES, FIELD_AT(selection, channel_prefix), CHANNEL_ID_MAX_BYTES},
         {"channel_id", FIELD_BYTES, FIELD_AT(selection, channel_id), CHANNEL_ID_MAX_BYTES},
         {"forget_channels", FIELD_NUMBER, FIELD_AT(selection, forget_channels), 1},
@@ -44,18 +72,21 @@ static inline struct fields selection_fields(const struct selection *selection)
 
 /* Checks the limits, the form of from_uid, and that nothing is withheld. Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err selection_check(const struct selection *selection, struct why *why);
-/* Makes a from_uid of at least one name, in arena. Sorts names, and leaves out repeated ones. */
+/* Builds a from_uid value in arena from one or more names. Sorts the array `names`, and leaves out duplicates. */
 struct bytes selection_join_users(struct bytes *names, uint32_t count, struct arena *arena);
-/* Takes the first name from *users, which begins as a copy of from_uid. Returns false if there is none. */
+/* Iterates over the names in from_uid: removes the first name from *users, which starts as a copy of from_uid.
+ * Returns false if no name is left. */
 bool selection_next_user(struct bytes *users, struct bytes *ret_name);
 uint32_t selection_count_users(const struct selection *selection);
 bool selection_has_channel(const struct selection *selection, struct channel channel);
-/* Selects one channel. Without an id, which a forgotten one lacks, it selects all of the type. */
+/* Returns the selection of one channel. If the id is empty, as for a forgotten channel, it selects all channels of
+ * the type. */
 static inline struct selection selection_of_channel(struct channel channel)
 {
-    return (struct selection){.channel_types = channel.type + 1u, .channel_id = channel.id};
+    return (struct selection){.channel_type = type_filter_of(channel.type), .channel_id = channel.id};
 }
-/* Removes what an ended job must not keep: the users, the id of the channel, and the prefix of forgotten channels. */
+/* Removes the names that a finished job must not keep, because they can be personal data: the users, the channel id,
+ * and with forget_channels the channel prefix. Records them in `withheld`. */
 void selection_withhold(struct selection *selection);
 
 #endif

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Validates and repairs UTF-8, and escapes characters that are unsafe on a terminal. */
 #include "base/utf8.h"
 
 #include <string.h>

@@ -12,12 +12,13 @@ bool utf8_is_valid(struct bytes bytes);
 void utf8_repair(uint8_t *data, size_t len);
 /* True if bytes are valid UTF-8 and contain a C0 or C1 control character or DEL. */
 bool utf8_has_control(struct bytes bytes);
-/* Returns the length of the character at the start of text, which must not be empty, or 1 for an invalid byte. *ret_unsafe: its
- * code point if it is a control character or changes the direction of text, U+FFFD for an invalid byte, else UTF8_SAFE. */
+/* Returns the length of the character at the start of text, which must not be empty, or 1 for an invalid byte.
+ * *ret_unsafe says whether the character is unsafe on a terminal. It is the code point for a control character or
+ * one that changes the direction of text, U+FFFD for an invalid byte, and otherwise UTF8_SAFE. */
 #define UTF8_SAFE UINT32_MAX
 size_t utf8_next(struct bytes text, uint32_t *ret_unsafe);
-/* Appends text for a terminal: unsafe characters other than line ends and tabs become escapes such as \u202e. JSON keeps its
- * meaning. */
+/* Appends text for display on a terminal. Unsafe characters (see utf8_next) other than line ends and tabs become
+ * escapes such as \u202e. These are JSON escapes, so a JSON text keeps its meaning. */
 void utf8_append_escaped(struct buf *out, struct bytes text);
 
 #endif

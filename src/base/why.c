@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Formats the texts of errors into a struct why. A text that is too long is cut. */
 #include "base/why.h"
 
 #include <stdarg.h>
@@ -28,9 +29,9 @@ enum err why_wrap(struct why *why, const char *format, ...)
     int len = vsnprintf(why->text, sizeof(why->text), format, args);
     va_end(args);
     if (len >= 0 && (size_t)len + 3 < sizeof(why->text)) {
-        size_t room = sizeof(why->text) - (size_t)len - 3;
+        size_t space = sizeof(why->text) - (size_t)len - 3;
         memcpy(why->text + len, ": ", 2);
-        memcpy(why->text + len + 2, inner, room);
+        memcpy(why->text + len + 2, inner, space);
         why->text[sizeof(why->text) - 1] = '\0';
     }
     return why->err;

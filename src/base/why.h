@@ -16,8 +16,8 @@ struct why {
 
 /* Sets why and returns err. */
 enum err why_set(struct why *why, enum err err, const char *format, ...) PRINTF_LIKE(3, 4);
-/* Prepends context and ": " to the text. Returns why->err, or ERR_INTERNAL if why is NULL: return your own
- * code if that can happen. */
+/* Prepends context and ": " to the text. Returns why->err, or ERR_INTERNAL if why is NULL. A caller whose why can be
+ * NULL must therefore return its own error code, not this result. */
 enum err why_wrap(struct why *why, const char *format, ...) PRINTF_LIKE(2, 3);
 
 #endif

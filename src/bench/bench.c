@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The top level of lethe-bench: runs the preload, the load and the verification in turn, and prints the report. */
 #include "bench/bench.h"
 
 #include "base/alloc.h"
@@ -42,10 +43,11 @@ static int write_out(struct buf *text)
     return is_written ? BENCH_OK : fail(BENCH_FAILED, "cannot write to standard output");
 }
 
-/* A local read may reach a replica that has not applied the whole preload yet. */
+/* With local reads, the pause after the preload, in which all replicas can apply its messages. */
 enum { PRELOAD_SETTLE_US = 500000 };
 
-/* The servers still write what greedy clients have stored or deleted. */
+/* Pause before each run without greedy clients (greedy.h), so that the servers can finish the work that those
+ * clients have caused. */
 enum { GREEDY_SETTLE_US = 8000000 };
 
 /* What preload, load and verification share. */
@@ -54,7 +56,7 @@ struct bench {
     struct journal_head head;
     struct journal *journal;         /* owned; NULL: none */
     atomic_uint_fast64_t *last_seqs; /* owned */
-    uint64_t *next_numbers;          /* owned; one per client */
+    uint64_t *next_numbers;          /* owned; the next message number of each client */
     struct load_counts *counts;      /* owned */
     double seconds;
     uint64_t greedy_ended; /* requests of greedy clients that ended */
@@ -93,7 +95,8 @@ static enum err prepare(struct bench *bench, struct why *why)
     return journal_create(options->journal, head, &bench->journal, why);
 }
 
-enum part { PART_PRELOAD, PART_LOAD, PART_GREEDY /* + enum greedy_kind: beside greedy clients */ };
+/* The parts of a benchmark. PART_GREEDY + k is the load together with greedy clients of kind k (enum greedy_kind). */
+enum part { PART_PRELOAD, PART_LOAD, PART_GREEDY };
 
 static enum err run_part(struct bench *bench, unsigned part, struct why *why)
 {
@@ -140,8 +143,8 @@ static int verify_parts(const struct bench_options *options, const char *path, s
     return verify_faults(&local) != 0 ? BENCH_FAILED : code;
 }
 
-/* Runs the load alone and then beside greedy clients, for each kind of them. The machine may become faster or slower
- * meanwhile, so p99 is compared with the median of all parts without greedy clients. */
+/* For each kind of greedy client, runs the load alone and then together with these clients. The speed of the machine
+ * can vary meanwhile, so each p99 is compared with the median p99 of all runs without greedy clients. */
 static int run_greedy(struct bench *bench)
 {
     struct report_greedy rows[GREEDY_KINDS];
@@ -233,6 +236,7 @@ static void catch_signals(void)
     sigemptyset(&action.sa_mask);
     sigaction(SIGINT, &action, NULL);
     sigaction(SIGTERM, &action, NULL);
+    (void)signal(SIGPIPE, SIG_IGN); /* OpenSSL writes without MSG_NOSIGNAL */
 }
 
 int bench_main(int argc, char **argv)

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Implements chat.h: generates the messages of the workload `chat` from a seed. */
 #include "bench/chat.h"
 
 #include "base/rng.h"
@@ -13,10 +14,10 @@ enum { TEXT_MAX_BYTES = 256 * 1024 * 1024 };
 
 #define CHANGELOGS "/usr/share/doc/*/changelog.Debian.gz"
 
-/* A prime above the largest number of rooms: its multiples visit each room once, and neighbours far apart. */
+/* A prime larger than any number of rooms. Stepping by it modulo `rooms` visits each room once, in scattered order. */
 static const uint64_t room_stride = 2654435761;
 
-/* A changelog that cannot be read only means fewer sentences. */
+/* Appends the items of the installed Debian changelogs. Errors are ignored: they only result in fewer sentences. */
 static void read_changelogs(struct buf *text)
 {
     char piece[16384];
@@ -80,7 +81,7 @@ static struct rng rng_of_message(const struct chat *chat, uint64_t number)
 
 static uint32_t draw_room(const struct chat *chat, uint64_t number, struct rng *rng)
 {
-    uint64_t r = rng_next(rng) >> 32; /* a fraction of 2^32 */
+    uint64_t r = rng_next(rng) >> 32; /* r / 2^32 is uniform in [0, 1) */
     if (chat->is_uniform)
         return (uint32_t)(number % chat->rooms * room_stride % chat->rooms);
     return (uint32_t)((((r * r >> 32) * r >> 32) * chat->rooms) >> 32);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One thread polls all connections of a kind. Each connection sends the same request, or a part of it. The
- * server closes it after the reply, and the client connects again. */
+/* Implements greedy.h. One thread polls the connections of all greedy clients. Each connection sends the same
+ * request, or only a part of it. The server closes the connection after the reply, and the client connects again. */
 #include "bench/greedy.h"
 
 #include "base/alloc.h"
@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 enum {
-    LARGE_MESSAGES = 48, /* of LARGE_BYTES */
+    LARGE_MESSAGES = 48, /* messages of LARGE_BYTES each */
     LARGE_BYTES = 1000000,
     SMALL_MESSAGES = 20000,
     SMALL_BATCH = 1000,
@@ -24,7 +24,7 @@ enum {
     TICK_MS = 100, /* slow clients read once per tick */
     SLOW_BYTES = 4096,
     READ_BYTES = 256 * 1024,
-    NICE = 19 /* greedy clients should delay others only at the servers, not on the machine of the clients */
+    NICE = 19 /* low priority, so that greedy clients do not take CPU time from the load generator */
 };
 
 enum reading { READS_NOTHING, READS_SLOWLY, READS_ALL };
@@ -46,16 +46,16 @@ static const struct {
 struct greedy_client {
     int fd; /* owned; -1: closed */
     size_t target, sent;
-    uint64_t open_ms; /* do not connect before */
+    uint64_t open_ms; /* earliest time to connect again */
 };
 
 struct greedy {
     const struct load *load; /* borrowed */
     enum greedy_kind kind;
-    struct buf *requests; /* owned; for each target */
+    struct buf *requests; /* owned; one request for each target */
     struct greedy_client *clients;
     struct pollfd *polls;
-    uint8_t *data; /* what is read is thrown away */
+    uint8_t *data; /* read buffer, whose content is ignored */
     struct thread thread;
     atomic_bool must_end;
     uint64_t ended;
@@ -185,7 +185,7 @@ static void connect_again(struct greedy *greedy, struct greedy_client *client, u
         end_connection(greedy, client, now_ms + TICK_MS);
 }
 
-/* Returns false if the connection has ended. */
+/* Sends or reads once, as the poll events allow. Returns false if the connection has ended. */
 static bool serve(struct greedy *greedy, struct greedy_client *client, short events)
 {
     const struct buf *request = &greedy->requests[client->target];
@@ -201,7 +201,7 @@ static bool serve(struct greedy *greedy, struct greedy_client *client, short eve
     return len > 0 || (len < 0 && (errno == EAGAIN || errno == EINTR));
 }
 
-/* Opens what is closed, and sets what to wait for. */
+/* Reconnects closed connections, and sets the poll events of each connection. */
 static void prepare_polls(struct greedy *greedy, uint64_t now_ms)
 {
     for (uint32_t i = 0; i < kinds[greedy->kind].clients; i++) {
@@ -260,8 +260,7 @@ static void greedy_free(struct greedy *greedy)
 
 enum err greedy_start(const struct load *load, enum greedy_kind kind, struct greedy **ret, struct why *why)
 {
-    if (load->tls != NULL)
-        return why_set(why, ERR_NOT_SUPPORTED, "greedy clients need targets without TLS");
+    assert(load->tls == NULL);
     struct greedy *greedy = alloc_zero(sizeof(*greedy));
     greedy->load = load;
     greedy->kind = kind;

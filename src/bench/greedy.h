@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the module: clients that take as much of a server as they can, in one way each. They run
- * beside an ordinary load, which measures what the others lose. */
+/* Greedy clients (private to src/bench). Each kind tries to exhaust one resource of a server. An ordinary load runs
+ * at the same time; its latency shows how much they harm other clients. */
 #ifndef BENCH_GREEDY_H
 #define BENCH_GREEDY_H
 
@@ -19,14 +19,15 @@ enum greedy_kind {
 
 struct greedy;
 
-/* What the clients do, for reports. */
+/* Returns a description of what the clients of this kind do, for reports. */
 const char *greedy_text(enum greedy_kind kind);
 /* Stores the messages that the clients read and delete. Errors: ERR_IO */
 MUST_USE enum err greedy_prepare(const struct bench_options *options, const struct journal_head *head, struct why *why);
 /* Starts the clients in a thread of their own. load is borrowed until greedy_stop.
- * Errors: ERR_IO, ERR_NOT_SUPPORTED  a target uses TLS */
+ * No target may use TLS. Errors: ERR_IO */
 MUST_USE enum err greedy_start(const struct load *load, enum greedy_kind kind, struct greedy **ret, struct why *why);
-/* Closes all connections. Returns how many the servers have ended, after a reply or without one. */
-uint64_t greedy_stop(struct greedy *greedy); /* NULL is allowed: 0 */
+/* Stops the clients, and frees greedy. Returns the number of connections that the servers ended, with or without a
+ * reply. */
+uint64_t greedy_stop(struct greedy *greedy); /* returns 0 for NULL */
 
 #endif

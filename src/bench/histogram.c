@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Implements histogram.h, in which lethe-bench records latencies. */
 #include "bench/histogram.h"
 
 #include <string.h>
 
-/* Slot of a value: below 2^11 the value itself; above, 2^10 slots for each doubling. */
+/* Returns the index of the bucket for a value. Below 2^11 each value has its own bucket; above, there are 2^10
+ * buckets for each power of two. */
 static uint32_t slot_of(uint64_t value)
 {
     if (value < 2 * HISTOGRAM_HALF)
@@ -14,7 +16,7 @@ static uint32_t slot_of(uint64_t value)
     return shift * HISTOGRAM_HALF + (uint32_t)(value >> shift);
 }
 
-/* The largest value of a slot. */
+/* Returns the largest value that falls into a bucket. */
 static uint64_t highest_of(uint32_t slot)
 {
     if (slot < 2 * HISTOGRAM_HALF)
@@ -58,7 +60,7 @@ uint64_t histogram_percentile(const struct histogram *histogram, double percent)
 {
     if (histogram->count == 0)
         return 0;
-    /* 99.9 % of 1000 must be 999, despite rounding errors. */
+    /* Subtract a little, so that floating-point error does not round 99.9 % of 1000 up to 1000. */
     double exact = percent / 100 * (double)histogram->count - 1e-6;
     uint64_t wanted = exact > 0 ? (uint64_t)exact : 0;
     if ((double)wanted < exact || wanted == 0)

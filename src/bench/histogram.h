@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A histogram like HdrHistogram's: exact below 2048, above that with 11 bits of precision (an error
- * below 0.1 %), in constant memory. Here the values are microseconds. Thread: one. */
+/* A histogram like HdrHistogram's: exact below 2048, above that with 11 bits of precision (an error below 0.1 %), in
+ * constant memory. Here the values are microseconds. Not thread-safe. */
 #ifndef BENCH_HISTOGRAM_H
 #define BENCH_HISTOGRAM_H
 
@@ -21,7 +21,7 @@ struct histogram {
 void histogram_clear(struct histogram *histogram);
 void histogram_add(struct histogram *histogram, uint64_t value);
 void histogram_merge(struct histogram *into, const struct histogram *from);
-/* The value that `percent` of all values do not exceed, rounded up to its slot; 0 if empty. */
+/* Returns the value that `percent` of all values do not exceed, rounded up to the end of its bucket; 0 if empty. */
 uint64_t histogram_percentile(const struct histogram *histogram, double percent);
 double histogram_mean(const struct histogram *histogram);
 

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Implements journal.h: writes and reads the journal of a run, and generates payloads that identify their message. */
 #include "bench/journal.h"
 
 #include "base/alloc.h"
@@ -17,7 +18,7 @@ enum { LINE_MAX_BYTES = 512, FILLER_BYTES = 4096 };
 
 struct journal {
     struct mutex mutex;
-    FILE *file; /* owned; under mutex */
+    FILE *file; /* owned; guarded by mutex */
 };
 
 enum err journal_create(const char *path, const struct journal_head *head, struct journal **ret_journal,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the module: the outcomes of all writes, as text lines, for `verify`, which may run in a
- * later process. The first line describes the run, the others are events:
+/* Private to the module: the journal of a benchmark run (not related to `lethectl journal`). It records the
+ * outcome of every write as a line of text, for `verify`, which may run in a later process.
+ * The first line describes the run, the others are events:
  *
  *   A channel client number seq    message acknowledged with this seq
  *   U channel client number        message of unknown outcome
@@ -19,17 +20,17 @@ struct journal;
 
 struct journal_head {
     char run[16];     /* the run's id */
-    char prefix[104]; /* of channel ids */
+    char prefix[104]; /* prefix of the channel ids */
     uint64_t size, channels, channel_type;
 };
 
 struct journal_event {
-    char kind; /* A U R D E */
+    char kind; /* 'A', 'U', 'R', 'D' or 'E'; see above */
     uint32_t channel, client;
-    uint64_t number, seq; /* D, E: start and end */
+    uint64_t number, seq; /* for 'D' and 'E', the first and the last deleted seq */
 };
 
-/* path NULL: a temporary file. */
+/* Creates a journal at path, or in a temporary file if path is NULL. Free it with journal_free. */
 MUST_USE enum err journal_create(const char *path, const struct journal_head *head, struct journal **ret_journal,
                                  struct why *why);
 /* journal_print appends an event to lines; journal_write appends lines to the file and clears them.

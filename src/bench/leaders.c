@@ -9,7 +9,7 @@
 #include "client/client.h"
 #include "text/jtree.h"
 
-/* The caller owns *ret. */
+/* Gets a JSON document. The caller frees *ret. */
 static enum err get_json(struct client *client, const char *path, json_t **ret, struct why *why)
 {
     const struct client_request request = {

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Connections and event loops. A connection goes CLOSED -> OPENING -> IDLE <-> BUSY. If it breaks, it
- * is CLOSED, and connects to the next target after a short pause, so that a run survives the loss of a
- * server. The outcome of its request is unknown. Deletes and numbered messages are then sent again
+/* The connections and event loops of the load generator. A connection goes CLOSED -> OPENING -> IDLE <-> BUSY. If it
+ * breaks, it becomes CLOSED, and connects to the next target after a short pause, so that a run survives the loss of
+ * a server. The outcome of its request is then unknown. Deletes, and messages with a client_msg_no, are sent again
  * until they are answered or the run ends.
  *
- * Time: start to measure is the warm-up. Requests answered between measure and end are measured; the
- * journal contains all. After end no request starts, and those in progress have until their time limit. */
+ * The time from start_us to measure_us is the warm-up. Only requests answered between measure_us and end_us are
+ * measured, but the journal records all writes. After end_us no request starts; those in progress may run until
+ * their time limit. */
 #include "bench/load.h"
 
 #include "base/alloc.h"
@@ -45,9 +46,9 @@ struct worker {
     size_t connections_count, finished;
     struct connection **idle; /* owned; fixed rate: connections without a request */
     size_t idle_count;
-    uint64_t planned, rate; /* fixed rate: requests started, and per second */
+    uint64_t planned, rate; /* at a fixed rate: requests scheduled so far, and requests per second */
     struct load_counts counts;
-    struct buf lines, scratch; /* owned; journal events; chunked bodies */
+    struct buf lines, scratch; /* owned; journal events not yet written, and a buffer for chunked bodies */
     struct buf body, payload;  /* owned; for writing requests */
     struct rng rng;
     bool has_failed_journal;
@@ -83,7 +84,7 @@ static enum err resolve(const char *text, struct load_target *target, struct why
     return OK;
 }
 
-/* The length of each room follows from the number of stored messages. */
+/* Prepares the workload `chat`. For reads and deletes, computes the last seq of each room from --stored. */
 static enum err init_chat(struct load *load, struct why *why)
 {
     const struct bench_options *options = load->options;
@@ -193,7 +194,7 @@ static void finish(struct connection *connection)
 static void keep_sample(struct load *load, int status, struct bytes body)
 {
     if (status == 0 || atomic_flag_test_and_set(&load->has_sample))
-        return; /* no reply */
+        return; /* there was no reply, or load->sample already holds an unsuccessful reply */
     size_t len = MIN(body.len, 400);
     snprintf(load->sample, sizeof(load->sample), "%d %.*s", status, (int)len, (const char *)body.data);
 }
@@ -204,7 +205,7 @@ static void flush_lines(struct worker *worker)
         worker->has_failed_journal = true;
 }
 
-/* Counts the outcome of the request. */
+/* Completes the connection's request: records its outcome in the journal and the counters. status 0: no reply. */
 static enum load_outcome settle(struct connection *connection, int status, struct bytes body)
 {
     struct worker *worker = connection->worker;
@@ -220,11 +221,11 @@ static enum load_outcome settle(struct connection *connection, int status, struc
     bool is_delete = connection->request.kind == LOAD_DELETE;
     bool is_measured = now >= load->measure_us && (load->end_us == 0 || now <= load->end_us);
     uint64_t latency_us = now - connection->planned_us;
-    atomic_fetch_add_explicit(&load->shown_requests, 1, memory_order_relaxed);
-    atomic_fetch_add_explicit(&load->shown_messages, messages, memory_order_relaxed);
-    atomic_fetch_add_explicit(&load->shown_latency_us, latency_us, memory_order_relaxed);
+    atomic_fetch_add_explicit(&load->progress_requests, 1, memory_order_relaxed);
+    atomic_fetch_add_explicit(&load->progress_messages, messages, memory_order_relaxed);
+    atomic_fetch_add_explicit(&load->progress_latency_us, latency_us, memory_order_relaxed);
     if (outcome != LOAD_GOOD) {
-        atomic_fetch_add_explicit(&load->shown_faults, 1, memory_order_relaxed);
+        atomic_fetch_add_explicit(&load->progress_faults, 1, memory_order_relaxed);
         keep_sample(load, status, body);
     }
     struct load_counts *counts = &worker->counts;
@@ -275,12 +276,13 @@ static void take_reply(struct connection *connection, const struct reply *reply)
     struct worker *worker = connection->worker;
     uint64_t now = clock_mono_us();
     connection->state = CONNECTION_IDLE;
-    /* Repeating a request reveals its outcome. */
+    /* If the outcome is unknown and the request is safe to repeat, it is sent again to learn the outcome. */
     bool is_unknown = reply->status == 504 || reply->status == 500;
     bool is_refused = reply->status == 503 || reply->status == 429 || reply->status == 507;
     struct load_request *request = &connection->request;
     request->is_in_doubt |= is_unknown && request->is_repeatable;
-    /* A refusal says nothing about an earlier attempt of unknown outcome. */
+    /* Also retry after a refusal if an earlier attempt may have been applied, because the refusal does not settle
+     * that. The preload retries every refusal. */
     bool wants_again =
         (is_unknown && request->is_repeatable) || (is_refused && (request->is_in_doubt || worker->load->is_preload));
     if (wants_again && !is_over(worker->load, now)) {
@@ -292,7 +294,8 @@ static void take_reply(struct connection *connection, const struct reply *reply)
             connection->not_before_us = now + refused_pause_us(worker, reply->retry_after_s);
         else if (outcome == LOAD_FAILED)
             connection->not_before_us = now + PAUSE_US;
-        /* --stored relies on a chat without gaps. A batch may also have been refused in part. */
+        /* Send a chat append again until it is stored: a later run with --stored assumes that no message is missing.
+         * This includes a batch that was refused only in part. */
         connection->has_request = worker->load->options->workload == BENCH_CHAT && request->kind == LOAD_APPEND &&
                                   (outcome == LOAD_REFUSED || outcome == LOAD_UNKNOWN) && !is_over(worker->load, now);
         if (connection->has_request)
@@ -306,8 +309,8 @@ static void take_reply(struct connection *connection, const struct reply *reply)
     start_next(connection);
 }
 
-/* Like read(2), into connection->in. Empties a TLS session, as it may hold data that the socket does not
- * show. */
+/* Like read(2), into connection->in. With TLS, reads until the session is empty, because data buffered in the
+ * session does not make the socket readable. */
 static ssize_t read_more(struct connection *connection)
 {
     struct buf *in = &connection->in;
@@ -323,7 +326,7 @@ static ssize_t read_more(struct connection *connection)
         all += len;
         buf_reserve(in, READ_BYTES);
     }
-    return all > 0 ? all : len; /* the next read returns the end */
+    return all > 0 ? all : len; /* if data came before an EOF or error, the next call reports that */
 }
 
 static void on_readable(evutil_socket_t fd, short what, void *arg)
@@ -359,7 +362,7 @@ static void send_more(struct connection *connection)
         ssize_t len = connection->session != NULL ? tls_write(connection->session, data, left)
                                                   : send(connection->fd, data, left, MSG_NOSIGNAL);
         if (len < 0 && (errno == EAGAIN || errno == EINTR)) {
-            if (connection->session == NULL || tls_wants_room(connection->session))
+            if (connection->session == NULL || tls_wants_write(connection->session))
                 event_add(connection->write_event, NULL);
             return;
         }
@@ -397,7 +400,7 @@ static void on_writable(evutil_socket_t fd, short what, void *arg)
     start_next(connection);
 }
 
-/* The scheduled time of the next request. */
+/* Returns the scheduled time of the worker's next request. */
 static uint64_t due_us(const struct worker *worker)
 {
     return worker->load->start_us + (uint64_t)((double)worker->planned * 1000000 / (double)worker->rate);
@@ -409,7 +412,7 @@ static bool is_over(struct load *load, uint64_t now)
     return atomic_load_explicit(&load->is_stopping, memory_order_relaxed) || (load->end_us != 0 && now >= load->end_us);
 }
 
-/* Takes one of the --count requests. False if none is left. */
+/* Counts one more request against --count. Returns false if that many have already started. */
 static bool take_turn(struct load *load)
 {
     uint64_t count = load->is_preload ? 0 : load->options->count;
@@ -426,7 +429,7 @@ static void wind_up(struct connection *connection)
     finish(connection);
 }
 
-/* Skips requests that are later than --patience. */
+/* Skips the scheduled requests that are overdue by more than --patience. */
 static void skip_late(struct worker *worker, uint64_t now)
 {
     uint64_t patience_us = worker->load->options->patience_ms * 1000;
@@ -458,7 +461,7 @@ static void begin_request(struct connection *connection, uint64_t now)
     send_request(connection);
 }
 
-/* Starts the next request of a connection, or puts it aside, or ends it. */
+/* Advances a connection that is not busy: connects, sends its next request, waits for the schedule, or finishes. */
 static void start_next(struct connection *connection)
 {
     uint64_t now = clock_mono_us();
@@ -472,7 +475,7 @@ static void start_next(struct connection *connection)
     else if (connection->state == CONNECTION_CLOSED)
         open_connection(connection);
     else if (connection->has_request)
-        send_request(connection); /* from before the connection broke */
+        send_request(connection); /* repeat the unfinished request */
     else
         begin_request(connection, now);
 }
@@ -489,13 +492,14 @@ static void on_schedule(evutil_socket_t fd, short what, void *arg)
         start_next(connection);
     }
     uint64_t now = clock_mono_us(), due = due_us(worker);
-    /* If no connection is idle, the next one that becomes free checks the schedule itself. */
+    /* If a request is overdue, no connection is idle. The next one that becomes free starts it, so this timer need
+     * not fire at once. */
     uint64_t wait = due > now ? due - now : 1000;
     struct timeval delay = {.tv_sec = (time_t)(wait / 1000000), .tv_usec = (suseconds_t)(wait % 1000000)};
     event_add(worker->schedule, &delay);
 }
 
-/* Handles pauses, time limits and the end. */
+/* Runs every TICK_MS: enforces time limits, resumes connections after a pause, and ends them when the run is over. */
 static void on_tick(evutil_socket_t fd, short what, void *arg)
 {
     struct worker *worker = arg;
@@ -544,7 +548,8 @@ static void run_worker(void *arg)
     event_free(worker->schedule);
 }
 
-/* The same command makes the same choices. A run that differs makes others, so that it finds no cache warmed for it. */
+/* Seeds a worker's random generator from the options. The same command makes the same choices. A different command
+ * makes other choices, so that it does not profit from caches that an earlier run has warmed. */
 static struct rng rng_of_worker(const struct bench_options *options, size_t index)
 {
     const uint64_t parts[] = {
@@ -567,7 +572,7 @@ static void init_worker(struct load *load, size_t index, uint64_t *next_numbers)
     if (!load->is_preload)
         worker->rate = options->rate / threads + (index < options->rate % threads);
     event_config_set_flag(config, EVENT_BASE_FLAG_NOLOCK | EVENT_BASE_FLAG_EPOLL_USE_CHANGELIST);
-    if (worker->rate != 0) /* costs a system call per turn; only a schedule needs it */
+    if (worker->rate != 0) /* precise timers cost a system call per loop iteration */
         event_config_set_flag(config, EVENT_BASE_FLAG_PRECISE_TIMER);
     worker->base = event_base_new_with_config(config);
     event_config_free(config);
@@ -609,10 +614,10 @@ static void done_worker(struct worker *worker, uint64_t *next_numbers)
 
 static void show_progress(struct load *load, uint64_t shown[4], double seconds, uint64_t elapsed_s)
 {
-    uint64_t requests = atomic_load(&load->shown_requests);
-    uint64_t messages = atomic_load(&load->shown_messages);
-    uint64_t faults = atomic_load(&load->shown_faults);
-    uint64_t latency_us = atomic_load(&load->shown_latency_us);
+    uint64_t requests = atomic_load(&load->progress_requests);
+    uint64_t messages = atomic_load(&load->progress_messages);
+    uint64_t faults = atomic_load(&load->progress_faults);
+    uint64_t latency_us = atomic_load(&load->progress_latency_us);
     double count = (double)(requests - shown[0]);
     fprintf(stderr, "%4llu s  %9.0f requests/s  %10.0f messages/s  mean %8.2f ms  %llu errors%s\n",
             (unsigned long long)elapsed_s, count / seconds, (double)(messages - shown[1]) / seconds,
@@ -636,15 +641,15 @@ static bool is_running(struct load *load)
 }
 
 /* Waits for the workers, and prints one line per second. */
-static void watch(struct load *load, const volatile int *is_interrupted)
+static void wait_for_workers(struct load *load, const volatile int *is_interrupted)
 {
     uint64_t shown[4] = {0}, started = clock_mono_us(), last = started;
     uint64_t answered = 0, answered_us = started;
     while (is_running(load)) {
         usleep(20000);
         uint64_t now = clock_mono_us();
-        if (atomic_load(&load->shown_requests) != answered) {
-            answered = atomic_load(&load->shown_requests);
+        if (atomic_load(&load->progress_requests) != answered) {
+            answered = atomic_load(&load->progress_requests);
             answered_us = now;
         }
         if (*is_interrupted || (load->end_us == 0 && now - answered_us > STALL_US))
@@ -692,7 +697,7 @@ enum err load_run(struct load *load, uint64_t *next_numbers, const volatile int 
     }
     if (err != OK)
         atomic_store(&load->is_stopping, true);
-    watch(load, is_interrupted);
+    wait_for_workers(load, is_interrupted);
     uint64_t ended = clock_mono_us();
     if (load->end_us != 0 && ended > load->end_us)
         ended = load->end_us;

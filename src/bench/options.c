@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Parses and validates the command line of lethe-bench, and prints its help. */
 #include "bench/options.h"
 
 #include "bench/chat.h"
@@ -73,7 +74,7 @@ bool bench_is_append(enum bench_workload workload)
     return workload == BENCH_SINGLE || workload == BENCH_BATCH || workload == BENCH_NDJSON || workload == BENCH_RAW;
 }
 
-/* NULL if the variable is unset or empty. */
+/* Returns the value of an environment variable, or NULL if it is unset or empty. */
 static const char *variable_of(const char *name)
 {
     const char *ret = getenv(name);
@@ -193,6 +194,9 @@ static void set_dependent(struct bench_options *options, const struct raw_flags 
         options->rate = 200;
     if (options->threads > options->clients)
         options->threads = options->clients;
+    /* a thread whose part of the rate is 0 would send at full speed */
+    if (options->rate != 0 && options->threads > options->rate)
+        options->threads = options->rate;
 }
 
 static enum err check_chat(const struct bench_options *options, const struct raw_flags *raw, struct why *why)
@@ -226,6 +230,9 @@ static enum err check(const struct bench_options *options, const struct raw_flag
         return why_set(why, ERR_BAD_PARAMETER, "--prefix must have 1 to 100 bytes, without spaces and quotes");
     if (options->uses_leaders && options->workload == BENCH_DELETE)
         return why_set(why, ERR_BAD_PARAMETER, "--leaders is not supported for the workload delete");
+    for (size_t i = 0; options->is_greedy && i < options->targets.count; i++)
+        if (strncmp(options->targets.items[i], "https:", 6) == 0)
+            return why_set(why, ERR_BAD_PARAMETER, "the workload greedy needs targets without TLS");
     if (options->patience_ms != 0 && options->rate == 0)
         return why_set(why, ERR_BAD_PARAMETER, "--patience needs --rate");
     if (options->rate != 0 && options->count == 0 && options->duration_ms == 0)
@@ -260,9 +267,9 @@ enum err bench_options_parse(struct bench_options *options, int argc, char *cons
         if (err == OK && raw.mix != NULL)
             err = bench_mix_parse(raw.mix, &options->mix, why);
         if (err == OK)
-            err = check(options, &raw, command, why);
-        if (err == OK)
             err = add_targets(options, &raw, why);
+        if (err == OK)
+            err = check(options, &raw, command, why);
         set_dependent(options, &raw);
     }
     flag_list_done(&raw.targets);

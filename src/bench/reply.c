@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Implements reply.h. These parsers handle only what Lethe's servers send, to keep the load generator cheap. */
 #include "bench/reply.h"
 
 #include <stdlib.h>
@@ -70,7 +71,7 @@ static enum reply_state parse_head(struct bytes in, struct head *head)
     return REPLY_COMPLETE;
 }
 
-/* "1f\r\n...\r\n", "0\r\n\r\n"; the server sends no trailers. */
+/* Decodes a chunked body, which starts at offset `at`. Trailers are not supported: the server sends none. */
 static enum reply_state parse_chunks(struct bytes in, size_t at, struct buf *body, size_t *ret_used)
 {
     for (;;) {

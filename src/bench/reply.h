@@ -10,17 +10,17 @@ enum reply_state { REPLY_NEEDS_MORE, REPLY_COMPLETE, REPLY_BROKEN };
 
 struct reply {
     int status;
-    size_t used;       /* bytes of the input */
+    size_t used;       /* length of the reply in the input, in bytes */
     struct bytes body; /* borrowed from the input, or from scratch if chunked */
     bool is_last;      /* the server closes the connection */
     uint32_t retry_after_s;
 };
 
-/* scratch receives the body of a chunked reply. */
+/* Parses the HTTP reply at the start of `in`. The body of a chunked reply is assembled in scratch. */
 enum reply_state reply_parse(struct bytes in, struct buf *scratch, struct reply *ret);
 
-/* Parses the next result object at *at, and moves *at after it. Missing numbers are 0. False if no
- * complete object follows. */
+/* The result for one message. reply_next_item parses the result object at *at, and moves *at past it. Missing
+ * numbers are 0. It returns false if no complete object follows. */
 struct reply_item {
     int status;
     uint64_t seq;

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Implements report.h: formats the results of a run and of its verification. */
 #include "bench/report.h"
 
 #include "client/table.h"

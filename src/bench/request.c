@@ -25,7 +25,7 @@ static void put_channel(struct load *load, struct buf *out, uint32_t channel)
     jwrite_u64(out, channel);
 }
 
-/* Writes the rest of the request. type NULL: no body. */
+/* Writes what follows the path: the HTTP version, headers and body. If the content type is NULL, there is no body. */
 static void put_rest(struct load *load, struct connection *connection, const char *type, const struct buf *body)
 {
     struct buf *out = &connection->out;
@@ -187,7 +187,7 @@ static void put_chat_message(struct load *load, uint64_t number, bool names_room
     PUT(out, "}");
 }
 
-/* Sends the next messages of the chat: one to its room, or a batch over all rooms. */
+/* Writes a request with the next messages of the chat: a single message to its room, or a batch for many rooms. */
 static void append_chat(struct load *load, struct connection *connection)
 {
     struct buf *out = &connection->out, *body = empty_body(connection);
@@ -290,7 +290,7 @@ static void put_delete(struct load *load, struct connection *connection, uint32_
     put_rest(load, connection, NULL, NULL);
 }
 
-/* Deletes the next range. False if all are deleted. */
+/* Writes a request that deletes the next range. Returns false if no complete range is left. */
 static bool delete_next(struct load *load, struct connection *connection)
 {
     uint64_t index = atomic_fetch_add(&load->next_delete, 1);
@@ -329,7 +329,7 @@ static void next_mixed(struct load *load, struct connection *connection)
     else if (dice < mix->append + mix->page + mix->point)
         read_point(load, connection);
     else if (dice < mix->append + mix->page + mix->point + mix->recent || !delete_somewhere(load, connection))
-        read_recent(load, connection); /* also if there is nothing to delete */
+        read_recent(load, connection); /* also sent instead of a delete that found nothing to delete */
 }
 
 /* Preload: client N fills channels N, N + clients, N + 2 * clients ... */
@@ -421,7 +421,7 @@ static void note_message(struct load *load, const struct connection *connection,
     journal_print(lines, &event);
 }
 
-/* Records the outcome of all messages of the request, starting with `from`. */
+/* Records in the journal that the request's messages from number `from` on were refused, or have an unknown outcome. */
 static void note_rest(struct load *load, const struct connection *connection, uint32_t from, enum load_outcome outcome,
                       struct buf *lines)
 {
@@ -489,11 +489,11 @@ enum load_outcome load_take_answer(struct load *load, struct connection *connect
     case LOAD_PAGE:
     case LOAD_POINT:
         outcome = outcome_of_status(status);
-        /* A mix of requests may have deleted the message. */
+        /* In a mixed workload, another request may have deleted the message. */
         if (connection->request.kind == LOAD_POINT && (status == 410 || status == 404) &&
             load->options->workload != BENCH_POINT)
             outcome = LOAD_GOOD;
-        if (outcome == LOAD_UNKNOWN) /* a read changes nothing */
+        if (outcome == LOAD_UNKNOWN) /* a read changes nothing, so its outcome is never unknown */
             outcome = status == 500 ? LOAD_FAILED : LOAD_REFUSED;
         break;
     }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sessions are not resumed: each new connection performs a full handshake, like a new client. */
+/* Implements tls.h with OpenSSL. Sessions are not resumed: each new connection performs a full handshake, like a new
+ * client. */
 #include "bench/tls.h"
 
 #include "base/alloc.h"
@@ -72,7 +73,7 @@ const char *tls_fault(const struct tls *tls)
     return tls->fault;
 }
 
-/* Sends a name to the server (SNI), but not an address. */
+/* Sets the host that the certificate must name. A host name is also sent to the server (SNI); an IP address is not. */
 static bool expect_host(SSL *ssl, const char *host)
 {
     unsigned char address[sizeof(struct in6_addr)];
@@ -136,7 +137,7 @@ static ssize_t result_of(struct tls_session *session, int code)
     return -1;
 }
 
-bool tls_wants_room(const struct tls_session *session)
+bool tls_wants_write(const struct tls_session *session)
 {
     return SSL_want_write(session->ssl);
 }

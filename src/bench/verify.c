@@ -25,20 +25,20 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { PAGE_MESSAGES = 1000, TOLD_MAX = 20, CATCH_UP_MS = 60000, AGAIN_MS = 300 };
+enum { PAGE_MESSAGES = 1000, PRINTED_MAX = 20, CATCH_UP_MS = 60000, AGAIN_MS = 300 };
 
 struct note {
     uint64_t seq, number;
     uint32_t client;
-    char kind; /* A U R */
+    char kind; /* 'A' acknowledged, 'U' outcome unknown, 'R' refused */
     bool is_found;
 };
 
-/* One channel of the journal. */
+/* The events that the run's journal (journal.h) has for one channel. Each note is the outcome of one message. */
 struct book {
     struct note *notes; /* owned; sorted by client and number */
     uint32_t count, capacity;
-    struct note **by_seq; /* owned; the acknowledged ones */
+    struct note **by_seq; /* owned; the acknowledged notes, sorted by seq */
     size_t by_seq_count;
     struct ranges deleted, maybe_deleted;
 };
@@ -46,16 +46,16 @@ struct book {
 struct verify {
     const struct bench_options *options; /* borrowed */
     struct journal_head head;
-    struct book *books; /* owned; head.channels of them */
+    struct book *books; /* owned; one for each channel */
     struct client *client;
     struct verify_result *result; /* borrowed */
     bool strict, is_quiet;
     const char *consistency; /* NULL: the default */
     size_t target;
     bool is_one_target;
-    unsigned told;
+    unsigned printed;
     struct buf payload, path;
-    struct arena decoded; /* of one payload */
+    struct arena decoded; /* memory for the decoded payload of the current message */
 };
 
 /* ---- the journal --------------------------------------------------------------------------------- */
@@ -63,7 +63,7 @@ struct verify {
 static void on_event(const struct journal_event *event, void *arg)
 {
     struct verify *verify = arg;
-    if (verify->books == NULL) /* the first event: head is complete */
+    if (verify->books == NULL) /* allocate at the first event, when head.channels is known */
         verify->books = alloc_array(verify->head.channels, sizeof(*verify->books));
     struct book *book = &verify->books[event->channel];
     if (event->kind == 'D' || event->kind == 'E') {
@@ -133,9 +133,9 @@ static void done_books(struct verify *verify)
 
 /* ---- faults -------------------------------------------------------------------------------------- */
 
-static void tell(struct verify *verify, uint32_t channel, uint64_t seq, const char *what)
+static void print_error(struct verify *verify, uint32_t channel, uint64_t seq, const char *what)
 {
-    if (verify->is_quiet || verify->told++ >= TOLD_MAX)
+    if (verify->is_quiet || verify->printed++ >= PRINTED_MAX)
         return;
     fprintf(stderr, "ERROR channel %" PRIu64 "/%s%u seq %" PRIu64 ": %s\n", verify->head.channel_type,
             verify->head.prefix, channel, seq, what);
@@ -144,7 +144,7 @@ static void tell(struct verify *verify, uint32_t channel, uint64_t seq, const ch
 static void count_fault(struct verify *verify, uint64_t *counter, uint32_t channel, uint64_t seq, const char *what)
 {
     (*counter)++;
-    tell(verify, channel, seq, what);
+    print_error(verify, channel, seq, what);
 }
 
 /* ---- one channel --------------------------------------------------------------------------------- */
@@ -239,7 +239,7 @@ static enum err read_page(struct verify *verify, uint32_t channel, uint64_t from
         if (reply->status != 503 || clock_mono_ms() > until)
             return why_set(why, ERR_IO, "%s replied %d: %.*s", reply->server, reply->status,
                            (int)(MIN(reply->body.len, 150)), (const char *)reply->body.data);
-        usleep(AGAIN_MS * 1000); /* starting, or no leader */
+        usleep(AGAIN_MS * 1000); /* 503: the server is starting, or the slot has no leader */
     }
 }
 
@@ -268,8 +268,9 @@ static void check_missing(struct verify *verify, uint32_t channel)
             count_fault(verify, &result->wrong_place, channel, book->by_seq[i]->seq, "was given to two messages");
 }
 
-/* Returns the first seq up to last_seq that is not known, or 0. A restore skips at least RESTORE_MARGIN
- * numbers by default, and no page lists them. An acknowledged message in such a gap is still reported as lost. */
+/* Returns the first seq up to last_seq that is not in `known` (the messages read, and the ranges reported as
+ * deleted), or 0. Ignores gaps of at least RESTORE_MARGIN seqs: a restore skips that many by default, and the server
+ * does not report skipped seqs as deleted. An acknowledged message in such a gap is still reported as lost. */
 static uint64_t find_hole(const struct ranges *known, uint64_t last_seq)
 {
     enum { RESTORE_MARGIN = 1000000 };
@@ -328,7 +329,8 @@ static enum err check_channel(struct verify *verify, uint32_t channel, struct wh
     return err;
 }
 
-/* A replica may lag: repeats the check until there are no errors, or CATCH_UP_MS passed. */
+/* Checks a channel on one replica. The replica may lag, so the check is repeated until it finds no errors, at most
+ * for CATCH_UP_MS. */
 static enum err check_local(struct verify *verify, uint32_t channel, struct why *why)
 {
     uint64_t until = clock_mono_ms() + CATCH_UP_MS;
@@ -363,8 +365,8 @@ static enum err check_all(struct verify *verify, const char *label, struct why *
     }
     if (err == OK && progress.line.is_drawn)
         client_progress_end(&progress, verify->head.channels);
-    if (verify->told > TOLD_MAX)
-        fprintf(stderr, "%u more errors are counted, but not shown\n", verify->told - TOLD_MAX);
+    if (verify->printed > PRINTED_MAX)
+        fprintf(stderr, "%u more errors are counted, but not shown\n", verify->printed - PRINTED_MAX);
     return err;
 }
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the module: compares the stored messages with a journal. */
+/* Private to the module: compares the stored messages with the journal of a run (journal.h). */
 #ifndef BENCH_VERIFY_H
 #define BENCH_VERIFY_H
 
@@ -8,15 +8,16 @@
 
 struct verify_result {
     uint64_t channels, acknowledged, found, deleted, unknown, unknown_stored, foreign;
-    /* errors */
+    /* counts of errors, by the rule that was broken (see verify.c) */
     uint64_t lost, stored_twice, wrong_payload, wrong_place, undeleted, refused_stored, disordered, unexplained_holes,
         unrecorded;
 };
 
-/* Reads every channel of the journal: linearizable, or with is_local from the replica of each target,
- * which gets time to catch up. strict: the journal is complete, so a message that it does not contain
- * is an error. Prints the first errors on stderr, and counts all in *ret_result.
- * Errors of the call: ERR_IO and others if a channel cannot be read. */
+/* Reads every channel of the journal, and compares it with the journal. Reads are linearizable; with is_local, the
+ * replica of each target is read instead, and gets time to catch up. `strict` means that the journal is complete, so
+ * a message that it does not list is a violation. Prints the first violations on stderr, and counts all in
+ * *ret_result.
+ * Errors: ERR_IO and others if a channel cannot be read. */
 MUST_USE enum err verify_run(const struct bench_options *options, const char *path, struct journal *journal,
                              bool strict, bool is_local, struct verify_result *ret_result, struct why *why);
 uint64_t verify_faults(const struct verify_result *result);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Certificates of erasure: signed JSON documents in which the members of a cluster state that their files no longer
- * contain deleted messages: those of one delete, or all that a job for one user deleted. README.md describes the format.
+ * contain deleted messages: those of one delete, or all that one job deleted. README.md describes the format.
  * Thread: any. */
 #ifndef CERTIFICATE_CERTIFICATE_H
 #define CERTIFICATE_CERTIFICATE_H
@@ -12,9 +12,9 @@ enum {
     CERTIFICATE_KEY_BYTES = 32,
     CERTIFICATE_SIGNATURE_BYTES = 64,
     CERTIFICATE_KEY_TEXT_SIZE = 61,          /* with the NUL */
-    CERTIFICATE_MAX_BYTES = 8 * 1024 * 1024, /* of a document */
-    CERTIFICATE_REPLICAS_MAX = 14,           /* of a slot, with those that do not vote */
-    CERTIFICATE_MEMBERS_MAX = 64             /* that sign one document */
+    CERTIFICATE_MAX_BYTES = 8 * 1024 * 1024, /* largest size of a document */
+    CERTIFICATE_REPLICAS_MAX = 14,           /* replicas of one slot, including those that do not vote */
+    CERTIFICATE_MEMBERS_MAX = 64             /* members that can sign one document */
 };
 
 /* ---- keys --------------------------------------------------------------------------------------- */
@@ -23,38 +23,40 @@ enum {
 struct certificate_key;
 
 /* Reads the key from a PEM file. If the file does not exist, makes a key and stores it there, readable only for this
- * user. The caller frees *ret. Errors: those of file_read and file_write_atomic
- *         ERR_BAD_FORMAT  the file is not exactly as it was written */
+ * user. The caller frees *ret.
+ * Errors: ERR_BAD_FORMAT  the file is not exactly as it was written
+ *         and those of file_read and file_write_atomic */
 MUST_USE enum err certificate_key_open(const char *path, struct certificate_key **ret, struct why *why);
 void certificate_key_free(struct certificate_key *key); /* may be NULL */
 void certificate_key_public(const struct certificate_key *key, uint8_t ret_public[CERTIFICATE_KEY_BYTES]);
-/* A public key as text: base64 of its DER form, which is also the content of its PEM file. */
+/* Formats a public key as base64 of its DER form: the line between BEGIN and END in a PEM public key. */
 void certificate_key_format(const uint8_t public_key[CERTIFICATE_KEY_BYTES], char ret_text[CERTIFICATE_KEY_TEXT_SIZE]);
-/* False: text is not a public key in that form. */
+/* Parses the text that certificate_key_format writes. Returns false for any other text. */
 bool certificate_key_parse(struct bytes text, uint8_t ret_public[CERTIFICATE_KEY_BYTES]);
 
 /* ---- names -------------------------------------------------------------------------------------- */
 
 enum { CERTIFICATE_SALT_DIGITS = 32 };
 
-/* Makes a secret of random hex digits. */
+/* Generates a random salt of hex digits. The salt must be kept secret. */
 void certificate_make_salt(char ret_salt[CERTIFICATE_SALT_DIGITS + 1]);
-bool certificate_is_salt(struct bytes text); /* whether it has that form */
-/* Returns SHA-256 of the salt and of any bytes, as hex digits in arena. */
+bool certificate_is_salt(struct bytes text); /* true if text has the form of a salt */
+/* Returns the SHA-256 of the salt, a newline and `secret`, as hex digits allocated in arena. */
 struct bytes certificate_hash_salted(const char *salt, struct bytes secret, struct arena *arena);
-/* Returns SHA-256 of the salt and the names in the selection, as hex digits in arena. README.md has the text. Without
- * the salt, no one can test whether a name is among them. */
+/* Returns the SHA-256 of the salt and the user and channel names in the selection, as hex digits allocated in arena.
+ * README.md defines the hashed text. Without the salt, no one can test whether a name was selected. */
 struct bytes certificate_hash_names(const char *salt, const struct selection *selection, struct arena *arena);
 
 /* ---- documents ---------------------------------------------------------------------------------- */
 
-/* A job that deleted the messages of one user, in all slots. It does not have the user's name. */
+/* A job that deleted the selected messages in all slots. It does not contain the names of the selected users;
+ * selection.names_hash has their salted hash. */
 struct certificate_job {
     struct bytes id;
     struct delete_origin origin;
     struct selection selection; /* without from_uid */
-    bool has_blocked;           /* it also blocked its user */
-    uint32_t slots_count;       /* of the cluster */
+    bool has_blocked;           /* the job also blocked the user from sending new messages */
+    uint32_t slots_count;       /* number of slots in the cluster */
 };
 
 /* The nodes that have a replica of a slot, ascending. */
@@ -62,41 +64,43 @@ struct certificate_replicas {
     uint32_t count;
     uint32_t nodes[CERTIFICATE_REPLICAS_MAX];
 };
-/* Adds a node at its place. Does nothing if there is no room. */
+/* Inserts a node, keeping the ascending order. Does nothing if the list is full. */
 void certificate_add_replica(struct certificate_replicas *replicas, uint64_t node);
 
-/* A slot, and what a job did in it. All members with a replica of the slot state the same. */
+/* What a job did in one slot. Every member with a replica of the slot reports the same values. */
 struct certificate_slot {
     uint32_t slot;
     struct certificate_replicas replicas;
     uint64_t deletes, messages;
-    uint64_t last_index; /* no delete of selected messages has a later log index; 0: there was none */
+    uint64_t last_index; /* upper bound of the log indexes of the deletes of selected messages; 0: no such delete */
     uint64_t end_index;  /* the log index at which the job ended */
     uint64_t began_ms, ended_ms;
 };
 
-/* A consumer that may have had the messages. */
+/* A named reader of the change feed that may have received the deleted messages. */
 struct certificate_consumer {
     struct bytes name;
-    bool is_confirmed;
+    bool is_confirmed; /* the consumer has confirmed that it has applied the deletes */
 };
 
-/* What a member states about its own data directory, and one delete or one job. */
+/* A member's claim that its data directory no longer contains the messages of one delete or one job. */
 struct certificate_statement {
     const char *cluster; /* identity of the cluster, 16 hex digits */
     uint64_t node, incarnation;
-    const char *build;  /* version of the program that looked */
-    uint64_t purged_ms; /* since 1970: when its files no longer had the messages */
-    /* From the member's own store: what was deleted, when, by whom and why. NULL: a job */
+    const char *build;  /* version of the program that checked the files */
+    uint64_t purged_ms; /* its files have not contained the messages since this time, in ms since 1970 */
+    /* The delete as recorded in the member's own store: what, when, by whom and why. NULL if `job` is set. */
     const struct msg_delete_record *record;
     const struct certificate_job *job;
-    /* A job: the slots of which the member has a replica, ascending. A delete: its slot, without counts and times */
+    /* For a job, the slots of which the member has a replica, ascending. For a delete, only the slot of the delete,
+     * without counts and times. */
     const struct certificate_slot *slots;
     uint32_t slots_count;
-    const uint64_t *removed; /* nodes that were removed from the cluster, and cannot attest */
+    const uint64_t *removed; /* nodes that were removed from the cluster, and so cannot sign */
     uint32_t removed_count;
 };
 
+/* A statement with the member's signature. */
 struct certificate_part {
     struct certificate_statement statement;
     uint8_t public_key[CERTIFICATE_KEY_BYTES];
@@ -104,42 +108,46 @@ struct certificate_part {
 };
 
 struct certificate {
-    /* 1 to CERTIFICATE_MEMBERS_MAX, in ascending order of their nodes. All have the cluster, the removed nodes, and the
-     * record or job of the first. */
+    /* The signed statements: 1 to CERTIFICATE_MEMBERS_MAX, in ascending order of node id. All must name the same
+     * cluster, the same removed nodes, and the same record or job. */
     const struct certificate_part *parts;
     uint32_t parts_count;
-    const struct certificate_consumer *consumers; /* as the issuer saw them; at most CONSUMERS_MAX */
+    /* the consumers as the issuing node saw them; at most CONSUMERS_MAX */
+    const struct certificate_consumer *consumers;
     uint32_t consumers_count;
     uint64_t issuer; /* the node that signs the document */
     uint8_t issuer_key[CERTIFICATE_KEY_BYTES];
 };
 
-/* Signs the statement. */
 void certificate_sign(const struct certificate_key *key, const struct certificate_statement *statement,
                       uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES]);
-/* Appends the document, signed with key. Does not use issuer_key, and does not check the signatures of the parts. */
+/* Appends the certificate as a JSON document, signed with key. certificate->issuer_key is ignored: the document gets
+ * the public part of key. The signatures of the parts are not checked. */
 void certificate_write(const struct certificate *certificate, const struct certificate_key *key, struct buf *out);
-/* What a job did in all slots. certificate_verify has checked that none is missing. */
+/* The sums of a job over all slots. For a verified certificate, no slot is missing. */
 struct certificate_total {
     uint64_t deletes, messages;
-    uint64_t began_ms, ended_ms; /* in the first slot, and in the last one */
+    uint64_t began_ms, ended_ms; /* the earliest start and the latest end of all slots */
 };
 struct certificate_total certificate_sum(const struct certificate *certificate);
 enum { CERTIFICATE_REMAINS_MAX = 12 };
-/* Says in words what remains of the messages: fills ret with static sentences, and returns their number. */
+/* Lists what can remain of the messages after the erasure, such as copies in backups. Fills ret with static
+ * sentences, and returns their number. */
 uint32_t certificate_list_remains(const struct certificate *certificate, const char *ret[CERTIFICATE_REMAINS_MAX]);
-/* Backups that began before this time can have the messages. */
+/* Returns the time of the delete, or of the job's end. Backups that began earlier can contain the messages. */
 uint64_t certificate_deleted_ms(const struct certificate *certificate);
-/* Reads a document, and checks it: it must be exactly as certificate_write wrote it, and all signatures must be valid.
- * The slot of a delete, and every slot of a job, must have the statements of exactly the nodes that these name as its
- * replicas. The content of *ret is in arena.
- * Anyone can make such a document. So compare the keys with those of the cluster, and certificate_count_signers with
- * its number of replicas.
+/* Parses and verifies a document. It must be exactly as certificate_write wrote it, and all signatures must be
+ * valid. The statements list the replicas of each slot. Exactly those nodes must have signed for the slot. The
+ * content of *ret is in arena.
+ *
+ * Anyone can make a valid document with keys of their own. So the caller must also check that the keys are the
+ * cluster's, and that certificate_count_signers reaches the cluster's number of replicas.
+ *
  * Errors: ERR_BAD_FORMAT  it is not a certificate, or was changed
  *         ERR_TOO_LARGE   it is longer than CERTIFICATE_MAX_BYTES */
 MUST_USE enum err certificate_verify(struct bytes document, struct arena *arena, struct certificate *ret,
                                      struct why *why);
-/* Of a certificate that is verified: the number of different keys that have signed for each slot, at least. */
+/* Returns the smallest number of different keys that have signed for any one slot. The certificate must be verified. */
 uint32_t certificate_count_signers(const struct certificate *certificate);
 
 #endif

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Signed texts have no white space, and their members are in the order of the document. So `jq -c` gets them from a
- * document. Numbers that can exceed 2^53 are strings: jq would round them. */
+/* Writes certificates: the texts that the nodes sign, and the JSON document made of them.
+ * Signed texts have no white space, and their fields are in the order of the document, so `jq -c` can extract them
+ * from a document. Numbers that can exceed 2^53 are written as strings, because jq would round them. */
 #include "certificate/document.h"
 
 #include "certificate/key.h"
@@ -9,7 +10,8 @@
 #include "text/jvalue.h"
 #include "text/jwrite.h"
 
-/* These texts are part of the format: to change them, change the format's number, and continue to accept the old one. */
+/* The format names and claims below are part of what is signed. To change one of these texts, raise the format's
+ * number, and continue to accept the old format. */
 static const char delete_format[] = "lethe-certificate-1";
 static const char delete_claim[] =
     "Each member below states: at its 'purged_at', no file of its store had the deleted messages, nor any request for "
@@ -54,7 +56,7 @@ static void put_signature(struct buf *out, const uint8_t signature[CERTIFICATE_S
     buf_put_u8(out, '"');
 }
 
-/* "1-100 205-205" */
+/* Writes the deleted ranges as one string: "1-100 205-205". */
 static void put_seqs(struct buf *out, const struct msg_delete_record *record)
 {
     jwrite_key(out, "seqs");
@@ -69,6 +71,7 @@ static void put_seqs(struct buf *out, const struct msg_delete_record *record)
     buf_put_u8(out, '"');
 }
 
+/* Writes the field "delete": the delete record that the statement is about. */
 static void put_delete(struct buf *out, const struct certificate_statement *statement)
 {
     const struct msg_delete_record *record = statement->record;
@@ -98,6 +101,7 @@ static void put_time_or_null(struct buf *out, const char *name, uint64_t wall_ms
         put_time(out, name, wall_ms);
 }
 
+/* Writes the field "job": the job's origin and conditions. "withheld" says which names the document leaves out. */
 static void put_job(struct buf *out, const struct certificate_statement *statement)
 {
     const struct certificate_job *job = statement->job;
@@ -107,10 +111,10 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     jwrite_member_string(out, "job_id", job->id);
     jwrite_texts(out, delete_origin_given(&job->origin));
     put_time_or_null(out, "before", job->selection.before_ms);
-    if (job->selection.channel_types == 0)
+    if (!type_filter_is_set(job->selection.channel_type))
         jwrite_member_null(out, "channel_type");
     else
-        jwrite_member_u64(out, "channel_type", job->selection.channel_types - 1);
+        jwrite_member_u64(out, "channel_type", (uint64_t)type_filter_get(job->selection.channel_type));
     jwrite_member_string(out, "channel_prefix", job->selection.channel_prefix);
     jwrite_member_bool(out, "forget_channels", job->selection.forget_channels);
     jwrite_member_bool(out, "block", job->has_blocked);
@@ -125,7 +129,7 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     buf_put_u8(out, '}');
 }
 
-/* "1,2,3", without the quotes */
+/* Writes the node ids as "1,2,3". The caller adds the quotes. */
 static void put_replicas(struct buf *out, const struct certificate_replicas *replicas)
 {
     for (uint32_t i = 0; i < replicas->count; i++)
@@ -148,7 +152,8 @@ static void put_removed(struct buf *out, const struct certificate_statement *sta
     put_nodes(out, "removed_nodes", statement->removed, statement->removed_count);
 }
 
-/* Items with spaces between them. Each has the slot, its replicas and the numbers, with colons between them. */
+/* Writes the slots as one string, separated by spaces. Each slot has the form
+ * SLOT:REPLICAS:DELETES:MESSAGES:LAST_INDEX:END_INDEX:BEGAN_MS:ENDED_MS. */
 static void put_slots(struct buf *out, const struct certificate_statement *statement)
 {
     jwrite_key(out, "slots");
@@ -167,6 +172,7 @@ static void put_slots(struct buf *out, const struct certificate_statement *state
     buf_put_u8(out, '"');
 }
 
+/* Writes the consumers and the claim about them, or nothing if there are none. */
 static void put_consumers(struct buf *out, const struct certificate *certificate)
 {
     if (certificate->consumers_count == 0)
@@ -182,7 +188,7 @@ static void put_consumers(struct buf *out, const struct certificate *certificate
     buf_put_u8(out, ']');
 }
 
-/* What the certificate is about. */
+/* Writes the delete or the job that the statement is about. */
 static void put_subject(struct buf *out, const struct certificate_statement *statement)
 {
     if (statement->job == NULL)
@@ -191,6 +197,7 @@ static void put_subject(struct buf *out, const struct certificate_statement *sta
         put_job(out, statement);
 }
 
+/* Writes the field "member": the part of a statement that is specific to the signing node. */
 static void put_member(struct buf *out, const struct certificate_statement *statement)
 {
     jwrite_key(out, "member");
@@ -220,6 +227,7 @@ void document_append_statement(const struct certificate_statement *statement, st
     buf_put_u8(out, '}');
 }
 
+/* Writes the field "members": each member's statement, public key and signature. */
 static void put_parts(struct buf *out, const struct certificate *certificate)
 {
     jwrite_key(out, "members");
@@ -249,7 +257,7 @@ void certificate_add_replica(struct certificate_replicas *replicas, uint64_t nod
 struct certificate_total certificate_sum(const struct certificate *certificate)
 {
     struct certificate_total total = {.began_ms = 0};
-    bool is_counted[SLOTS_MAX] = {false}; /* several members have each slot */
+    bool is_counted[SLOTS_MAX] = {false}; /* count each slot once, although all its replicas report it */
     for (uint32_t i = 0; i < certificate->parts_count; i++) {
         const struct certificate_statement *statement = &certificate->parts[i].statement;
         for (uint32_t k = 0; k < statement->slots_count; k++) {
@@ -266,6 +274,7 @@ struct certificate_total certificate_sum(const struct certificate *certificate)
     return total;
 }
 
+/* Writes the field "total": the sums of a job over all slots. */
 static void put_total(struct buf *out, const struct certificate *certificate)
 {
     struct certificate_total total = certificate_sum(certificate);
@@ -300,7 +309,7 @@ uint32_t certificate_list_remains(const struct certificate *certificate, const c
     if (job != NULL && job->selection.forget_channels)
         ret[count++] = "The names of channels that still have messages remain, and of those in which the user wrote "
                        "only before an earlier job.";
-    else /* also if the record of a delete has lost the name: the files can still have it */
+    else /* even if the delete record no longer has the channel's name, the files can still contain it */
         ret[count++] = "The names of the channels can remain.";
     if (first->removed_count > 0)
         ret[count++] = "The disks of removed nodes can have the messages.";
@@ -314,7 +323,8 @@ uint32_t certificate_list_remains(const struct certificate *certificate, const c
     return count;
 }
 
-/* It must have nothing but what follows from the statements of the members. */
+/* Writes the field "remains". Only the issuer signs this field, so it must be derived entirely from the statements
+ * that the members have signed. */
 static void put_remains(struct buf *out, const struct certificate *certificate)
 {
     const struct certificate_statement *first = &certificate->parts[0].statement;

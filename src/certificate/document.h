@@ -9,7 +9,7 @@
 bool document_knows_format(struct bytes format);
 /* Appends the text that a member signs: {"delete":{...},"member":{...}}, or "job" instead of "delete" */
 void document_append_statement(const struct certificate_statement *statement, struct buf *out);
-/* Appends the text that the issuing node signs: the document without its last member, "signature". */
+/* Appends the text that the issuing node signs: the document without its last field, "signature". */
 void document_append_body(const struct certificate *certificate, struct buf *out);
 /* Appends the document: body with the signature, indented. */
 void document_append(struct bytes body, const uint8_t signature[CERTIFICATE_SIGNATURE_BYTES], struct buf *out);

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The Ed25519 key with which a node signs certificates: its file in the data directory, the text form of the public
+ * key, and signatures. */
 #include "certificate/key.h"
 
 #include <openssl/err.h>
@@ -21,8 +23,9 @@ struct certificate_key {
 static const uint8_t der_prefix[DER_PREFIX_BYTES] = {0x30, 0x2a, 0x30, 0x05, 0x06, 0x03,
                                                      0x2b, 0x65, 0x70, 0x03, 0x21, 0x00};
 
-/* The file has the private key in PEM form, and then its public key. Any 32 bytes are a private key, so only the public
- * key shows a flipped bit. The caller cleanses out. */
+/* Appends the content of a key file: the private key in PEM form, then the public key. Any 32 bytes are a valid
+ * private key, so damage to it would go unnoticed. The public key is stored to detect that. `out` then holds a
+ * secret: free it with cleanse(). */
 static void append_file(EVP_PKEY *pair, struct buf *out)
 {
     BIO *text = BIO_new(BIO_s_secmem());
@@ -39,6 +42,7 @@ static void append_file(EVP_PKEY *pair, struct buf *out)
     BIO_free(text);
 }
 
+/* Overwrites a buffer that holds a secret, and frees it. */
 static void cleanse(struct buf *secret)
 {
     OPENSSL_cleanse(secret->data, secret->len);
@@ -57,6 +61,8 @@ static enum err make_file(const char *path, EVP_PKEY **ret_pair, struct why *why
     return err;
 }
 
+/* Reads the key, and checks that the file is exactly what append_file writes for it. *ret_pair may also be set after
+ * an error. */
 static enum err read_file(const char *path, EVP_PKEY **ret_pair, struct why *why)
 {
     struct buf pem = BUF_INIT, expected = BUF_INIT;
@@ -64,13 +70,13 @@ static enum err read_file(const char *path, EVP_PKEY **ret_pair, struct why *why
     if (err == OK) {
         BIO *text = BIO_new_mem_buf(pem.data, (int)pem.len);
         assert(text != NULL);
-        /* The empty password: never ask for one on the terminal. */
+        /* The empty password prevents OpenSSL from prompting on the terminal. */
         *ret_pair = PEM_read_bio_PrivateKey(text, NULL, NULL, (void *)(uintptr_t)"");
         BIO_free(text);
         ERR_clear_error();
         if (*ret_pair != NULL && EVP_PKEY_get_id(*ret_pair) == EVP_PKEY_ED25519)
             append_file(*ret_pair, &expected);
-        if (expected.len == 0 || (!bytes_is_equal(buf_bytes(&pem), buf_bytes(&expected)) && !MUTANT(any_key_file)))
+        if (expected.len == 0 || !bytes_is_equal(buf_bytes(&pem), buf_bytes(&expected)))
             err = why_set(why, ERR_BAD_FORMAT,
                           "%s is damaged: put back a copy, or remove it to give the node a new key", path);
     }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the module: signatures of texts. */
+/* Private to the module: signs texts and verifies signatures with Ed25519. Thread: any. */
 #ifndef CERTIFICATE_KEY_H
 #define CERTIFICATE_KEY_H
 

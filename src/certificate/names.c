@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The salted hash that ties the certificate of a job to the names that it does not contain. */
+/* Computes the salted hash of the user and channel names that a job selected. The job's certificate contains this
+ * hash instead of the names. */
 #include <openssl/evp.h>
 #include <openssl/sha.h>
 #include <stdio.h>
@@ -8,13 +9,14 @@
 #include "certificate/certificate.h"
 #include "sys/random.h"
 
-/* ret_text has room for 2 * count digits and a NUL. */
+/* ret_text must have space for 2 * count digits and a NUL. */
 static void format_hex(const uint8_t *bytes, size_t count, char *ret_text)
 {
     for (size_t i = 0; i < count; i++)
         (void)snprintf(&ret_text[2 * i], 3, "%02x", bytes[i]);
 }
 
+/* Returns the SHA-256 of text, as hex digits allocated in arena. */
 static struct bytes hash_of(struct bytes text, struct arena *arena)
 {
     uint8_t hash[SHA256_DIGEST_LENGTH];
@@ -51,7 +53,8 @@ struct bytes certificate_hash_salted(const char *salt, struct bytes secret, stru
     return digits;
 }
 
-/* Names have no control characters, so different selections have different lines. */
+/* Appends "condition=name" and a newline, unless name is empty. Names contain no control characters, so two
+ * different selections never produce the same text. */
 static void put_line(struct buf *text, const char *condition, struct bytes name)
 {
     if (name.len == 0)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads a document into a struct certificate, and writes that again. Only a document that is equal to the result is
- * accepted. So the functions that read need not check: what is missing or invalid becomes 0, which is written
- * differently. */
+/* Verifies a certificate. The document is parsed into a struct certificate and written out again, and is accepted
+ * only if the result is identical. So the parsing functions need no checks: a missing or invalid value becomes 0,
+ * and then the comparison fails. */
 #include <string.h>
 
 #include "certificate/certificate.h"
@@ -12,7 +12,7 @@
 #include "text/number.h"
 #include "text/times.h"
 
-enum { NODES_DEPTH = 6 }; /* of the items of "removed_nodes" in a member */
+enum { NODES_DEPTH = 6 }; /* deepest JSON nesting: an item of a member's "removed_nodes" */
 
 static const struct jvalue *find(const struct jvalue *object, const char *name)
 {
@@ -35,6 +35,7 @@ static struct bytes get_text(const struct jvalue *object, const char *name)
     return value != NULL && value->kind == JVALUE_STRING ? value->string : BYTES_NONE;
 }
 
+/* Sets each of the fields to the string of the same name in the JSON object. */
 static void get_texts(const struct jvalue *object, struct fields fields)
 {
     for (uint32_t i = 0; i < fields.count; i++)
@@ -58,6 +59,7 @@ static uint64_t get_hex(const struct jvalue *object, const char *name)
     return value;
 }
 
+/* Decodes the field "signature". Leaves ret_signature unchanged if the field is invalid. */
 static void get_signature(const struct jvalue *object, struct arena *arena,
                           uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES])
 {
@@ -66,7 +68,8 @@ static void get_signature(const struct jvalue *object, struct arena *arena,
         memcpy(ret_signature, signature.data, signature.len);
 }
 
-/* Returns what is before the first `end` in *text, or all of it, and moves *text past that. */
+/* Returns the part of *text before the first character `end`, or all of *text if there is none. Advances *text past
+ * that character. */
 static struct bytes take_text(struct bytes *text, char end)
 {
     if (text->len == 0)
@@ -85,6 +88,7 @@ static uint64_t take_number(struct bytes *text, char end)
     return value;
 }
 
+/* Parses a list of node ids such as "1,2,3". */
 static struct certificate_replicas read_replicas(struct bytes text)
 {
     struct certificate_replicas replicas = {.count = 0};
@@ -93,6 +97,7 @@ static struct certificate_replicas read_replicas(struct bytes text)
     return replicas;
 }
 
+/* Parses deleted ranges such as "1-100 205-205" into the record. */
 static void read_seqs(struct bytes text, struct arena *arena, struct msg_delete_record *record)
 {
     uint32_t count = text.len > 0;
@@ -107,6 +112,7 @@ static void read_seqs(struct bytes text, struct arena *arena, struct msg_delete_
     record->ranges_count = count;
 }
 
+/* Parses the field "delete" of a document. */
 static const struct msg_delete_record *read_record(const struct jvalue *object, struct arena *arena)
 {
     struct msg_delete_record *record = arena_zero(arena, sizeof(*record));
@@ -135,6 +141,7 @@ static uint8_t get_withheld(const struct jvalue *job, const char *name, uint8_t 
     return get_bool(find(job, "withheld"), name) ? condition : 0;
 }
 
+/* Parses the field "job" of a document. */
 static const struct certificate_job *read_job(const struct jvalue *object, struct arena *arena)
 {
     struct certificate_job *job = arena_zero(arena, sizeof(*job));
@@ -142,7 +149,8 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
     job->id = get_text(object, "job_id");
     get_texts(object, delete_origin_given(&job->origin));
     job->selection.before_ms = get_time(object, "before");
-    job->selection.channel_types = type == NULL || type->kind == JVALUE_NULL ? 0 : (uint8_t)number_of(type) + 1u;
+    job->selection.channel_type =
+        type_filter_of(type == NULL || type->kind == JVALUE_NULL ? CHANNEL_TYPE_ANY : (uint8_t)number_of(type));
     job->selection.channel_prefix = get_text(object, "channel_prefix");
     job->selection.forget_channels = get_bool(object, "forget_channels");
     job->selection.withheld = get_withheld(object, "from_uid", SELECTION_FROM_UID) |
@@ -154,6 +162,7 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
     return job;
 }
 
+/* Parses the slots of a member's statement; put_slots in document.c has the format. */
 static void read_slots(struct bytes text, struct arena *arena, struct certificate_statement *statement)
 {
     uint32_t count = text.len > 0;
@@ -174,6 +183,7 @@ static void read_slots(struct bytes text, struct arena *arena, struct certificat
     statement->slots_count = count;
 }
 
+/* Parses the consumers. Skips invalid and surplus ones, so that the later comparison fails. */
 static void read_consumers(const struct jvalue *list, struct arena *arena, struct certificate *ret)
 {
     struct certificate_consumer *items = arena_alloc(arena, CONSUMERS_MAX * sizeof(*items));
@@ -197,6 +207,7 @@ static const uint64_t *read_nodes(const struct jvalue *list, struct arena *arena
     return nodes;
 }
 
+/* Parses the members' statements with their keys and signatures, and the consumers. */
 static void read_parts(const struct jvalue *root, struct arena *arena, struct certificate *ret)
 {
     const struct jvalue *list = find(root, "members"), *subject = find(root, "job");
@@ -238,7 +249,7 @@ static void read_parts(const struct jvalue *root, struct arena *arena, struct ce
     read_consumers(find(root, "consumers"), arena, ret);
 }
 
-/* Both texts are different. Says where. */
+/* Returns an error that names the first line in which the two texts differ. */
 static enum err differs(struct bytes document, struct bytes expected, struct why *why)
 {
     size_t line = 1;
@@ -248,6 +259,7 @@ static enum err differs(struct bytes document, struct bytes expected, struct why
                    line);
 }
 
+/* Checks that the members are in ascending order, and that each one's signature is valid. */
 static enum err check_parts(const struct certificate *certificate, struct why *why)
 {
     uint64_t last_node = 0;
@@ -268,7 +280,8 @@ static enum err check_parts(const struct certificate *certificate, struct why *w
     return err;
 }
 
-/* What the members have said about a slot so far. */
+/* The statements about one slot that were read so far: what the first one says about the slot, and how many there
+ * are. */
 struct cover {
     const struct certificate_slot *first;
     uint32_t replicas;
@@ -290,6 +303,8 @@ static bool is_same(const struct certificate_slot *a, const struct certificate_s
            a->end_index == b->end_index && a->began_ms == b->began_ms && a->ended_ms == b->ended_ms;
 }
 
+/* Counts a statement in `covers` for each of its slots, which must be below `end`. Fails if it contradicts an
+ * earlier statement, or if its node is not a replica of the slot. */
 static enum err add_slots(const struct certificate_statement *statement, uint32_t end, struct cover *covers,
                           struct why *why)
 {
@@ -306,13 +321,14 @@ static enum err add_slots(const struct certificate_statement *statement, uint32_
         if (!is_same(slot, cover->first))
             return why_set(why, ERR_BAD_FORMAT, "node %llu and another one state different things about slot %u", node,
                            slot->slot);
-        if (!has_node(&slot->replicas, node) && !MUTANT(stranger_signs))
+        if (!has_node(&slot->replicas, node))
             return why_set(why, ERR_BAD_FORMAT, "node %llu has no replica of slot %u", node, slot->slot);
     }
     return OK;
 }
 
-/* Each slot must be there, with all of its replicas. So the issuer can neither leave out a member, nor sign in its place. */
+/* Checks that every slot concerned has a statement from each of its replicas. This keeps the issuing node from
+ * leaving out a member, or signing in its place. */
 static enum err check_slots(const struct certificate *certificate, struct why *why)
 {
     const struct certificate_statement *first = &certificate->parts[0].statement;
@@ -325,13 +341,15 @@ static enum err check_slots(const struct certificate *certificate, struct why *w
         err = add_slots(&certificate->parts[i].statement, end, covers, why);
     for (uint32_t i = begin; err == OK && i < end; i++) {
         uint32_t replicas = covers[i].first == NULL ? 1 : covers[i].first->replicas.count;
-        if (covers[i].replicas != replicas && !MUTANT(part_of_a_job))
+        if (covers[i].replicas != replicas)
             err = why_set(why, ERR_BAD_FORMAT, "statements about slot %u are missing: %u of its %u replicas have one",
                           i, covers[i].replicas, replicas);
     }
     return err;
 }
 
+/* Checks that the parsed certificate gives exactly the document again, that all signatures are valid, and that no
+ * statement is missing. */
 static enum err check(struct bytes document, const struct certificate *certificate,
                       const uint8_t signature[CERTIFICATE_SIGNATURE_BYTES], struct why *why)
 {
@@ -339,7 +357,7 @@ static enum err check(struct bytes document, const struct certificate *certifica
     document_append_body(certificate, &body);
     document_append(buf_bytes(&body), signature, &expected);
     enum err err = OK;
-    if (!bytes_is_equal(document, buf_bytes(&expected)) && !MUTANT(any_certificate_form))
+    if (!bytes_is_equal(document, buf_bytes(&expected)))
         err = differs(document, buf_bytes(&expected), why);
     else if (!key_verify(certificate->issuer_key, buf_bytes(&body), signature))
         err = why_set(why, ERR_BAD_FORMAT, "the signature of the whole document is not valid");
@@ -377,7 +395,8 @@ enum err certificate_verify(struct bytes document, struct arena *arena, struct c
     return err;
 }
 
-/* A key that two nodes share, because a data directory was copied, counts once. */
+/* Counts the different keys with which these replicas have signed. Two nodes can share a key if a data directory was
+ * copied. */
 static uint32_t count_keys(const struct certificate *certificate, const struct certificate_replicas *replicas)
 {
     const uint8_t *keys[CERTIFICATE_REPLICAS_MAX];

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Implements access.h: combines the flags of a tool with the environment, and creates clients from the result. */
 #include "client/access.h"
 
 #include "client/url.h"

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One libcurl handle per client, which keeps connections to all servers open.
+/* Implements client.h with one libcurl handle per client, which keeps the connections to all servers open.
  *
- * libcurl repeats a request when a kept connection turns out to be dead. That is wrong for an append,
- * which the server may have applied before. To repeat a request, libcurl must rewind its body: so
- * bodies are passed by callback, and on_rewind fails unless the request may be repeated. */
+ * libcurl repeats a request when a reused connection turns out to be dead. That is wrong for an append, which the
+ * server may already have applied. To repeat a request, libcurl must rewind its body. So bodies are passed by
+ * callback, and on_rewind fails unless the request may be repeated. */
 #include "client/client.h"
 
 #include "base/alloc.h"
@@ -16,7 +16,7 @@
 enum {
     CONNECT_TIMEOUT_MS = 3000,
     TIMEOUT_MS = 30000,
-    SILENCE_MAX_S = 45, /* of a stream: servers send an event every 15 s */
+    SILENCE_MAX_S = 45, /* a stream fails after this time without data; servers send an event every 15 s */
     BODY_MAX_BYTES = 256 * 1024 * 1024
 };
 
@@ -24,19 +24,19 @@ struct client {
     CURL *curl;                        /* owned */
     char *servers[CLIENT_SERVERS_MAX]; /* owned */
     size_t servers_count;
-    size_t current; /* the one that answered last */
+    size_t current; /* index of the server that answered last */
     uint32_t timeout_ms;
     char *token; /* owned; NULL: none */
     char error[CURL_ERROR_SIZE];
 };
 
-/* One try of one request. */
+/* The state of sending one request to one server. */
 struct attempt {
     const struct client_request *request; /* borrowed */
     struct client_reply *reply;           /* borrowed */
     CURL *curl;                           /* borrowed */
-    size_t sent;                          /* bytes of the body */
-    bool is_too_large, is_begun;          /* is_begun: on_data received data */
+    size_t sent;                          /* bytes of the request body that libcurl has taken */
+    bool is_too_large, is_begun;          /* is_begun: a part of the reply was passed to on_data */
 };
 
 struct client *client_new(const struct client_options *options)
@@ -57,7 +57,7 @@ struct client *client_new(const struct client_options *options)
     curl_easy_setopt(client->curl, CURLOPT_PROTOCOLS_STR, "http,https");
     curl_easy_setopt(client->curl, CURLOPT_NOPROXY, "*");
     curl_easy_setopt(client->curl, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
-    if (options->ca_file != NULL) { /* instead of the system's CA certificates */
+    if (options->ca_file != NULL) { /* trust only this file, not the system's CA certificates */
         curl_easy_setopt(client->curl, CURLOPT_CAINFO, options->ca_file);
         curl_easy_setopt(client->curl, CURLOPT_CAPATH, NULL);
     }
@@ -115,7 +115,7 @@ void client_reply_done(struct client_reply *reply)
     client_reply_init(reply);
 }
 
-/* Clears all but the faults. */
+/* Clears the reply for the next attempt, but keeps reply->faults, the errors of the servers tried so far. */
 static void reply_clear(struct client_reply *reply)
 {
     struct client_reply old = *reply;
@@ -286,7 +286,8 @@ static enum err fault(struct client *client, struct client_reply *reply, enum er
     return why_set(why, err, "%s: %s", reply->server, text);
 }
 
-/* Keeps the reply of the first server that returned 503. */
+/* Adds a 503 reply to the list of faults. Copies the first such reply to *refusal, which client_call returns if no
+ * other server answers. */
 static void keep_refusal(struct client_reply *reply, struct client_reply *refusal)
 {
     buf_printf(&reply->faults, "%s: ", reply->server);
@@ -298,7 +299,7 @@ static void keep_refusal(struct client_reply *reply, struct client_reply *refusa
     buf_append_bytes(&refusal->body, buf_bytes(&reply->body));
 }
 
-/* Tries the servers in turn. Returns like client_call, with ERR_IO if all returned 503. */
+/* Tries the servers in turn. Returns the same errors as client_call, and also ERR_IO if all servers replied 503. */
 static enum err try_servers(struct client *client, const struct client_request *request, struct client_reply *reply,
                             struct client_reply *refusal, struct why *why)
 {
@@ -318,7 +319,7 @@ static enum err try_servers(struct client *client, const struct client_request *
             client->current = index;
         if ((code == CURLE_OK && reply->status != 503) || reply->is_ended)
             return OK;
-        if (attempt.is_begun) /* on_data has part of the reply: the caller resumes */
+        if (attempt.is_begun) /* on_data has received a part of the reply, so only the caller can resume it */
             return fault(client, reply, ERR_TIMEOUT, code, why);
         if (attempt.is_too_large)
             return why_set(why, ERR_TOO_LARGE, "%s: the reply is larger than %d bytes", reply->server, BODY_MAX_BYTES);
@@ -343,7 +344,7 @@ enum err client_call(struct client *client, const struct client_request *request
     buf_clear(&reply->faults);
     enum err err = try_servers(client, request, reply, &refusal, &own);
     bool is_refused = refusal.server != NULL && (err == ERR_IO || err == ERR_TIMEOUT);
-    if (is_refused) { /* certainly not applied */
+    if (is_refused) { /* no server has applied the request, so return the saved 503 */
         reply_clear(reply);
         reply->status = 503;
         reply->server = refusal.server;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* HTTP requests to a cluster, for the tools: kept connections, time limits, and fail-over to the next
- * server. Without a reply, the error tells whether the request may have been applied.
- * Thread: one per client. */
+/* The HTTP client of the command line tools, with persistent connections, time limits, and fail-over to the next
+ * server. If no reply arrives, the error code says whether the request may have been applied.
+ * Thread: a client must be used by one thread only. */
 #ifndef CLIENT_CLIENT_H
 #define CLIENT_CLIENT_H
 
@@ -19,10 +19,10 @@ enum { CLIENT_SERVERS_MAX = 64 };
 struct client_options {
     const char *const *servers; /* borrowed for the call; "http://host:port", at least one */
     size_t servers_count;
-    uint32_t connect_timeout_ms; /* 0: 3000 */
-    uint32_t timeout_ms;         /* of each request; 0: 30000 */
+    uint32_t connect_timeout_ms; /* 0 means 3 s */
+    uint32_t timeout_ms;         /* time limit of each request; 0 means 30 s */
     const char *token;           /* borrowed for the call; sent as Bearer; may be NULL */
-    const char *ca_file;         /* likewise: CA certificates, PEM; NULL: the system's */
+    const char *ca_file;         /* borrowed for the call; path of CA certificates (PEM); NULL: the system's */
     bool is_insecure;            /* do not verify server certificates */
 };
 
@@ -35,23 +35,23 @@ struct client_request {
     struct bytes body;
     const char *accept;        /* NULL: application/json */
     const char *last_event_id; /* NULL: not sent */
-    bool may_repeat;           /* it is harmless to send it twice */
+    bool may_repeat;           /* true if sending the request twice is harmless */
     bool only_one_server;      /* no fail-over */
     size_t server;             /* with only_one_server: its index in options.servers */
-    uint32_t timeout_ms;       /* 0: the client's; CLIENT_NO_LIMIT: ends after 45 s without data */
-    /* If not NULL, receives the body of a reply below 300 in pieces. Returns false to end it. */
+    uint32_t timeout_ms;       /* 0: use the client's limit. CLIENT_NO_LIMIT: fail only after 45 s without data */
+    /* If not NULL, receives the body of a 2xx reply in pieces, as they arrive. Returning false ends the transfer. */
     bool (*on_data)(struct bytes data, void *arg);
     void *arg;
 };
 
-/* May be reused: client_call clears it. */
+/* The result of a request. One reply can be used for many requests: client_call clears it first. */
 struct client_reply {
     int status;
     struct buf body;
-    struct buf next;    /* where to go on: the header Location or Lethe-Next-Cursor; empty: none */
+    struct buf next;    /* value of the header Location, or else of Lethe-Next-Cursor; empty if absent */
     struct buf faults;  /* one line for each server that could not be reached or replied 503 */
-    bool is_ended;      /* by on_data */
-    const char *server; /* that answered; borrowed from the client */
+    bool is_ended;      /* on_data ended the transfer */
+    const char *server; /* URL of the server that answered; borrowed from the client */
 };
 
 /* True if text is printable ASCII without spaces, and so can be the value of a header. */
@@ -64,15 +64,15 @@ void client_reply_done(struct client_reply *reply);
 /* Appends an error reply as text: "422 end_beyond_last: the range ends ..." */
 void client_print_problem(int status, struct bytes body, struct buf *out);
 
-/* Sends a request and waits for the reply. OK for any status. A 503 is returned only if no other server
- * gave another reply.
+/* Sends a request and waits for the reply. Returns OK for any HTTP status; the status is 503 only if no server gave
+ * another reply.
  * Errors: ERR_IO               no server could be reached; the request was not sent
  *         ERR_OUTCOME_UNKNOWN  a write was sent, but no complete reply arrived
- *         ERR_TIMEOUT          the same for a GET; or a stream (on_data) broke
+ *         ERR_TIMEOUT          a GET got no complete reply, or a stream (on_data) broke
  *         ERR_TOO_LARGE        the reply exceeds 256 MiB */
 MUST_USE enum err client_call(struct client *client, const struct client_request *request, struct client_reply *reply,
                               struct why *why);
-/* The next request begins at the server after the one that answered last. */
+/* Makes the next request start at the server after the one that answered last. */
 void client_skip_server(struct client *client);
 size_t client_servers_count(const struct client *client);
 const char *client_server(const struct client *client, size_t index);

@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Implements json.h on top of the parser in text/jvalue.h. */
 #include "client/json.h"
 
 #include "base/alloc.h"
 
 #include <stdlib.h>
 
-/* What a root points into; root is its first member. */
+/* A parsed document and the memory of its values. root must be the first member: client_json_free casts a pointer to
+ * it back to the document. */
 struct document {
     struct jvalue root;
     struct arena arena;

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Implements progress.h: progress lines and bars on stderr. */
 #include "client/progress.h"
 
 #include "client/table.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Progress on stderr: one line that is redrawn on a terminal; elsewhere a line every few seconds and
- * whenever the state changes. Thread: one. */
+/* Shows progress on stderr. On a terminal, one line is redrawn. Otherwise a new line is printed every few seconds,
+ * and whenever the argument `state` of client_line_set changes. Thread: each object must be used by one thread only. */
 #ifndef CLIENT_PROGRESS_H
 #define CLIENT_PROGRESS_H
 
@@ -18,10 +18,10 @@ struct client_line {
 void client_line_start(struct client_line *line, bool is_quiet);
 void client_line_set(struct client_line *line, const char *state, const char *text);
 void client_line_end(struct client_line *line);
-/* "[######........] 45 %"; progress is from 0 to 1. */
+/* Appends a bar such as "[######........] 45 %". progress is from 0 to 1. */
 void client_print_bar(double progress, struct buf *out);
 
-/* The line of a command that counts what it has done. */
+/* A progress line that shows a count and a rate, and also the remaining time if the total is known. */
 struct client_progress {
     struct client_line line;
     const char *label, *unit; /* borrowed */

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Implements table.h: text tables, and counts and sizes formatted for people. */
 #include "client/table.h"
 
 #include "base/alloc.h"
@@ -7,6 +8,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum { COLUMNS_MAX = 32 };
 
@@ -21,8 +23,8 @@ struct span {
     uint32_t first, last;
 };
 
-/* Characters that are drawn over the one before, and those that take two columns (East Asian Wide and
- * Fullwidth, and pictures), as terminals have them: Unicode's tables, neighbours merged. */
+/* Ranges of code points whose width on a terminal is not one column. `narrow` has width 0 (combining and invisible
+ * characters), `wide` has width 2 (East Asian characters and emoji). Adjacent Unicode ranges are merged. */
 static const struct span narrow[] = {{0x300, 0x36f},   {0x483, 0x489},   {0x591, 0x5bd},    {0x610, 0x61a},
                                      {0x64b, 0x65f},   {0x900, 0x902},   {0x93c, 0x93c},    {0xe31, 0xe31},
                                      {0xe34, 0xe3a},   {0x1ab0, 0x1aff}, {0x1dc0, 0x1dff},  {0x200b, 0x200f},
@@ -143,6 +145,20 @@ const char *client_count_text(uint64_t count, char ret_text[CLIENT_COUNT_SIZE])
     }
     *to = '\0';
     return ret_text;
+}
+
+struct client_plural client_plural(uint64_t count, const char *noun)
+{
+    struct client_plural ret;
+    char digits[CLIENT_COUNT_SIZE];
+    int len = (int)strlen(noun);
+    const char *ending = count == 1 ? "" : "s";
+    if (count != 1 && len >= 2 && noun[len - 1] == 'y' && strchr("aeou", noun[len - 2]) == NULL) {
+        len--;
+        ending = "ies";
+    }
+    snprintf(ret.text, sizeof(ret.text), "%s %.*s%s", client_count_text(count, digits), len, noun, ending);
+    return ret;
 }
 
 const char *client_size_text(uint64_t bytes, char ret_text[CLIENT_COUNT_SIZE])

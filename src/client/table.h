@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Text tables. Columns are as wide as their widest cell. Control characters in cells are replaced by
- * '?', so that stored names cannot control the terminal. Thread: one. */
+/* Text tables. Columns are as wide as their widest cell. Control characters in cells are replaced by '?', so that
+ * stored names cannot control the terminal. Not thread-safe. */
 #ifndef CLIENT_TABLE_H
 #define CLIENT_TABLE_H
 
@@ -9,7 +9,7 @@
 
 struct client_table;
 
-/* heads: one per column; a leading '>' aligns the column right. */
+/* Creates a table with one heading per column. A heading that begins with '>' aligns its column to the right. */
 struct client_table *client_table_new(const char *const *heads, size_t count);
 void client_table_free(struct client_table *table); /* may be NULL */
 /* Adds the next cell, row by row. */
@@ -22,6 +22,12 @@ void client_append_plain(struct bytes text, struct buf *out);
 /* 1234567 -> "1,234,567" */
 #define CLIENT_COUNT_SIZE 32
 const char *client_count_text(uint64_t count, char ret_text[CLIENT_COUNT_SIZE]);
+/* A count with its noun, which is given in the singular: "1 entry", "1,500 entries". The text is valid until the end of
+ * the calling statement: printf("%s", client_plural(n, "entry").text). */
+struct client_plural {
+    char text[2 * CLIENT_COUNT_SIZE];
+};
+struct client_plural client_plural(uint64_t count, const char *noun);
 /* 1536 -> "1.5 KiB" */
 const char *client_size_text(uint64_t bytes, char ret_text[CLIENT_COUNT_SIZE]);
 

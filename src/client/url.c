@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Implements url.h: parses and formats server addresses, and percent-encodes paths and queries. */
 #include "client/url.h"
 
 #include "text/number.h"

@@ -16,7 +16,7 @@ struct client_server {
 
 /* Parses "host", "host:port", "[v6]:port" or "http(s)://host:port", with an optional final slash. */
 MUST_USE enum err client_url_parse_server(const char *text, struct client_server *ret_server, struct why *why);
-/* "http://host:port" */
+/* Formats the server as "http://host:port" or "https://host:port". */
 void client_url_print_server(const struct client_server *server, char ret_text[CLIENT_URL_SERVER_MAX_BYTES]);
 
 /* Appends text with everything percent-encoded except letters, digits and "-_~.". */

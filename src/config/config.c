@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Loads the configuration of lethed (config.h): applies the defaults, the file, the environment and the flags in
+ * this order, and then checks the result. */
 #include "config/config.h"
 
 #include <stdlib.h>
@@ -46,10 +48,12 @@ enum err config_load(int argc, char *const *argv, char *const *environment, stru
         err = load_file(ret_config, file, why);
     if (err == OK)
         err = config_env_load(ret_config, environment, why);
-    if (err == OK) /* again: the flags name the file, but also override it */
+    if (err == OK) /* parse the flags again, because they override the file and the environment */
         err = config_flags_load(ret_config, argc, argv, ret_action, &file, why);
     if (err == OK)
         err = config_rules_check(ret_config, why);
+    if (err == OK)
+        config_fit_machine(ret_config, process_get_limits(""));
     return err;
 }
 

@@ -39,11 +39,14 @@ struct config {
     enum config_source sources[CONFIG_OPTIONS_COUNT];
     struct config_member *members; /* owned; cluster.members, parsed and sorted by name */
     size_t members_count;
+    /* This field and store_threads are derived from the machine's size (machine.c); see struct node_options. */
+    uint64_t buffer_bytes;
+    uint32_t store_threads;
     struct config_list warnings; /* one sentence each */
     char *file;                  /* owned; path of the configuration file, or NULL */
 };
 
-/* What to do, by the command line. Of several, the last one here applies. */
+/* The action that the command line asks for. If it asks for several, the one that comes last in this list wins. */
 enum config_action {
     CONFIG_RUN,
     CONFIG_CHECK,     /* --check-config */
@@ -70,7 +73,7 @@ void config_print_annotated(struct buf *out);
 /* Appends the text of --help. */
 void config_print_help(struct buf *out);
 
-/* For /v1/admin/config: key, value as in the file, and name of the source. */
+/* These functions describe one option, for /v1/admin/config and for reloads. Values are written as in the file. */
 const char *config_key(enum config_option option);
 void config_value_text(const struct config *config, enum config_option option, struct buf *out);
 const char *config_source_name(enum config_source source);

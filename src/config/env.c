@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Reads options from environment variables: LETHE_HTTP_LISTEN sets http.listen. With the suffix _FILE, the variable
+ * names a file that contains the value. An unknown LETHE_ variable causes a warning. */
 #include "config/table.h"
 
 #include "sys/file.h"
@@ -9,10 +11,10 @@
 enum { NAME_MAX_BYTES = 128, SECRET_MAX_BYTES = 64 * 1024 };
 #define ENV_PREFIX "LETHE_"
 
-/* Variables of other programs. */
+/* Variables that are not options: the path of the configuration file, and the settings of lethectl. */
 static const char *const other_names[] = {"LETHE_CONFIG", "LETHE_SERVER", "LETHE_TOKEN", "LETHE_CACERT"};
 
-/* "http.listen" -> "LETHE_HTTP_LISTEN" */
+/* Converts a key to the name of its variable: "http.listen" becomes "LETHE_HTTP_LISTEN". */
 static void env_name(const char *key, char ret_name[NAME_MAX_BYTES])
 {
     size_t at = strlen(ENV_PREFIX);
@@ -27,7 +29,7 @@ static bool is_name(const char *name, size_t len, const char *wanted)
     return strlen(wanted) == len && memcmp(name, wanted, len) == 0;
 }
 
-/* The option that a variable of this name sets, or CONFIG_OPTIONS_COUNT. */
+/* Returns the option that a variable of this name sets, or CONFIG_OPTIONS_COUNT if there is none. */
 static enum config_option find_option(const char *name, size_t len)
 {
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
@@ -47,7 +49,7 @@ static bool is_other_name(const char *name, size_t len)
     return false;
 }
 
-/* Sets the option to the content of the file, without line ends at its end. */
+/* Sets the option to the contents of the file, without trailing line breaks. */
 static enum err set_from_file(struct config *config, enum config_option option, const char *path, struct why *why)
 {
     struct buf text = BUF_INIT;

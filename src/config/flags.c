@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The flags of lethed: a few of its own, and one for each option. */
+/* Parses the command line of lethed and prints its --help. There is one flag for each option in options.h, and a few
+ * flags that are not options, such as --config and --version. */
 #include "config/table.h"
 
 #include "base/alloc.h"
@@ -17,7 +18,7 @@ struct command_line {
         struct config *config;
         enum config_option option;
     } options[CONFIG_OPTIONS_COUNT];
-    bool actions[CONFIG_VERSION + 1]; /* those that are given */
+    bool actions[CONFIG_VERSION + 1]; /* by enum config_action: whether its flag was given */
     const char *file;
     struct arena texts; /* names and help of the flags */
 };
@@ -47,7 +48,8 @@ static enum err set_pair(const struct flag *flag, const char *pair, struct why *
     return err;
 }
 
-/* --http-listen for http.listen. Its help shows the value in config as the default. */
+/* Builds the flag for an option, such as --http-listen for http.listen. The help text shows the option's current
+ * value as the default. */
 static struct flag flag_of(struct option_flag *target, struct arena *texts)
 {
     const struct config_row *row = &config_table_rows[target->option];
@@ -68,7 +70,7 @@ static struct flag flag_of(struct option_flag *target, struct arena *texts)
     return ret;
 }
 
-/* The caller frees line->texts. */
+/* Builds the table of all flags. The caller frees line->texts. */
 static void command_line_init(struct command_line *line, struct config *config)
 {
     /* clang-format off */

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The table of all options. It defines their fields and defaults in struct node_options, struct http_options and
  * struct config, what a reload applies, the keys of the file, the environment variables, the flags, the range checks,
- * --print-config and conf/lethe.yaml. This header needs no code of its module.
+ * --print-config and conf/lethe.yaml. Other modules can include it without linking src/config.
  *
- * A row begins with its user:
+ * A row begins with the module that reads the option:
  *   NODE     a field of struct node_options. Outside the loop, read a RELOAD option with TUNED
  *   HTTP     a field of struct http_options. Read a RELOAD option with HTTP_TUNED
  *   MAIN     only src/config and cmd/lethed read it
@@ -13,13 +13,13 @@
  *            NUMBER  an integer from min to max
  *            SIZE    bytes: 8MiB, 64KiB, 1GiB or a plain number
  *            TIME    stored in milliseconds: 250ms, 10s, 5m, 2h, 7d
- *            HOURS, DAYS  a plain number of them, stored in milliseconds
+ *            HOURS, DAYS  a plain number of hours or days, stored in milliseconds
  *            BOOL    true or false
  *            LIST    at most max strings; comma-separated in the environment and in flags
- *   default  as it is stored, like min and max
+ *   default  in the stored unit (bytes, milliseconds), as are min and max
  *   change   RELOAD: applied by SIGHUP; RESTART: applied by a restart; CREATION: fixed when the node or
  *            the cluster is created
- *   help     one or more sentences: what it is, and what happens at the limit
+ *   help     one or more sentences: what the option is, and what happens at its limit
  *
  * The order is that of the printed file, so options of a section must be adjacent. */
 #ifndef CONFIG_OPTIONS_H
@@ -63,13 +63,13 @@ struct config_list {
     MAIN(http_advertise, "http.advertise", TEXT, "", 0, 255, "", RESTART, \
       "Host and port at which clients reach this node. lethectl finds the other nodes by it. Empty: http.listen. If that is 0.0.0.0 or [::]: the host of this node in cluster.members, with the port of http.listen.") \
     HTTP(threads, "http.threads", NUMBER, 2, 1, 128, "threads", RESTART, \
-      "Number of threads that serve client connections.") \
+      "Number of threads that serve client connections. Unless it is set, a larger machine gets one for every two processors and 256 MiB, up to 32.") \
     HTTP(max_connections, "http.max_connections", NUMBER, 16000, 1, 64000, "connections", RELOAD, \
-      "Maximum number of client connections. One client address can have three quarters of them. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy.") \
+      "Maximum number of client connections. One client address can have three quarters of them. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy. Unless it is set, it is at most 4 for each MiB of the machine or container.") \
     HTTP(max_connections_per_address, "http.max_connections_per_address", NUMBER, 0, 0, 64000, "connections", RELOAD, \
       "Maximum number of connections from one address (IPv6: from one /64 network). Further ones are closed. 0: only the limit of http.max_connections.") \
     HTTP(max_inflight_bytes, "http.max_inflight_bytes", SIZE, 512 * CONFIG_MIB, 8 * CONFIG_MIB, 1024 * CONFIG_GIB, "", RELOAD, \
-      "Maximum memory for request bodies, and for replies until clients have read them. Further requests get 503 busy.") \
+      "Maximum memory for request bodies, and for replies until clients have read them. Further requests get 503 busy. Unless it is set, it is at most an eighth of the memory of the machine or container.") \
     HTTP(max_body_bytes, "http.max_body_bytes", SIZE, 8 * CONFIG_MIB, CONFIG_KIB, 8 * CONFIG_MIB, "", RELOAD, \
       "Maximum size of a request body. Larger requests get 413.") \
     HTTP(max_message_bytes, "http.max_message_bytes", SIZE, CONFIG_MIB, 1, 4 * CONFIG_MIB, "", RELOAD, \
@@ -93,7 +93,7 @@ struct config_list {
     NODE(auto_replace, "cluster.auto_replace", BOOL, true, 0, 1, "", RELOAD, \
       "Replace a node automatically if it returns with an empty data directory, and every slot has a majority without it. The value on the leader of slot 0 counts.") \
     NODE(replica_count, "cluster.replica_count", NUMBER, 3, 1, 7, "replicas", CREATION, \
-      "Number of replicas of each slot. A cluster with fewer nodes has one replica per node.") \
+      "Number of replicas of each slot with which a new or restored cluster begins. To change it later, use 'lethectl replicas set'. A cluster with fewer nodes has one replica per node.") \
     NODE(slot_count, "cluster.slot_count", NUMBER, 64, 1, 4096, "slots", CREATION, \
       "Number of slots. Each channel belongs to one slot, and each slot is a Raft group.") \
     NODE(tick_ms, "cluster.tick", TIME, 100, 10, 10000, "", RESTART, \
@@ -124,9 +124,9 @@ struct config_list {
     NODE(log_max_bytes, "cluster.raft_log_retention.max_bytes", SIZE, 64 * CONFIG_MIB, CONFIG_MIB, 1024 * CONFIG_GIB, "", RELOAD, \
       "Maximum size of the log of a slot. It takes precedence over the minimums.") \
     NODE(delete_log_retention_ms, "delete_log.retention_days", DAYS, 30 * CONFIG_DAY_MS, 0, 36500 * CONFIG_DAY_MS, "days", RELOAD, \
-      "Minimum time to keep a record. If a replica has not applied it, it is kept longer.") \
+      "Time to keep a record. If a replica has not applied it, it is kept longer.") \
     NODE(delete_log_max_records, "delete_log.max_records", NUMBER, 1000000, 1, 1000000000, "records", RELOAD, \
-      "Maximum number of records per slot. The oldest are removed first; replicas that missed them need a full copy.") \
+      "Number of newest records that a slot keeps completely. Of older ones, only requested deletes stay, and replicas that missed one need a full copy.") \
     NODE(erase_deadline_ms, "erasure.deadline", TIME, 24 * CONFIG_HOUR_MS, 1000, 87600 * CONFIG_HOUR_MS, "", RELOAD, \
       "Maximum time until deleted messages are removed from the data files of a node, which begins after half of this time.") \
     NODE(dedup_window_ms, "dedup.window_hours", HOURS, 24 * CONFIG_HOUR_MS, CONFIG_HOUR_MS, 8760 * CONFIG_HOUR_MS, "hours", RELOAD, \
@@ -172,11 +172,11 @@ struct config_list {
     X("log", "Log messages on stderr.") \
     X("metrics", "Metrics for Prometheus.")
 
-/* ---- arguments for CONFIG_TABLE: what a row becomes ------------------------------------------- */
+/* ---- arguments for CONFIG_TABLE: macros that expand one row ------------------------------------- */
 
 #define CONFIG_SKIP(...)
 
-/* A field of a struct. */
+/* Declares the option as a field of a struct. */
 #define CONFIG_FIELD(field, key, type, ...) CONFIG_TYPE_##type field;
 #define CONFIG_TYPE_TEXT const char *
 #define CONFIG_TYPE_CHOICE const char *
@@ -188,11 +188,11 @@ struct config_list {
 #define CONFIG_TYPE_BOOL bool
 #define CONFIG_TYPE_LIST struct config_list
 
-/* The initializer of the field. */
+/* Initializes that field with the option's default. */
 #define CONFIG_INIT(field, key, type, default_, ...) .field = default_,
 
-/* A statement that copies a RELOAD option from `from` to `to`, while other threads read it there. It does not compile
- * for strings and lists, because a reload frees the old ones. */
+/* Expands to a statement that copies a RELOAD option from `from` to `to` atomically, because other threads read
+ * `to`. It deliberately does not compile for strings and lists, because a reload frees their old values. */
 #define CONFIG_TUNE(field, key, type, default_, min, max, unit, change, help) CONFIG_TUNE_##change(field)
 #define CONFIG_TUNE_RELOAD(field) \
     __atomic_store_n(&to->field, _Generic(from->field, uint64_t: from->field, bool: from->field), __ATOMIC_RELAXED);

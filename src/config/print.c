@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Prints the configuration as YAML: the effective values for --print-config, and the annotated defaults from which
+ * conf/lethe.yaml is generated. */
 #include <string.h>
 
 #include "config/table.h"
@@ -40,7 +42,7 @@ static const char *section_help(const char *key, size_t len)
     return NULL;
 }
 
-/* Prints the headings of sections that begin with key. */
+/* Prints the headings of the sections that contain `key` but not the `previous` key. */
 static void open_sections(const char *previous, const char *key, bool annotated, struct buf *out)
 {
     size_t depth = 0;

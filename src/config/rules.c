@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Checks the rules that the table of options cannot express: the syntax of addresses and lists, and constraints
+ * between options. It also parses cluster.members, and derives this node's name and addresses from it. */
 #include "config/table.h"
 
 #include "base/alloc.h"
@@ -32,7 +34,7 @@ static bool is_loopback(const char *address)
     struct bytes host;
     if (split_address(address, &host, NULL) != OK)
         return false;
-    /* excludes names like 127.example.com */
+    /* The host must be numeric: a name such as 127.example.com is not a loopback address. */
     bool is_number = host.data[strspn((const char *)host.data, "0123456789.")] == ':';
     return (is_number && host.len > 4 && memcmp(host.data, "127.", 4) == 0) ||
            bytes_is_equal(host, bytes_of_string("::1")) || bytes_is_equal(host, bytes_of_string("localhost"));
@@ -63,7 +65,7 @@ static enum err check_addresses(const struct config *config, struct why *why)
     return err;
 }
 
-/* "a@host:11110" or "host:11110" */
+/* Parses an item of cluster.members: "NAME@HOST:PORT" or "HOST:PORT". */
 static enum err parse_member(const char *text, struct config_member *ret_member, struct why *why)
 {
     const char *address = NULL;
@@ -89,13 +91,13 @@ static void set_address(const char **field, struct bytes host, const char *addre
     buf_done(&text);
 }
 
-/* Derives the addresses that are not set from own, the address of this node in cluster.members. */
+/* Derives the addresses that are not configured. `own` is this node's address in cluster.members. */
 static void derive_addresses(struct config *config, const char *own)
 {
     struct bytes host = bytes_of(own, (size_t)(strrchr(own, ':') - own));
-    struct bytes any = bytes_of_string("[::]"); /* also IPv4 */
+    struct bytes any = bytes_of_string("[::]"); /* includes IPv4 */
     bool is_number = own[0] == '[' || strspn(own, "0123456789.") == host.len;
-    /* Debian's /etc/hosts maps the machine's own name to a loopback address. */
+    /* For a host name, listen on all interfaces, because Debian's /etc/hosts maps the machine's name to loopback. */
     if (config->cluster_listen[0] == '\0')
         set_address(&config->cluster_listen, is_number || is_loopback(own) ? host : any, own);
     bool is_any = strncmp(config->listen, "0.0.0.0:", 8) == 0 || strncmp(config->listen, "[::]:", 5) == 0;
@@ -156,7 +158,8 @@ static enum err parse_members(struct config *config, struct why *why)
     return find_self(config, why);
 }
 
-/* Refuses a non-loopback address without authentication. credentials: the option that enables it. */
+/* Refuses a non-loopback address without authentication. `credentials` names the option that enables authentication,
+ * for the error message. */
 static enum err check_exposure(const struct config *config, enum config_option option, const char *address,
                                bool has_credentials, const char *credentials, struct why *why)
 {
@@ -235,7 +238,7 @@ static enum err check_origins(const struct config_list *list, struct why *why)
     return OK;
 }
 
-/* Allows prefixes that are valid in Prometheus. */
+/* Checks that the prefix is valid at the start of a Prometheus metric name. */
 static enum err check_prefix(const char *prefix, struct why *why)
 {
     const char *letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ_:";

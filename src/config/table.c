@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Builds the array of options from options.h, and parses, checks and prints their values by type. The file, the
+ * environment and the flags all set options through config_table_set. */
 #include "config/table.h"
 
 #include "base/alloc.h"
 #include "base/utf8.h"
-#include "store/store.h" /* defaults */
 #include "text/number.h"
 #include "text/words.h"
 
@@ -38,7 +39,8 @@ enum config_option config_table_find(const char *key)
     return (enum config_option)option;
 }
 
-/* The right last word in a wrong section counts as similar: listen -> http.listen. */
+/* Returns the edit distance between a mistyped key and a real key. If their last words are equal, as in "listen" and
+ * "http.listen", the distance is at most 2. */
 static size_t key_distance(const char *wrong, const char *key)
 {
     const char *last = strrchr(key, '.');
@@ -93,7 +95,8 @@ const struct config_type_row config_table_types[] = {
 };
 /* clang-format on */
 
-/* Parses digits and a unit. False if the value exceeds 64 bits. */
+/* Parses a number followed by one of the type's units. Returns false if the text is invalid or the value exceeds 64
+ * bits. */
 static bool parse_scaled(enum config_type type, const char *text, uint64_t *ret_value)
 {
     uint64_t value = 0;
@@ -106,7 +109,7 @@ static bool parse_scaled(enum config_type type, const char *text, uint64_t *ret_
     return false;
 }
 
-/* Uses the largest unit that divides the value; for 0, the smallest. */
+/* Prints a value in the largest unit that divides it, or 0 in the smallest unit. */
 static void print_scaled(enum config_type type, uint64_t value, struct buf *out)
 {
     const struct config_unit *best = config_table_types[type].units;
@@ -164,7 +167,7 @@ static enum err check_text(const struct config_row *row, const char *text, struc
     return OK;
 }
 
-/* Is text one of "a|b|c"? */
+/* Returns whether `text` is one of the words in `choices`, which has the form "a|b|c". */
 static bool is_choice(const char *choices, const char *text)
 {
     size_t len = strlen(text);

@@ -5,6 +5,7 @@
 #define CONFIG_TABLE_H
 
 #include "config/config.h"
+#include "sys/process.h"
 
 enum config_type {
     CONFIG_IS_TEXT,
@@ -21,11 +22,12 @@ enum config_type {
 /* How the values of a type are written. */
 struct config_type_row {
     const char *value_name; /* in --help */
-    const char *form;       /* in errors and in the printed file */
+    /* describes a valid value, such as "a whole number"; shown in errors and in the printed configuration */
+    const char *form;
     struct config_unit {
         const char *name;
         uint64_t factor;
-    } units[7]; /* of a numeric type, ascending; one without a name ends them */
+    } units[7]; /* for a numeric type, in ascending order; ends with a NULL name */
 };
 extern const struct config_type_row config_table_types[];
 
@@ -46,12 +48,13 @@ extern const struct config_row config_table_rows[CONFIG_OPTIONS_COUNT];
 
 /* Returns CONFIG_OPTIONS_COUNT if there is no option with this key. */
 enum config_option config_table_find(const char *key);
-/* ERR_BAD_CONFIG for an unknown key, with a suggestion if another key is similar. */
+/* Sets `why` to an "unknown option" error that suggests a similar key, if any. Returns ERR_BAD_CONFIG. */
 enum err config_table_unknown(const char *key, struct why *why);
 
 /* Replaces the string of an option by a copy of text. */
 void config_table_set_string(const char **field, const char *text);
-/* Parses text and sets the option, unless it is invalid: ERR_BAD_CONFIG names option and limit. */
+/* Parses `text` and sets the option. Errors: ERR_BAD_CONFIG  the value is invalid; `why` names the option and its
+ * limits */
 MUST_USE enum err config_table_set(struct config *config, enum config_option option, const char *text,
                                    enum config_source source, struct why *why);
 /* Sets an option of type LIST. Takes ownership of items, also on failure. */
@@ -71,9 +74,11 @@ void config_table_warn(struct config *config, const char *format, ...) PRINTF_LI
 /* The sources (yaml.c, env.c, flags.c), and checks that involve several options (rules.c). */
 MUST_USE enum err config_yaml_load(struct config *config, const char *path, struct bytes text, struct why *why);
 MUST_USE enum err config_env_load(struct config *config, char *const *environment, struct why *why);
-/* *ret_file is borrowed from argv; NULL without --config. */
+/* Applies the flags. *ret_file is the value of --config, borrowed from argv, or NULL. */
 MUST_USE enum err config_flags_load(struct config *config, int argc, char *const *argv, enum config_action *ret_action,
                                     const char **ret_file, struct why *why);
 MUST_USE enum err config_rules_check(struct config *config, struct why *why);
+/* Derives thread counts and memory limits from the size of the machine, except for options that were set explicitly. */
+void config_fit_machine(struct config *config, struct process_limits limits);
 
 #endif

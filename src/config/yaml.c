@@ -72,7 +72,7 @@ static enum err scalar_text(struct loader *loader, char **ret_text)
     return OK;
 }
 
-/* True if the keys of some options begin with this path. */
+/* Returns whether path names a section: the key of some option begins with path and a dot. */
 static bool is_section(const char *path)
 {
     size_t len = strlen(path);
@@ -108,7 +108,7 @@ static enum err take_sequence(struct loader *loader, enum config_option option)
     return at_event(loader, config_table_set_list_take(loader->config, option, items, CONFIG_FILE, loader->why));
 }
 
-/* The value of the option at loader->path. */
+/* Sets the option at loader->path from the current event. */
 static enum err take_value(struct loader *loader)
 {
     enum config_option option = config_table_find(loader->path);
@@ -128,7 +128,7 @@ static enum err take_value(struct loader *loader)
 
 static enum err take_mapping(struct loader *loader, unsigned depth);
 
-/* Takes the value of the event for the key in loader->path. */
+/* Reads the value of the key in loader->path, which is an option or a section. */
 static enum err take_pair(struct loader *loader, unsigned depth)
 {
     if (config_table_find(loader->path) != CONFIG_OPTIONS_COUNT)
@@ -165,7 +165,7 @@ static enum err push_key(struct loader *loader)
     return OK;
 }
 
-/* Reads from after the start of a mapping to its end. */
+/* Reads the keys and values of a mapping whose start event has just been read. */
 static enum err take_mapping(struct loader *loader, unsigned depth)
 {
     if (depth > DEPTH_MAX)

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The table of all lethectl commands. Dispatch, help, completion and the manual page use it. */
 #include <string.h>
 
 #include "ctl/common/command.h"
@@ -9,9 +10,6 @@
 #define SELECTOR " from-uid from-uids channel-type channel-id channel-prefix before all "
 
 const struct ctl_command ctl_commands[] = {
-    {"status", "[TIME]", 0, 1, " watch count wide ",
-     "show nodes, slots, lag, alarms and jobs, once or every TIME; exit with 1 if the cluster is not healthy",
-     ctl_run_status, false},
     {"send", "TYPE/ID TEXT|-", 2, 2, " from-uid client-msg-no expected-last-seq encoding ttl ",
      "store a message; if TEXT is -, read it from standard input", ctl_run_send, false},
     {"edit", "TYPE/ID SEQ TEXT|-", 3, 3, " expected-version encoding erase reason operator ",
@@ -23,21 +21,25 @@ const struct ctl_command ctl_commands[] = {
     {"tail", "TYPE/ID", 1, 1, " follow limit after-seq consistency wide ",
      "show the newest messages; with -f, also new ones as they are stored", ctl_run_tail, false},
     {"changes", "", 0, 0, " channel-type channel-prefix slots cursor from-start follow wide ",
-     "show the messages, edits and deletes of all channels since --cursor, and the next cursor; with -f, also new ones",
+     "show the messages, edits and deletes of all channels since --cursor; end with the next cursor, or with -f wait for more",
      ctl_run_changes, false},
+    {"import", "[FILE]", 0, 1, " channel connections batch dry-run yes ",
+     "store history from a file or standard input, one JSON object per line; adds only what is new", ctl_run_import, false},
+    {"export", "[TYPE/ID]", 0, 1, " all file channel-type channel-prefix start-seq end-seq consistency ",
+     "write messages, deleted seqs and settings as lines of JSON, which import reads", ctl_run_export, false},
     {"delete", "TYPE/ID [SEQ|START-END ...]", 1, CTL_WORDS_MAX,
      " keep before seqs all clamp erase reason operator dry-run yes ",
      "delete messages permanently; first show them, and ask for confirmation", ctl_run_delete, false},
     {"deletes", "[TYPE/ID|DELETE_ID]", 0, 1,
-     " slot channel-type channel-prefix since until limit operator reason purged confirmed wait ",
-     "list the newest deletes (all with -o ndjson or csv), or show which replicas have applied DELETE_ID",
+     " slot channel-type channel-prefix since until limit operator reason all purged confirmed wait ",
+     "list the newest requested deletes, or show the progress of one; -o ndjson and -o csv also list older ones",
      ctl_run_deletes, true},
     {"user show", "USER", 1, 1, " ",
      "count the messages of a user (their from_uid) in all channels", ctl_run_user_show, false},
     {"user export", "USER", 1, 1, " file ",
      "write everything that a user has written, in the format that import reads", ctl_run_user_export, false},
     {"erase", "[USER] --file FILE", 0, 1, SELECTOR "forget-channels block reason operator file keys verbose dry-run wait yes ",
-     "erase the messages of a user or of a selector from all nodes, and save the certificate; repeat it to continue",
+     "erase the messages of a user or a selector, and save the certificate; repeat the command to continue it",
      ctl_run_erase, false},
     {"user unblock", "USER", 1, 1, " ",
      "accept messages of a user again, after --block", ctl_run_user_unblock, false},
@@ -54,7 +56,7 @@ const struct ctl_command ctl_commands[] = {
     {"retention limit", "TYPE/ID", 1, 1, " max-age max-messages max-bytes dry-run yes ",
      "replace the limits of one channel; asks if this deletes messages now", ctl_run_retention_limit, false},
     {"retention remove", "NAME", 1, 1, " yes ", "remove a retention rule", ctl_run_retention_remove, false},
-    {"consumer list", "", 0, 0, " ", "list the named readers of the feed, and for how long each has had a delete to confirm",
+    {"consumer list", "", 0, 0, " ", "list the named readers of the feed, and how long their deletes have waited",
      ctl_run_consumer_list, false},
     {"consumer show", "NAME", 1, 1, " ", "show a consumer and its cursor", ctl_run_consumer_show, false},
     {"consumer set", "NAME", 1, 1, " channel-type channel-prefix cursor ",
@@ -63,7 +65,7 @@ const struct ctl_command ctl_commands[] = {
     {"consumer remove", "NAME", 1, 1, " yes ", "remove a consumer; deletes and certificates no longer list it",
      ctl_run_consumer_remove, false},
     {"certificate get", "DELETE_ID|JOB_ID", 1, 1, " ",
-     "write the certificate of a delete, or of a job that deleted a user's messages, when all nodes have purged it",
+     "write the certificate of a delete or a job; all nodes must have purged its messages",
      ctl_run_certificate_get, false},
     {"certificate verify", "FILE", 1, 1, " keys salt from-uid from-uids channel-id channel-prefix verbose ",
      "check a certificate of erasure without a server, and say what it means", ctl_run_certificate_verify, false},
@@ -71,12 +73,11 @@ const struct ctl_command ctl_commands[] = {
      "list the public keys of all nodes, for --keys; save them when the cluster is set up",
      ctl_run_certificate_keys, false},
     {"erase-drill", "--data-dir DIR,...", 0, 0, " data-dir wait ",
-     "store random messages, edit and delete them, and search the files of nodes for what is left",
+     "erase random test messages, and search the nodes' files for what is left",
      ctl_run_erase_drill, false},
-    {"import", "[FILE]", 0, 1, " channel connections batch dry-run yes ",
-     "store history from a file or standard input, one JSON object per line; adds only what is new", ctl_run_import, false},
-    {"export", "[TYPE/ID]", 0, 1, " all file channel-type channel-prefix start-seq end-seq consistency ",
-     "write messages, deleted seqs and settings as lines of JSON, which import reads", ctl_run_export, false},
+    {"status", "[TIME]", 0, 1, " watch count wide ",
+     "show nodes, slots, lag, alarms and jobs, once or every TIME; exit with 1 if the cluster is not healthy",
+     ctl_run_status, false},
     {"health", "", 0, 0, " ready exit-when-healthy ",
      "check that every given server is alive; for container health checks", ctl_run_health, false},
     {"slots", "", 0, 0, " ", "list slots", ctl_run_slots, false},
@@ -109,6 +110,8 @@ const struct ctl_command ctl_commands[] = {
      "allow a drained node to hold leaders and replicas again", ctl_run_node_undrain, false},
     {"node remove", "NODE", 1, 1, " dry-run no-wait wait yes ",
      "remove a node from the cluster permanently", ctl_run_node_remove, false},
+    {"replicas set", "N", 1, 1, " dry-run no-wait wait yes ",
+     "change the number of replicas of each slot", ctl_run_replicas_set, false},
     {"upgrade finalize", "", 0, 0, " dry-run yes ",
      "enable the features of a new version; nodes of the old version can no longer join",
      ctl_run_upgrade_finalize, false},
@@ -128,9 +131,23 @@ const struct ctl_command ctl_commands[] = {
     {"job cancel", "JOB", 1, 1, " yes ", "cancel a job", ctl_run_job_cancel, false},
     {"job wait", "JOB", 1, 1, " wait ", "wait until a job ends", ctl_run_job_wait, false},
 };
+
+const struct ctl_group ctl_groups[] = {
+    {"send", "Messages"},
+    {"delete", "Deletes and erasure"},
+    {"retention list", "Retention"},
+    {"consumer list", "Consumers"},
+    {"certificate get", "Proof of erasure"},
+    {"status", "State of the cluster"},
+    {"log compact", "Maintenance"},
+    {"node list", "Nodes"},
+    {"backup", "Backups"},
+    {"alarm list", "Alarms and jobs"},
+};
 /* clang-format on */
 
 const size_t ctl_commands_count = ARRAY_LEN(ctl_commands);
+const size_t ctl_groups_count = ARRAY_LEN(ctl_groups);
 
 const struct ctl_command *ctl_find_command(int count, char *const *words, int *ret_taken)
 {

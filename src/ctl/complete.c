@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* lethectl __complete WORD...: what the last word can become, one candidate per line, each followed
- * by a tab and its description. The scripts in conf/completion call it for bash, zsh and fish. */
+/* Shell completion. `lethectl __complete WORD...` prints the possible completions of the last word, one per line,
+ * followed by a tab and a description if there is one. The scripts in conf/completion call it for bash, zsh and
+ * fish. */
 #include "ctl/help.h"
 
 #include <stdio.h>
 #include <string.h>
 
-/* Offers the first words of commands, or, after `group`, the second ones. */
+/* Appends the command words that begin with `typed`: first words if group is empty, otherwise the words that can
+ * follow `group`. */
 static void offer_commands(const char *group, const char *typed, struct buf *out)
 {
     char wanted[80];
@@ -26,15 +28,13 @@ static void offer_commands(const char *group, const char *typed, struct buf *out
     }
 }
 
-static void offer_flags(const struct ctl_flag_table *table, const struct ctl_command *command, const char *typed,
-                        struct buf *out)
+static void offer_flags(const struct ctl_flag_table *flags, const char *typed, struct buf *out)
 {
-    const struct ctl_flag_table taken = ctl_flags_select(table, command->flags, CTL_COMMON_FLAGS);
-    for (size_t i = 0; i < taken.count; i++) {
+    for (size_t i = 0; i < flags->count; i++) {
         char flag[64];
-        snprintf(flag, sizeof(flag), "--%s", taken.rows[i].name);
+        snprintf(flag, sizeof(flag), "--%s", flags->rows[i].name);
         if (strncmp(flag, typed, strlen(typed)) == 0)
-            buf_printf(out, "%s\t%s\n", flag, taken.rows[i].help);
+            buf_printf(out, "%s\t%s\n", flag, flags->rows[i].help);
     }
 }
 
@@ -44,12 +44,21 @@ int ctl_complete(const struct ctl_flag_table *table, int count, char **words)
     int taken = 0, last = count - 1;
     if (last < 0)
         return CTL_USAGE;
-    const struct ctl_command *command = ctl_find_command(last, words, &taken);
-    if (last > 0 && (strcmp(words[last - 1], "-o") == 0 || strcmp(words[last - 1], "--output") == 0))
-        buf_printf(&out, "table\njson\nndjson\n%s", command != NULL && command->has_csv ? "csv\n" : "");
-    else if (command != NULL && words[last][0] == '-')
-        offer_flags(table, command, words[last], &out);
-    else if (last <= 1)
-        offer_commands(last == 1 ? words[0] : "", words[last], &out);
+    int first = ctl_flags_count_leading(table, last, words); /* where the name of the command begins */
+    if (first < last && strcmp(words[first], "help") == 0)
+        first++;
+    const struct ctl_command *command = ctl_find_command(last - first, words + first, &taken);
+    const struct ctl_flag_table flags =
+        ctl_flags_select(table, command != NULL ? command->flags : "", CTL_COMMON_FLAGS);
+    const struct flag *before = last > 0 ? flags_find(flags.rows, flags.count, bytes_of_string(words[last - 1])) : NULL;
+    /* the last word is the value of a flag */
+    if (before != NULL && before->kind != FLAG_SWITCH && before->kind != FLAG_MAY_TIME) {
+        if (strcmp(before->name, "output") == 0)
+            buf_printf(&out, "table\njson\nndjson\n%s", command != NULL && command->has_csv ? "csv\n" : "");
+    } else if (words[last][0] == '-') {
+        offer_flags(&flags, words[last], &out);
+    } else if (last - first <= 1) {
+        offer_commands(last > first ? words[first] : "", words[last], &out);
+    }
     return ctl_write_take(&out);
 }

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The entry point of lethectl: finds the command, parses its flags and arguments, creates the HTTP client, and runs
+ * the command. */
 #include "ctl/flags.h"
 #include "ctl/help.h"
 
@@ -42,36 +44,6 @@ static int run_command(struct ctl *ctl, const struct ctl_command *command)
     return code == CTL_OK ? command->run(ctl) : code;
 }
 
-/* Reports an unknown command, or the commands of a group. */
-static int no_command(int count, char **words)
-{
-    if (count == 0 || words[0][0] == '-')
-        return ctl_fail(CTL_USAGE, "no command given; see: lethectl help");
-    struct buf verbs = BUF_INIT;
-    ctl_list_verbs(words[0], &verbs);
-    int code = CTL_USAGE;
-    if (verbs.len > 0)
-        ctl_fail(code, "'%s' must be followed by one of: %s; see: lethectl help %s", words[0], buf_string(&verbs),
-                 words[0]);
-    else
-        ctl_fail(code, "unknown command '%s%s%s'; see: lethectl help", words[0], count > 1 ? " " : "",
-                 count > 1 ? words[1] : "");
-    buf_done(&verbs);
-    return code;
-}
-
-/* Counts the words before the command: flags of all commands may precede it. */
-static int count_leading(const struct ctl_flag_table *table, int argc, char **argv)
-{
-    const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, "");
-    int at = 1;
-    while (at < argc && argv[at][0] == '-' && argv[at][1] != '\0' && strcmp(argv[at], "--") != 0) {
-        const struct flag *flag = flags_find(common.rows, common.count, bytes_of_string(argv[at]));
-        at += flag != NULL && flag->kind != FLAG_SWITCH && at + 1 < argc ? 2 : 1;
-    }
-    return at - 1;
-}
-
 static int run_words(struct ctl *ctl, const struct ctl_flag_table *table, const struct ctl_command *command, int count,
                      char **words)
 {
@@ -95,24 +67,28 @@ int ctl_main(int argc, char **argv)
         ctl_help_all(&table);
         return CTL_USAGE;
     }
-    const char *name = argv[1];
-    if (strcmp(name, "help") == 0 || strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0)
+    if (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0)
         return ctl_help_for(&table, argc - 2, argv + 2);
-    if (strcmp(name, "--version") == 0 || strcmp(name, "version") == 0)
+    if (strcmp(argv[1], "--version") == 0 || strcmp(argv[1], "version") == 0)
         return printf("lethectl %s\n", LETHE_VERSION) > 0 ? CTL_OK : CTL_LOCAL;
-    if (strcmp(name, "__complete") == 0)
+    if (strcmp(argv[1], "__complete") == 0)
         return ctl_complete(&table, argc - 2, argv + 2);
-    int leading = count_leading(&table, argc, argv), taken = 0;
+    int leading = ctl_flags_count_leading(&table, argc - 1, argv + 1), taken = 0;
     int rest = argc - 1 - leading;
-    const struct ctl_command *command = ctl_find_command(rest, argv + 1 + leading, &taken);
-    if (command == NULL && rest == 2 && (strcmp(argv[argc - 1], "--help") == 0 || strcmp(argv[argc - 1], "-h") == 0))
-        return ctl_help_for(&table, 1, argv + 1 + leading); /* of a group */
+    char **name = argv + 1 + leading;
+    if (rest == 0 || name[0][0] == '-')
+        return ctl_fail(CTL_USAGE, "no command given; see: lethectl help");
+    if (strcmp(name[0], "help") == 0)
+        return ctl_help_for(&table, rest - 1, name + 1);
+    const struct ctl_command *command = ctl_find_command(rest, name, &taken);
+    if (command == NULL && rest == 2 && (strcmp(name[1], "--help") == 0 || strcmp(name[1], "-h") == 0))
+        return ctl_help_for(&table, 1, name);
     if (command == NULL)
-        return no_command(rest, argv + 1 + leading);
+        return ctl_unknown_command(rest, name);
     /* Moves flags from before the command to after it. */
     char **words = alloc_array((size_t)argc, sizeof(*words));
     memcpy(words, argv + 1, (size_t)leading * sizeof(*words));
-    memcpy(words + leading, argv + 1 + leading + taken, (size_t)(rest - taken) * sizeof(*words));
+    memcpy(words + leading, name + taken, (size_t)(rest - taken) * sizeof(*words));
     int code = run_words(&ctl, &table, command, leading + rest - taken, words);
     free(words);
     client_free(ctl.client);

@@ -32,10 +32,10 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("slot", 0, NUMBER, &flags->slot, "N", "only this slot", .max = 4095, .is_given = &flags->has_slot),
         FLAG("since", 0, TEXT, &flags->since, "TIME", "start at this time: RFC 3339, milliseconds since 1970, or -1h"),
         FLAG("until", 0, TEXT, &flags->until, "TIME", "end at this time, in the same forms"),
-        FLAG("all", 0, SWITCH, &flags->is_all, NULL, "all slots, channels or messages"),
+        FLAG("all", 0, SWITCH, &flags->is_all, NULL, "all slots, channels or messages; with deletes, also expiries and edits"),
         FLAG("ready", 0, SWITCH, &flags->is_ready, NULL, "check that the servers are ready for requests, not only alive"),
         FLAG("file", 'f', TEXT, &flags->file, "FILE", "write to this file"),
-        FLAG("from-uid", 0, TEXT, &flags->from_uid, "UID", "sender of the message"),
+        FLAG("from-uid", 0, TEXT, &flags->from_uid, "UID", "sender of the new message, or of the messages to select"),
         FLAG("client-msg-no", 0, TEXT, &flags->client_msg_no, "NO", "idempotency key: a message with the same NO is stored once"),
         FLAG("expected-last-seq", 0, NUMBER, &flags->expected_last_seq, "SEQ", "store only if SEQ is the channel's last seq", .is_given = &flags->has_expected_last_seq),
         FLAG("expected-version", 0, NUMBER, &flags->expected_version, "N", "edit only if the message has this version (default: the one that it has now)", .min = 1),
@@ -102,4 +102,15 @@ struct ctl_flag_table ctl_flags_select(const struct ctl_flag_table *table, const
                 ret.rows[ret.count++] = table->rows[i];
     }
     return ret;
+}
+
+int ctl_flags_count_leading(const struct ctl_flag_table *table, int count, char *const *words)
+{
+    const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, "");
+    int at = 0;
+    while (at < count && words[at][0] == '-' && words[at][1] != '\0' && strcmp(words[at], "--") != 0) {
+        const struct flag *flag = flags_find(common.rows, common.count, bytes_of_string(words[at]));
+        at += flag != NULL && flag->kind != FLAG_SWITCH && at + 1 < count ? 2 : 1;
+    }
+    return at;
 }

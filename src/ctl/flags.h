@@ -10,13 +10,15 @@ struct ctl_flag_table {
     size_t count;
 };
 
-/* The rows point into flags, which must outlive the table. */
+/* Fills the table of all flags. Its rows point to the members of *flags, which must outlive the table. */
 void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags);
 
 /* The flags that all commands accept. */
 #define CTL_COMMON_FLAGS "server token cacert insecure timeout output quiet help"
 
-/* Returns the rows with these names, then those with more_names. Both are lists of text/words.h. */
+/* Returns the rows listed in names, followed by those in more_names. Both are lists of names separated by spaces. */
 struct ctl_flag_table ctl_flags_select(const struct ctl_flag_table *table, const char *names, const char *more_names);
+/* Returns the number of words before the name of the command. These are common flags and their values. */
+int ctl_flags_count_leading(const struct ctl_flag_table *table, int count, char *const *words);
 
 #endif

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Prints lethectl's help, and suggests corrections for unknown commands. */
 #include "ctl/help.h"
 
 #include <string.h>
+
+#include "text/words.h"
 
 const struct ctl_exit_row ctl_exit_rows[] = {
     {CTL_OK, "done", "done"},
@@ -16,51 +19,99 @@ const struct ctl_exit_row ctl_exit_rows[] = {
 };
 const size_t ctl_exit_rows_count = ARRAY_LEN(ctl_exit_rows);
 
-static void list_commands(const char *first, struct buf *out)
+/* Returns the second word of the command's name if its first word is `noun`, otherwise NULL. */
+static const char *verb_of(const struct ctl_command *command, const char *noun)
 {
-    size_t len = first != NULL ? strlen(first) : 0;
+    size_t len = strlen(noun);
+    return strncmp(command->name, noun, len) == 0 && command->name[len] == ' ' ? command->name + len + 1 : NULL;
+}
+
+static void add_summary(const struct ctl_command *command, struct buf *out)
+{
+    buf_printf(out, "  %-19s  %.*s\n", command->name, (int)strcspn(command->help, ";"), command->help);
+}
+
+static void list_groups(struct buf *out)
+{
+    size_t group = 0;
     for (size_t i = 0; i < ctl_commands_count; i++) {
-        const struct ctl_command *command = &ctl_commands[i];
-        if (first != NULL && (strncmp(command->name, first, len) != 0 || command->name[len] != ' '))
-            continue;
-        struct buf line = BUF_INIT;
-        buf_printf(&line, "%s%s%s", command->name, command->arguments[0] != '\0' ? " " : "", command->arguments);
-        const char *shown = buf_string(&line);
-        if (line.len > 34)
-            buf_printf(out, "  %s\n  %-34s %s\n", shown, "", command->help);
-        else
-            buf_printf(out, "  %-34s %s\n", shown, command->help);
-        buf_done(&line);
+        if (group < ctl_groups_count && strcmp(ctl_groups[group].first, ctl_commands[i].name) == 0)
+            buf_printf(out, "\n%s:\n", ctl_groups[group++].title);
+        add_summary(&ctl_commands[i], out);
     }
 }
 
-void ctl_list_verbs(const char *first, struct buf *out)
+/* Appends one line, broken between words to fit into CTL_HELP_COLUMNS. In a row of two columns, which two spaces
+ * separate, the second column keeps its indentation. */
+static void wrap_line(const char *line, size_t len, struct buf *out)
 {
-    size_t len = strlen(first);
-    for (size_t i = 0; i < ctl_commands_count; i++) {
-        const char *name = ctl_commands[i].name;
-        if (strncmp(name, first, len) == 0 && name[len] == ' ')
-            buf_printf(out, "%s%s", out->len > 0 ? ", " : "", name + len + 1);
+    size_t indent = 0, column = 0;
+    for (size_t i = 2; i < len && i < CTL_HELP_COLUMNS / 2; i++)
+        if (line[i - 2] == ' ' && line[i - 1] == ' ')
+            indent = i;
+    for (size_t at = 0, word; at < len; at += word, column += word) {
+        word = 1 + strcspn(line + at + 1, " \n"); /* length of the word and the space before it */
+        if (column + word > CTL_HELP_COLUMNS && line[at] == ' ') {
+            buf_printf(out, "\n%*s", (int)indent, "");
+            column = indent;
+            at++;
+            word--;
+        }
+        buf_append(out, line + at, word);
     }
+    buf_put_u8(out, '\n');
 }
 
-static int write_out(struct buf *out)
+/* Writes a help text, whose lines all end with a newline, and releases it. */
+static int write_out(struct buf *text)
 {
-    return ctl_write_take(out);
+    struct buf out = BUF_INIT;
+    for (const char *line = buf_string(text), *end; (end = strchr(line, '\n')) != NULL; line = end + 1)
+        wrap_line(line, (size_t)(end - line), &out);
+    buf_done(text);
+    return ctl_write_take(&out);
+}
+
+int ctl_unknown_command(int count, char **words)
+{
+    struct buf nouns = BUF_INIT, verbs = BUF_INIT;
+    for (size_t i = 0; i < ctl_commands_count; i++) {
+        const char *name = ctl_commands[i].name, *verb = verb_of(&ctl_commands[i], words[0]);
+        buf_printf(&nouns, "%.*s ", (int)strcspn(name, " "), name);
+        if (verb != NULL)
+            buf_printf(&verbs, "%s%s", verbs.len > 0 ? " " : "", verb);
+    }
+    buf_append_string(&nouns, "help version");
+    struct bytes noun = words_nearest(buf_string(&nouns), bytes_of_string(words[0]));
+    struct bytes verb = count > 1 ? words_nearest(buf_string(&verbs), bytes_of_string(words[1])) : BYTES_NONE;
+    if (verb.len > 0)
+        ctl_fail(CTL_USAGE, "unknown command '%s %s'; did you mean '%s %.*s'?", words[0], words[1], words[0],
+                 (int)verb.len, (const char *)verb.data);
+    else if (verbs.len > 0)
+        ctl_fail(CTL_USAGE, "'%s' must be followed by one of: %s; see: lethectl help %s", words[0], buf_string(&verbs),
+                 words[0]);
+    else if (noun.len > 0)
+        ctl_fail(CTL_USAGE, "unknown command '%s'; did you mean '%.*s'?", words[0], (int)noun.len,
+                 (const char *)noun.data);
+    else
+        ctl_fail(CTL_USAGE, "unknown command '%s'; see: lethectl help", words[0]);
+    buf_done(&nouns);
+    buf_done(&verbs);
+    return CTL_USAGE;
 }
 
 int ctl_help_all(const struct ctl_flag_table *table)
 {
     struct buf out = BUF_INIT;
     buf_append_string(&out, "usage: lethectl COMMAND [ARGUMENT ...] [FLAG ...]\n\n"
-                            "Operates a Lethe cluster over its HTTP API.\n\ncommands:\n");
-    list_commands(NULL, &out);
-    buf_append_string(&out, "\nflags of all commands:\n");
+                            "Operates a Lethe cluster over its HTTP API.\n");
+    list_groups(&out);
+    buf_append_string(&out, "\nFlags of all commands:\n");
     const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, "");
     flags_help(common.rows, common.count, &out);
     buf_append_string(&out, "\nA channel is TYPE/ID, for example 2/room-1.\n"
-                            "Use 'lethectl help COMMAND' for the flags of a command, and 'lethectl help "
-                            "exit-codes'\nfor the exit codes.\n");
+                            "Use 'lethectl help COMMAND' for the arguments and flags of a command,\n"
+                            "and 'lethectl help exit-codes' for the exit codes.\n");
     return write_out(&out);
 }
 
@@ -95,10 +146,8 @@ int ctl_help_for(const struct ctl_flag_table *table, int count, char **words)
     if (command != NULL)
         return ctl_help_one(table, command);
     struct buf out = BUF_INIT;
-    list_commands(words[0], &out);
-    if (out.len == 0) {
-        buf_done(&out);
-        return ctl_fail(CTL_USAGE, "unknown command '%s'; see: lethectl help", words[0]);
-    }
-    return write_out(&out);
+    for (size_t i = 0; i < ctl_commands_count; i++)
+        if (verb_of(&ctl_commands[i], words[0]) != NULL)
+            add_summary(&ctl_commands[i], &out);
+    return out.len > 0 ? write_out(&out) : ctl_unknown_command(count, words);
 }

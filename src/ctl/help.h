@@ -6,6 +6,8 @@
 
 #include "ctl/flags.h"
 
+enum { CTL_HELP_COLUMNS = 100 }; /* longer lines of help are wrapped */
+
 struct ctl_exit_row {
     int code;
     const char *name, *meaning;
@@ -15,13 +17,13 @@ extern const size_t ctl_exit_rows_count;
 
 int ctl_help_all(const struct ctl_flag_table *table);
 int ctl_help_one(const struct ctl_flag_table *table, const struct ctl_command *command);
-/* Prints the manual page: man.c */
+/* Prints the manual page. Defined in man.c. */
 int ctl_help_man(const struct ctl_flag_table *table);
-/* Prints candidates for the last word: complete.c */
+/* Prints the possible completions of the last word. Defined in complete.c. */
 int ctl_complete(const struct ctl_flag_table *table, int count, char **words);
-/* lethectl help [WORD ...]: help for a command, a group of commands, or a topic. */
+/* Implements `lethectl help [WORD ...]`. The words name a command, the first word of several commands, or a topic. */
 int ctl_help_for(const struct ctl_flag_table *table, int count, char **words);
-/* Appends the commands of a group, such as "drain, undrain" for node. */
-void ctl_list_verbs(const char *first, struct buf *out);
+/* Reports that the words are not a command, and suggests a similar one. count must be at least 1. Returns CTL_USAGE. */
+int ctl_unknown_command(int count, char **words);
 
 #endif

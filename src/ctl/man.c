@@ -98,6 +98,6 @@ int ctl_help_man(const struct ctl_flag_table *table)
         add_command(table, &ctl_commands[i], &out);
     add_exit_codes(&out);
     add_environment(&out);
-    buf_append_string(&out, ".SH SEE ALSO\n.BR lethed (8),\n.BR lethe\\-bench (1)\n");
+    buf_append_string(&out, ".SH SEE ALSO\n.BR lethed (8)\n");
     return ctl_write_take(&out);
 }

@@ -17,14 +17,15 @@ struct http_config_value {
 };
 
 struct http_options {
-    /* The HTTP rows of config/options.h. Port 0 in an address selects a free port. */
+    /* One field for each HTTP option of config/options.h. Port 0 in an address selects a free port. */
     CONFIG_TABLE(CONFIG_SKIP, CONFIG_FIELD, CONFIG_SKIP)
-    uint32_t header_timeout_ms; /* from the first byte of a request to its last header */
+    uint32_t header_timeout_ms; /* limit from the first byte of a request to its last header */
     /* How long a client may send nothing of a body, or read nothing of a reply. See
      * HTTP_MIN_BYTES_PER_S. */
     uint32_t body_timeout_ms, reply_timeout_ms;
-    uint32_t idle_timeout_ms; /* from a reply to the next request */
-    /* Borrowed until http_stop or http_show_config. NULL: GET /v1/admin/config returns 501 */
+    uint32_t idle_timeout_ms; /* limit from the end of a reply to the next request */
+    /* The options that GET /v1/admin/config shows. Borrowed until http_stop or http_show_config. If NULL, that route
+     * returns 501. */
     const struct http_config_value *config;
     uint32_t config_count;
 };
@@ -47,7 +48,7 @@ void http_stop(struct http *http, uint32_t timeout_ms);
  * Errors: as tokens_load and tls_open */
 MUST_USE enum err http_reload_tokens(struct http *http, struct why *why);
 MUST_USE enum err http_reload_certificate(struct http *http, struct why *why);
-/* Applies the RELOAD options to new requests. Open connections stay open. The other
+/* Applies the options that are marked RELOAD in config/options.h to new requests. Open connections stay open. The other
  * options are not applied. */
 void http_tune(struct http *http, const struct http_options *options);
 /* Sets the reply of GET /v1/admin/config. values is borrowed until http_stop or the next call; the
@@ -55,6 +56,6 @@ void http_tune(struct http *http, const struct http_options *options);
 void http_show_config(struct http *http, const struct http_config_value *values, uint32_t count);
 /* Returns the address in use, like "127.0.0.1:5001". Valid as long as http. */
 const char *http_address(const struct http *http);
-const char *http_admin_address(const struct http *http); /* "": none */
+const char *http_admin_address(const struct http *http); /* "" if there is no admin listener */
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The route table: every path that the server serves, with its handler and what a request may have.
- * api/openapi.yaml describes the same routes; a unit test compares the two. */
+/* The route table: every path that the server serves, with its handler, the roles that it needs, and the parameters
+ * and body members that it accepts. api/openapi.yaml describes the same routes; a unit test compares the two. */
 #include "http/request/route.h"
 
 #include "http/cluster/handlers.h"
@@ -11,25 +11,25 @@
 
 /* clang-format off */
 #define CHANNEL "/v1/channels/{channel_type}/{channel_id}"
-#define DELETE_ORIGIN "reason operator" /* delete_origin_given */
+#define DELETE_ORIGIN "reason operator" /* read by delete_origin_given */
 #define DELETE_OPTIONS DELETE_ORIGIN " dry_run clamp erase"
 #define READ_PARAMETERS                                                                            \
     "start_seq end_seq after_seq before_seq limit order cursor seqs client_msg_no from_uid since "   \
     "until consistency max_staleness min_index"
 #define MESSAGE_MEMBERS "payload payload_encoding from_uid client_msg_no expected_last_seq timestamp ttl"
-#define BATCH_MEMBERS MESSAGE_MEMBERS " message_seq import_mark version edited_at expires_at deleted skipped"
+#define BATCH_MEMBERS MESSAGE_MEMBERS " message_seq import_position version edited_at expires_at deleted skipped"
 #define SELECTOR "from_uid from_uids channel_type channel_id channel_prefix before all"
 #define LISTED {MEDIA_JSON, MEDIA_CSV}
 #define JSON {MEDIA_JSON}
 #define MAYBE_JSON (TAKES_JSON | TAKES_OPTIONAL)
 #define WUKONG .write_problem = wukong_write_problem
-#define TELLS_STATE (ROLE_READ | ROLE_ADMIN | ACCESS_NO_CHANNEL)
-#define SEES_JOB (ROLE_ADMIN | ROLE_DELETE | ACCESS_IN_BODY) /* a token for a prefix: its own jobs */
+#define SEES_STATE (ROLE_READ | ROLE_ADMIN | ACCESS_NO_CHANNEL)
+#define SEES_JOB (ROLE_ADMIN | ROLE_DELETE | ACCESS_IN_BODY) /* limited tokens (access.h) see only their own jobs */
 #define SEES_CONSUMER (ROLE_READ | ROLE_DELETE | ROLE_ADMIN | ACCESS_IN_BODY)
 #define SEES_RULE (ROLE_READ | ROLE_DELETE | ROLE_ADMIN | ACCESS_IN_BODY)
 #define PUBLIC (ACCESS_OPEN | ACCESS_ANY_HOST)
 
-/* Paths with a fixed last part must come before those with a name in the same place. */
+/* The first matching path wins, so a path that ends in fixed text must come before one with a {placeholder} there. */
 const struct route routes[] = {
     {"GET", "/livez", "livez", livez_run, PUBLIC, .offers = {MEDIA_TEXT, MEDIA_JSON}, .is_always_served = true},
     {"GET", "/readyz", "readyz", readyz_run, PUBLIC, .offers = {MEDIA_TEXT, MEDIA_JSON},
@@ -70,7 +70,7 @@ const struct route routes[] = {
      .takes = TAKES_JSON,
      .members = "start_seq end_seq ranges seqs keep before " DELETE_OPTIONS, .takes_if_match = true},
     {"GET", CHANNEL "/deletes", "channel_deletes", channel_deletes_run, ROLE_READ | ROLE_DELETE,
-     .offers = LISTED, .parameters = "since_index since until operator reason limit cursor consistency"},
+     .offers = LISTED, .parameters = "since_index since until operator reason all limit cursor consistency"},
     {"PUT", CHANNEL "/retention", "set_retention", retention_put_run, ROLE_DELETE, .offers = JSON,
      .takes = TAKES_JSON, .members = "max_age max_messages max_bytes dry_run", .takes_null = true},
     {"GET", CHANNEL "/retention", "retention", retention_get_run, ROLE_READ | ROLE_DELETE,
@@ -93,8 +93,8 @@ const struct route routes[] = {
     {"GET", "/v1/deletes/{delete_id}", "delete_status", delete_status_run, ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY,
      .offers = JSON, .parameters = "wait_for wait"},
     {"GET", "/v1/deletes", "deletes", deletes_run, ROLE_READ | ACCESS_IN_BODY, .offers = LISTED,
-     .parameters = "slot since_index channel_type channel_id channel_prefix operator reason since until limit cursor "
-                   "consistency"},
+     .parameters = "slot since_index channel_type channel_id channel_prefix operator reason all since until limit "
+                   "cursor consistency"},
 
     {"POST", "/v1/messages:count", "count_selected", selector_count_run, ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY,
      .offers = JSON, .takes = TAKES_JSON, .members = SELECTOR},
@@ -122,10 +122,10 @@ const struct route routes[] = {
      .offers = JSON},
     {"GET", "/v1/consumers", "consumers", consumers_run, SEES_CONSUMER, .offers = JSON},
 
-    {"GET", "/v1/cluster", "cluster", cluster_run, TELLS_STATE, .offers = JSON},
-    {"GET", "/v1/slots", "slots", slots_run, TELLS_STATE, .offers = JSON},
-    {"GET", "/v1/slots/{slot}", "slot", slot_run, TELLS_STATE, .offers = JSON},
-    {"GET", "/v1/slots/{slot}/local", "slot_local", slot_local_run, TELLS_STATE, .offers = JSON},
+    {"GET", "/v1/cluster", "cluster", cluster_run, SEES_STATE, .offers = JSON},
+    {"GET", "/v1/slots", "slots", slots_run, SEES_STATE, .offers = JSON},
+    {"GET", "/v1/slots/{slot}", "slot", slot_run, SEES_STATE, .offers = JSON},
+    {"GET", "/v1/slots/{slot}/local", "slot_local", slot_local_run, SEES_STATE, .offers = JSON},
     {"POST", "/v1/admin/slots/{slot}:transfer-leader", "transfer_leader", transfer_leader_run, ROLE_ADMIN,
      .offers = JSON, .takes = MAYBE_JSON, .members = "to"},
 
@@ -137,7 +137,8 @@ const struct route routes[] = {
      .takes = TAKES_JSON, .members = "node"},
     {"POST", "/v1/admin/delete-log:collect", "collect_delete_log", collect_delete_log_run, ROLE_ADMIN, .offers = JSON,
      .takes = MAYBE_JSON, .members = "force_floor slot"},
-    {"GET", "/v1/alarms", "alarms", alarms_run, ROLE_READ | ROLE_ADMIN, .offers = JSON}, /* can name channels */
+    /* tokens that are limited to some channels are refused: an alarm can name any channel */
+    {"GET", "/v1/alarms", "alarms", alarms_run, ROLE_READ | ROLE_ADMIN, .offers = JSON},
     {"POST", "/v1/alarms/{alarm_id}:clear", "clear_alarm", alarm_clear_run, ROLE_ADMIN, .offers = JSON,
      .takes = MAYBE_JSON},
     {"GET", "/v1/admin/config", "config", config_run, ROLE_ADMIN, .offers = JSON},
@@ -154,7 +155,7 @@ const struct route routes[] = {
      .parameters = "dry_run"},
     {"GET", "/v1/admin/placement", "placement", placement_run, ROLE_ADMIN, .offers = JSON},
     {"POST", "/v1/admin/placement", "plan_placement", placement_plan_run, ROLE_ADMIN, .offers = JSON,
-     .takes = MAYBE_JSON, .members = "dry_run"},
+     .takes = MAYBE_JSON, .members = "replica_count dry_run"},
 
     {"POST", "/v1/admin/upgrade:finalize", "finalize_upgrade", upgrade_finalize_run, ROLE_ADMIN, .offers = JSON,
      .takes = MAYBE_JSON, .members = "dry_run"},

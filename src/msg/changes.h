@@ -1,16 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What has changed in a channel since the position of a reader. This one query serves pages, tails, sync and the feed.
+/*
+ * The query for the changes of a channel since the position of a reader. Pages, tails, sync and the feed all use it.
  *
- * A reader that applies each answer, and asks again with `next` until `more` is false, holds no deleted message
- * and no replaced text, however old its position was. It replaces the messages of `edited`, drops the seqs of `deleted`
- * and `records`, and then stores `messages`, each in place of any message with the same seq. It may be told to replace or
- * to drop seqs that it does not hold.
+ * A reader applies each answer in this order: it replaces the messages of `edited`, drops the seqs of `deleted` and
+ * `records`, and stores `messages`, overwriting any message with the same seq. It then asks again with `next` until
+ * `more` is false. After that it holds no deleted message and no replaced text, however old its position was. An answer
+ * may list edits and deletes of seqs that the reader does not hold.
  *
- * A history is the life of a cluster between two restores. Its number is a part of the identity of the cluster
- * (node_history). Log indexes and seqs of different histories cannot be compared, so a position of another history is an
- * error.
+ * A history is the period between two restores of a cluster, and is identified by a number (node_history). Log indexes
+ * and seqs of different histories cannot be compared, so a position of another history is an error.
  *
- * Plain values. Slices and arrays of answers are in the arena that the caller passes. Thread: any. */
+ * Slices and arrays of answers are in the arena that the caller passes. Thread: any.
+ */
 #ifndef MSG_CHANGES_H
 #define MSG_CHANGES_H
 
@@ -18,18 +19,20 @@
 #include "base/err.h"
 #include "base/ranges.h"
 
-/* How much of a channel a reader knows. To begin at a known place, set the first three fields and zero the others. */
+/* How much of a channel a reader knows. To start at a known point, set the first three fields and zero the others. */
 struct msg_position {
     uint64_t history; /* 0: the reader holds nothing, and needs no earlier delete. All fields are then 0 */
-    uint64_t index;   /* it has dropped everything that was deleted or replaced up to this log index */
-    uint64_t seq;     /* it needs no message up to this seq */
-    /* The delete log lacks records after index, so the reader gets all deleted intervals and edits. It has those up to
-     * scan_seq, as they were at scan_index or later. scan_seq 0: no scan has begun. In both cases the reader has no
-     * edit after scan_index, which shows whether a replica lacks one of its edits */
+    uint64_t index;   /* the reader has applied all deletes and edits up to this log index */
+    uint64_t seq;     /* the reader needs no message up to this seq */
+    /* The two fields of a scan. If the delete log no longer reaches back to `index`, the reader is sent all deleted
+     * ranges and edited messages of the channel instead, in seq order. It has received them up to scan_seq (0: no scan
+     * has begun), as of log index scan_index or later. scan_index has a second use, also without a scan: the reader has
+     * seen no edit after it. So a replica that has applied scan_index cannot return an older version of a message than
+     * the reader holds. */
     uint64_t scan_seq, scan_index;
 };
 
-/* Check each position that comes from outside. */
+/* Checks the bounds of the fields. Call it for each position that comes from a client or another node. */
 static inline bool msg_position_is_valid(const struct msg_position *position)
 {
     uint64_t all = position->index | position->seq | position->scan_seq | position->scan_index;
@@ -41,28 +44,29 @@ struct msg_reader {
     struct msg_position position;
     /* position.seq is not known: the reader needs the messages of the entries after position.index */
     bool is_by_index;
-    uint64_t read_seq; /* for `unread` */
+    uint64_t read_seq; /* `unread` of the answer counts the messages above this seq */
 };
 
 enum {
     MSG_READERS_MAX = 1024,
-    MSG_CHANGE_RANGES_MAX = 65536, /* `deleted` of one channel has fewer */
-    MSG_CHANGE_EDITS_MAX = 1000    /* `edited` of one channel */
+    MSG_CHANGE_RANGES_MAX = 65536, /* `deleted` of one channel has fewer ranges than this */
+    MSG_CHANGE_EDITS_MAX = 1000    /* limit of `edited` for one channel */
 };
 
-/* The channels of one slot, in one snapshot. */
+/* Asks for the changes of several channels of one slot. All are read from the same snapshot. */
 struct msg_changes_query {
     uint32_t slot;
-    uint64_t history; /* the present one. node_ask sets it */
+    uint64_t history; /* the cluster's current history; node_ask sets it */
     const struct msg_reader *readers;
     uint32_t readers_count; /* 1 to MSG_READERS_MAX */
     uint32_t limit;         /* messages of each channel: 1 to MSG_PAGE_MAX_MESSAGES */
     bool newest;            /* if more than `limit` messages are new, leave out the older ones */
     bool wants_records;     /* return delete records as they are, instead of adding their ranges to `deleted` */
-    /* Of all channels together; the first message or record may exceed it. 0: MSG_PAGE_MAX_BYTES, the maximum */
+    /* Size limit for all channels together; the first message or record may exceed it. 0: MSG_PAGE_MAX_BYTES */
     uint64_t max_bytes;
-    /* No messages and records of later entries; next.index can be higher. An edit can be left out if a later entry has
-     * edited or deleted the same message. 0: no limit */
+    /* Leaves out the messages and delete records of entries after this log index; 0: no limit. next.index of the answer
+     * can still be higher. An edit up to this index can be left out too, if a later entry has edited or deleted the
+     * same message. */
     uint64_t through_index;
 };
 
@@ -72,16 +76,17 @@ struct msg_delete_record;
 struct msg_change {
     /* OK, or ERR_UNKNOWN_HISTORY: the position is of another history. All other fields are then 0 */
     enum err err;
-    /* This replica has not applied the position's index yet, so it could return a message that the reader has dropped.
-     * Nothing is returned. After a linearizable read, it means that the position is false */
+    /* The reader's position is ahead of this replica. Nothing is returned, because the replica could still have a
+     * message that the reader has dropped. After a linearizable read, this means that the position is invalid. */
     bool is_behind;
-    bool is_changed; /* false: only `start` and `next` are set, and the old position is as good as they are */
-    bool more;       /* ask again with `next`. No messages are returned while deletes are left */
+    /* Whether the channel has changed. If not, only `start` and `next` are set; the reader may keep its position. */
+    bool is_changed;
+    bool more; /* ask again with `next`. Messages are returned only after all pending deletes */
 
-    const struct msg_message *edited; /* as they are now, in any order. None of them is in `messages` */
+    const struct msg_message *edited; /* current versions, in any order. None of them is in `messages` */
     uint32_t edited_count;
-    uint64_t edited_index;       /* of the last of these edits */
-    const struct range *deleted; /* ascending, with gaps between them; without the ranges of `records` */
+    uint64_t edited_index;       /* log index of the latest of these edits */
+    const struct range *deleted; /* ascending and not adjacent; excludes the ranges of `records` */
     uint32_t deleted_count;
     const struct msg_delete_record *records; /* with wants_records; by log index, without edits */
     uint32_t records_count;
@@ -92,24 +97,29 @@ struct msg_change {
     uint64_t first_seq, last_seq; /* as in struct msg_page */
     uint64_t unread;              /* number of messages above read_seq that are not deleted */
 
-    /* Streams need a position for each event. At first it is msg_change_during. After all of `edited` and `deleted`
-     * it is `start`. After a record it is `start` with the record's log index. After a message it is msg_change_after.
-     * After everything it is `next`. */
+    /*
+     * A stream sends a position with each event:
+     * - before all of `edited` and `deleted` are sent: msg_change_during
+     * - after them: `start`
+     * - after a record: `start` with the record's log index
+     * - after a message: msg_change_after
+     * - after the whole answer: `next`
+     */
     struct msg_position start, next;
 };
 
 struct msg_changes {
-    /* For the first `count` readers, at least one. max_bytes was reached if some are missing */
+    /* The answers for the first `count` readers, at least one. Later readers are left out if max_bytes was reached. */
     const struct msg_change *items;
     uint32_t count;
     uint64_t bytes; /* counted towards max_bytes */
     uint64_t applied_index;
 };
 
-/* The position of a reader that has asked with `given`, and has applied only some of `edited` and `deleted`. */
+/* Returns the position of a reader that asked with `given`, and has applied only part of `edited` and `deleted`. */
 struct msg_position msg_change_during(const struct msg_change *change, struct msg_position given);
 
-/* The position of a reader that has applied all deletes of the answer, and its messages up to seq. */
+/* Returns the position of a reader that has applied all deletes of the answer, and its messages up to seq. */
 static inline struct msg_position msg_change_after(const struct msg_change *change, uint64_t seq)
 {
     struct msg_position ret = change->next;

@@ -1,10 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Format: u8 version, le64 cluster, le64 filter, v origin, v slot count, the slots, the scan, le32 CRC32C.
+/*
+ * Encodes and decodes the cursor of a change feed.
  *
- * The slots are varints. An even one skips half as many slots, which are not included. An odd one is an included slot:
- * the higher bits are the difference from the index of the last included slot, with the sign
- * in their lowest bit. The scan is u8 phase and, unless that is 0, u8 repairs, v slot, v target, v number, and
- * the position. */
+ * Format (v is a varint): u8 version, le64 cluster, le64 filter, v origin, v slot count, the slots, the scan, le32
+ * CRC32C.
+ *
+ * The slots are a list of varints. An even value n stands for n / 2 slots that are not included. An odd value is one
+ * included slot: its log index is given as the difference from that of the previous included slot, with the sign in bit
+ * 1 and the magnitude in the higher bits. The scan is u8 phase and, unless the phase is 0, u8 repairs, v slot, v
+ * target, v number, and the position.
+ */
 #include "msg/feed.h"
 
 #include "base/crc.h"
@@ -136,20 +141,15 @@ enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct ar
     return OK;
 }
 
-struct feed_place feed_cursor_get(const struct feed_cursor *cursor, uint32_t slot)
+struct feed_position feed_cursor_get(const struct feed_cursor *cursor, uint32_t slot)
 {
-    return (struct feed_place){.index = cursor->slots[slot].index,
-                               .scan = cursor->scan.slot == slot ? cursor->scan : (struct feed_scan){0}};
+    return (struct feed_position){.index = cursor->slots[slot].index,
+                                  .scan = cursor->scan.slot == slot ? cursor->scan : (struct feed_scan){0}};
 }
 
-void feed_cursor_set(struct feed_cursor *cursor, uint32_t slot, const struct feed_place *place)
+void feed_cursor_set(struct feed_cursor *cursor, uint32_t slot, const struct feed_position *position)
 {
-    cursor->slots[slot] = (struct feed_slot){place->index, .is_included = true};
-    if (place->scan.phase != FEED_NO_SCAN || cursor->scan.slot == slot)
-        cursor->scan = place->scan;
-}
-
-bool feed_cursor_covers(const struct feed_cursor *cursor, uint32_t slot, uint64_t log_index)
-{
-    return slot < cursor->slot_count && cursor->slots[slot].is_included && cursor->slots[slot].index >= log_index;
+    cursor->slots[slot] = (struct feed_slot){position->index, .is_included = true};
+    if (position->scan.phase != FEED_NO_SCAN || cursor->scan.slot == slot)
+        cursor->scan = position->scan;
 }

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The cursor of a feed: how far its reader has got in each slot. Consumers store it, and names can be forgotten, so it
- * has only numbers. Clients see the encoded bytes as base64url. Thread: any. */
+/*
+ * The cursor of a change feed: the position of a reader in each slot. Clients see the encoded bytes as base64url. A
+ * cursor contains numbers but no channel names, because consumers store it and a name may have to be erased. Thread:
+ * any.
+ */
 #ifndef MSG_FEED_CURSOR_H
 #define MSG_FEED_CURSOR_H
 
@@ -8,12 +11,12 @@
 #include "msg/changes.h"
 #include "base/why.h"
 
-enum { FEED_CURSOR_MAX_BYTES = 256 + 7 * SLOTS_MAX }; /* encoded. A slot usually needs 2 or 3 bytes */
+enum { FEED_CURSOR_MAX_BYTES = 256 + 7 * SLOTS_MAX }; /* when encoded. A slot usually needs 2 or 3 bytes */
 
-/* The channels of a feed. */
+/* Selects the channels that a feed reports. */
 struct feed_filter {
     int type;            /* -1: all */
-    struct bytes prefix; /* of the id; borrowed */
+    struct bytes prefix; /* of the channel id; borrowed */
 };
 
 struct feed_slot {
@@ -23,33 +26,43 @@ struct feed_slot {
 
 enum feed_phase {
     FEED_NO_SCAN,
-    FEED_RECORDS,  /* `number` is the log index of the last delete record that was sent */
-    FEED_CHANNELS, /* `number` is the channel that was looked at last; 0: none */
-    FEED_NUMBERS,  /* the reader knows which channels up to `number` are gone */
+    FEED_RECORDS, /* sends the delete records. `number` is the log index of the last one sent */
+    /* sends the changes of each channel. `number` is row_channel.number of the last channel examined; 0: none */
+    FEED_CHANNELS,
+    /* sends the numbers of forgotten channels (FEED_FORGET). This is done for the channel numbers up to `number` */
+    FEED_NUMBERS,
 };
 
-/* The place in a slot that is being scanned. A cursor is also valid without it: the scan then begins again. */
+/* The progress of a scan. The feed normally finds changes in an in-memory list (recent.h). If that list does not reach
+ * back to the reader's log index, the feed scans the slot's rows instead. A cursor stays valid if its scan is dropped:
+ * the scan then starts again. */
 struct feed_scan {
     uint8_t phase; /* enum feed_phase */
-    bool repairs;  /* the delete log cannot tell what to drop */
+    bool repairs;  /* the delete log does not reach back far enough, so the scan sends all deleted ranges */
     uint32_t slot;
-    uint64_t target; /* the index of the slot after the scan */
+    uint64_t target; /* the reader's log index in this slot when the scan is complete */
     uint64_t number;
-    struct msg_position position; /* FEED_CHANNELS: in that channel; all zero: it was sent completely */
+    /* FEED_CHANNELS: the position within channel `number`; all zero: that channel is complete */
+    struct msg_position position;
 };
 
-enum { FEED_FROM_START, FEED_FROM_NOW };
+/* Values of feed_cursor.origin. A feed that begins at the stored cursor of a consumer has a hash that identifies the
+ * consumer, with the bit FEED_FROM_CONSUMER set, so that the hash differs from the other two values. */
+enum { FEED_FROM_START = 0, FEED_FROM_NOW = 1, FEED_FROM_CONSUMER = 2 };
 
 struct feed_cursor {
-    uint64_t cluster; /* the 16 hex digits of the cluster's identity, which changes with a restore */
+    uint64_t cluster; /* identifies the cluster; a restore changes it */
     uint64_t filter;  /* feed_filter_hash */
-    uint64_t origin;  /* where its feed began: one of FEED_FROM_*, or a hash that stands for one life of a consumer */
+    uint64_t origin;  /* where the feed began; see FEED_FROM_START */
     uint32_t slot_count;
     struct feed_slot *slots; /* slot_count of them */
     struct feed_scan scan;
 };
 
-/* A cursor confirms deletes only for a consumer whose filter has the same hash. No node stores it. */
+/*
+ * Returns the hash by which a cursor identifies its filter. A consumer can confirm only a cursor with the hash of its
+ * own filter. No node stores the hash.
+ */
 uint64_t feed_filter_hash(struct feed_filter filter);
 bool feed_filter_matches(struct feed_filter filter, struct channel channel);
 
@@ -58,14 +71,14 @@ struct feed_cursor feed_cursor_new(uint64_t cluster, struct feed_filter filter, 
                                    struct arena *arena);
 /* Appends the encoded cursor to buf. */
 void feed_cursor_encode(struct buf *buf, const struct feed_cursor *cursor);
-/* The array of *ret is in arena. The caller compares `cluster` and `filter`. A client can make up any index.
- * Errors: ERR_BAD_PARAMETER  damaged, from another version, or for another number of slots */
+/*
+ * Decodes a cursor from a client. The array of *ret is in arena. The caller must check `cluster` and `filter`, and must
+ * not trust the log indexes.
+ * Errors: ERR_BAD_PARAMETER  damaged, from another version, or for another number of slots
+ */
 MUST_USE enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct arena *arena,
                                      struct feed_cursor *ret, struct why *why);
 /* Writes or reads a scan inside another format. */
 void feed_scan_fields(struct codec *codec, struct feed_scan *scan);
-
-/* Whether the reader was sent the changes of the slot up to this log index. */
-bool feed_cursor_covers(const struct feed_cursor *cursor, uint32_t slot, uint64_t log_index);
 
 #endif

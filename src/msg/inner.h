@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg: the seqs of a channel that have no message, because they were skipped or deleted.
- * Thread: any. */
+/* Private header of src/msg: helpers for the seqs of a channel that have no message, because they were skipped (never
+ * used, as after a restore; skipped.c) or deleted (deleted_ranges.c). Thread: any. */
 #ifndef MSG_INNER_H
 #define MSG_INNER_H
 
@@ -9,32 +9,67 @@
 #include "base/alloc.h"
 #include "msg/msg.h"
 
-/* skipped.c: row_channel.skipped */
-/* The list is in the channel row, which each delete writes. Beyond this length, seqs count as deleted instead. */
+/* The highest seq: clients may use signed 64-bit integers. */
+#define MSG_SEQ_MAX ((uint64_t)INT64_MAX)
+
+/* ---- skipped.c: the list in row_channel.skipped ------------------------------------------------- */
+/* Limit on the ranges in the list. It must stay short, because each delete rewrites the channel row. If the list is
+ * full, further skipped seqs count as deleted. */
 enum { SKIPPED_RANGES_MAX = 100 };
 uint32_t skipped_count(struct bytes skipped); /* number of ranges */
 struct range skipped_at(struct bytes skipped, uint32_t i);
-/* The number of seqs in range that were never used. */
+/* Returns how many seqs in range were never used. */
 uint64_t skipped_in(struct bytes skipped, struct range range);
 /* Returns a copy with one more range at the end. The caller frees ret.data. */
 struct bytes skipped_add(struct bytes skipped, struct range range);
 struct bytes skipped_encode(const struct ranges *ranges); /* the caller frees ret.data */
 
-/* ---- intervals.c ------------------------------------------------------------------------------- */
-struct intervals {
-    struct store_iter *iter; /* owned; NULL: there are none */
+/* ---- deleted_ranges.c ------------------------------------------------------------------------------- */
+/*
+ * Identifies the rows of one channel in one snapshot. All members are borrowed. The functions below return the errors
+ * of the store's reads.
+ */
+struct channel_rows {
+    struct store *store;
+    const struct store_snapshot *snapshot;
+    uint32_t slot;
+    struct channel channel;
+    const struct row_channel *row; /* the channel row in that snapshot */
+};
+
+/* Opens an iterator over the channel's deleted ranges, like store_iter_deleted. */
+struct store_iter *rows_iter_deleted(struct channel_rows rows, uint64_t from, uint64_t to, bool descending);
+/* Finds the deleted range that contains seq. ERR_NOT_FOUND: seq is not deleted. */
+MUST_USE enum err rows_find_deleted_range(struct channel_rows rows, uint64_t seq, struct row_deleted *ret);
+/* A message that a search has found, without its body. */
+struct found_message {
+    uint64_t seq, message_id, timestamp_ms;
+    struct totals totals;
+};
+/* Finds the channel's last message, if it was stored after the channel row was last written. Otherwise returns
+ * ERR_NOT_FOUND. */
+MUST_USE enum err rows_find_newest(struct channel_rows rows, struct store_value *value, struct found_message *ret);
+/* Finds the last message at or before seq. ERR_NOT_FOUND: there is none. */
+MUST_USE enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_value *value,
+                                   struct found_message *ret);
+
+struct deleted_ranges {
+    struct store_iter *iter; /* owned; NULL: the channel has no deleted range to visit */
     bool is_valid;
     struct row_deleted at; /* valid if is_valid */
 };
 
-/* Opens the deleted intervals that overlap range. Close them with intervals_close. */
-void intervals_open(struct intervals *ret, struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                    struct channel channel, struct range range);
-/* Moves `at` to the first interval that ends at seq or later. False: there is none. seq must not decrease. */
-bool intervals_reach(struct intervals *intervals, uint64_t seq);
-/* Likewise. Returns whether seq is deleted. */
-bool intervals_has(struct intervals *intervals, uint64_t seq);
+/* Starts an ascending pass over the deleted ranges that overlap range. End it with deleted_ranges_close. */
+void deleted_ranges_open(struct deleted_ranges *ret, struct channel_rows rows, struct range range);
+/* Like store_iter_next for `messages`, an ascending iterator of the channel's messages, but it seeks past deleted
+ * ranges. The function keeps in *seq the lowest seq that can come next. Initialize *seq to the lower bound of
+ * `messages`. */
+bool deleted_ranges_next_message(struct deleted_ranges *deleted_ranges, struct store_iter *messages, uint64_t *seq);
+/* Moves `at` to the first deleted range that ends at seq or later. False: there is none. seq must not decrease. */
+bool deleted_ranges_reach(struct deleted_ranges *deleted_ranges, uint64_t seq);
+/* Calls deleted_ranges_reach, and returns whether seq is deleted. */
+bool deleted_ranges_has(struct deleted_ranges *deleted_ranges, uint64_t seq);
 /* Errors: as store_iter_done. The results of the functions above are only valid if this returns OK. */
-MUST_USE enum err intervals_close(struct intervals *intervals);
+MUST_USE enum err deleted_ranges_close(struct deleted_ranges *deleted_ranges);
 
 #endif

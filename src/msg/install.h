@@ -1,40 +1,42 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Copies the state of a slot to another replica: a delta since an index that the receiver has applied, or all of
- * it. A source on the leader reads the rows from one snapshot. A sink on the receiver writes them, and checks that
- * they are complete. src/node chooses the kind, sends the chunks and limits the rate.
+/*
+ * Copies the state of a slot to another replica: either a delta since a log index that the receiver has applied (the
+ * base), or the full state. A source on the leader reads the rows from one snapshot. A sink on the receiver writes
+ * them, and checks that they are complete. src/node chooses the kind, sends the chunks and limits the rate.
  *
- *   source: msg_source_open, msg_source_estimate, msg_source_start, then msg_source_next with the cursor of the
- *           previous chunk until it is done, then msg_source_end.
- *   sink:   msg_sink_begin, then msg_sink_rows for each chunk in order, then msg_sink_finish. The caller writes and
- *           syncs the batches of the first and the last. After a restart, call msg_sink_resume.
+ * - Source: msg_source_open, msg_source_estimate, msg_source_start, then msg_source_next with the cursor of the
+ *   previous chunk until it is done, then msg_source_end.
+ * - Sink: msg_sink_begin, then msg_sink_rows for each chunk in order, then msg_sink_finish. The caller writes and syncs
+ *   the batches that msg_sink_begin and msg_sink_finish fill. After a restart, call msg_sink_resume.
  *
- * A cursor is opaque and has at most WIRE_CURSOR_MAX_BYTES; empty: the beginning. The chunks of a session are
- * numbered from 0. All functions return ERR_CORRUPT and ERR_DISK_FAILED if a read or write fails.
- * Thread: a source is used by one thread at a time, a sink by the apply thread. */
+ * A cursor is opaque and has at most WIRE_CURSOR_MAX_BYTES; empty: the beginning. The chunks of a session are numbered
+ * from 0. All functions return ERR_CORRUPT or ERR_DISK_FAILED if a read or write fails.
+ * Thread: a source is used by one thread at a time, a sink by the apply thread.
+ */
 #ifndef MSG_INSTALL_H
 #define MSG_INSTALL_H
 
 #include "msg/msg.h"
 #include "wire/chunk.h"
 
-enum msg_install_kind { MSG_INSTALL_DELTA = 1, MSG_INSTALL_FULL = 2 }; /* as RAFT_DELTA, _FULL */
+enum msg_install_kind { MSG_INSTALL_DELTA = 1, MSG_INSTALL_FULL = 2 }; /* the same values as RAFT_DELTA and RAFT_FULL */
 
 /* ---- source ------------------------------------------------------------------------------------ */
 struct msg_source;
 
 struct msg_source_info {
     uint64_t applied_index, applied_term; /* the target of the install */
-    struct hash128 digest;                /* of the slot there */
-    uint64_t floor;                       /* of the delete log */
+    struct hash128 digest;                /* of the slot at applied_index */
+    uint64_t floor;                       /* delete records up to this log index were removed */
 };
 
 struct msg_source_estimate {
     bool delta_possible;              /* the delete log reaches back to the base */
     uint64_t full_bytes, delta_bytes; /* approximate; delta_bytes is UINT64_MAX if not possible */
-    uint64_t full_rows, delta_rows;   /* likewise */
+    uint64_t full_rows, delta_rows;   /* approximate; delta_rows is UINT64_MAX if not possible */
 };
 
-/* Takes the snapshot, in constant time. Close the source before the store. */
+/* Opens a source on a new snapshot, in constant time. Close the source before the store. */
 MUST_USE enum err msg_source_open(struct msg *msg, uint32_t slot, struct msg_source **ret, struct why *why);
 void msg_source_close(struct msg_source *source); /* NULL is fine */
 void msg_source_info(const struct msg_source *source, struct msg_source_info *ret);
@@ -45,10 +47,13 @@ MUST_USE enum err msg_source_estimate(struct msg_source *source, uint64_t base, 
  * ERR_CONFLICT: a delta since base is not possible. */
 MUST_USE enum err msg_source_start(struct msg_source *source, enum msg_install_kind kind, uint64_t base,
                                    struct why *why);
-/* Adds the rows after cursor to chunk, which chunk_out_init has begun: at least one, at most max_rows and about
- * max_bytes (0: the limits of a chunk). The same cursor always gives the same rows. Then end the chunk with
- * chunk_out_end and *ret_cursor. *ret_done: this is the last chunk. Send it even if it is empty, because the sink
- * needs its cursor. ERR_BAD_FORMAT: the cursor is not from this source. */
+/*
+ * Adds the rows after cursor to chunk, which the caller has begun with chunk_out_init. It adds at most max_rows and
+ * about max_bytes (0: the limits of a chunk), but at least one row if any is left. The same cursor always gives the
+ * same rows. The caller then ends the chunk with chunk_out_end and *ret_cursor.
+ * *ret_done: this is the last chunk. Send it even if it is empty, because the sink needs its cursor.
+ * Errors: ERR_BAD_FORMAT  the cursor is not from this source
+ */
 MUST_USE enum err msg_source_next(struct msg_source *source, struct bytes cursor, uint32_t max_rows, size_t max_bytes,
                                   struct chunk_out *chunk, struct buf *ret_cursor, bool *ret_done, struct why *why);
 /* Fills target, digest, counts and counts_count of an END frame. The caller fills the other fields. cursor is that
@@ -64,7 +69,7 @@ struct msg_sink_options {
     enum msg_install_kind kind;
     uint64_t base; /* of a delta; FULL: 0 */
     struct raft_pos target;
-    struct bytes marker; /* the value of STORE_SLOT_INSTALLING, not empty */
+    struct bytes marker; /* the install marker: the value for STORE_SLOT_INSTALLING, not empty */
 };
 
 struct msg_sink_info {
@@ -78,22 +83,27 @@ struct msg_sink_info {
 
 /* Begins a session. Writes the open apply batch. Then adds the marker and the progress of the sink to batch, and for
  * FULL the removal of the whole state of the slot. The caller writes and syncs batch before it accepts the install.
- * Do not apply entries to the slot until the install is complete. A delta can begin over an unfinished delta, FULL
- * over anything. On success the caller owns *ret.
- * Errors: ERR_CONFLICT  the applied index is not between base and target, an unfinished full install, or an
+ * Do not apply entries to the slot until the install is complete. A delta can replace an unfinished delta; FULL can
+ * replace any install. On success the caller owns *ret. Errors: ERR_CONFLICT  the applied index is not between base
+ * and target, an unfinished full install, or an
  *                       unfinished delta with a later target */
 MUST_USE enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options, struct store_batch *batch,
                                  struct msg_sink **ret, struct why *why);
 /* Continues an unfinished session after a restart. ERR_NOT_FOUND: the slot has none. */
 MUST_USE enum err msg_sink_resume(struct msg *msg, uint32_t slot, struct msg_sink **ret, struct why *why);
 void msg_sink_info(const struct msg_sink *sink, struct msg_sink_info *ret);
-/* Writes the rows of a chunk and the progress in one batch, without sync. Ignores a chunk that was written before.
- * msg_sink_info then has the number of the next chunk.
- * Errors: ERR_IGNORED   a later chunk than the next one: fetch that one again
- *         ERR_CORRUPT   invalid rows or cursor. The chunk has no effect: fetch it again or begin a full install */
+/*
+ * Writes the rows of a chunk and the sink's progress in one batch, without sync. Ignores a chunk that was written
+ * before. msg_sink_info then has the number of the next chunk.
+ * Errors:
+ * - ERR_IGNORED: a chunk was missed. Fetch the chunk next_number.
+ * - ERR_CORRUPT: invalid rows or cursor. The chunk has no effect: fetch it again or begin a full install.
+ */
 MUST_USE enum err msg_sink_rows(struct msg_sink *sink, const struct chunk_rows *rows, struct why *why);
-/* Brings the rows that msg_sink_rows will read for a chunk of a delta into the store's cache. Several threads can divide
- * the work: share is below shares. It reports nothing: msg_sink_rows meets the same errors. Thread: any */
+/* Prefetches into the store's cache the rows that msg_sink_rows will read for a chunk of a delta. Several threads can
+ * divide the work: `shares` is their number, and `share` (from 0) says which of them is calling. Errors are ignored,
+ * because msg_sink_rows will get them too.
+ * Thread: any */
 void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_t share, uint32_t shares);
 /* Checks that the install is complete and correct. Then adds the applied index, term and digest to batch, and the
  * removal of the marker and the progress. The caller writes and syncs batch, together with its Raft state. After
@@ -101,8 +111,9 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
  * Errors: ERR_CORRUPT  the rows are incomplete or differ from those of the source. batch is unchanged. */
 MUST_USE enum err msg_sink_finish(struct msg_sink *sink, const struct chunk_end *end, struct store_batch *batch,
                                   struct why *why);
-/* Writes the open apply batch. Then adds to batch the removal of the whole state of the slot and a new marker, as if
- * a full install had begun. Do not apply entries to the slot until a full install is complete. */
+/* Drops this node's replica of a slot. Writes the open apply batch. Then adds to `batch` the removal of the slot's
+ * whole state, and a new install marker, as if a full install had begun. Do not apply entries to the slot until a full
+ * install is complete. */
 MUST_USE enum err msg_drop(struct msg *msg, uint32_t slot, struct bytes marker, struct store_batch *batch,
                            struct why *why);
 /* Frees the memory only: msg_sink_resume can continue the session. NULL is fine. */

@@ -16,14 +16,15 @@ struct msg_options {
     struct store *store; /* borrowed */
     uint32_t slot_count;
     uint64_t memory_bytes;    /* for the caches of channels, users and dedup ids; 0: 64 MiB */
-    uint32_t recent_changes;  /* that all slots together keep in memory for readers; 0: 131,072 */
+    uint32_t recent_changes;  /* changes kept in memory for readers, in all slots together; 0: 131,072 */
     uint64_t batch_max_bytes; /* the open batch is written above this size; 0: 4 MiB */
 };
 
 struct msg *msg_new(const struct msg_options *options);
 void msg_free(struct msg *msg);
 
-/* The cache of channels. A miss reads rows. */
+/* Statistics of the cache of channel heads (the state of a channel that an append needs). Each miss costs reads from
+ * the store. */
 struct msg_cache_stats {
     uint64_t bytes, limit_bytes, hits, misses;
 };
@@ -43,26 +44,33 @@ MUST_USE enum err msg_apply(struct msg *msg, uint32_t slot, uint64_t index, uint
                             struct msg_result **ret_result, struct why *why);
 /* Applies an EMPTY or CONFIG entry: only sets the applied index. */
 MUST_USE enum err msg_apply_nothing(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term, struct why *why);
-/* Whether entries were applied since the last call although a row that they read is damaged. */
+/* Returns whether an entry was applied in spite of a damaged row since the last call, and clears this flag. */
 bool msg_has_passed_damage(struct msg *msg);
 /* Writes the open batch, without sync. It includes the digests and applied indexes of the slots it changes. */
 MUST_USE enum err msg_apply_flush(struct msg *msg, struct why *why);
 
-/* The lookups of a command that would wait for a table. Zero it at first; the caller frees `messages`. */
+/* The lookups of a command that msg_look_ahead could not make without waiting for the disk. Initialize the struct to
+ * zero; the caller frees `messages`. */
 struct msg_missing {
     struct msg_missing_message {
         uint32_t part, message;
-        bool has_head;        /* the channel is in the cache */
-    } *messages;              /* of an append */
-    uint32_t count, capacity; /* count 0: those of the whole command, and of its slot */
+        bool has_head; /* the channel is in the cache */
+    } *messages;       /* the messages of an append whose lookups would wait */
+    /* count 0: the list is not used; msg_read_missing then reads all rows that the command needs, and the slot's
+     * state */
+    uint32_t count, capacity;
 };
-/* Makes the lookups of an encoded command (empty: an entry without one) that is applied later, without waiting. Changes
- * only caches, so that msg_apply of an append seldom reads a row. The open batch must be written, and no install may be
- * changing the slot. Errors: ERR_WOULD_WAIT  *ret says what to pass to msg_read_missing; as msg_check_needed */
+/* Makes the lookups of an encoded command before it is applied, without waiting for the disk. It changes only caches,
+ * so that msg_apply of an append seldom reads a row. `encoded` is empty for an entry without a command. The open batch
+ * must be empty, and no install may be changing the slot.
+ * Errors: ERR_WOULD_WAIT (then pass *ret to msg_read_missing), and those of msg_check_needed */
 MUST_USE enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes encoded, struct msg_missing *ret,
                                  struct why *why);
-/* Brings these rows into the store's cache. Several threads can divide the work: share is below shares, which is at most
- * the count, or 1. Thread: any. Errors: as msg_check_needed */
+/* Reads the rows that msg_look_ahead has listed in `missing` into the store's cache. Several threads can divide the
+ * work: `shares` is their number, and `share` (from 0) says which of them is calling. shares is at most
+ * MAX(missing->count, 1).
+ * Thread: any.
+ * Errors: as msg_check_needed */
 MUST_USE enum err msg_read_missing(struct msg *msg, uint32_t slot, struct bytes encoded,
                                    const struct msg_missing *missing, uint32_t share, uint32_t shares, struct why *why);
 
@@ -72,24 +80,27 @@ MUST_USE enum err msg_get_page(struct msg *msg, const struct msg_page_query *que
 /* See msg/changes.h. Errors: ERR_BAD_PARAMETER  a channel is in another slot; ERR_UNREADY  the history is 0 */
 MUST_USE enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query, struct arena *arena,
                                   struct msg_changes *ret, struct why *why);
-/* See msg/feed.h. Errors: ERR_BAD_PARAMETER  the place is ahead of the slot, or made up; ERR_UNKNOWN_HISTORY */
+/* See msg/feed.h. Errors: ERR_BAD_PARAMETER  the position is invalid or ahead of the slot; ERR_UNKNOWN_HISTORY */
 MUST_USE enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct arena *arena,
-                               struct feed_step *ret, struct why *why);
-/* Errors: ERR_SEQ_NOT_FOUND  seq is above the last seq
+                               struct feed_batch *ret, struct why *why);
+/* Reads one message.
+ * Errors: ERR_SEQ_NOT_FOUND  seq is above the last seq
  *         ERR_SEQ_DELETED    *ret_delete_index is the log index of the delete, or 0 if its record was removed */
 MUST_USE enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, struct arena *arena,
                                   struct msg_message *ret, uint64_t *ret_delete_index, uint64_t *ret_applied_index,
                                   struct why *why);
-/* Returns the visible messages of query->seqs in ascending order, without duplicates. page->deleted has the deleted
- * seqs. */
+/* Returns those messages of query->seqs that are not deleted, in ascending order and without duplicates. ret->deleted
+ * has the deleted seqs. */
 MUST_USE enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, struct arena *arena,
                                struct msg_page *ret, struct why *why);
-/* Finds messages of the channel by client_msg_no. With from_uid, finds those within the dedup window. Without it,
- * searches the messages of all senders, the newest first. One call looks at no more than 2,000 messages or 4 MiB, so
- * an answer can be empty and still have `more`. */
+/*
+ * Finds messages of the channel by client_msg_no. With from_uid, it uses the dedup rows, and so finds only messages
+ * within the dedup window. Without from_uid, it scans the messages of all senders, newest first. One call scans at most
+ * 2,000 messages or 4 MiB, so an answer can be empty and still have `more`.
+ */
 MUST_USE enum err msg_find_client_msg_no(struct msg *msg, const struct msg_query *query, struct arena *arena,
                                          struct msg_page *ret, struct why *why);
-/* An unknown channel is OK, with zeros. */
+/* Returns the counters and settings of a channel. An unknown channel is no error: its values are zero. */
 MUST_USE enum err msg_get_channel(struct msg *msg, struct channel channel, struct arena *arena, struct msg_channel *ret,
                                   struct why *why);
 /* Like msg_get_channel, but works if the last message is damaged: it reports the last message before the damage. */
@@ -102,30 +113,37 @@ MUST_USE enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_que
 /* Adds up the first `max` delete records of the slot above since_index and up to through_index. */
 MUST_USE enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, uint64_t through_index,
                                   uint64_t max, struct msg_deletes_sum *ret, struct why *why);
-/* Returns the record. If it continues earlier deletes of the same request, its ranges and counts include those.
- * Errors: ERR_NOT_FOUND; ERR_COLLECTED  one of the records was removed */
+/*
+ * Returns the delete record at log_index. If one request needed several records, the ranges and counts include those of
+ * its earlier records.
+ * Errors: ERR_NOT_FOUND; ERR_COLLECTED  one of the records was removed
+ */
 MUST_USE enum err msg_get_delete(struct msg *msg, uint32_t slot, uint64_t log_index, struct arena *arena,
                                  struct msg_delete_record *ret, struct why *why);
 /* Returns what a delete would do now. ret->ranges are the ranges for COMMAND_DELETE; none: nothing to delete. If a
  * range ends above the last seq and clamp is not set, this returns OK and ret->err is ERR_END_BEYOND_LAST. */
 MUST_USE enum err msg_preview_delete(struct msg *msg, const struct msg_delete_request *request, struct arena *arena,
                                      struct msg_delete_result *ret, uint64_t *ret_applied_index, struct why *why);
-/* Reads the rows that an encoded command needs. A committed one that cannot be applied stops its slot, so damage must
- * be found before. Errors: ERR_CORRUPT, ERR_DISK_FAILED, and those of command_decode */
+/*
+ * Reads the rows that an encoded command needs, to find damage before the command is logged. A committed command that
+ * cannot be applied would stop its slot. Errors: ERR_CORRUPT, ERR_DISK_FAILED, and those of command_decode
+ */
 MUST_USE enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes encoded, struct why *why);
-/* Whether an encoded command is an edit that would get ERR_USER_BLOCKED now, or an append of which every message would.
- * In doubt: false. For an append it reads rows only for messages of blocked users that have a client_msg_no or a condition. It does not
- * wait for a table. */
+/*
+ * Returns whether an encoded edit, or every message of an encoded append, would get ERR_USER_BLOCKED now. It does not
+ * wait for the disk, and returns false if it cannot be sure. For an append, it reads rows only if all senders are
+ * blocked and there is a client_msg_no or a condition.
+ */
 bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded);
-/* Finds the messages of one user in a slot. If *ret has `more`, call it again with its next and next_seq. */
+/* Finds the messages of a selection in one slot. If *ret has `more`, call it again with ret->next and ret->next_seq. */
 MUST_USE enum err msg_get_user(struct msg *msg, const struct msg_user_query *query, struct arena *arena,
                                struct msg_user *ret, struct why *why);
-/* Returns the jobs of a slot that delete the messages of a user. job: only this one; empty: all. */
+/* Returns the delete job of a slot with the id `job`, or all its jobs if `job` is empty. */
 MUST_USE enum err msg_list_user_deletions(struct msg *msg, uint32_t slot, struct bytes job, struct arena *arena,
                                           struct msg_user_deletions *ret, struct why *why);
 /* Returns the consumers, from slot 0. */
 MUST_USE enum err msg_list_consumers(struct msg *msg, struct arena *arena, struct consumers *ret, struct why *why);
-/* Finds the oldest delete of a slot that each of some consumers must confirm. */
+/* Finds, for each consumer of the query, the oldest delete in the slot that the consumer has not confirmed. */
 MUST_USE enum err msg_find_lags(struct msg *msg, uint32_t slot, const struct msg_lags_query *query, struct arena *arena,
                                 struct msg_lags *ret, struct why *why);
 /* Returns the retention rules of a slot. query may be NULL. */
@@ -134,29 +152,29 @@ MUST_USE enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg
 struct msg_forgets_query {
     uint32_t slot;
     struct selection selection; /* with users: only channels in which one of them has written */
-    uint64_t below_index;       /* only channels that earlier entries created */
+    uint64_t below_index;       /* only channels that were created before this log index */
     struct channel after;       /* `last` of the previous answer; no id: from the beginning */
 };
 struct msg_forgets {
-    /* They have no origins. A channel can need several commands: ask until none is left */
+    /* The caller sets `origin` of these commands. A channel can need several commands, so repeat the query until it
+     * returns none. */
     const struct command_forget *commands;
     uint32_t count;
     bool more; /* there may be channels after `last` */
     struct channel last;
     uint64_t applied_index;
 };
-/* Returns commands that forget the selected channels without messages. It may read all rows of users in the slot. */
+/* Returns FORGET commands for the selected channels that have no messages. It may read the slot's whole index of
+ * users. */
 MUST_USE enum err msg_plan_forgets(struct msg *msg, const struct msg_forgets_query *query, struct arena *arena,
                                    struct msg_forgets *ret, struct why *why);
-/* The seq above which the channel would begin, in a slot with this seq base. */
-MUST_USE enum err msg_get_seq_base(struct msg *msg, uint32_t slot, struct channel channel, uint64_t slot_base,
-                                   uint64_t *ret, struct why *why);
 /* Answers any of the queries above. Also fills ret->err and ret->text on failure. Returns ret->err. */
 MUST_USE enum err msg_ask(struct msg *msg, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
                           struct why *why);
 MUST_USE enum err msg_get_slot_state(struct msg *msg, uint32_t slot, struct msg_slot_state *ret, struct why *why);
 /* Visits the channels that got messages or deletes, or were forgotten, in the applied entries (after, through]. Reads
- * only memory. False: they are not known, because the entries are too old or an install has replaced them. */
+ * only memory. Returns false if the changes are not known, because the entries are too old, or because this replica got
+ * their effects through an install. */
 bool msg_visit_changed(struct msg *msg, uint32_t slot, uint64_t after, uint64_t through, msg_on_changed *on_changed,
                        void *arg);
 
@@ -164,7 +182,7 @@ bool msg_visit_changed(struct msg *msg, uint32_t slot, uint64_t after, uint64_t 
 struct msg_check {
     uint64_t applied_index;
     struct hash128 stored, recomputed;
-    uint64_t messages, channels, intervals, delete_records, dedup_rows;
+    uint64_t messages, channels, deleted_ranges, delete_records, dedup_rows;
     bool is_consistent;      /* all rows are consistent with each other (see check.c) */
     char inconsistency[192]; /* describes the first inconsistency; empty: none */
 };
@@ -173,11 +191,11 @@ MUST_USE enum err msg_recompute(struct msg *msg, uint32_t slot, struct msg_check
 /* Called about every 256 KiB with the number of bytes read so far. It may wait to limit the rate. Returns false to
  * end the check. */
 typedef bool msg_on_check_progress(uint64_t bytes_read, void *arg);
-/* Like msg_recompute, for a snapshot of the caller (NULL: a new one). ERR_CONFLICT: on_progress ended the check. */
+/* Like msg_recompute, for a snapshot of the caller (NULL: a new one). ERR_INTERRUPTED: on_progress ended the check. */
 MUST_USE enum err msg_recompute_paced(struct msg *msg, uint32_t slot, struct store_snapshot *snapshot,
                                       msg_on_check_progress *on_progress, void *arg, struct msg_check *ret,
                                       struct why *why);
-/* Returns what a value of a slot adds to its digest. It is zero for keys that are not replicated state. */
+/* Returns the hash that a value of a slot adds to the slot's digest; zero for keys that are not replicated. */
 struct hash128 msg_slot_value_hash(uint32_t slot, enum store_slot_key key, struct bytes value);
 
 #endif

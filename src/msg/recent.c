@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Each slot has a ring of changes. A new one replaces the oldest. The changes are also in chains, by the hash of
- * their channels. So forgetting a channel does not read the whole ring. */
+/*
+ * Keeps the latest changes of each slot in a ring buffer, in which a new change replaces the oldest. The changes are
+ * also linked in chains by the hash of their channel, so that recent_forget need not read the whole ring.
+ */
 #include "msg/recent.h"
 
 #include <pthread.h>
@@ -10,19 +12,19 @@
 #include "base/alloc.h"
 #include "base/check.h"
 
-enum { CAPACITY = 131072, RING_LEAST = 4 };
+enum { CAPACITY = 131072, RING_MIN = 4 };
 
 struct ring {
     pthread_mutex_t lock;
-    struct recent_change *changes; /* owned, with their ids; NULL: none was added yet */
-    uint64_t *chains;              /* owned; for each chain, the number of its last change, plus 1 */
-    uint64_t first, end;           /* change n is at n % capacity */
-    uint64_t after;                /* the ring has all changes of the entries in (after, through] */
+    struct recent_change *changes; /* owned, including their channel ids; NULL: none was added yet */
+    uint64_t *chains; /* owned; for each hash chain, the number of its newest change, plus 1; 0: the chain is empty */
+    uint64_t first, end; /* the ring holds the changes numbered first to end - 1; change n is at n % capacity */
+    uint64_t after;      /* the ring has all changes of the entries in (after, through] */
     atomic_uint_fast64_t through;
 };
 
 struct recent {
-    uint32_t slot_count, capacity; /* capacity: of a ring */
+    uint32_t slot_count, capacity; /* capacity: the number of changes in one ring */
     struct ring rings[];
 };
 
@@ -54,8 +56,7 @@ static void remove_name(struct recent_change *change)
 static void remove_oldest(struct recent *recent, struct ring *ring)
 {
     struct recent_change *oldest = change_at(recent, ring, ring->first++);
-    if (!MUTANT(ring_hides_overflow))
-        ring->after = oldest->index;
+    ring->after = oldest->index;
     remove_name(oldest);
 }
 
@@ -63,7 +64,7 @@ struct recent *recent_new(uint32_t slot_count, uint32_t capacity)
 {
     struct recent *recent = alloc_zero(sizeof(*recent) + slot_count * sizeof(struct ring));
     recent->slot_count = slot_count;
-    recent->capacity = MAX((capacity != 0 ? capacity : CAPACITY) / slot_count, RING_LEAST);
+    recent->capacity = MAX((capacity != 0 ? capacity : CAPACITY) / slot_count, RING_MIN);
     for (uint32_t i = 0; i < slot_count; i++) {
         int error = pthread_mutex_init(&recent->rings[i].lock, NULL);
         assert(error == 0);

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Each function describes a value for both directions, see base/codec.h. */
+/*
+ * Encodes and decodes the queries, answers and results that nodes exchange when they forward a request. Each *_fields
+ * function both writes and reads its value, depending on the codec (base/codec.h).
+ */
 #include "msg/remote.h"
 
 #include "base/codec.h"
@@ -47,6 +50,7 @@ static void deletes_query_fields(struct codec *codec, struct msg_deletes_query *
     CODEC_NUMBERS(codec, &query->since_index, &query->since_ms, &query->until_ms);
     codec_block(codec, &query->operator_name, DELETE_TEXT_MAX_BYTES);
     codec_block(codec, &query->reason, DELETE_TEXT_MAX_BYTES);
+    codec_bool(codec, &query->only_requested);
     codec_u32(codec, &query->limit, MSG_LIST_MAX);
 }
 
@@ -103,12 +107,11 @@ static void reader_fields(struct codec *codec, struct msg_reader *reader)
     CODEC_NUMBERS(codec, &reader->read_seq);
 }
 
-/* The node that answers sets the history. */
-static void consumer_place_fields(struct codec *codec, struct consumer_place *place)
+static void consumer_position_fields(struct codec *codec, struct consumer_position *position)
 {
-    codec_u32(codec, &place->channel_types, UINT8_MAX + 1);
-    codec_block(codec, &place->channel_prefix, CHANNEL_ID_MAX_BYTES);
-    CODEC_NUMBERS(codec, &place->confirmed);
+    codec_u32(codec, &position->channel_type.encoded, TYPE_FILTER_ENCODED_MAX);
+    codec_block(codec, &position->channel_prefix, CHANNEL_ID_MAX_BYTES);
+    CODEC_NUMBERS(codec, &position->confirmed);
 }
 
 static void changes_query_fields(struct codec *codec, struct msg_changes_query *query)
@@ -123,12 +126,12 @@ static void changes_query_fields(struct codec *codec, struct msg_changes_query *
     CODEC_NUMBERS(codec, &query->through_index);
 }
 
-static void place_fields(struct codec *codec, struct feed_place *place)
+static void feed_position_fields(struct codec *codec, struct feed_position *position)
 {
-    codec_u64(codec, &place->index, ((uint64_t)1 << MESSAGE_ID_INDEX_BITS) - 1);
-    codec_u64(codec, &place->sent_id, UINT64_MAX);
-    feed_scan_fields(codec, &place->scan);
-    codec_channel(codec, &place->at, true);
+    codec_u64(codec, &position->index, ((uint64_t)1 << MESSAGE_ID_INDEX_BITS) - 1);
+    codec_u64(codec, &position->sent_id, UINT64_MAX);
+    feed_scan_fields(codec, &position->scan);
+    codec_channel(codec, &position->at, true);
 }
 
 static void feed_query_fields(struct codec *codec, struct feed_query *query)
@@ -139,7 +142,7 @@ static void feed_query_fields(struct codec *codec, struct feed_query *query)
         query->filter.type = (int)type - 1;
     codec_block(codec, &query->filter.prefix, CHANNEL_ID_MAX_BYTES);
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
-    place_fields(codec, &query->place);
+    feed_position_fields(codec, &query->position);
     codec_u32(codec, &query->max_items, FEED_ITEMS_MAX);
     codec_u64(codec, &query->max_bytes, MSG_PAGE_MAX_BYTES);
     codec_check(codec, query->max_bytes > 0);
@@ -167,7 +170,7 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
         return true;
     case MSG_QUERY_LAGS:
         codec_u32(codec, &query->slot, SLOTS_MAX - 1);
-        CODEC_ARRAY(codec, query->lags.places, query->lags.count, CONSUMERS_MAX, consumer_place_fields);
+        CODEC_ARRAY(codec, query->lags.positions, query->lags.count, CONSUMERS_MAX, consumer_position_fields);
         return true;
     case MSG_QUERY_DELETE:
         codec_u32(codec, &query->slot, SLOTS_MAX - 1);
@@ -263,7 +266,7 @@ static void channel_fields(struct codec *codec, struct msg_channel *channel)
     CODEC_NUMBERS(codec, &channel->first_seq, &channel->last_seq, &channel->message_count, &channel->deleted_count,
                   &channel->bytes, &channel->last_timestamp_ms, &channel->delete_version, &channel->created_ms,
                   &channel->retention_max_age_ms, &channel->retention_max_messages, &channel->retention_max_bytes,
-                  &channel->applied_index, &channel->import_mark.time_ms, &channel->import_mark.count);
+                  &channel->applied_index, &channel->import_position.time_ms, &channel->import_position.count);
     codec_ranges(codec, &channel->skipped, &channel->skipped_count, DELETE_RANGES_MAX);
 }
 
@@ -385,13 +388,13 @@ static void event_fields(struct codec *codec, struct feed_event *event)
     }
 }
 
-static void step_fields(struct codec *codec, struct feed_step *step)
+static void feed_batch_fields(struct codec *codec, struct feed_batch *batch)
 {
-    CODEC_ARRAY(codec, step->events, step->count, FEED_EVENTS_MAX, event_fields);
-    place_fields(codec, &step->next);
-    codec_bool(codec, &step->more);
-    codec_bool(codec, &step->needs_scan);
-    CODEC_NUMBERS(codec, &step->applied_index);
+    CODEC_ARRAY(codec, batch->events, batch->count, FEED_EVENTS_MAX, event_fields);
+    feed_position_fields(codec, &batch->next);
+    codec_bool(codec, &batch->more);
+    codec_bool(codec, &batch->needs_scan);
+    CODEC_NUMBERS(codec, &batch->applied_index);
 }
 
 static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *answer)
@@ -424,7 +427,7 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         delete_result_fields(codec, &answer->preview);
         return;
     case MSG_QUERY_FEED:
-        step_fields(codec, &answer->feed);
+        feed_batch_fields(codec, &answer->feed);
         return;
     case MSG_QUERY_CHANGES:
         changes_fields(codec, &answer->changes);
@@ -487,6 +490,22 @@ static void append_result_fields(struct codec *codec, struct msg_append_result *
                   &result->last_seq, &result->delete_version);
 }
 
+/* On the wire, each outcome is the slug of an error. */
+static void consumer_outcome_fields(struct codec *codec, enum consumer_outcome *outcome)
+{
+    static const enum err slugs[] = {[CONSUMER_ACCEPTED] = OK,
+                                     [CONSUMER_OTHER_OWNER] = ERR_FORBIDDEN,
+                                     [CONSUMER_OTHER_FILTER] = ERR_CONFLICT,
+                                     [CONSUMER_OTHER_CURSOR] = ERR_NOT_FOUND,
+                                     [CONSUMER_TOO_MANY] = ERR_TOO_LARGE};
+    enum err slug = slugs[*outcome];
+    codec_err(codec, &slug);
+    for (enum consumer_outcome i = 0; i < ARRAY_LEN(slugs) && codec_is_reading(codec); i++)
+        if (slugs[i] == slug)
+            *outcome = i;
+    codec_check(codec, slugs[*outcome] == slug);
+}
+
 static void result_fields(struct codec *codec, struct msg_result *result)
 {
     codec_u8(codec, &result->kind, UINT8_MAX);
@@ -495,7 +514,13 @@ static void result_fields(struct codec *codec, struct msg_result *result)
     CODEC_ARRAY(codec, result->appends, result->appends_count, ENTRY_MESSAGES_MAX, append_result_fields);
     delete_result_fields(codec, &result->deleted);
     if (result->kind == COMMAND_CONSUMER)
-        codec_err(codec, &result->consumer_err);
+        consumer_outcome_fields(codec, &result->consumer_outcome);
+    if (result->kind == COMMAND_USER_DELETION) { /* on the wire, this is the slug of an error too */
+        enum err slug = result->has_too_many_jobs ? ERR_TOO_LARGE : OK;
+        codec_err(codec, &slug);
+        if (codec_is_reading(codec))
+            result->has_too_many_jobs = slug != OK;
+    }
     if (result->kind == COMMAND_EDIT) {
         codec_err(codec, &result->edited.err);
         codec_bool(codec, &result->edited.duplicate);

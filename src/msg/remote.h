@@ -14,7 +14,7 @@
 
 /* Appends 1 to MSG_QUERIES_MAX queries. Their values must be within the limits of msg/types.h. */
 void msg_encode_queries(struct buf *buf, const struct msg_query *queries, uint32_t count);
-/* Does not modify *ret on failure.
+/* Decodes queries. Does not modify *ret on failure.
  * Errors: ERR_BAD_FORMAT       malformed
  *         ERR_NOT_SUPPORTED    a kind of query that this version does not know */
 MUST_USE enum err msg_decode_queries(struct bytes bytes, struct arena *arena, const struct msg_query **ret,
@@ -22,11 +22,11 @@ MUST_USE enum err msg_decode_queries(struct bytes bytes, struct arena *arena, co
 
 /* Appends the answer to a query of this kind. Its text is cut to 256 bytes. */
 void msg_encode_answer(struct buf *buf, uint8_t kind, const struct msg_answer *answer);
-/* Does not modify *ret on failure. Errors: ERR_BAD_FORMAT */
+/* Decodes the answer to a query of this kind. Does not modify *ret on failure. Errors: ERR_BAD_FORMAT */
 MUST_USE enum err msg_decode_answer(struct bytes bytes, uint8_t kind, struct arena *arena, struct msg_answer *ret,
                                     struct why *why);
 
-/* Appends the result of a command of a client (not members_err and members_revision). */
+/* Appends the result of a client's command. members_err and members_revision are not encoded. */
 void msg_encode_result(struct buf *buf, const struct msg_result *result);
 /* Returns NULL if the bytes are malformed. The caller frees the result with msg_result_free(). */
 struct msg_result *msg_decode_result(struct bytes bytes);

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds what has expired in a channel, and when the next thing will. Thread: any. */
+/*
+ * The retention queries: which messages of a channel have expired, and when the channel must be checked next. The
+ * leader of a slot (node/upkeep/expiry.c) runs them and proposes the commands that they return. Thread: any.
+ */
 #ifndef MSG_RETENTION_H
 #define MSG_RETENTION_H
 
@@ -14,51 +17,59 @@ struct msg;
 #define MSG_NEVER UINT64_MAX
 
 enum {
-    MSG_AGAIN_MS = 1000,     /* from a command or a change until the next look, so that one delete serves many sends */
-    MSG_IMPORT_MS = 86400000 /* a channel is not idle for this long after an import, or for max_idle: more may follow */
+    /* after a channel got a command or has changed, its next check waits this long, so that one delete covers many
+     * sends */
+    MSG_AGAIN_MS = 1000,
+    /* The retention limit max_idle deletes a channel whose last message is too old. After an import of old messages,
+     * more may follow. So the channel does not count as idle for this long, or for max_idle if that is shorter. */
+    MSG_IMPORT_MS = 86400000
 };
 
-/* A channel, and when to look at it. Times are cluster times. */
+/* A channel, and the time of its next retention check. Times are in cluster time. */
 struct msg_due {
     struct channel channel;
-    uint64_t due_ms;      /* nothing in it needs a command before this time; may be MSG_NEVER */
-    uint64_t ttl_from_ms; /* no row of its index of ttls is earlier */
+    uint64_t due_ms;      /* the channel needs no command before this time; may be MSG_NEVER */
+    uint64_t ttl_from_ms; /* no row in the channel's ttl index expires earlier */
 };
 
 typedef void msg_on_due(void *arg, uint32_t slot, const struct msg_due *due);
-/* Visits the applied changes that can make something due earlier than a look before them has said. Most sends are no
- * such change. Their rows are written. A channel without an id: the rules of the slot have changed. Changes are kept
- * from the first call on. Thread: one at a time. */
+/* Calls on_due for each change since the last call that can bring a channel's next retention check forward. Most sends
+ * cannot. A change is reported only after its rows are written. An empty channel id means that the rules of the slot
+ * have changed. Changes are recorded from the first call on.
+ * Thread: one at a time. */
 void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg);
 
 struct msg_expired_query {
     uint32_t slot;
     uint64_t now_ms;
-    const struct msg_due *channels; /* to look at; due_ms is not used */
+    const struct msg_due *channels; /* the channels to check; due_ms is not used */
     uint32_t count;
-    bool scans;           /* also look at some of the channels after `after` */
+    bool scans;           /* also check the next few channels of the slot, starting after `after` */
     struct channel after; /* id empty: from the beginning */
 };
 
 struct msg_expired_channel {
-    struct msg_due due;       /* a time that has passed: the commands may leave something that is due since then */
-    struct command *commands; /* to propose; due has the time for a look at their result */
+    struct msg_due due; /* if due_ms is in the past, further messages may have expired that `commands` do not delete */
+    struct command *commands; /* to propose; with commands, `due` says when to check the channel again */
     uint32_t commands_count;
-    bool is_damaged; /* rows cannot be read, so something may be left out */
+    bool is_damaged; /* some rows cannot be read, so the commands may be incomplete */
 };
 
 struct msg_expired {
-    struct msg_expired_channel *channels; /* those of the query, then those of the scan that are ever due */
+    /* first the channels of the query; then those scanned channels that will need a check at some time */
+    struct msg_expired_channel *channels;
     uint32_t count;
-    struct command_drop_ttls drops; /* to propose, unless it is empty */
+    struct command_drop_ttls drops; /* stale rows of the ttl index; propose this command unless it is empty */
     struct channel next;            /* `after` of the next scan; id empty: the slot has no more channels */
     bool has_damage;                /* the scan has left out channels, because their rows are damaged */
     struct retention_rules rules;
 };
 
-/* Reads one snapshot. Its work is bounded. All of *ret is in arena. A damaged block of channel
- * rows leaves out the rest of the slot.
- * Errors: ERR_CORRUPT  the rules or the applied index cannot be read; ERR_DISK_FAILED */
+/*
+ * Checks channels for expired messages in one snapshot, with a bounded amount of work. All of *ret is in arena. If a
+ * block of channel rows is damaged, the scan skips the rest of the slot.
+ * Errors: ERR_CORRUPT  the rules or the applied index cannot be read; ERR_DISK_FAILED
+ */
 MUST_USE enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query, struct arena *arena,
                                    struct msg_expired *ret, struct why *why);
 

@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Seqs that were never used. A restore lets each channel continue well above its last known seq, because later
- * seqs may have been given out. The seqs in between are in a deleted interval, like those of deleted messages, so
- * that reads skip them. This list tells them apart: they are not reported as deleted.
- * Format: for each range, le64 start and le64 end, ascending. */
+/*
+ * The list of a channel's seqs that were never used. After a restore, each channel continues well above its last known
+ * seq, because later seqs may have been assigned before the restore. The seqs in between are stored as a deleted range,
+ * so that reads skip them. This list distinguishes them from deleted messages, so that they are not reported as
+ * deleted.
+ * Format: for each range, le64 start and le64 end, ascending.
+ */
 #include "msg/inner.h"
 
 enum { RANGE_BYTES = 16 };

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Allocates and frees the result of a command (struct msg_result). */
 #include "msg/types.h"
 
 #include <stdlib.h>

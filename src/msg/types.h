@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Results of commands, queries and their answers. Plain values. Slices and arrays are in the arena that the caller
- * passes. */
+/*
+ * The types that src/msg shares with its callers: results of commands, queries, and their answers. Slices and arrays
+ * are in the arena that the caller passes.
+ */
 #ifndef MSG_TYPES_H
 #define MSG_TYPES_H
 
@@ -19,37 +21,40 @@
 
 /* ---- results of commands ------------------------------------------------------------------- */
 struct msg_append_result {
-    /* OK, or why the message was not stored (apply/append.c). If an atomic batch
-     * fails, the messages that caused it have their own error, and the others BATCH_FAILED. A duplicate of a
-     * stored message is OK even then, so check the results of all messages.
-     * With SEQ_TAKEN and SEQ_SKIPPED, seq is the one that is in the way. With TIMESTAMP_TOO_EARLY and
-     * TIMESTAMP_IN_FUTURE, timestamp_ms is the bound. With these errors, `deleted` means that it may be a deleted message.
-     * For a hole, and for a deleted message that was recognized by its seq, only seq and the flags are set.
-     * A message that is not after the import mark is a duplicate with seq 0. The imported message of a blocked user is
-     * `deleted`, but no duplicate. */
+    /*
+     * OK, or why the message was not stored (apply/append.c). Special cases:
+     * - If an atomic batch fails, the messages that caused it have their own error, and the others BATCH_FAILED. A
+     *   duplicate of a stored message is OK even then, so check the results of all messages.
+     * - SEQ_TAKEN, SEQ_SKIPPED: `seq` is the conflicting seq. TIMESTAMP_TOO_EARLY, TIMESTAMP_IN_FUTURE: timestamp_ms is
+     *   the violated bound. With these four errors, `deleted` means that the message may have been deleted before.
+     * - For an imported hole (apply/original.c), and for a deleted message that was recognized by its seq, only `seq`
+     *   and the flags are set.
+     * - An imported message at or before the channel's import position is a duplicate with seq 0.
+     * - An imported message of a blocked user has `deleted` set, but not `duplicate`.
+     */
     enum err err;
     uint64_t seq, message_id, timestamp_ms;
-    uint64_t log_index;                /* of the entry that stored it; for a duplicate, an earlier one */
+    uint64_t log_index;                /* of the entry that stored the message; for a duplicate, an earlier entry */
     bool duplicate, deleted;           /* deleted: a duplicate whose message was deleted */
-    bool edited;                       /* a duplicate whose message was edited; only known where it was found */
+    bool edited;                       /* a duplicate whose message was edited; not sent to other nodes */
     uint64_t last_seq, delete_version; /* of the channel, after the command */
 };
 
 struct msg_delete_result {
     enum err err;               /* OK; END_BEYOND_LAST: nothing was deleted */
-    bool logged;                /* false: there was nothing to delete, so there is no delete record */
+    bool logged;                /* false: nothing has changed, so there is no delete record */
     const struct range *ranges; /* ascending; ranges that touch are joined */
     uint32_t ranges_count;
     uint64_t start_seq, end_seq; /* of the first and the last range */
     uint64_t deleted_count, already_deleted;
-    uint64_t deleted_bytes; /* payloads; only known where the command was applied */
+    uint64_t deleted_bytes; /* payload bytes; not sent to other nodes */
     uint64_t first_seq, last_seq, deleted_at_ms;
 };
 
 struct msg_edit_result {
     enum err err; /* OK; SEQ_NOT_FOUND, SEQ_DELETED, USER_BLOCKED, VERSION_MISMATCH: nothing has changed */
     bool duplicate;
-    uint64_t version, edited_ms; /* of the message now; 0: there is none */
+    uint64_t version, edited_ms; /* current values of the message; 0: there is no message */
     uint64_t delete_index;       /* with OK: log index of the delete record; for a duplicate, an earlier one */
 };
 
@@ -60,17 +65,17 @@ struct msg_result {
     uint64_t log_index, term;
     struct msg_append_result *appends; /* APPEND: one per message, in the order of the command */
     uint32_t appends_count;
-    struct msg_delete_result deleted; /* DELETE; FORGET: `logged` if the channel is gone; EDIT: if it took effect */
-    struct msg_edit_result edited;    /* EDIT */
-    uint64_t floor;                   /* RAISE_FLOOR: the new floor */
-    uint64_t removed;                 /* RAISE_FLOOR, DEDUP_GENERATION: number of rows removed */
-    enum err members_err;             /* MEMBERS: OK; CONFLICT: it was based on another revision */
-    uint64_t members_revision;        /* MEMBERS: the current revision */
-    /* CONSUMER: OK, or why nothing has changed: as consumer_check_same; TOO_LARGE: there are CONSUMERS_MAX others;
-     * NOT_FOUND: no consumer has the since_index and the cluster of the command */
-    enum err consumer_err;
-    bool has_set_rules; /* RULES: false if the revision did not fit */
-    struct arena arena; /* owned */
+    /* for DELETE. Its `logged` is also set by a FORGET that has removed the channel, and by an EDIT that took effect */
+    struct msg_delete_result deleted;
+    struct msg_edit_result edited;          /* EDIT */
+    uint64_t floor;                         /* RAISE_FLOOR: the new floor */
+    uint64_t removed;                       /* RAISE_FLOOR, DEDUP_GENERATION: number of rows removed */
+    enum err members_err;                   /* MEMBERS: OK, or CONFLICT if the command expected another revision */
+    uint64_t members_revision;              /* MEMBERS: the current revision */
+    enum consumer_outcome consumer_outcome; /* CONSUMER */
+    bool has_too_many_jobs;                 /* USER_DELETION: the job has not begun: its operator is at the limit */
+    bool has_set_rules;                     /* RULES: false if the command's revision was not accepted */
+    struct arena arena;                     /* owned */
 };
 
 struct msg_result *msg_result_new(uint8_t kind);
@@ -84,18 +89,18 @@ struct msg_message {
 
 enum {
     MSG_PAGE_MAX_MESSAGES = 10000,
-    MSG_PAGE_MAX_BYTES = 1024 * 1024, /* all answers with messages; the first one may exceed it */
-    MSG_PAGE_MAX_DELETED = 10000,     /* deleted intervals in one page */
+    MSG_PAGE_MAX_BYTES = 1024 * 1024, /* of any answer with messages; its first message may exceed it */
+    MSG_PAGE_MAX_DELETED = 10000,     /* deleted ranges in one page */
     MSG_LIST_MAX = 10000,             /* channels or delete records in one list */
-    MSG_LIST_MAX_BYTES = 256 * 1024   /* likewise; the first one may exceed it */
+    MSG_LIST_MAX_BYTES = 256 * 1024   /* of one list; its first item may exceed it */
 };
 
 struct msg_page_query {
     struct channel channel;
-    uint64_t from_seq, to_seq;   /* inclusive; 0: no bound */
-    uint32_t limit;              /* number of messages: 1 to MSG_PAGE_MAX_MESSAGES */
-    bool descending;             /* order of the messages in the page */
-    bool newest;                 /* return the newest messages, in the order of the page */
+    uint64_t from_seq, to_seq; /* inclusive; 0: no bound */
+    uint32_t limit;            /* number of messages: 1 to MSG_PAGE_MAX_MESSAGES */
+    bool descending;           /* order of the messages in the page */
+    bool newest; /* return the last `limit` messages, not the first; `descending` still sets their order */
     uint64_t since_ms, until_ms; /* inclusive; 0: no bound */
     uint64_t max_bytes;          /* 0: MSG_PAGE_MAX_BYTES */
     bool lists_damaged;          /* list messages that cannot be read, instead of failing */
@@ -104,11 +109,11 @@ struct msg_page_query {
 struct msg_page {
     const struct msg_message *messages;
     uint32_t messages_count;
-    const struct range *deleted; /* deleted intervals within the page, always ascending */
+    const struct range *deleted; /* deleted ranges within the page, always ascending */
     uint32_t deleted_count;
     const struct range *damaged; /* messages that cannot be read, ascending */
     uint32_t damaged_count;
-    uint64_t first_seq, last_seq; /* of the channel: first visible seq (0: none) and last seq */
+    uint64_t first_seq, last_seq; /* of the channel: the first seq that is not deleted (0: none), and the last seq */
     bool more;                    /* there are more messages; with `newest`, older ones */
     uint64_t next_seq;            /* where the next page starts; 0: there is none. With `newest`, the next page
                                    * has to_seq = next_seq and is descending */
@@ -120,7 +125,7 @@ struct msg_channel {
     uint32_t slot;
     uint64_t first_seq, last_seq, message_count, deleted_count, bytes;
     uint64_t last_timestamp_ms, delete_version, created_ms;
-    struct import_mark import_mark;
+    struct import_position import_position;
     uint64_t retention_max_age_ms, retention_max_messages, retention_max_bytes;
     uint64_t applied_index;
     /* Seqs that were never used, because a restore continued after them; ascending */
@@ -134,7 +139,10 @@ struct msg_channels_query {
     struct bytes prefix;
     struct channel after; /* id empty: from the beginning */
     uint32_t limit;
-    /* Takes the last message that can be read for the last one, instead of failing. CHANNEL uses it too */
+    /*
+     * If a channel's last message is damaged, report the last readable one instead of failing. Also for
+     * MSG_QUERY_CHANNEL. Not sent to other nodes.
+     */
     bool takes_damaged;
 };
 
@@ -153,14 +161,14 @@ struct msg_delete_record {
     uint32_t ranges_count;
     uint64_t deleted_count, already_deleted;
     struct delete_origin origin;
-    struct channel_trace trace; /* if the channel was forgotten; its id is then empty */
+    struct channel_trace trace; /* identifies the channel if it was forgotten; channel.id is then empty */
 };
 
-/* The sum of some records. */
+/* Totals over several delete records. */
 struct msg_deletes_sum {
     uint64_t count, messages;
-    uint64_t oldest_ms;  /* deleted_at_ms of the first one; 0: none */
-    uint64_t last_index; /* log index of the last one; 0: none */
+    uint64_t oldest_ms;  /* deleted_at_ms of the first record; 0: none */
+    uint64_t last_index; /* log index of the last record; 0: none */
 };
 
 struct msg_deletes_query {
@@ -170,20 +178,22 @@ struct msg_deletes_query {
     uint64_t since_ms, until_ms;
     struct bytes operator_name, reason; /* empty: any */
     uint32_t limit;
+    bool only_requested; /* leaves out expiries and edits */
 };
 
 struct msg_deletes {
     const struct msg_delete_record *records;
     uint32_t count;
-    bool more;           /* also if the query has looked at many records that it does not select */
+    bool more;           /* also set if the query stopped after examining many records that did not match */
     uint64_t next_index; /* with more: since_index of the next query */
-    uint64_t floor, applied_index;
+    uint64_t floor;      /* the list is complete above this log index */
+    uint64_t applied_index;
 };
 
 /* The messages that a delete request selects. */
 enum msg_delete_form {
     MSG_DELETE_RANGES, /* the given ranges */
-    MSG_DELETE_KEEP,   /* all but the newest `keep` visible messages */
+    MSG_DELETE_KEEP,   /* all but the newest `keep` messages that are not deleted */
     MSG_DELETE_BEFORE, /* all messages older than before_ms */
     MSG_DELETE_ALL     /* all messages stored so far */
 };
@@ -195,38 +205,42 @@ struct msg_delete_request {
     uint32_t ranges_count;
     uint64_t keep, before_ms;
     bool clamp; /* cut ranges at the last seq instead of failing */
-    bool erase; /* KEEP, BEFORE: also select the deleted messages before the first one that stays */
+    bool erase; /* KEEP, BEFORE: also select the already deleted seqs before the first message that is kept */
 };
 
 struct msg_lags_query {
-    const struct consumer_place *places;
+    const struct consumer_position *positions;
     uint32_t count; /* at most CONSUMERS_MAX */
 };
 
-/* Earlier than any delete. It stands for a consumer that has confirmed nothing, or whose next records were collected. */
+/* A value of msg_lags.since_ms that is earlier than any real delete. It is reported for a consumer that has confirmed
+ * nothing, or whose unconfirmed records were already removed from the delete log. */
 enum { MSG_LAG_UNKNOWN_MS = 1 };
 
 struct msg_lags {
-    const uint64_t *since_ms; /* for each place: the time of the oldest delete that it must confirm; 0: there is none */
+    const uint64_t *since_ms; /* for each consumer: the time of its oldest unconfirmed delete; 0: there is none */
     uint32_t count;
     uint64_t applied_index;
 };
 
 struct msg_rules_query {
-    bool counts;                /* a dry run: also count what this rule alone would delete now, in some channels */
-    struct retention_rule rule; /* with counts, as the next ones */
-    bool is_one_channel;        /* only the channel whose id is the prefix of the rule */
+    /* for a dry run: also count the messages that `rule` alone would delete now. One query examines only a few
+     * channels, starting after `after` */
+    bool counts;
+    struct retention_rule rule; /* this field and the following ones are used only with `counts` */
+    bool is_one_channel;        /* count only the channel whose id equals the prefix of the rule */
     struct channel after;       /* `next` of the previous answer; no id: from the beginning */
     uint64_t now_ms;            /* the node that answers sets it */
 };
 
 struct msg_rules {
     struct retention_rules rules; /* of the slot */
-    uint64_t messages, channels;  /* that the rule would delete, and their channels */
+    uint64_t messages, channels;  /* the messages that the rule would delete, and the number of their channels */
     struct channel next;          /* no id: the slot has no more channels */
 };
 
 /* ---- queries as values, for msg_ask and msg/remote.h ------------------------------------------- */
+/* The comment of each kind names the fields of struct msg_query that it uses. */
 enum msg_query_kind {
     MSG_QUERY_PAGE = 1,       /* page */
     MSG_QUERY_MESSAGE,        /* channel, number: the seq */
@@ -281,7 +295,7 @@ struct msg_answer {
     uint64_t applied_index; /* of the snapshot; 0: not known for this kind */
     uint64_t delete_index;  /* MESSAGE with SEQ_DELETED: log index of the delete; 0: not known */
     struct msg_page page;
-    struct msg_message message; /* MESSAGE, MESSAGE_ID */
+    struct msg_message message; /* MESSAGE */
     struct msg_channel channel;
     struct msg_channels channels;
     struct msg_deletes deletes;
@@ -289,27 +303,29 @@ struct msg_answer {
     struct msg_delete_result preview;
     struct msg_user user;
     struct msg_changes changes;
-    struct feed_step feed;
+    struct feed_batch feed;
     struct msg_user_deletions user_deletions;
     struct consumers consumers;
     struct msg_lags lags;
     struct msg_rules rules;
 };
 
-/* Gets the channel_hash of a channel that the entry at index has changed. It runs with a lock, and must be short. */
+/* Called with the channel_hash of a channel that the entry at index has changed. A lock is held, so it must be fast. */
 typedef void msg_on_changed(void *arg, uint64_t channel, uint64_t index);
 
 struct msg_slot_state {
     uint32_t slot;
     uint64_t applied_index, applied_term;
     struct hash128 digest;
-    uint64_t floor, delete_log_count, channels_count;
+    uint64_t floor;           /* above this log index, the delete log is complete */
+    uint64_t requested_floor; /* above this log index, it has all deletes that clients requested. At most `floor` */
+    uint64_t delete_log_count, above_floor_count, channels_count;
     uint64_t erase;             /* deletes up to this log index are to be purged now */
     uint64_t forgotten;         /* log index of the last command that removed the name of a channel; 0: none */
     uint64_t seq_base;          /* the first message of a channel gets the seq after this one */
     uint64_t dedup_rows;        /* in all live generations */
     uint32_t dedup_generations; /* live generations; 0: no command has started one yet */
-    uint64_t dedup_started_ms;  /* start of the newest generation; 0: likewise */
+    uint64_t dedup_started_ms;  /* start of the newest generation; 0: none was started */
 };
 
 #endif

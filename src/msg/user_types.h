@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Queries about the messages of a selection and about the jobs that delete them, and their answers. A part of types.h. */
+/*
+ * The part of types.h for deletes across channels: the query for the messages of a selection (base/selection.h), and
+ * the state of the jobs that delete them.
+ */
 #ifndef MSG_USER_TYPES_H
 #define MSG_USER_TYPES_H
 
@@ -10,8 +13,8 @@
 
 struct msg_message;
 
-/* What to return for each channel with selected messages. Counts are always returned. */
-enum { MSG_USER_ROWS_MAX = 100000 /* messages that one answer looks at */ };
+/* Which details to return for each channel with selected messages. Counts are always returned. */
+enum { MSG_USER_ROWS_MAX = 100000 /* messages that one query may examine */ };
 enum msg_user_wants { MSG_USER_COUNTS, MSG_USER_MESSAGES, MSG_USER_RANGES };
 
 struct msg_user_query {
@@ -19,11 +22,11 @@ struct msg_user_query {
     struct selection selection; /* passes selection_check */
     uint8_t wants;              /* enum msg_user_wants */
     bool skips_damaged;         /* leave out rows that cannot be read; not sent to other nodes */
-    uint32_t rows_max;          /* messages to look at, also those that are not selected; 0: 2,000 */
-    uint32_t limit;             /* selected messages; 0: no limit */
-    uint64_t max_bytes;         /* MESSAGES: size of the answer; 0: MSG_PAGE_MAX_BYTES */
+    uint32_t rows_max;          /* limit on the messages to examine, selected or not; 0: 2,000 */
+    uint32_t limit;             /* limit on the selected messages; 0: none */
+    uint64_t max_bytes;         /* for MSG_USER_MESSAGES: size limit of the answer; 0: MSG_PAGE_MAX_BYTES */
     uint64_t below_index;       /* only messages of earlier log entries; 0: all */
-    struct channel next;        /* where to continue: of the previous answer; no id: from the beginning */
+    struct channel next;        /* `next` of the previous answer, with next_seq; no id: from the beginning */
     uint64_t next_seq;
 };
 
@@ -38,10 +41,10 @@ struct msg_user_channel {
 struct msg_user {
     const struct msg_user_channel *channels; /* those with selected messages; by type and id */
     uint32_t channels_count;
-    bool is_blocked;     /* COUNTS of one user: later messages of the user are refused */
+    bool is_blocked;     /* set only for MSG_USER_COUNTS of a single user: new messages of that user are refused */
     bool has_damage;     /* skips_damaged has left out rows */
-    bool more;           /* also if this answer has no channels */
-    struct channel next; /* with more. The next answer can begin with the last channel of this one */
+    bool more;           /* can be set even if this answer has no channels */
+    struct channel next; /* with `more`: where to continue; can be the last of `channels` */
     uint64_t next_seq;
     uint64_t applied_index;
 };
@@ -56,7 +59,10 @@ struct msg_user_deletion {
     bool blocks, erases;
     struct delete_origin origin;
     uint64_t began_ms, ended_ms; /* ended_ms 0: running */
-    /* So far: its deletes, their messages, the last delete. Running jobs have them only if the query names the job */
+    /*
+     * The number of its deletes and deleted messages so far, and the log index of its last delete. For a running job,
+     * these are set only if the query names the job.
+     */
     uint64_t deletes, messages, last_index;
     uint64_t changed_index; /* as in struct row_user_deletion */
 };

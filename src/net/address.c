@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* getaddrinfo(3) cannot be cancelled, and may take half a minute if no name server answers. So each lookup runs
- * in a detached thread. The lookup has two references, of the loop and of the thread. net_address_cancel sets
- * `loop` to NULL under the lock, and the thread posts its result under the same lock, so it never posts to a
- * loop that was freed. Each peer has at most one lookup per lane. */
+/* Parses addresses and resolves host names without blocking the loop.
+ *
+ * getaddrinfo(3) cannot be cancelled, and may take half a minute if no name server answers. So each lookup runs in a
+ * detached thread. The loop and the thread each hold a reference to the lookup. net_address_cancel sets `loop` to
+ * NULL under the lock, and the thread posts its result under the same lock, so it never posts to a loop that was
+ * freed. Each peer has at most one lookup per lane. */
 #include "net/address.h"
 
 #include <arpa/inet.h>
@@ -36,7 +38,7 @@ void net_address_format(const struct sockaddr *raw, socklen_t len, char ret_text
     char port[8] = "?";
     const struct sockaddr_in6 *v6 = (const void *)raw;
     struct sockaddr_in v4 = {.sin_family = AF_INET};
-    if (raw->sa_family == AF_INET6 && IN6_IS_ADDR_V4MAPPED(&v6->sin6_addr)) { /* accepted on all interfaces */
+    if (raw->sa_family == AF_INET6 && IN6_IS_ADDR_V4MAPPED(&v6->sin6_addr)) { /* show it as plain IPv4 */
         v4.sin_port = v6->sin6_port;
         memcpy(&v4.sin_addr, v6->sin6_addr.s6_addr + 12, sizeof(v4.sin_addr));
         raw = (const struct sockaddr *)&v4;
@@ -153,7 +155,7 @@ static void *answer_thread(void *arg)
     struct net_addresses found;
     struct why why = {0};
     enum err err = look_up(lookup->text, AI_ADDRCONFIG, &found, &why);
-    if (err != OK) /* in a container that only has a loopback address */
+    if (err != OK) /* AI_ADDRCONFIG finds nothing in a container that has only a loopback address */
         err = look_up(lookup->text, 0, &found, &why);
     mutex_lock(&lookup->lock);
     lookup->err = err;

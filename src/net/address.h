@@ -25,15 +25,16 @@ struct net_addresses {
 
 enum { NET_ADDRESS_TEXT_SIZE = 64 };
 
-/* "127.0.0.1:7101", "[::1]:7101". */
+/* Formats an address as "127.0.0.1:7101" or "[::1]:7101". */
 void net_address_format(const struct sockaddr *raw, socklen_t len, char ret_text[NET_ADDRESS_TEXT_SIZE]);
 
 /* Parses an address to listen on. An empty host means all interfaces. Blocks while it resolves a host name.
  * Errors: ERR_BAD_PARAMETER  not host:port, or unknown host */
 MUST_USE enum err net_address_of_listener(const char *text, struct net_address *ret, struct why *why);
 
-/* The host of remote, a text of net_address_format, with the port of configured. False unless configured has a host
- * name. */
+/* Builds an address from the host that a peer connected from and the port of its configured address. `remote` is a
+ * result of net_address_format. This is a fallback for outdated DNS (peer.c), so it returns false if `configured` has a
+ * numeric host instead of a host name. */
 bool net_address_of_caller(const char *remote, const char *configured, struct net_address *ret);
 
 /* A running lookup of a host name. */

@@ -1,18 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks of handshakes. Both sides check the HELLO of the other one by the same rules, the accepting side first.
- * The reason of a refusal is sent to the other side, so both logs have it.
+/* Decides whether to accept a handshake. Both sides check each other's HELLO by the same rules, the accepting side
+ * first. The reason for a refusal is sent to the other side, so both logs have it.
  *
- * A node whose data directory was emptied, copied or restored from an old copy does not know which votes it gave
- * and which entries it acknowledged, so it must not take part under its old id. This node recognizes it by
- *   - another incarnation of the data directory
+ * First, both nodes must belong to the same cluster, or one of them to no cluster yet (wire/identity.h). A node
+ * without a cluster has only provisional ids, for itself and for the others, so both sides then use names instead.
+ *
+ * A node whose data directory was emptied, copied or restored from an old copy does not know which votes it gave and
+ * which entries it acknowledged, so it must not take part under its old id. A HELLO has the random id of the
+ * sender's data directory (its incarnation), its start counter, and a random nonce for each recent start. Peers
+ * recognize such a node by
+ *   - another incarnation
  *   - a start counter lower than the last one
  *   - the same start counter with another nonce
- *   - a higher start counter, if its list of starts does not contain the last start that this node has seen
- * For this to work after restarts of this node, on_peer_learn stores a new identity durably before a connection
- * opens in either direction.
- *
- * Before all that, both nodes must belong to the same cluster, or one of them to none yet (wire/identity.h).
- * A node of no cluster has only provisional ids, for itself and for the others. So then both sides go by names. */
+ *   - a higher start counter, if the nonce of the last start that the peer has seen is not among the recent ones
+ * For this to work after the peer restarts, on_peer_learn stores these values durably before a connection opens in
+ * either direction. */
 #include <string.h>
 
 #include "net/inner.h"
@@ -50,7 +52,8 @@ enum err net_greet_refuse(struct net *net, enum net_refusal refusal, enum err er
     return err;
 }
 
-/* As members_find_named. */
+/* Finds the peer with this name, or NULL. If several have it, prefers the one with this incarnation, and then one
+ * that is not leaving (as members_find_named does). */
 static struct net_peer *find_named(const struct net *net, const char *name, uint64_t incarnation)
 {
     struct net_peer *ret = NULL;
@@ -71,30 +74,33 @@ static const char *address_of(const struct net *net, const char *name)
     return strcmp(name, net->name) == 0 ? net->peer_address : peer == NULL ? "" : peer->address;
 }
 
-/* The node `name` is at the address of a member. If only one side has joined a cluster, it is a new node in place of
- * the member, unless this node knows two addresses for them. If both have this address by the member table, it has
- * replaced the member. Otherwise a configuration or a name server is wrong. */
-static void explain_place(const struct net *net, const char *name, const char *member, node_id member_id,
-                          struct bytes address, bool is_new, struct why *why)
+/* Sets `why` for the case that the node called `found` is at the address of the node called `expected`:
+ *   - `found` has no cluster yet (is_blank), and no separate address is known for it: it is meant to replace
+ *     `expected`.
+ *   - The member table gives both the same address: `found` has already replaced `expected`.
+ *   - Otherwise, a configuration or DNS is wrong. */
+static void explain_address_conflict(const struct net *net, const char *found, const char *expected,
+                                     node_id expected_id, struct bytes address, bool is_blank, struct why *why)
 {
-    const char *own = address_of(net, name), *other = address_of(net, member);
-    bool is_shared = own[0] != 0 && strcmp(own, other) == 0;
-    if (is_new && (is_shared || own[0] == 0 || other[0] == 0)) {
+    const char *of_found = address_of(net, found), *of_expected = address_of(net, expected);
+    bool is_shared = of_found[0] != 0 && strcmp(of_found, of_expected) == 0;
+    if (is_blank && (is_shared || of_found[0] == 0 || of_expected[0] == 0)) {
         (void)why_set(
             why, ERR_WRONG_IDENTITY,
-            "node %s is at the address of node %s: to replace node %s, run 'lethectl node replace %u %s@%.*s'", name,
-            member, member, (unsigned)member_id, name, (int)(MIN(address.len, 80)), (const char *)address.data);
+            "node %s is at the address of node %s: to replace node %s, run 'lethectl node replace %u %s@%.*s'", found,
+            expected, expected, (unsigned)expected_id, found, (int)(MIN(address.len, 80)), (const char *)address.data);
     } else if (is_shared) {
-        (void)why_set(why, ERR_WRONG_IDENTITY, "node %s now has the address of node %s", name, member);
+        (void)why_set(why, ERR_WRONG_IDENTITY, "node %s now has the address of node %s", found, expected);
     } else {
         (void)why_set(why, ERR_WRONG_IDENTITY,
-                      "node %s is at the address of node %s: correct 'cluster.members', or wait for DNS", name, member);
+                      "node %s is at the address of node %s: correct 'cluster.members', or wait for DNS", found,
+                      expected);
     }
 }
 
 /* Checks cluster, names, slot count and protocol version. */
-static enum err check_place(struct net *net, const struct hello *hello, const struct net_peer *expected,
-                            struct why *why)
+static enum err check_compatible(struct net *net, const struct hello *hello, const struct net_peer *expected,
+                                 struct why *why)
 {
     const char *node = hello->name, *self = net->name;
     if (hello_common_version(hello) == 0) {
@@ -122,12 +128,13 @@ static enum err check_place(struct net *net, const struct hello *hello, const st
     bool is_blank = cluster_identity_is_none(&net->identity),
          is_peer_blank = cluster_identity_is_none(&hello->identity);
     if (expected != NULL && strcmp(node, expected->name) != 0) {
-        explain_place(net, node, expected->name, expected->id, hello->peer_address, is_peer_blank && !is_blank, why);
+        explain_address_conflict(net, node, expected->name, expected->id, hello->peer_address,
+                                 is_peer_blank && !is_blank, why);
         return net_greet_refuse(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
     }
     if (hello->to_name[0] != 0 && strcmp(hello->to_name, self) != 0) {
-        explain_place(net, self, hello->to_name, hello->to, bytes_of_string(net->peer_address),
-                      is_blank && !is_peer_blank, why);
+        explain_address_conflict(net, self, hello->to_name, hello->to, bytes_of_string(net->peer_address),
+                                 is_blank && !is_peer_blank, why);
         return net_greet_refuse(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
     }
     if (hello->slot_count != net->slot_count) {
@@ -140,14 +147,12 @@ static enum err check_place(struct net *net, const struct hello *hello, const st
     return OK;
 }
 
-/* Nodes of two clusters exchange nothing but these HELLOs. An empty data directory belongs to none yet. */
+/* Refuses a peer that has data of another cluster. An empty data directory belongs to no cluster, so it passes. */
 static enum err check_cluster(struct net *net, const struct hello *hello, struct why *why)
 {
     const struct cluster_identity *own = &net->identity, *theirs = &hello->identity;
-    if (MUTANT(any_cluster) || cluster_identity_is_none(own) || cluster_identity_is_none(theirs) ||
-        cluster_identity_is_same(own, theirs)) {
+    if (cluster_identity_is_none(own) || cluster_identity_is_none(theirs) || cluster_identity_is_same(own, theirs))
         return OK;
-    }
     (void)why_set(why, ERR_WRONG_IDENTITY,
                   "node %s has data of the cluster %s, node %s of the cluster %s: start one of "
                   "them with an empty data directory, after an export if its messages are needed",
@@ -155,12 +160,11 @@ static enum err check_cluster(struct net *net, const struct hello *hello, struct
     return net_greet_refuse(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
 }
 
-/* Whether the peer's list of starts contains the start that this node met last. True if the list is too short
- * to tell. */
+/* Returns false if the peer runs on an old copy of its data directory that has been started often enough to pass the
+ * check of the start counter. `met` is the last start counter that this node saw; the HELLO's list of recent starts
+ * must have the same nonce for that start. Returns true if the list is too short to decide. */
 static bool continues(const struct net_peer *peer, uint64_t met, const struct hello *hello)
 {
-    if (MUTANT(counter_alone))
-        return true;
     if (!peer->has_nonce || hello->boot <= met || hello->boot - met > hello->starts.len / HELLO_START_BYTES)
         return true;
     const uint8_t *start = hello->starts.data + (hello->boot - met - 1) * HELLO_START_BYTES;
@@ -169,13 +173,11 @@ static bool continues(const struct net_peer *peer, uint64_t met, const struct he
 
 #define START_EMPTY "start it with the newest one, or with an empty one so that it is replaced"
 
-/* Checks that the peer has the data directory that this node knows, in its latest state. */
+/* Checks that the peer has the data directory that this node knows, and not an old copy of it. */
 static enum err check_identity(struct net *net, const struct net_peer *peer, const struct hello *hello, struct why *why)
 {
     const char *node = hello->name;
     uint64_t incarnation = COUNT_OF(peer->incarnation), boot = COUNT_OF(peer->boot);
-    if (MUTANT(any_incarnation))
-        incarnation = 0;
     if (incarnation != 0 && hello->incarnation != incarnation) {
         (void)why_set(why, ERR_NEW_DIRECTORY, "node %s has a new data directory (%016llx, was %016llx): " START_EMPTY,
                       node, (unsigned long long)hello->incarnation, (unsigned long long)incarnation);
@@ -213,7 +215,7 @@ static bool is_known(const struct net_peer *peer, const struct hello *hello)
 
 static enum err remember(struct net *net, const struct net_peer *peer, const struct hello *hello, struct why *why)
 {
-    if (net->events.on_peer_learn == NULL || is_known(peer, hello))
+    if (net->events.on_peer_learn == NULL || peer->is_newer || is_known(peer, hello))
         return OK;
     struct net_identity identity = {
         .id = peer->id, .incarnation = hello->incarnation, .boot = hello->boot, .feature_level = hello->feature_level};
@@ -228,8 +230,8 @@ static enum err remember(struct net *net, const struct net_peer *peer, const str
     return net_greet_refuse(net, NET_REFUSAL_UNSAVED, err);
 }
 
-/* With TLS, the certificate must be that of the node in the HELLO. Otherwise a node could send a wrong start
- * counter for another one, which would then be refused permanently. */
+/* With TLS, checks that the certificate belongs to the node named in the HELLO. Otherwise a node could send a false
+ * start counter in another node's name, and that node would then be refused permanently. */
 static enum err check_certificate(struct net_link *link, const struct hello *hello, struct why *why)
 {
     struct net *net = link->net;
@@ -254,10 +256,11 @@ static enum err refuse_id(struct net *net, const char *name, node_id id, node_id
     return net_greet_refuse(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
 }
 
-/* Both nodes belong to the cluster, so their ids count. peer: the member with the id of the HELLO, or NULL. */
+/* Checks the node ids in a HELLO, which are meaningful only if both nodes belong to the cluster. `peer` is the
+ * member with the sender's id, or NULL. */
 static enum err check_ids(struct net *net, const struct hello *hello, const struct net_peer *peer, struct why *why)
 {
-    if (!MUTANT(any_incarnation) && peer == NULL && net_is_removed(net, hello->node)) {
+    if (peer == NULL && net_is_removed(net, hello->node)) {
         (void)why_set(why, ERR_REMOVED,
                       "node %u was removed from the cluster: to use this machine again, start it with an empty data "
                       "directory, and add it unless a member has its name",
@@ -265,7 +268,7 @@ static enum err check_ids(struct net *net, const struct hello *hello, const stru
         return net_greet_refuse(net, NET_REFUSAL_REMOVED, ERR_REMOVED);
     }
     const char *owner = hello->node == net->self ? net->name : peer != NULL ? peer->name : hello->name;
-    if (strcmp(owner, hello->name) != 0 && !MUTANT(any_name)) {
+    if (strcmp(owner, hello->name) != 0) {
         (void)why_set(why, ERR_WRONG_IDENTITY, "node %s has the data directory of node %s", hello->name, owner);
         return net_greet_refuse(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
     }
@@ -282,12 +285,10 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
     struct net_peer *peer =
         has_ids ? net_find_peer(net, hello->node) : find_named(net, hello->name, hello->incarnation);
     *ret_peer = peer;
-    enum err err = OK;
-    if (!MUTANT(any_node_certified))
-        err = check_certificate(link, hello, why);
+    enum err err = check_certificate(link, hello, why);
     if (err == OK)
-        err = check_place(net, hello, expected, why);
-    bool is_call = expected == NULL && hello->to != 0; /* a probe names no receiver */
+        err = check_compatible(net, hello, expected, why);
+    bool is_call = expected == NULL && hello->to != 0; /* a HELLO without a receiver is only a probe (probe.c) */
     if (err == OK && is_call && !is_peer_blank && net->events.on_called != NULL)
         net->events.on_called(hello->node, hello->name, &hello->identity, net->events.arg);
     if (err == OK)
@@ -300,10 +301,10 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
         return err;
     const struct net_peer *replaced = is_peer_blank && !is_blank ? find_address(net, hello->peer_address) : NULL;
     if (peer == NULL && replaced != NULL) {
-        explain_place(net, hello->name, replaced->name, replaced->id, hello->peer_address, true, why);
+        explain_address_conflict(net, hello->name, replaced->name, replaced->id, hello->peer_address, true, why);
         return net_greet_refuse(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
     }
-    if (peer == NULL && has_ids && !MUTANT(old_table_refuses))
+    if (peer == NULL && has_ids)
         *ret_peer = peer = net_meet_newer(net, hello);
     if (peer == NULL) {
         (void)why_set(why, ERR_WRONG_IDENTITY,
@@ -311,7 +312,7 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
                       net->name);
         return net_greet_refuse(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
     }
-    /* A node without a cluster does not vote or store entries yet, so it accepts any data directory of others. */
+    /* A node without a cluster does not vote or store entries yet, so it need not check the peer's data directory. */
     if (is_blank)
         return OK;
     err = check_identity(net, peer, hello, why);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Declarations shared by the files of the module. Private to the module. Thread: loop, except for atomic members
- * and those under a lock. */
+/* Private declarations of the net module: struct net, its peers and their outgoing connections, and the functions that
+ * the module's files call in each other. A HELLO is the handshake frame in which a node identifies itself (greet.c).
+ * Thread: loop, except for atomic members and those guarded by a lock. */
 #ifndef NET_INNER_H
 #define NET_INNER_H
 
@@ -18,7 +19,9 @@ struct event_base;
 struct evconnlistener;
 
 struct event_base *net_loop_base(struct net_loop *loop); /* borrowed */
-/* A socket may have more data: the loop polls again before the next turn, up to a limit. Thread: loop */
+/* Tells the loop that a socket may have more data, so that the loop polls again before its next turn (at most POLLS_MAX
+ * times, see loop.c).
+ * Thread: loop */
 void net_loop_poll_again(struct net_loop *loop);
 
 typedef atomic_uint_fast64_t net_count;
@@ -29,25 +32,25 @@ typedef atomic_uint_fast64_t net_count;
 /* ---- peer.c: connections to and from a peer ------------------------------------------------------ */
 
 enum net_outlet_state {
-    NET_OUTLET_OFF,     /* installs only: nothing to send */
-    NET_OUTLET_RESTING, /* waits for the timer before the next attempt */
-    NET_OUTLET_ASKING,  /* resolving the host name */
-    NET_OUTLET_LINKING, /* connecting and exchanging HELLOs */
+    NET_OUTLET_OFF,        /* only for the install connection: closed, because there is nothing to send */
+    NET_OUTLET_BACKOFF,    /* waits for the timer before the next attempt */
+    NET_OUTLET_RESOLVING,  /* resolving the host name */
+    NET_OUTLET_CONNECTING, /* connecting and exchanging HELLOs */
     NET_OUTLET_OPEN
 };
 
-/* An outgoing connection that is made again whenever it breaks, and its send queue. */
+/* An outlet is an outgoing connection with its send queue. It reconnects whenever the connection breaks. */
 struct net_outlet {
     struct net_peer *peer;
     uint8_t lane; /* enum hello_lane */
     enum net_outlet_state state;
-    struct net_link *link;     /* owned; only if LINKING or OPEN */
-    struct net_lookup *lookup; /* only if ASKING */
+    struct net_link *link;     /* owned; only while NET_OUTLET_CONNECTING or NET_OUTLET_OPEN */
+    struct net_lookup *lookup; /* only while NET_OUTLET_RESOLVING */
     struct net_addresses addresses;
-    unsigned address_at; /* the current one */
+    unsigned address_at; /* index of the address being tried */
     struct net_timer timer;
-    uint64_t backoff_ms, opened_ms, used_ms, complain_ms;
-    bool is_refused; /* by either side; then a HELLO from the peer does not end the rest */
+    uint64_t backoff_ms, opened_ms, used_ms, next_warning_ms;
+    bool is_refused; /* either side refused the last handshake, so a HELLO from the peer does not end the back-off */
     uint64_t boot;   /* start counter of the peer on this connection */
     struct net_sendq sendq;
 };
@@ -59,7 +62,7 @@ struct net_peer {
     node_id id;
     char name[NAME_SIZE];
     bool is_leaving;
-    struct net_addresses known;          /* of the last lookup of address that succeeded */
+    struct net_addresses known;          /* the result of the last successful lookup of `address` */
     char address[NET_ADDRESS_MAX_BYTES]; /* changed under net->lock */
     struct net_outlet outlets[NET_OUTLETS];
     struct net_link *in[NET_OUTLETS]; /* owned; accepted connections, by lane */
@@ -67,7 +70,7 @@ struct net_peer {
     bool has_nonce;
     uint8_t nonce[HELLO_NONCE_BYTES];
     bool is_up;
-    bool is_newer; /* the members do not have it yet (net_meet_newer): it is not reported as up */
+    bool is_newer; /* not yet in this node's member table (net_meet_newer), so not reported as up */
     struct log_gate lost_gate;
     atomic_bool status_up, status_can_send, status_can_receive;
     net_count heard_ms, round_trip_us, incarnation, boot, sent_bytes, received_bytes, sent_packets, received_packets,
@@ -75,14 +78,15 @@ struct net_peer {
 };
 
 struct net_peer *net_peer_new(struct net *net, const struct net_member *member);
-/* Closes its links, without callbacks. */
+/* Closes the peer's links without callbacks, and frees the peer. */
 void net_peer_free(struct net_peer *peer);
-/* Applies changes of the member. Reconnects at once if its address is another one. */
+/* Updates the peer from its member table entry. Reconnects at once if the address has changed. */
 void net_peer_update(struct net_peer *peer, const struct net_member *member);
 void net_peer_start(struct net_peer *peer);
-/* Forgets its data directory, and makes all connections again. */
+/* Discards the peer's known incarnation, start counter and nonce, closes all connections with it, and reconnects. */
 void net_peer_reset(struct net_peer *peer);
-/* Takes an accepted link with a valid HELLO. Replaces the previous one of that lane. */
+/* Attaches an accepted link with a valid HELLO to the peer, and sends the reply. Replaces the previous link of that
+ * lane. */
 void net_peer_take_in(struct net_peer *peer, struct net_link *link, const struct hello *hello, uint16_t version);
 void net_peer_lose_in(struct net_peer *peer, struct net_link *link, enum net_close cause, const struct why *why);
 /* Handles a frame from an accepted, open link. */
@@ -93,10 +97,11 @@ void net_outlet_hurry(struct net_outlet *outlet);
 
 /* ---- greet.c: checks of handshakes --------------------------------------------------------------- */
 
-/* Fills in the HELLO of this node. Strings borrow from net. to: NULL if the receiver is unknown */
+/* Fills in this node's HELLO. Its strings point into `net`. `to` is NULL if the receiver is unknown. */
 void net_greet_fill(const struct net *net, const struct net_peer *to, uint8_t lane, struct hello *ret);
-/* Checks a HELLO received on link, and finds its peer, if possible also after an error. Counts a refusal, and returns an error with the reason in
- * why. expected: the node this one connected to, NULL for accepted connections */
+/* Checks a HELLO received on `link`, and sets *ret_peer to its sender if that is known, even on failure. A refusal
+ * is counted and returned as an error. `expected` is the peer that this node connected to, or NULL for an accepted
+ * connection. */
 MUST_USE enum err net_greet_check(struct net_link *link, const struct hello *hello, const struct net_peer *expected,
                                   struct net_peer **ret_peer, struct why *why);
 /* Counts a refusal and returns err. */
@@ -104,7 +109,7 @@ enum err net_greet_refuse(struct net *net, enum net_refusal refusal, enum err er
 
 /* ---- probe.c --------------------------------------------------------------------------------------- */
 
-void net_probes_end(struct net *net); /* ends all without calling on_done */
+void net_probes_end(struct net *net); /* cancels all probes without calling on_done */
 
 /* ---- listen.c -------------------------------------------------------------------------------------- */
 
@@ -125,16 +130,16 @@ struct net {
     struct cluster_identity identity;
     char *cluster_id, *peer_address, *http_address, *software, *zone; /* owned */
     struct net_tls *tls;                                              /* owned; NULL: no TLS */
-    atomic_bool has_reloaded;                                         /* files of tls were read again. Thread: any */
+    atomic_bool has_reloaded;                                         /* the TLS files were reloaded. Thread: any */
     struct net_events events;
     size_t bulk_max_bytes;
     uint64_t handshake_ms, ping_ms, silent_ms;
     struct evconnlistener *listener; /* owned */
     struct net_timer accept_timer, check_timer;
     uint16_t port;
-    struct list probes;       /* probe.c */
-    struct list links;        /* all links; owns those without a peer */
-    uint32_t strangers_count; /* accepted connections without a valid HELLO */
+    struct list probes;     /* probe.c */
+    struct list links;      /* all links; owns those without a peer */
+    uint32_t pending_count; /* accepted connections without a valid HELLO */
     uint64_t checked_ms;
     uint64_t random; /* state for random delays */
     struct mutex lock;
@@ -151,8 +156,9 @@ struct net {
 };
 
 struct net_peer *net_find_peer(const struct net *net, node_id id);
-/* Adds a node of this cluster that is not in the table here. The table may be older than the node, which then brings
- * the new one. Returns NULL if there is no room, or if only removed members have its name. */
+/* Adds a peer that belongs to this cluster but is missing from this node's member table. The table may be outdated, and
+ * the new peer can then deliver the current one. Returns NULL if the list of peers is full, or if the peer's name
+ * belongs to a removed member and to no current one. */
 struct net_peer *net_meet_newer(struct net *net, const struct hello *hello);
 /* Whether the node was removed from the cluster. */
 bool net_is_removed(const struct net *net, node_id id);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* All limits and times of the module. */
+/* Limits, buffer sizes and timeouts of the connections between nodes. Times are in milliseconds. The limits of the
+ * frame formats are in wire/limits.h. */
 #ifndef NET_LIMITS_H
 #define NET_LIMITS_H
 
@@ -9,38 +10,40 @@ enum {
     NET_SOFTWARE_MAX_BYTES = 31, /* version of the build, as peers report it */
     NET_CLUSTER_ID_MAX_BYTES = 128,
     NET_ZONE_MAX_BYTES = 64,
-    NET_NONCE_BYTES = 16,  /* random number of one start of a node */
-    NET_ADDRESSES_MAX = 8, /* per host name; others are ignored */
+    NET_NONCE_BYTES = 16,  /* the nonce, a random value that a node chooses at each start (greet.c) */
+    NET_ADDRESSES_MAX = 8, /* addresses used per host name; further ones are ignored */
 
     /* ---- send queue of a link ---- */
-    NET_BULK_MAX_BYTES = 64 * 1024 * 1024,    /* above: packets are dropped; Raft sends again */
-    NET_URGENT_MAX_BYTES = 8 * 1024 * 1024,   /* likewise; about 100,000 heartbeats */
-    NET_INSTALL_MAX_BYTES = 12 * 1024 * 1024, /* link for installs; their sender waits for credits */
-    NET_FRAME_SOFT_BYTES = 256 * 1024,        /* a frame takes no more packets from here on */
-    NET_AHEAD_BYTES = 256 * 1024,             /* buffered in front of the socket, plus one frame */
-    NET_UNSENT_BYTES = 128 * 1024,            /* unsent bytes in the kernel: TCP_NOTSENT_LOWAT */
-    NET_ANSWER_MAX_BYTES = 64 * 1024,         /* waiting PONGs; above, the link is closed */
+    NET_BULK_MAX_BYTES = 64 * 1024 * 1024,    /* beyond this, packets are dropped, and Raft sends them again */
+    NET_URGENT_MAX_BYTES = 8 * 1024 * 1024,   /* the same for urgent packets; about 100,000 heartbeats */
+    NET_INSTALL_MAX_BYTES = 12 * 1024 * 1024, /* the same for installs, which also have flow control (wire/chunk.h) */
+    NET_FRAME_SOFT_BYTES = 256 * 1024,        /* no more packets are added to a frame of this size */
+    /* At most this much, plus one frame, is passed to libevent. The rest stays in the send queue, where urgent frames
+     * can overtake it. */
+    NET_AHEAD_BYTES = 256 * 1024,
+    NET_UNSENT_BYTES = 128 * 1024,    /* unsent bytes in the kernel: TCP_NOTSENT_LOWAT */
+    NET_ANSWER_MAX_BYTES = 64 * 1024, /* a link with more unsent PONGs than this is closed */
 
     /* ---- reading ---- */
-    NET_READ_BYTES = 256 * 1024,    /* per link and event, so that no link starves others */
-    NET_STRANGER_READ_BYTES = 8192, /* before the HELLO was accepted */
+    NET_READ_BYTES = 256 * 1024,   /* read from one link at a time, so that no link starves others */
+    NET_PENDING_READ_BYTES = 8192, /* the same, until the link's handshake (HELLO) is accepted */
 
     /* ---- accepted connections ---- */
-    NET_STRANGERS_MAX = 64, /* before their HELLO; a new one replaces the oldest */
+    NET_PENDING_MAX = 64, /* connections that await their HELLO; a new one replaces the oldest */
     NET_BACKLOG = 128,
 
     /* ---- times ---- */
     NET_CHECK_MS = 250,          /* interval of checks of all links */
     NET_HANDSHAKE_MS = 3000,     /* to connect and exchange HELLOs */
     NET_PING_MS = 1000,          /* interval of pings, sent by the connecting side */
-    NET_SILENT_MS = 5000,        /* nothing received or written: the link is closed */
-    NET_GOODBYE_MS = 1000,       /* to send a refusal */
-    NET_INSTALL_IDLE_MS = 30000, /* an install link without frames is closed */
+    NET_SILENT_MS = 5000,        /* a link without activity for this long is closed */
+    NET_GOODBYE_MS = 1000,       /* time allowed for sending a refusal before closing */
+    NET_INSTALL_IDLE_MS = 30000, /* an install link that has sent nothing for this long is closed */
     NET_BACKOFF_MIN_MS = 50,
     NET_BACKOFF_MAX_MS = 2000,
     NET_STEADY_MS = 5000,      /* a link open for this long resets the back-off */
-    NET_ACCEPT_PAUSE_MS = 100, /* after accept(2) failed */
-    NET_COMPLAIN_MS = 30000    /* between log lines about the same unreachable peer */
+    NET_ACCEPT_PAUSE_MS = 100, /* pause after accept(2) has failed */
+    NET_WARN_MS = 30000        /* between log lines about the same unreachable peer */
 };
 
 #endif

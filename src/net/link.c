@@ -1,17 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* States: CONNECTING -> GREETING -> OPEN, or ENDING after a refused handshake. Without TLS, accepted links start in
- * GREETING. With TLS all links start in CONNECTING, until the other side has shown a certificate of a node of this
- * cluster; no frames are read before.
+/* One TCP connection between two nodes (link.h).
+ *
+ * States: CONNECTING -> GREETING -> OPEN, or ENDING after a refused handshake. Without TLS, accepted links start in
+ * GREETING. With TLS all links start in CONNECTING, and no frames are read until the other side has shown a
+ * certificate of a node of this cluster.
  *
  * The connecting side sends frames; the accepting side sends only the reply to the HELLO and PONGs.
  *
- * The connecting side sends a ping every NET_PING_MS. A link is closed after NET_SILENT_MS without a sign of life,
- * which is received data, or progress in writing a full buffer. Writing into an empty buffer does not count: the
- * kernel accepts data even if the peer is dead. Time during which this process was stopped does not count either.
+ * The connecting side sends a ping every NET_PING_MS. A link is closed after NET_SILENT_MS without activity, which
+ * is received data, or progress in writing a full buffer. Writing into an empty buffer does not count: the kernel
+ * accepts data even if the peer is dead. Time during which this process was suspended does not count either.
  *
- * If the buffer of the bufferevent is empty, frames are written directly to the socket, which saves a round through
- * epoll. The rest goes to the bufferevent, at most NET_AHEAD_BYTES plus one frame, so that urgent frames can overtake
- * the rest of the queue. With TLS everything goes through the bufferevent.
+ * If the bufferevent has nothing buffered, frames are written directly to the socket, which saves a pass through
+ * epoll. Data that the socket does not take goes to the bufferevent, at most NET_AHEAD_BYTES plus one frame, so that
+ * urgent frames can overtake the rest of the queue. With TLS everything goes through the bufferevent.
  *
  * The owner may close a link in its own callbacks. The link is then freed after the callback has returned (is_busy,
  * is_closed). */
@@ -41,7 +43,7 @@ enum { DIRECT_READ_BYTES = 64 * 1024 };
 static void link_destroy(struct net_link *link)
 {
     if (!link->is_ours)
-        link->net->strangers_count -= link->peer_was_known ? 0 : 1;
+        link->net->pending_count -= link->peer_was_known ? 0 : 1;
     list_remove(&link->item);
     frame_reader_done(&link->reader);
     evbuffer_free(link->ready);
@@ -57,7 +59,7 @@ static void link_enter(struct net_link *link)
     link->is_busy = true;
 }
 
-/* Returns true if the link was freed. */
+/* Ends a callback, and frees the link if the callback closed it. Returns true if the link was freed. */
 static bool link_leave(struct net_link *link)
 {
     link->is_busy = false;
@@ -157,7 +159,8 @@ static void close_failed(struct net_link *link, int error)
                     error != 0 ? strerror(error) : "the connection failed");
 }
 
-/* libevent needs three system calls for every 4 KiB. Without TLS, the rest is therefore read directly from the socket. */
+/* Reads the data that remains after libevent's first 4 KiB. Without TLS it reads the socket directly, because
+ * libevent needs three system calls for every 4 KiB. With TLS it asks the loop to poll again. */
 static void read_more(struct net_link *link)
 {
     if (link->session != NULL) {
@@ -170,7 +173,7 @@ static void read_more(struct net_link *link)
         len = read(bufferevent_getfd(link->bev), part, sizeof(part));
         if (len < 0 && errno != EAGAIN && errno != EINTR) {
             close_failed(link, errno);
-        } else if (len > 0) { /* libevent reports the end of the stream */
+        } else if (len > 0) { /* 0 is the end of the stream, which libevent will report */
             count_received(link, (size_t)len);
             frame_reader_feed(&link->reader, bytes_of(part, (size_t)len));
             take_frames(link);
@@ -227,8 +230,6 @@ static bool take_certificate(struct net_link *link)
     enum err err = net_tls_check(link->net->tls, link->session, NULL, &why);
     if (err == OK && net_tls_is_revoked(link->net->tls, link->session, &why))
         err = ERR_WRONG_IDENTITY; /* revoked during the handshake */
-    if (MUTANT(any_certificate))
-        err = OK;
     if (err == OK)
         return true;
     (void)net_greet_refuse(link->net, NET_REFUSAL_CERTIFICATE, err);
@@ -236,9 +237,9 @@ static bool take_certificate(struct net_link *link)
     return false;
 }
 
-/* Closes a link after a failed TLS handshake. If the other side connected, this node counts the refusal, whichever
- * side sent the error. */
-static void close_unproven(struct net_link *link, unsigned long error)
+/* Closes a link after a failed TLS handshake, and counts the refusal. It counts as this node's refusal if this node
+ * rejected the certificate or was the accepting side. */
+static void close_after_tls_error(struct net_link *link, unsigned long error)
 {
     struct why why = {0};
     if (net_tls_explain(link->session, error, &why) || !link->is_ours)
@@ -248,7 +249,8 @@ static void close_unproven(struct net_link *link, unsigned long error)
     net_link_close(link, NET_CLOSE_REFUSED, &why);
 }
 
-/* Returns the TLS error of the link, or 0 if it had another error. libevent's list also has codes of its own. */
+/* Returns the link's TLS error, or 0 if the failure was not in TLS. It skips the non-TLS codes in libevent's error
+ * list. */
 static unsigned long take_tls_error(struct net_link *link)
 {
     unsigned long ret = 0, error;
@@ -264,7 +266,7 @@ static void on_event(struct bufferevent *bev, short what, void *arg)
     struct net_link *link;
     CAST_OBJ(link, arg, LINK_MAGIC);
     if (link->is_connecting_now)
-        return; /* net_link_connect returns it as its own failure */
+        return; /* net_link_connect returns this failure to its caller */
     int error = EVUTIL_SOCKET_ERROR();
     unsigned long tls_error = take_tls_error(link);
     link_enter(link);
@@ -275,7 +277,7 @@ static void on_event(struct bufferevent *bev, short what, void *arg)
             link->owner->on_connected(link);
         }
     } else if (tls_error != 0 && link->state != NET_LINK_OPEN) {
-        close_unproven(link, tls_error);
+        close_after_tls_error(link, tls_error);
     } else if (what & BEV_EVENT_EOF) {
         link_close_text(link, NET_CLOSE_GONE, ERR_CLOSED, err_sentence(ERR_CLOSED));
     } else {
@@ -284,25 +286,23 @@ static void on_event(struct bufferevent *bev, short what, void *arg)
     (void)link_leave(link);
 }
 
-/* ---- making one ----------------------------------------------------------------------------------- */
+/* ---- creating a link ------------------------------------------------------------------------------ */
 
 static void set_socket_options(const struct net *net, int fd)
 {
     const int on = 1, idle_s = 5, interval_s = 2, count = 3, unsent = NET_UNSENT_BYTES;
-    const unsigned patience_ms = (unsigned)net->silent_ms;
-    /* None of them is needed for a link to work; where one is not known, our own pings do. */
+    const unsigned timeout_ms = (unsigned)net->silent_ms;
+    /* Failures are ignored: a link works without these options, and its pings detect a dead peer anyway. */
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent, sizeof(unsent));
-    if (MUTANT(silence_is_fine))
-        return;
     (void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on));
     (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle_s, sizeof(idle_s));
     (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &interval_s, sizeof(interval_s));
     (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &count, sizeof(count));
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &patience_ms, sizeof(patience_ms));
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms, sizeof(timeout_ms));
 }
 
-/* The one place that knows what a link is made of. */
+/* Creates the link's bufferevent: a plain socket, or a TLS session if TLS is configured. */
 static struct bufferevent *new_bufferevent(struct net_link *link, int fd)
 {
     struct event_base *base = net_loop_base(link->net->loop);
@@ -328,12 +328,12 @@ static struct net_link *link_new_take(struct net *net, const struct net_link_own
     frame_reader_init(&link->reader);
     list_append(&net->links, &link->item);
     if (!is_ours)
-        net->strangers_count++;
+        net->pending_count++;
     set_socket_options(net, fd);
     link->bev = new_bufferevent(link, fd);
     bufferevent_setcb(link->bev, on_read, on_write, on_event, link);
     bufferevent_setwatermark(link->bev, EV_WRITE, NET_AHEAD_BYTES / 2, 0);
-    (void)bufferevent_set_max_single_read(link->bev, NET_STRANGER_READ_BYTES);
+    (void)bufferevent_set_max_single_read(link->bev, NET_PENDING_READ_BYTES);
     (void)bufferevent_set_max_single_write(link->bev, NET_AHEAD_BYTES);
     return link;
 }
@@ -376,7 +376,7 @@ void net_link_open(struct net_link *link)
     assert(link->state == NET_LINK_GREETING);
     link->state = NET_LINK_OPEN;
     if (!link->is_ours && !link->peer_was_known)
-        link->net->strangers_count--;
+        link->net->pending_count--;
     link->peer_was_known = true;
     frame_reader_trust(&link->reader);
     (void)bufferevent_set_max_single_read(link->bev, NET_READ_BYTES);
@@ -421,7 +421,7 @@ void net_link_pump(struct net_link *link, struct net_sendq *sendq)
         if (given == 0 || !is_direct || !write_ready(link))
             return;
     }
-    /* The socket is fast enough for more: continue from the loop, so that other links get their turn. */
+    /* The socket could take more, but leave the rest to the event loop, so that other links are not starved. */
     (void)pump_into(link, sendq, output);
 }
 
@@ -470,8 +470,6 @@ static void check_open(struct net_link *link, uint64_t now_ms)
     if (waiting > 0 && written > link->written_bytes)
         link->heard_ms = now_ms;
     link->written_bytes = written;
-    if (MUTANT(silence_is_fine))
-        link->heard_ms = now_ms;
     if (now_ms >= link->heard_ms + link->net->silent_ms) {
         COUNT(link->net->timeouts, 1);
         link_close_text(link, NET_CLOSE_SILENT, ERR_TIMEOUT, "no data from the peer for too long");

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One TCP connection, with or without TLS: reads and writes frames, sends pings, and closes the connection if the
- * handshake is slow or the other side is silent. The owner of the link handles the frames.
+ * handshake is slow or the other side is silent. The owner of the link (peer.c, listen.c or probe.c) handles the
+ * frames, including the HELLO, with which each side identifies itself.
  * Thread: loop. Private to the module. */
 #ifndef NET_LINK_H
 #define NET_LINK_H
@@ -28,7 +29,7 @@ enum net_close {
     NET_CLOSE_SILENT,  /* no data or no handshake in time */
     NET_CLOSE_GARBAGE, /* invalid data */
     NET_CLOSE_REFUSED, /* handshake refused by either side */
-    NET_CLOSE_OURS     /* closed by this node: replaced, idle, removed, stopping */
+    NET_CLOSE_OURS     /* closed by this node: replaced, idle, removed, or stopping */
 };
 
 struct net_link {
@@ -41,21 +42,22 @@ struct net_link {
     struct evbuffer *ready;  /* owned; data to write directly to the socket */
     struct frame_reader reader;
     enum net_link_state state;
-    bool is_ours;              /* this node connected: it sends frames and pings */
-    bool is_busy, is_closed;   /* a callback of the owner is running; free the link after it */
-    bool peer_was_known;       /* was OPEN once */
+    bool is_ours;              /* this node made the connection, so it sends the frames and pings */
+    bool is_busy, is_closed;   /* is_busy: a callback is running. is_closed: free the link when it returns */
+    bool peer_was_known;       /* the handshake has succeeded: the link is or was NET_LINK_OPEN */
     bool is_connecting_now;    /* bufferevent_socket_connect is running */
-    uint8_t lane;              /* enum hello_lane; of accepted links: after the HELLO */
+    uint8_t lane;              /* enum hello_lane; on an accepted link, set after the HELLO */
     struct net_peer *peer;     /* borrowed; NULL: unknown */
     struct net_outlet *outlet; /* borrowed; if is_ours */
     void *arg;                 /* for the owner */
     uint64_t opened_ms, heard_ms, pinged_ms;
-    uint64_t given_bytes, written_bytes; /* given to the socket's buffer; of them, written at the last check */
+    /* Bytes passed to the socket or its buffer, and how many of them had been written at the last net_link_check. */
+    uint64_t given_bytes, written_bytes;
     char remote[NET_ADDRESS_TEXT_SIZE];
 };
 
 struct net_link_owner {
-    void (*on_connected)(struct net_link *link); /* if is_ours */
+    void (*on_connected)(struct net_link *link); /* the connection and any TLS handshake are complete */
     /* Receives all frames except PING and PONG. After an error the link is closed (NET_CLOSE_GARBAGE). */
     enum err (*on_frame)(struct net_link *link, const struct frame *frame, struct why *why);
     void (*on_writable)(struct net_link *link); /* the buffer of the socket is nearly empty */
@@ -66,29 +68,29 @@ struct net_link_owner {
 /* Starts to connect. Errors: ERR_IO */
 MUST_USE enum err net_link_connect(struct net *net, const struct net_link_owner *owner,
                                    const struct net_address *address, struct net_link **ret_link, struct why *why);
-/* Creates a link from an accepted socket, and owns fd. */
+/* Creates a link from an accepted socket, and takes ownership of fd. */
 struct net_link *net_link_accept_take(struct net *net, const struct net_link_owner *owner, int fd,
                                       const struct sockaddr *remote, socklen_t remote_len);
 /* Closes the link without on_closed. May be called from the owner's callbacks. link may be NULL. */
 void net_link_free(struct net_link *link);
 /* Closes the link and calls on_closed. */
 void net_link_close(struct net_link *link, enum net_close cause, const struct why *why);
-/* Closes the link if the certificate of the other side is revoked. Returns whether it did. */
+/* Closes the link if the certificate of the other side is revoked. Returns true if it closed the link. */
 bool net_link_close_revoked(struct net_link *link);
 
 /* Call it after the handshake: allows frames of all kinds and sizes. */
 void net_link_open(struct net_link *link);
 /* Writes a whole frame, after the data in the buffer of the socket. */
 void net_link_write(struct net_link *link, struct bytes bytes);
-/* Likewise, then closes the link, after NET_GOODBYE_MS at the latest. */
+/* Writes a final frame, and closes the link after at most NET_GOODBYE_MS. */
 void net_link_write_last(struct net_link *link, struct bytes bytes);
-/* Writes sealed frames of the send queue to the socket. */
+/* Writes the complete ("sealed", see sendq.h) frames of the send queue to the socket. */
 void net_link_pump(struct net_link *link, struct net_sendq *sendq);
 size_t net_link_waiting_bytes(const struct net_link *link); /* in the buffer of the socket */
 /* Whether the kernel of the other side has acknowledged everything that was written. */
 bool net_link_is_drained(const struct net_link *link);
-/* Sends a ping if necessary, and closes the link after a timeout. Call it every NET_CHECK_MS. pause_ms: how long
- * this process was stopped since the last call */
+/* Sends a ping if one is due, and closes the link after a timeout. Call it every NET_CHECK_MS. pause_ms is how long
+ * this process was suspended since the last call; that time does not count towards timeouts. */
 void net_link_check(struct net_link *link, uint64_t now_ms, uint64_t pause_ms);
 
 #endif

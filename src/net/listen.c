@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Accepted connections. Before a valid HELLO, a connection gets few resources: NET_STRANGERS_MAX connections,
- * NET_HANDSHAKE_MS, and memory for one HELLO. When there are too many, the oldest one from an address that no peer has
- * makes room, so that idle connections do not keep a peer out. */
+/* Listens for connections from other nodes, and handles their HELLOs. Until its HELLO is accepted, a connection gets
+ * few resources: NET_HANDSHAKE_MS of time, and memory for one HELLO. At most NET_PENDING_MAX such connections are
+ * open. At this limit the oldest is closed, preferably one that is not from a peer's address, so that idle
+ * connections cannot keep a peer out. */
 #include <errno.h>
 #include <event2/listener.h>
 #include <string.h>
@@ -43,7 +44,7 @@ static enum err take_hello(struct net_link *link, const struct frame *frame, str
         if (peer != NULL)
             net_report_refused(link->net, peer->id, false, err, own.text);
         refuse(link, err, &own);
-    } else if (hello.to == 0 && !MUTANT(probe_replaces_link)) { /* a probe: its sender may have a link already */
+    } else if (hello.to == 0) { /* a probe (probe.c): answer it, but keep the sender's existing link */
         reply_and_close(link, (struct hello_reply){.err = OK, .version = hello_common_version(&hello)});
     } else {
         net_peer_take_in(peer, link, &hello, hello_common_version(&hello));
@@ -51,7 +52,8 @@ static enum err take_hello(struct net_link *link, const struct frame *frame, str
     return OK;
 }
 
-/* The peer connected, but then refused this node's HELLO. Writes its reason to the log. */
+/* Handles a refusal from a peer that connected and then rejected this node's HELLO. Logs the reason and closes the
+ * link. */
 static enum err take_refusal(struct net_link *link, const struct frame *frame, struct why *why)
 {
     struct hello_reply reply;
@@ -130,22 +132,22 @@ static bool is_from_peer(const struct net_link *link)
 }
 
 /* Closes one connection that has not sent a valid HELLO. */
-static void make_room(struct net *net)
+static void close_oldest_pending(struct net *net)
 {
     struct net_link *oldest = NULL;
     for (struct list *item = net->links.next; item != &net->links; item = item->next) {
         struct net_link *link = CONTAINER_OF(item, struct net_link, item);
         if (link->is_ours || link->peer_was_known)
             continue;
-        bool is_stranger = !is_from_peer(link);
-        if (oldest == NULL || is_stranger)
+        bool is_unknown_host = !is_from_peer(link);
+        if (oldest == NULL || is_unknown_host)
             oldest = link;
-        if (is_stranger)
+        if (is_unknown_host)
             break;
     }
     assert(oldest != NULL);
     log_every(1000, LOG_LEVEL_WARN, "net", "too many connections without a handshake, closing one",
-              "address=%s connections=%u", oldest->remote, net->strangers_count);
+              "address=%s connections=%u", oldest->remote, net->pending_count);
     net_link_free(oldest);
 }
 
@@ -155,14 +157,15 @@ static void on_accept(struct evconnlistener *listener, evutil_socket_t fd, struc
     (void)listener;
     struct net *net = arg;
     COUNT(net->accepted, 1);
-    if (net->strangers_count >= NET_STRANGERS_MAX) {
+    if (net->pending_count >= NET_PENDING_MAX) {
         COUNT(net->accept_refused, 1);
-        make_room(net);
+        close_oldest_pending(net);
     }
     (void)net_link_accept_take(net, &in_owner, fd, remote, (socklen_t)remote_len);
 }
 
-/* Pauses, because accept(2) would probably fail again at once: no descriptors are left. */
+/* Stops accepting for a moment. The usual cause is a lack of file descriptors, so accept(2) would fail again at
+ * once. */
 static void on_accept_error(struct evconnlistener *listener, void *arg)
 {
     struct net *net = arg;
@@ -211,7 +214,7 @@ static int bind_both(const struct net_address *any)
 enum err net_listen_start(struct net *net, const char *listen, struct why *why)
 {
     struct net_address address;
-    /* All interfaces. Without IPv6, the empty host gives those of IPv4. */
+    /* Treat "[::]" as an empty host, which means all interfaces and also works on a machine without IPv6. */
     const char *text = strncmp(listen, "[::]:", 5) == 0 ? listen + 4 : listen;
     enum err err = net_address_of_listener(text, &address, why);
     if (err != OK)

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* net_loop_wake avoids system calls: `is_wanted` means that a turn was requested, `is_asleep` that the loop is in
+/* The event loop of a node, on libevent (loop.h).
+ *
+ * net_loop_wake avoids system calls: `is_wanted` means that a turn was requested, `is_asleep` that the loop is in
  * epoll_wait or about to enter it. A thread that wakes the loop sets is_wanted, then reads is_asleep; the loop sets
- * is_asleep, then reads is_wanted. With sequential consistency at least one of them sees the write of the other. Only
- * the first thread that finds the loop asleep writes to the eventfd.
+ * is_asleep, then reads is_wanted. With sequential consistency at least one of them sees the write of the other.
+ * Only the first thread that finds the loop asleep writes to the eventfd.
  *
  * The eventfd is edge-triggered and never read. All libevent calls come from the loop's thread, so the event base
  * needs no locks. */
@@ -147,7 +149,8 @@ void net_loop_free(struct net_loop *loop)
     free(loop);
 }
 
-/* Without EVLOOP_ONCE, libevent would continue for as long as any socket has data, and no turn would run. */
+/* Handles one batch of events. Without EVLOOP_ONCE, libevent would continue while any socket has data, and no turn
+ * would run. */
 static void loop_poll(struct net_loop *loop, bool waits)
 {
     loop->polls_again = false;
@@ -173,7 +176,8 @@ static void loop_wait(struct net_loop *loop, uint64_t deadline_ms)
     (void)atomic_exchange(&loop->is_wanted, false);
 }
 
-/* Writing to a closed connection must return an error, also in programs that do not ignore SIGPIPE. */
+/* Blocks SIGPIPE in this thread, so that a write to a closed connection returns an error instead of killing the
+ * process. */
 static void block_pipe_signal(void)
 {
     sigset_t set;

@@ -16,13 +16,14 @@
 
 struct net_loop;
 
-/* Returns the latest time for the next call (clock_mono_ms), UINT64_MAX for none, or 0 to end the loop.
+/* Does the work of one turn. Returns the time (clock_mono_ms) by which it must be called again, UINT64_MAX for no such
+ * time, or 0 to end the loop.
  * Thread: loop */
 typedef uint64_t net_on_turn(void *arg);
 
 /* on_turn may be NULL. arg is borrowed. Errors: ERR_IO  no descriptors left */
 MUST_USE enum err net_loop_new(net_on_turn *on_turn, void *arg, struct net_loop **ret_loop, struct why *why);
-/* The loop must not run any more. Executes remaining posts. loop may be NULL. */
+/* The loop must not run any more. Runs the functions that net_post has queued. loop may be NULL. */
 void net_loop_free(struct net_loop *loop);
 
 /* Run the loop until on_turn returns 0 or net_loop_stop is called: in the calling thread, or in a new one. */
@@ -30,8 +31,9 @@ void net_loop_run(struct net_loop *loop);
 MUST_USE enum err net_loop_start(struct net_loop *loop, const char *thread_name, struct why *why);
 void net_loop_join(struct net_loop *loop); /* does nothing if it was not started */
 
-/* Runs the loop in the calling thread, while its own thread is blocked in on_turn and uses nothing of the loop. Returns after
- * *is_back was set and net_loop_wake was called. The loop's own thread then calls net_loop_resume. */
+/* Runs the loop in the calling thread, in place of the loop's own thread. That thread must be blocked in on_turn and
+ * must not use the loop meanwhile. Returns after *is_back is set and net_loop_wake is called. The loop's own thread
+ * must then call net_loop_resume. */
 void net_loop_stand_in(struct net_loop *loop, const atomic_bool *is_back);
 void net_loop_resume(struct net_loop *loop);
 

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Implements net.h: starts and stops the module, keeps the list of peers in line with the members, queues outgoing
+ * packets and frames, and reports the status. peer.c manages the connections of each peer. */
 #include "net/net.h"
 
 #include <stdio.h>
@@ -39,7 +41,7 @@ static void check_links(struct net *net)
 {
     uint64_t now_ms = clock_mono_ms();
     uint64_t late_ms = now_ms - net->checked_ms;
-    /* If this process was stopped, data from its peers is still unread. */
+    /* If this process was suspended, its peers only seem silent: their data is still unread. Discount that time. */
     uint64_t pause_ms = late_ms > 3 * NET_CHECK_MS ? late_ms - NET_CHECK_MS : 0;
     net->checked_ms = now_ms;
     bool has_reloaded = atomic_exchange(&net->has_reloaded, false);
@@ -178,7 +180,7 @@ void net_stop(struct net *net)
     net_probes_end(net);
     for (uint32_t i = 0; i < net->peers_count; i++)
         net_peer_free(net->peers[i]);
-    while (!list_is_empty(&net->links)) /* those without a peer */
+    while (!list_is_empty(&net->links)) /* the remaining links have no peer */
         net_link_free(CONTAINER_OF(list_first(&net->links), struct net_link, item));
     net_tls_close(net->tls);
     mutex_done(&net->lock);
@@ -195,7 +197,7 @@ enum err net_reload(struct net *net, struct why *why)
 {
     enum err err = net->tls == NULL ? OK : net_tls_reload(net->tls, why);
     if (err == OK)
-        atomic_store(&net->has_reloaded, true); /* on_check then checks open links */
+        atomic_store(&net->has_reloaded, true); /* on_check then closes links with revoked certificates */
     return err;
 }
 
@@ -282,7 +284,8 @@ static struct net_peer *add_peer(struct net *net, const struct net_member *membe
     return peer;
 }
 
-/* A certificate has a name, not an id. So a removed node must not get in with an id that it has made up. */
+/* Returns whether a removed member has this name, and no current peer has it. A TLS certificate proves a name, not
+ * an id, so without this check a removed node could rejoin under an invented id. */
 static bool has_left(const struct net *net, const char *name)
 {
     bool ret = false;
@@ -290,7 +293,7 @@ static bool has_left(const struct net *net, const char *name)
         ret |= strcmp(net->removed[i].name, name) == 0;
     for (uint32_t i = 0; i < net->peers_count; i++)
         ret &= strcmp(net->peers[i]->name, name) != 0;
-    return ret && !MUTANT(removed_name_returns);
+    return ret;
 }
 
 struct net_peer *net_meet_newer(struct net *net, const struct hello *hello)
@@ -320,7 +323,8 @@ void net_set_members(struct net *net, const struct net_member *members, uint32_t
     }
     for (uint32_t i = 0; i < count; i++) {
         assert(members[i].id > 0 && members[i].id <= WIRE_NODE_ID_MAX);
-        /* Also a member that this node replaces has its name, and its address. */
+        /* Compare names too: if this node replaces a member, that member has another id but this node's name and
+         * address, so it is not a peer. */
         bool is_self = members[i].id == net->self || strcmp(members[i].name, net->name) == 0;
         if (members[i].is_removed || is_self || net_find_peer(net, members[i].id) != NULL)
             continue;
@@ -339,7 +343,9 @@ void net_set_identity(struct net *net, const struct cluster_identity *identity, 
 
 /* ---- sending -------------------------------------------------------------------------------------- */
 
-/* The outlet for frames of this lane; NULL if they cannot be sent or queued. */
+/* Returns the outlet on which to send to a peer. `lane` is a hello_lane: main or install. The main link must be
+ * open. The install link is connected on demand, and queues frames meanwhile, unless it is waiting to retry after a
+ * failure. In all other cases, returns NULL. */
 static struct net_outlet *find_outlet(struct net *net, node_id to, uint8_t lane)
 {
     assert(net_loop_is_here(net->loop));
@@ -349,7 +355,7 @@ static struct net_outlet *find_outlet(struct net *net, node_id to, uint8_t lane)
     struct net_outlet *outlet = net_peer_outlet(peer, lane);
     if (lane == HELLO_LANE_INSTALL && outlet->state == NET_OUTLET_OFF)
         net_outlet_hurry(outlet);
-    bool may_wait = lane == HELLO_LANE_INSTALL && outlet->state != NET_OUTLET_RESTING;
+    bool may_wait = lane == HELLO_LANE_INSTALL && outlet->state != NET_OUTLET_BACKOFF;
     if (outlet->state == NET_OUTLET_OPEN || may_wait)
         return outlet;
     COUNT(peer->dropped, 1);
@@ -380,7 +386,7 @@ bool net_send_packet(struct net *net, node_id to, enum net_lane lane, const stru
 bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body)
 {
     assert(kind == FRAME_REQUEST || kind == FRAME_RESPONSE || kind == FRAME_INSTALL || kind == FRAME_DIGESTS ||
-           kind == FRAME_CLOCK);
+           kind == FRAME_CLOCK || kind == FRAME_NOTIFICATION);
     assert(body.len <= frame_max_bytes(kind));
     uint8_t lane = kind == FRAME_INSTALL ? HELLO_LANE_INSTALL : HELLO_LANE_MAIN;
     struct net_outlet *outlet = find_outlet(net, to, lane);

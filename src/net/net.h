@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Connections between the nodes of a cluster. Each node connects to every other node and sends on that
- * connection; it receives on the connections that the others make.
+/* Connections between the nodes of a cluster. Each node connects to every other node and sends on that connection; it
+ * receives on the connections that the others make. A frame is the unit on the wire. A packet is a Raft message;
+ * packets travel inside frames. Each connection begins with a handshake, in which both sides identify themselves in a
+ * HELLO frame.
  *
- * Delivery is not reliable: when a connection breaks, packets and frames that were already accepted for sending
- * may be lost.
+ * Delivery is not reliable: when a connection breaks, packets and frames that were already accepted for sending may
+ * be lost.
  *
- * Thread: loop, unless a function says otherwise; before the loop starts and after it ended, any one thread.
- * Callbacks run in the loop's thread, and never inside a call of a function below, except on_peer_down inside
- * net_set_members. */
+ * Thread: the one that runs options.loop, unless a function says otherwise; before that loop starts and after it has
+ * ended, any one thread. Callbacks run in the loop's thread, and never inside a function below, except on_peer_down
+ * inside net_set_members. */
 #ifndef NET_NET_H
 #define NET_NET_H
 
@@ -21,24 +23,27 @@
 struct net;
 struct net_loop;
 
-/* URGENT: heartbeats, votes and their replies. They overtake everything in the queue.
- * BULK: appends, calls and digests. */
+/* The two send queues of a connection.
+ * URGENT: heartbeats, votes and their replies. They overtake everything in BULK.
+ * BULK: Raft appends, operations that are forwarded to another node, and digests. */
 enum net_lane { NET_URGENT, NET_BULK, NET_LANES };
 
 struct net_member {
     node_id id;
     char name[NAME_SIZE];
     char address[NET_ADDRESS_MAX_BYTES]; /* host:port of its peer listener */
-    /* From earlier handshakes, 0 if unknown. A node with this id must have this incarnation and at least this
-     * start counter. */
+    /* incarnation: the random id that the node's data directory got when it was created. boot: its start counter,
+     * which grows with each start of the node. Both are from earlier handshakes, and 0 if unknown. A peer with
+     * another incarnation or a lower boot is refused. */
     uint64_t incarnation, boot;
     bool is_removed; /* removed from the cluster: connections with this id are refused */
-    bool is_leaving; /* another member with its name comes first (members_find_named) */
-    bool has_nonce;  /* nonce is the one of start `boot` */
+    /* Being removed. If another member has the same name, a lookup by name prefers that one (members_find_named). */
+    bool is_leaving;
+    bool has_nonce; /* `nonce` is known: the random value that the node chose at start number `boot` */
     uint8_t nonce[NET_NONCE_BYTES];
 };
 
-/* Identity of a peer, from its HELLO. */
+/* Which data directory a peer uses, and how often it has started with that directory. From the peer's HELLO. */
 struct net_identity {
     node_id id;
     uint64_t incarnation, boot;
@@ -59,12 +64,12 @@ struct net_peer_info {
 struct net_events {
     /* Receives packets in order. packet is valid during the call; to keep a payload, take a reference. */
     void (*on_packet)(const struct raft_packet *packet, void *arg);
-    /* Receives the body of a REQUEST, RESPONSE, DIGESTS or INSTALL frame, valid during the call. After an error the
+    /* Receives the body of a frame that is no handshake, ping or packet, valid during the call. After an error the
      * connection is closed. */
     enum err (*on_frame)(node_id from, uint8_t kind, struct bytes body, struct why *why, void *arg);
-    /* Called in a valid handshake if the peer is new or has restarted. Must store its identity durably, for
-     * net_member after the next start of this node. An error refuses the handshake. Must not call functions of this
-     * module. NULL: identities are kept in memory only. */
+    /* Called during a valid handshake if the peer is new or has restarted. The callback must store *peer
+     * durably, so that it can be passed in struct net_member after this node restarts. An error refuses the
+     * handshake. Must not call functions of this module. NULL: the values are kept in memory only. */
     enum err (*on_peer_learn)(const struct net_identity *peer, struct why *why, void *arg);
     /* Connections in both directions are open. Calls of on_peer_up and on_peer_down alternate. Packets may arrive
      * before on_peer_up. info is valid during the call. */
@@ -75,11 +80,12 @@ struct net_events {
     /* A handshake with a member was refused, by the peer if is_by_peer, else by this node. text is valid during the
      * call. Must not call functions of this module. May be NULL. */
     void (*on_peer_refused)(node_id peer, bool is_by_peer, enum err err, const char *text, void *arg);
-    /* A node with data has connected because this node is one of its members. The handshake may still be refused. Must
-     * not call functions of this module. May be NULL. */
+    /* Called when a node that belongs to a cluster connects and regards this node as a member. A blank node thus learns
+     * that the cluster exists, and that it must not create a new one. The handshake may still be refused. Must not call
+     * functions of this module. May be NULL. */
     void (*on_called)(node_id from, const char *name, const struct cluster_identity *identity, void *arg);
-    /* A node with an empty data directory is refused, because the member with its name has another one. May replace the
-     * text of why. Must not call functions of this module. May be NULL. */
+    /* Called when this node refuses a blank node because the member with its name is known to have a different data
+     * directory. May replace the text of `why`. Must not call functions of this module. May be NULL. */
     void (*on_blank)(node_id member, struct why *why, void *arg);
     void *arg; /* borrowed */
 };
@@ -91,15 +97,18 @@ struct net_tls_files {
 };
 
 struct net_options {
-    struct net_loop *loop; /* borrowed: must live longer */
+    struct net_loop *loop; /* borrowed; must outlive the net */
     node_id self;
-    const char *name;                 /* this and all strings below are copied */
-    const char *cluster_id;           /* 1-128 bytes */
-    struct cluster_identity identity; /* none: the data directory is empty */
-    uint64_t incarnation;             /* of the data directory */
-    uint64_t boot;                    /* start counter; must be durable before net_start */
-    /* Nonces of the last starts, NET_NONCE_BYTES each, newest (this one) first; must be durable too. Borrowed for the
-     * call. count 0: a random nonce, no earlier starts. */
+    const char *name;       /* this and all strings below are copied */
+    const char *cluster_id; /* 1-128 bytes */
+    /* The cluster identity, a random number. cluster_id, in contrast, is the configured name. All zero if the data
+     * directory belongs to no cluster yet. */
+    struct cluster_identity identity;
+    uint64_t incarnation; /* of the data directory */
+    uint64_t boot;        /* start counter; must be durable before net_start */
+    /* One random nonce for each recent start of this node, NET_NONCE_BYTES each, the current start first. Peers use
+     * them to detect an old copy of the data directory. They must be durable before net_start, which copies them. If
+     * starts_count is 0, net_start makes a nonce. */
     const uint8_t *starts;
     uint32_t starts_count;
     uint32_t feature_level;
@@ -107,7 +116,7 @@ struct net_options {
     const char *listen;               /* host:port; port 0: any free port */
     const char *peer_address;         /* reported to peers: where this node listens; "": unknown */
     const char *http_address;         /* reported to peers; "": unknown */
-    const char *software, *zone;      /* likewise */
+    const char *software, *zone;      /* reported to peers; "": unknown */
     const struct net_member *members; /* borrowed for the call; may contain self */
     uint32_t members_count;
     const struct net_tls_files *tls; /* borrowed for the call; NULL: no TLS, peers are not authenticated */
@@ -135,19 +144,21 @@ uint16_t net_port(const struct net *net); /* port of the listener. Thread: any *
 
 /* Replaces the list of members: connects to new ones, disconnects from missing ones, and reconnects to those with
  * a new address or another incarnation. An incarnation or boot of 0 does not change a known one. Must not be called
- * from on_peer_up or on_peer_down: use net_post. */
+ * from on_peer_up or on_peer_down: use net_post (loop.h). */
 void net_set_members(struct net *net, const struct net_member *members, uint32_t count);
 
-/* The data directory now belongs to this cluster, with the id self. Forgets what was known about the data directories of the peers, and
- * makes all connections again, so that every peer learns of it. If ids have changed, net_set_members must
- * follow. Must not be called from a callback. */
+/* Sets the cluster that this node's data directory now belongs to, and this node's id in it. Forgets each peer's
+ * incarnation, boot and nonce, and reconnects so that the peers learn the new cluster identity. A blank node uses
+ * provisional ids for the members. If their real ids differ, call net_set_members next. Must not be called from a
+ * callback. */
 void net_set_identity(struct net *net, const struct cluster_identity *identity, node_id self);
 
 /* Adds a packet to the send queue of the peer; net_flush sends it. Returns false, and counts the packet as
  * dropped, if there is no connection or the lane is full. wire/packet.h describes valid packets. */
 MUST_USE bool net_send_packet(struct net *net, node_id to, enum net_lane lane, const struct raft_packet *packet);
-/* Likewise for the body of a REQUEST, RESPONSE or DIGESTS frame (lane BULK), of a CLOCK frame (lane URGENT), or of
- * an INSTALL frame. Installs use a separate connection, which is made when necessary. */
+/* Like net_send_packet, for the body of another kind of frame (wire/frame.h): a REQUEST, RESPONSE, DIGESTS or
+ * NOTIFICATION frame (lane BULK), a CLOCK frame (lane URGENT), or an INSTALL frame. Installs use a separate connection,
+ * which is made on demand. */
 MUST_USE bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body);
 /* Whether INSTALL frames are still queued, or not yet acknowledged by the peer's kernel. */
 bool net_is_sending(const struct net *net, node_id to);
@@ -159,15 +170,16 @@ struct net_answer {
     char name[NAME_SIZE];
     uint64_t incarnation;
     uint32_t feature_level, slot_count;
-    struct cluster_identity identity; /* none: its data directory is empty */
-    bool speaks;                      /* it has a protocol version in common with this build */
-    enum err refusal;                 /* why it would not accept a link from this node; OK: it would */
+    struct cluster_identity identity; /* none if the node's data directory is empty */
+    bool speaks;                      /* the node has a protocol version in common with this build */
+    enum err refusal;                 /* why the node would refuse a link from this node; OK: it would accept */
     char cluster_id[NET_CLUSTER_ID_MAX_BYTES + 1];
 };
-/* answer: NULL if there was none, then why has the reason. Both are valid during the call. Thread: loop */
+/* Receives the result of net_probe. If no node answered, `answer` is NULL and `why` has the reason. Both are valid
+ * only during the call. Thread: loop */
 typedef void net_on_probed(uint64_t number, const struct net_answer *answer, const struct why *why, void *arg);
-/* Finds out which node listens at host:port. Calls on_done once with the caller's number, unless net_stop comes first.
- * It waits as long as a link to a member does: for the lookup of the host, and NET_HANDSHAKE_MS for each address. */
+/* Finds out which node listens at host:port. Calls on_done once with the caller's `number`, unless net_stop comes
+ * first. It waits for the lookup of the host, and then up to NET_HANDSHAKE_MS for each address. */
 void net_probe(struct net *net, const char *address, uint64_t number, net_on_probed *on_done, void *arg);
 /* Time of the last data from the peer (clock_mono_ms), including pings; 0 if it is down. */
 uint64_t net_heard_ms(const struct net *net, node_id id);
@@ -200,7 +212,7 @@ struct net_peer_status {
     uint64_t round_trip_us;     /* of the last ping; 0: unknown */
     uint64_t incarnation, boot; /* from its last HELLO; 0: unknown */
     uint64_t sent_bytes, received_bytes, sent_packets, received_packets;
-    uint64_t dropped;       /* packets and frames, without a connection or because the queue was full */
+    uint64_t dropped;       /* packets and frames dropped because there was no connection or the queue was full */
     uint64_t waiting_bytes; /* in the send queue */
     uint64_t connects;      /* connections made to the peer */
     uint64_t garbage;       /* connections closed because of invalid data */
@@ -210,7 +222,7 @@ struct net_peer_status {
 struct net_status {
     struct net_peer_status peers[NET_MEMBERS_MAX]; /* ascending by id */
     uint32_t peers_count;
-    uint64_t accepted, accept_refused;   /* connections accepted; closed to make room for others */
+    uint64_t accepted, accept_refused;   /* connections accepted, and those closed because too many awaited a HELLO */
     uint64_t garbage;                    /* connections closed because of invalid data */
     uint64_t timeouts;                   /* slow handshakes and silent connections */
     uint64_t refused_here[NET_REFUSALS]; /* handshakes refused by this node */

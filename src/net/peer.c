@@ -1,17 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A peer has two outlets, which are outgoing connections that are made again when they break: MAIN, which is always
- * connected, and INSTALL, which is connected while there are install frames to send. It also has the connections that
- * the peer made to this node. States of an outlet:
+/* Manages the connections with one other node. A peer has two outlets, which are outgoing connections that reconnect
+ * when they break: MAIN is always connected, and INSTALL only while there are install frames to send. It also has
+ * the connections that the peer made to this node. States of an outlet:
  *
- *     RESTING -> ASKING (resolves the host name) -> LINKING (tries each address) -> OPEN -> RESTING
+ *     BACKOFF -> RESOLVING (the host name) -> CONNECTING (tries each address) -> OPEN -> BACKOFF
  *
- * The delay in RESTING is random and doubles up to NET_BACKOFF_MAX_MS. A connection that was open for NET_STEADY_MS
- * resets it, and a HELLO from the peer ends it at once. The host name is resolved each time, because a restarted
- * container may have another address. If that fails, the last addresses are tried. If none answers,
- * the one that the peer connects from is tried. When a connection breaks, its send queue is cleared.
+ * The back-off delay is random and doubles up to NET_BACKOFF_MAX_MS. The delay is reset when a connection has been open
+ * for NET_STEADY_MS. A HELLO from the peer cuts a running delay short. An INSTALL outlet with nothing to send is OFF.
+ * The host name is resolved each time, because a restarted container may have another address. If the lookup fails, the
+ * previous addresses are tried. If no address answers, the source IP of the peer's incoming connection is tried. When a
+ * connection breaks, its send queue is cleared.
  *
- * A peer is up while the MAIN connections in both directions are open. peer_refresh may call the owner's callbacks,
- * which may remove the peer: call it last. */
+ * A peer is up while the MAIN connections in both directions are open, provided that this node's member table has the
+ * peer (see is_newer). peer_refresh may call the owner's callbacks, which may remove the peer, so call it last. */
 #include <event2/buffer.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,8 +24,8 @@
 #include "sys/clock.h"
 #include "sys/log.h"
 
-/* No warnings for the first failures: the other node may be starting too. */
-enum { COMPLAIN_FROM_MS = 400 };
+/* Failures are logged only once the back-off has reached this length, because the peer may still be starting. */
+enum { WARN_FROM_MS = 400 };
 
 static void outlet_start(struct net_outlet *outlet);
 static void outlet_try(struct net_outlet *outlet);
@@ -43,7 +44,7 @@ static const char *lane_name(uint8_t lane)
     return lane == HELLO_LANE_INSTALL ? "install" : "main";
 }
 
-/* ---- outlets: resting ----------------------------------------------------------------------------- */
+/* ---- outlets: back-off ---------------------------------------------------------------------------- */
 
 static bool outlet_is_needed(const struct net_outlet *outlet)
 {
@@ -51,13 +52,13 @@ static bool outlet_is_needed(const struct net_outlet *outlet)
            net_sendq_bytes(&outlet->sendq, NET_BULK) + net_sendq_bytes(&outlet->sendq, NET_URGENT) > 0;
 }
 
-static void outlet_rest(struct net_outlet *outlet, const char *detail)
+static void outlet_back_off(struct net_outlet *outlet, const char *detail)
 {
     struct net *net = outlet->peer->net;
     uint64_t now_ms = clock_mono_ms();
     net_sendq_clear(&outlet->sendq);
-    outlet->state = NET_OUTLET_RESTING;
-    bool is_lasting = outlet->backoff_ms >= COMPLAIN_FROM_MS;
+    outlet->state = NET_OUTLET_BACKOFF;
+    bool is_lasting = outlet->backoff_ms >= WARN_FROM_MS;
     struct rng rng = rng_of(net->random);
     uint64_t after_ms = rng_between(&rng, outlet->backoff_ms / 2, outlet->backoff_ms);
     net->random = rng.state;
@@ -65,17 +66,17 @@ static void outlet_rest(struct net_outlet *outlet, const char *detail)
     if (outlet->backoff_ms > NET_BACKOFF_MAX_MS)
         outlet->backoff_ms = NET_BACKOFF_MAX_MS;
     net_timer_set(&outlet->timer, after_ms);
-    if (detail != NULL && is_lasting && now_ms >= outlet->complain_ms) {
-        outlet->complain_ms = now_ms + NET_COMPLAIN_MS;
+    if (detail != NULL && is_lasting && now_ms >= outlet->next_warning_ms) {
+        outlet->next_warning_ms = now_ms + NET_WARN_MS;
         log_warn("net", "cannot reach a peer, retrying", "peer=%llu address=%s lane=%s detail=%s", id_of(outlet),
                  LOG_QUOTED(outlet->peer->address), lane_name(outlet->lane), LOG_QUOTED(detail));
     }
 }
 
-static void on_rested(void *arg)
+static void on_backoff_over(void *arg)
 {
     struct net_outlet *outlet = arg;
-    if (outlet->state != NET_OUTLET_RESTING)
+    if (outlet->state != NET_OUTLET_BACKOFF)
         return;
     if (outlet_is_needed(outlet))
         outlet_start(outlet);
@@ -85,7 +86,7 @@ static void on_rested(void *arg)
 
 void net_outlet_hurry(struct net_outlet *outlet)
 {
-    if (outlet->state == NET_OUTLET_RESTING && !outlet->is_refused)
+    if (outlet->state == NET_OUTLET_BACKOFF && !outlet->is_refused)
         net_timer_set(&outlet->timer, 0);
     else if (outlet->state == NET_OUTLET_OFF)
         outlet_start(outlet);
@@ -93,8 +94,10 @@ void net_outlet_hurry(struct net_outlet *outlet)
 
 /* ---- outlets: connecting -------------------------------------------------------------------------- */
 
-/* Name servers keep the old address of a container for a while. Other nodes may have the new one, and make the peer a
- * leader that this node cannot reach. A peer without data must prove that it is at its address. */
+/* Adds the source IP of the peer's incoming connection to the addresses to try, and returns whether it did. After a
+ * container restarts, DNS may return its old address for a while. The peer can still reach the other nodes, so without
+ * this fallback it could become a leader that this node cannot reach. A blank peer is excluded: it is trusted only if
+ * it answers at its configured address. */
 static bool outlet_add_caller(struct net_outlet *outlet)
 {
     const struct net_peer *peer = outlet->peer;
@@ -102,9 +105,8 @@ static bool outlet_add_caller(struct net_outlet *outlet)
     struct net_addresses *list = &outlet->addresses;
     struct net_address caller;
     if (in == NULL || peer->info.is_blank || list->count == NET_ADDRESSES_MAX ||
-        !net_address_of_caller(in->remote, peer->address, &caller)) {
+        !net_address_of_caller(in->remote, peer->address, &caller))
         return false;
-    }
     for (unsigned i = 0; i < list->count; i++)
         if (list->items[i].len == caller.len && memcmp(&list->items[i].raw, &caller.raw, caller.len) == 0)
             return false;
@@ -128,12 +130,11 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
         if (outlet_add_caller(outlet))
             outlet_try(outlet);
         else
-            outlet_rest(outlet, why->text);
+            outlet_back_off(outlet, why->text);
         return;
     } else {
-        log_every(NET_COMPLAIN_MS, LOG_LEVEL_WARN, "net",
-                  "cannot resolve the name of a peer, trying its last addresses", "peer=%llu detail=%s", id_of(outlet),
-                  LOG_QUOTED(why->text));
+        log_every(NET_WARN_MS, LOG_LEVEL_WARN, "net", "cannot resolve the name of a peer, trying its last addresses",
+                  "peer=%llu detail=%s", id_of(outlet), LOG_QUOTED(why->text));
     }
     outlet->addresses = outlet->peer->known;
     outlet->address_at = 0;
@@ -147,13 +148,13 @@ static void outlet_start(struct net_outlet *outlet)
     struct why why = {0};
     outlet->is_refused = false;
     outlet->address_at = 0;
-    outlet->state = NET_OUTLET_ASKING;
+    outlet->state = NET_OUTLET_RESOLVING;
     outlet->lookup =
         net_address_resolve(peer->net->loop, peer->address, on_addresses, outlet, &outlet->addresses, &err, &why);
     if (outlet->lookup != NULL)
         return;
     if (err != OK) {
-        outlet_rest(outlet, why.text);
+        outlet_back_off(outlet, why.text);
         return;
     }
     outlet_try(outlet);
@@ -196,11 +197,12 @@ static void outlet_refused(struct net_outlet *outlet, const struct hello_reply *
     COUNT(link->net->refused_there, 1);
     log_every(1000, LOG_LEVEL_ERROR, "net", "a peer refuses this node", "peer=%llu address=%s error=%s detail=%s",
               id_of(outlet), link->remote, err_slug(reply->err), LOG_QUOTED(why.text));
-    /* Another node may have got the old address of the peer. */
+    /* Give up if the peer itself has refused, or if no address is left. A node with another name may just have
+     * inherited the peer's old address. */
     outlet->is_refused = strcmp(reply->hello.name, outlet->peer->name) == 0 || !outlet_has_next(outlet);
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
-    /* Only a node of this cluster can report that this node was removed. An empty data directory may have lost its
-     * identity. */
+    /* is_ours: the refusal comes from this node's cluster. Only such a refusal may declare this node removed. A blank
+     * node has no cluster identity, so it compares only the name of the cluster. */
     const struct cluster_identity *own = &link->net->identity, *theirs = &reply->hello.identity;
     bool is_ours =
         bytes_is_equal(reply->hello.cluster_id, bytes_of_string(link->net->cluster_id)) &&
@@ -217,7 +219,7 @@ static void outlet_open(struct net_outlet *outlet, const struct hello_reply *rep
     net_link_open(outlet->link); /* reply is invalid from here on */
     outlet->state = NET_OUTLET_OPEN;
     outlet->opened_ms = outlet->used_ms = clock_mono_ms();
-    outlet->complain_ms = 0;
+    outlet->next_warning_ms = 0;
     COUNT(peer->connects, 1);
     log_info("net", "connected to a peer", "peer=%llu address=%s lane=%s", id_of(outlet), outlet->link->remote,
              lane_name(outlet->lane));
@@ -270,7 +272,7 @@ static void on_outlet_closed(struct net_link *link, enum net_close cause, const 
                  link->remote, lane_name(outlet->lane), LOG_QUOTED(why->text));
         if (clock_mono_ms() >= outlet->opened_ms + NET_STEADY_MS)
             outlet->backoff_ms = NET_BACKOFF_MIN_MS;
-        outlet_rest(outlet, NULL);
+        outlet_back_off(outlet, NULL);
         peer_refresh(peer, cause == NET_CLOSE_GONE);
         return;
     }
@@ -279,7 +281,7 @@ static void on_outlet_closed(struct net_link *link, enum net_close cause, const 
         outlet_try(outlet);
         return;
     }
-    outlet_rest(outlet, outlet->is_refused ? NULL : why->text);
+    outlet_back_off(outlet, outlet->is_refused ? NULL : why->text);
 }
 
 static const struct net_link_owner outlet_owner = {
@@ -293,7 +295,7 @@ static void outlet_try(struct net_outlet *outlet)
 {
     struct net *net = outlet->peer->net;
     struct why why = {0};
-    outlet->state = NET_OUTLET_LINKING;
+    outlet->state = NET_OUTLET_CONNECTING;
     for (; outlet->address_at < outlet->addresses.count || outlet_add_caller(outlet); outlet->address_at++) {
         const struct net_address *address = &outlet->addresses.items[outlet->address_at];
         if (net_link_connect(net, &outlet_owner, address, &outlet->link, &why) == OK) {
@@ -303,10 +305,11 @@ static void outlet_try(struct net_outlet *outlet)
             return;
         }
     }
-    outlet_rest(outlet, why.text);
+    outlet_back_off(outlet, why.text);
 }
 
-/* The peer has restarted or moved: replaces the connection at once, without waiting for an error. */
+/* Drops the connection and starts again at once, without waiting for an error. Used when the peer has restarted or
+ * moved. */
 static void outlet_restart(struct net_outlet *outlet)
 {
     net_address_cancel(outlet->lookup);
@@ -326,7 +329,7 @@ static void outlet_init(struct net_outlet *outlet, struct net_peer *peer, uint8_
     *outlet = (struct net_outlet){.peer = peer, .lane = lane, .backoff_ms = NET_BACKOFF_MIN_MS};
     size_t bulk_max = lane == HELLO_LANE_MAIN ? peer->net->bulk_max_bytes : NET_INSTALL_MAX_BYTES;
     net_sendq_init(&outlet->sendq, NET_URGENT_MAX_BYTES, bulk_max);
-    net_timer_init(&outlet->timer, peer->net->loop, on_rested, outlet);
+    net_timer_init(&outlet->timer, peer->net->loop, on_backoff_over, outlet);
 }
 
 static void outlet_done(struct net_outlet *outlet)
@@ -373,19 +376,19 @@ void net_peer_free(struct net_peer *peer)
 
 void net_peer_update(struct net_peer *peer, const struct net_member *member)
 {
+    if (peer->is_newer) { /* its handshake was neither stored nor compared with the table, so it must repeat it */
+        net_peer_reset(peer);
+        peer->is_newer = false;
+    }
     uint64_t known = COUNT_OF(peer->incarnation);
     peer->is_leaving = member->is_leaving;
     if (member->incarnation != 0 && member->incarnation != known) {
-        if (known != 0) /* the known start and the connections are of another data directory */
+        if (known != 0) /* the stored start counter and the open connections belong to the old data directory */
             net_peer_reset(peer);
         COUNT_SET(peer->incarnation, member->incarnation);
     }
     if (member->boot > COUNT_OF(peer->boot))
         take_boot(peer, member);
-    if (peer->is_newer) {
-        peer->is_newer = false;
-        peer_refresh(peer, false);
-    }
     if (strcmp(peer->address, member->address) == 0)
         return;
     mutex_lock(&peer->net->lock);
@@ -400,7 +403,7 @@ void net_peer_update(struct net_peer *peer, const struct net_member *member)
 void net_peer_start(struct net_peer *peer)
 {
     struct net_outlet *outlet = net_peer_outlet(peer, HELLO_LANE_MAIN);
-    outlet->state = NET_OUTLET_RESTING;
+    outlet->state = NET_OUTLET_BACKOFF;
     net_timer_set(&outlet->timer, 0);
 }
 
@@ -443,7 +446,7 @@ static void peer_refresh(struct net_peer *peer, bool is_gone)
     }
 }
 
-/* Ignores strings that are too long. */
+/* Copies a string from a HELLO. A string that does not fit becomes empty. */
 static void learn_text(char *to, size_t size, struct bytes from)
 {
     size_t len = from.len < size ? from.len : 0;
@@ -498,7 +501,8 @@ void net_peer_take_in(struct net_peer *peer, struct net_link *link, const struct
     }
     net_outlet_hurry(net_peer_outlet(peer, HELLO_LANE_MAIN));
     if (lane == HELLO_LANE_MAIN)
-        peer_refresh(peer, is_restarted); /* reports the old connection as down */
+        /* Because in[] is still NULL, the owner sees the peer go down here, and come up again below */
+        peer_refresh(peer, is_restarted);
     peer->in[lane - 1] = link;
     peer_refresh(peer, false);
 }
@@ -510,7 +514,7 @@ void net_peer_lose_in(struct net_peer *peer, struct net_link *link, enum net_clo
     COUNT(peer->garbage, cause == NET_CLOSE_GARBAGE ? 1 : 0);
     uint64_t suppressed = 0;
     bool is_idle_end = link->lane == HELLO_LANE_INSTALL && cause == NET_CLOSE_GONE;
-    /* The debug log has all of them. */
+    /* Warn at most once per second; log the other losses at debug level. */
     enum log_level level = log_gate_pass(&peer->lost_gate, 1000, &suppressed) ? LOG_LEVEL_WARN : LOG_LEVEL_DEBUG;
     if (!is_idle_end && log_is_on(level, "net")) {
         log_write(level, "net", suppressed, "lost the link from a peer", " peer=%llu address=%s lane=%s detail=%s",
@@ -556,6 +560,7 @@ enum err net_peer_receive(struct net_peer *peer, struct net_link *link, const st
     case FRAME_INSTALL:
     case FRAME_DIGESTS:
     case FRAME_CLOCK:
+    case FRAME_NOTIFICATION:
         return peer->net->events.on_frame(peer->id, frame->kind, frame->body, why, peer->net->events.arg);
     default:
         return why_set(why, ERR_BAD_FORMAT, "a frame of kind %u after the handshake", frame->kind);

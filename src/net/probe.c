@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out which node listens at an address, before it is a member. Connects to each address of the host until one
- * replies to a HELLO. The other side usually refuses the handshake, as it does not know this node; but its reply
- * says who it is. The connection is then closed. With TLS the other side must show a valid certificate. */
+/* Finds out which node listens at an address, before that node is a member. A probe connects to each address of the
+ * host until one replies to its HELLO. The other side usually refuses the handshake, because it does not know this
+ * node, but its reply still identifies it. The connection is then closed. With TLS the other side must show a valid
+ * certificate. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -24,7 +25,7 @@ struct net_probe {
     void *arg;
     bool is_answered;
     struct net_answer answer;
-    struct why why; /* of the last address */
+    struct why why; /* why the last address failed */
 };
 
 static void probe_free(struct net_probe *probe)
@@ -36,7 +37,7 @@ static void probe_free(struct net_probe *probe)
     free(probe);
 }
 
-/* Ends the probe. Only the timer calls it, so that a link is never freed in its own callbacks. */
+/* Reports the result and frees the probe. It runs from a timer, so that a link is never freed in its own callbacks. */
 static void on_time(void *arg)
 {
     struct net_probe *probe = arg;
@@ -61,7 +62,8 @@ static void on_connected(struct net_link *link)
 {
     struct hello hello;
     struct buf buf = BUF_INIT;
-    /* No receiver is named: the other side must not conclude that it is a member here. */
+    /* The HELLO names no receiver. A node that finds itself named would conclude that it is a member of this node's
+     * cluster (on_called in net.h). */
     net_greet_fill(link->net, NULL, HELLO_LANE_MAIN, &hello);
     hello_encode(&buf, &hello);
     net_link_write(link, buf_bytes(&buf));

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The send queue of a link (sendq.h). Each lane encodes frames into a buffer. Sealing moves the buffer to a list,
+ * from which it is passed to libevent without a copy. */
 #include "net/sendq.h"
 
 #include <event2/buffer.h>
@@ -63,7 +65,7 @@ static void lane_seal(struct net_sendq_lane *lane)
     struct net_sealed *sealed = alloc_zero(sizeof(*sealed));
     size_t capacity = lane->buf.capacity;
     sealed->data = buf_take(&lane->buf, &sealed->len);
-    /* Release unused memory of frames that have to wait. */
+    /* If these frames have to wait behind others, shrink their buffer to free its unused memory. */
     if (lane->first != NULL && capacity - sealed->len > sealed->len / 4)
         sealed->data = alloc_resize(sealed->data, sealed->len, 1);
     lane->sealed_bytes += sealed->len;
@@ -71,7 +73,7 @@ static void lane_seal(struct net_sendq_lane *lane)
     lane->last = &sealed->next;
 }
 
-static bool lane_has_room(const struct net_sendq_lane *lane, size_t more, size_t already_bytes)
+static bool lane_has_space(const struct net_sendq_lane *lane, size_t more, size_t already_bytes)
 {
     size_t used = lane->sealed_bytes + lane->buf.len + already_bytes;
     return used < lane->max_bytes && more <= lane->max_bytes - used;
@@ -81,7 +83,7 @@ bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane which, const st
                           size_t already_bytes)
 {
     struct net_sendq_lane *lane = &sendq->lanes[which];
-    if (!lane_has_room(lane, packet_max_bytes(packet) + FRAME_HEADER_BYTES, already_bytes))
+    if (!lane_has_space(lane, packet_max_bytes(packet) + FRAME_HEADER_BYTES, already_bytes))
         return false;
     if (lane->is_open && packet_out_add(&lane->out, packet)) {
         if (lane->buf.len >= NET_FRAME_SOFT_BYTES)
@@ -92,7 +94,7 @@ bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane which, const st
     buf_reserve(&lane->buf, packet_max_bytes(packet) + FRAME_HEADER_BYTES);
     packet_out_begin(&lane->out, &lane->buf, lane->packets_kind);
     if (!packet_out_add(&lane->out, packet)) {
-        buf_clear(&lane->buf); /* it only has the header of the frame */
+        buf_clear(&lane->buf); /* discard the header of the empty frame */
         return false;
     }
     lane->is_open = true;
@@ -105,7 +107,7 @@ bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane which, uint8_t k
                          size_t already_bytes)
 {
     struct net_sendq_lane *lane = &sendq->lanes[which];
-    if (!lane_has_room(lane, body.len + FRAME_HEADER_BYTES, already_bytes))
+    if (!lane_has_space(lane, body.len + FRAME_HEADER_BYTES, already_bytes))
         return false;
     lane_end_frame(lane);
     frame_encode(&lane->buf, (enum frame_kind)kind, body);

@@ -11,7 +11,7 @@
 
 struct evbuffer;
 
-/* One or more complete frames. */
+/* One or more sealed frames. A frame is sealed when it is complete and ready to be sent. */
 struct net_sealed {
     struct net_sealed *next;
     uint8_t *data; /* owned */
@@ -39,15 +39,15 @@ void net_sendq_done(struct net_sendq *sendq);
 /* Bytes in the lane, sealed or not. */
 size_t net_sendq_bytes(const struct net_sendq *sendq, enum net_lane lane);
 
-/* Returns false if the lane is full, or the packet is larger than a frame. already_bytes: bytes outside of the queue
- * that count towards its limit */
+/* Adds a packet. Returns false if the lane is full, or the packet is larger than a frame. already_bytes is the amount
+ * of data that has left the queue but is not sent yet; it counts towards the lane's limit. */
 MUST_USE bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane lane, const struct raft_packet *packet,
                                    size_t already_bytes);
-/* body must be within frame_max_bytes(kind) (asserts). */
+/* Adds a frame, like net_sendq_add_packet. Asserts that body is within frame_max_bytes(kind). */
 MUST_USE bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane lane, uint8_t kind, struct bytes body,
                                   size_t already_bytes);
 
-/* Completes all frames, so that they can be moved. */
+/* Completes all frames, so that net_sendq_move can take them. */
 void net_sendq_seal(struct net_sendq *sendq);
 bool net_sendq_has_sealed(const struct net_sendq *sendq);
 /* Moves sealed frames to out without a copy, urgent ones first, until out has ahead_bytes or more. Returns the number

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sessions are never resumed, so every new connection checks the certificate. Open connections stay open when a
+/* Mutual TLS between nodes, with OpenSSL: loads the certificates, and checks the names and revocations in them.
+ *
+ * Sessions are never resumed, so every new connection checks the certificate. Open connections stay open when a
  * certificate expires. A connection may end without close_notify: frames have their own lengths and checksums. */
 #include "net/tls.h"
 
@@ -24,7 +26,7 @@ struct net_tls {
     char self[NAME_SIZE];
     struct mutex lock;
     SSL_CTX *context;  /* owned, under lock; sessions have references */
-    uint64_t expiry_s; /* 0 before the first load; only the thread that loads writes it, under lock */
+    uint64_t expiry_s; /* 0 before the first load; written under lock, and only by the loading thread */
 };
 
 /* The text of an OpenSSL error. */
@@ -47,8 +49,8 @@ static enum err refuse(struct why *why, const char *path, const char *what)
 
 /* ---- the names in a certificate ----------------------------------------------------------------- */
 
-/* Whether the certificate has the URI "lethe://cluster/name"; with any name if that is NULL. ret_seen: a name that it has
- * for this cluster, or "". */
+/* Returns whether the certificate has the URI "lethe://CLUSTER_ID/NAME". If name is NULL, any name matches. ret_seen
+ * receives a node name that the certificate has for this cluster, or "". */
 static bool has_name(X509 *certificate, const char *cluster_id, const char *name, char ret_seen[NAME_SIZE])
 {
     char prefix[URI_MAX_BYTES];
@@ -83,8 +85,8 @@ static uint64_t expiry_of(X509 *certificate)
     return seconds > 0 ? (uint64_t)seconds : 0;
 }
 
-/* Checks this node's certificate, as its peers will. An expired one is only logged, because the node can still serve
- * clients. But it does not replace one that is valid. */
+/* Checks this node's certificate, as its peers will. An expired certificate is only logged, because the node can
+ * still serve clients. But it is refused if it would replace a valid certificate. */
 static enum err check_own(const struct net_tls *tls, SSL_CTX *context, struct why *why)
 {
     X509 *own = SSL_CTX_get0_certificate(context);
@@ -122,11 +124,10 @@ static void set_rules(SSL_CTX *context)
                                            SSL_OP_IGNORE_UNEXPECTED_EOF);
     (void)SSL_CTX_set_num_tickets(context, 0);
     (void)SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
-    /* libevent may retry a write from another buffer. */
+    /* When libevent retries a write, the data may have moved to another address. */
     (void)SSL_CTX_set_mode(context, SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
     SSL_CTX_set_verify_depth(context, VERIFY_DEPTH_MAX);
-    if (!MUTANT(any_certificate))
-        SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+    SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
 }
 
 /* Accepts expired revocation lists, and authorities without a list. All other errors stay errors. */
@@ -148,8 +149,7 @@ static enum err load_revoked(const struct net_tls *tls, SSL_CTX *context, struct
     X509_LOOKUP *lookup = X509_STORE_add_lookup(store, X509_LOOKUP_file());
     if (lookup == NULL || X509_load_crl_file(lookup, tls->revoked, X509_FILETYPE_PEM) < 1)
         return refuse(why, tls->revoked, "not a certificate revocation list");
-    if (!MUTANT(revoked_welcome))
-        (void)X509_STORE_set_flags(store, X509_V_FLAG_CRL_CHECK);
+    (void)X509_STORE_set_flags(store, X509_V_FLAG_CRL_CHECK);
     X509_STORE_set_verify_cb(store, on_verify);
     return OK;
 }

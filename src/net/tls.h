@@ -19,15 +19,15 @@ struct net_tls;
 MUST_USE enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id, const char *self,
                                struct net_tls **ret_tls, struct why *why);
 void net_tls_close(struct net_tls *tls); /* after all sessions were freed; tls may be NULL */
-/* Reads the files again, for new sessions. An error changes nothing. An expired certificate is an error
- * while the one in use is valid. One thread at a time. */
+/* Reads the files again, for new sessions. An error changes nothing. An expired certificate is refused if the
+ * current certificate is still valid. Thread: one at a time. */
 MUST_USE enum err net_tls_reload(struct net_tls *tls, struct why *why);
-uint64_t net_tls_expiry_s(struct net_tls *tls); /* of this node's certificate, since 1970 */
+uint64_t net_tls_expiry_s(struct net_tls *tls); /* when this node's certificate expires, as Unix time */
 
 /* Creates a session, which the caller frees. */
 struct ssl_st *net_tls_session(struct net_tls *tls);
-/* Checks after the handshake that the other side has a certificate of the node with this name. NULL: of any node of this
- * cluster. Errors: ERR_WRONG_IDENTITY */
+/* Checks, after the TLS handshake, that the other side's certificate is for the node `name`. If name is NULL, any
+ * node of this cluster is accepted. Errors: ERR_WRONG_IDENTITY */
 MUST_USE enum err net_tls_check(struct net_tls *tls, struct ssl_st *session, const char *name, struct why *why);
 /* Whether the certificate of the other side was revoked since the handshake. Other faults, such as expiry, do not
  * affect open sessions. */

@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Start: reads what the core of each slot must know, and checks the log without reading all of it:
+/* Creates the Raft core of each slot from the store when the node starts. It checks the log without reading all of
+ * it:
+ *   - It finds the terms by binary search, because terms never decrease along a log.
+ *   - It reads each entry above the applied index. These entries must be consecutive and intact.
+ *   - The core compares the end of the log with the promise file (rule R19 in src/raft/README.md).
  *
- *   - terms: by binary search, as they never fall along a log
- *   - entries above the applied index: one by one; they must be consecutive and intact
- *   - the end of the log: against the promise file (R19; the core compares them)
- *
- * If an entry is missing or damaged and the cluster has other nodes, the replica starts in amnesia:
- * it does not vote until it is up to date again. A cluster of one node refuses to start. */
+ * If an entry is missing or damaged and the cluster has other nodes, the replica starts in amnesia: it does not vote
+ * until it is up to date again. A cluster of one node refuses to start. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
 #include "node/catchup/marker.h"
-#include "node/engine/news.h"
+#include "node/engine/notifications.h"
 #include "node/engine/engine.h"
 #include "node/engine/space.h"
 #include "node/internal.h"
@@ -27,9 +27,9 @@ struct boot_run {
     uint32_t sizes_count, sizes_capacity;
     struct raft_config_at *configs;
     uint32_t configs_count, configs_capacity;
-    struct raft_config_at *later; /* those of entries that are not applied */
+    struct raft_config_at *later; /* configurations in log entries that are not applied yet */
     uint32_t later_count, later_capacity;
-    raft_index last_delete; /* of the entries that are not applied; 0: none */
+    raft_index last_delete; /* index of the last delete or edit that is not applied yet; 0: none */
     bool is_removed;        /* boot.install is the marker of a removed replica */
     struct store_value value;
 };
@@ -50,12 +50,12 @@ static enum err boot_term(struct node *node, slot_id slot, raft_index index, str
     return OK;
 }
 
-/* Finds the last entry of the term that begins at first. */
+/* Finds the index of the last entry of `term`. The entry at `first` has that term. */
 static enum err boot_run_end(struct node *node, slot_id slot, raft_index first, raft_term term, raft_index last,
                              struct boot_run *run, raft_index *ret, struct why *why)
 {
     assert(first <= last);
-    raft_index low = first, high = last; /* low has that term; the result is in [low, high] */
+    raft_index low = first, high = last; /* the entry at low has `term`; the result is in [low, high] */
     raft_term at = 0;
     while (low < high) {
         raft_index middle = low == first && high == last ? last : low + (high - low + 1) / 2;
@@ -105,8 +105,8 @@ static enum err boot_later_config(struct boot_run *run, const struct raftlog_ent
     return err;
 }
 
-/* Reads the entries above the applied index. If one is missing or damaged, the log ends before
- * it. */
+/* Reads the entries above the applied index, and records their sizes, their configurations and the last delete. If
+ * an entry is missing or damaged, the log is treated as ending before that entry. */
 static enum err boot_sizes(struct node *node, slot_id slot, struct boot_run *run, struct why *why)
 {
     raft_index next = settled_of(run) + 1;
@@ -117,7 +117,7 @@ static enum err boot_sizes(struct node *node, slot_id slot, struct boot_run *run
         const struct raftlog_entry *row = store_iter_entry(iter);
         bad = boot_later_config(run, row, why);
         uint8_t kind = row->kind == RAFT_ENTRY_DATA ? command_kind_of(row->payload) : 0;
-        if ((kind == COMMAND_DELETE || kind == COMMAND_EDIT) && !MUTANT(delete_returns_after_kill))
+        if (kind == COMMAND_DELETE || kind == COMMAND_EDIT)
             run->last_delete = next;
         run->sizes = alloc_grow(run->sizes, run->sizes_count, &run->sizes_capacity, sizeof(uint32_t));
         run->sizes[run->sizes_count++] = (uint32_t)row->payload.len;
@@ -145,8 +145,8 @@ static void boot_add_config(struct boot_run *run, const struct raft_config_at *a
     run->configs[run->configs_count++] = *at;
 }
 
-/* Reads the stored configurations up to the applied index. Later rows may be older than the log, or newer: they are
- * replaced by what the log has. */
+/* Reads the stored configurations up to the applied index, and deletes the later ones. After a crash the later rows
+ * may not match the log, so boot_configs writes them again from the log entries. */
 static enum err boot_config_rows(struct group *group, struct boot_run *run, struct store_batch *batch, struct why *why)
 {
     struct store_iter *iter = store_iter_configs(group->node->store, group->slot);
@@ -177,7 +177,8 @@ static void boot_put_config(struct group *group, const struct raft_config_at *at
     group_add_config_row(group, at->pos.index);
 }
 
-/* When a cluster begins, the first configuration is written, with index 0. */
+/* Collects the slot's Raft configurations from the store and the log. A slot that has none yet gets the first
+ * configuration of the cluster, with index 0. */
 static enum err boot_configs(struct node *node, struct group *group, struct boot_run *run, struct store_batch *batch,
                              struct why *why)
 {
@@ -190,7 +191,8 @@ static enum err boot_configs(struct node *node, struct group *group, struct boot
     }
     struct raft_pos first = run->configs_count == 0 ? (struct raft_pos){0} : run->configs[0].pos;
     if (first.index > run->boot.base.index && first.index <= run->boot.applied)
-        run->boot.base = first; /* the log was about to be compacted to this entry or a later one */
+        /* A crash has interrupted a log compaction, which had already removed the older configurations */
+        run->boot.base = first;
     if (run->configs_count > 0)
         return OK;
     if (run->boot.last != 0) {
@@ -205,7 +207,8 @@ static enum err boot_configs(struct node *node, struct group *group, struct boot
     return OK;
 }
 
-/* Continues an install that had not ended. */
+/* Reads the slot's install marker, if there is one, so that an unfinished install can resume. A removed replica has
+ * such a marker too. */
 static enum err boot_marker(struct node *node, slot_id slot, struct boot_run *run, struct why *why)
 {
     struct bytes bytes;
@@ -225,7 +228,7 @@ static enum err boot_marker(struct node *node, slot_id slot, struct boot_run *ru
     return OK;
 }
 
-/* A quarantine lasts until an install has replaced the rows, over restarts too. */
+/* Restores the quarantine of the replica. A quarantine survives restarts until an install has replaced the rows. */
 static enum err boot_quarantine(struct node *node, slot_id slot, struct boot_run *run, struct why *why)
 {
     struct bytes bytes;
@@ -246,21 +249,22 @@ static enum err boot_restored(struct node *node, struct group *group, struct boo
 {
     struct bytes bytes;
     enum err err = store_get_slot_value(node->store, NULL, group->slot, STORE_SLOT_RESTORED, &run->value, &bytes);
-    group->is_restored = err == OK && !MUTANT(restore_shows_expired);
+    group->is_restored = err == OK;
     return err == OK || err == ERR_NOT_FOUND
                ? OK
                : boot_fault(group->slot, err, "cannot read the mark of a restore", 0, why);
 }
 
-/* The mark lasts until a full install. The only voter cannot get one, and relies on the promise file, unless that
- * was lost: then nothing shows how far the log had reached. */
+/* Reads the stored flag that says that the log may have lost entries. Normally only a full install clears the flag.
+ * The only voter of a slot cannot get an install, so it clears the flag here and relies on the promise file to
+ * detect lost entries. It keeps the flag if the promise file was lost too: then nothing shows how long the log was. */
 static enum err boot_suspect(struct node *node, slot_id slot, struct boot_run *run, struct store_batch *batch,
                              struct why *why)
 {
     assert(run->configs_count > 0);
     bool is_suspect = false, is_lost = false;
     enum err err = store_get_suspect(node->store, slot, &is_suspect);
-    if (err == OK && is_suspect && !MUTANT(only_voter_needs_no_promises))
+    if (err == OK && is_suspect)
         err = store_get_promises_lost(node->store, slot, &is_lost);
     if (err != OK)
         return boot_fault(slot, err, "cannot read whether the log is complete", 0, why);
@@ -305,8 +309,6 @@ static enum err boot_bounds(struct node *node, slot_id slot, struct boot_run *ru
                        slot, boot->base.index);
     struct promise_row promise;
     promise_get(store_promise(node->store), slot, &promise);
-    if (MUTANT(no_amnesia))
-        promise = (struct promise_row){0};
     boot->promised_term = promise.term;
     boot->promised_vote = promise.vote;
     boot->promised_last = (struct raft_pos){promise.last_term, promise.last_index};
@@ -327,8 +329,9 @@ static void boot_raft(struct node *node, struct group *group, const struct node_
     struct raft_options options;
     const struct store_identity *identity = store_identity(node->store);
     raft_options_init(&options, group->slot, node->options.id, identity->boot);
-    /* Rounded up, so that a node below its own mark is low for its leader too. */
+    /* Rounded up, so that the leader also considers a node low on space when the node itself does. */
     options.disk_low_mb = space_low_mb(&node->options);
+    options.unapplied_max_bytes = node->options.buffer_bytes;
     if (boot->limits != NULL) {
         struct raft_options own = options;
         options = *boot->limits;
@@ -337,7 +340,7 @@ static void boot_raft(struct node *node, struct group *group, const struct node_
         options.boot = own.boot;
         options.seed = own.seed;
     }
-    options.lazy_commit = true; /* ready_report_commits sends it */
+    options.lazy_commit = true; /* ready_report_commits sends the commit index */
     options.seed ^= node->world.random_u64(node->world.arg);
     run->boot.trail = run->trail;
     run->boot.trail_count = run->trail_count;
@@ -353,13 +356,14 @@ static void boot_raft(struct node *node, struct group *group, const struct node_
     group->term = status.term;
     group->vote = status.vote;
     group->commit = status.commit;
-    /* The stored commit index can be two seconds old, so a later delete may have been applied, too. */
+    /* Local reads wait until every delete that may have been visible before the restart is applied again. The stored
+     * commit index can be two seconds old, so this includes deletes above it. */
     group->readable_from = MAX(run->last_delete, status.commit);
     if (status.amnesia && run->boot.promised_last.index > group->readable_from)
         group->readable_from = run->boot.promised_last.index; /* a lost entry may be a delete */
     group->last_at_start = status.last.index;
     group->applying = group->applied = group->durable_applied = run->boot.applied;
-    news_applied(group);
+    notifications_applied(group);
     group->durable_seq = status.durable_seq;
     group->role = status.role;
     group->leader = status.leader;
@@ -393,7 +397,7 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
         boot_raft(node, group, boot, &run);
         if (group->state == REPLICA_REMOVING)
             replica_enter(group, stored_state(&run));
-        else /* a start of the node or of the cluster is not a transition */
+        else /* at startup there is no previous state, so replica_enter has no transition to check */
             group->state = stored_state(&run);
         if (group_is_alone(group))
             raft_campaign(group->raft);
@@ -427,7 +431,7 @@ static enum err boot_again(struct group *group, struct why *why)
     struct store_batch *batch = store_batch_new(node->store);
     enum err err = boot_group(node, group, &node->driver->boot, batch, why);
     if (err == OK && store_batch_count(batch) > 0) {
-        /* A first configuration, which must not be lost when the log has its first entries. */
+        /* The batch can have the first configuration, which must be durable before the first log entry is. */
         err = store_write(node->store, batch, true, why);
     }
     store_batch_free(batch);

@@ -3,7 +3,7 @@
  * applied entries to the Raft cores, and ends the calls whose commands are applied. */
 #include <stdlib.h>
 
-#include "node/engine/news.h"
+#include "node/engine/notifications.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
 #include "node/engine/reads.h"
@@ -11,8 +11,8 @@
 #include "node/internal.h"
 #include "wire/command.h"
 
-/* Sends the packets that waited for tickets up to durable_seq. Those of an older term are dropped,
- * as the receiver would refuse them. */
+/* Sends the packets that have waited for log writes which are now durable (tickets up to durable_seq). Drops packets of
+ * an older term, because the receiver would reject them. */
 static void group_release(struct group *group)
 {
     raft_term term = raft_current_term(group->raft);
@@ -51,12 +51,12 @@ static void group_applied(struct group *group, raft_index index)
         list_append(&group->node->undurable, &group->undurable);
     group_dirty(group);
     group_touch(group);
-    news_applied(group);
+    notifications_applied(group);
     read_applied(group);
 }
 
-/* Answers a call whose index is applied. If another term took that index, the command was certainly
- * not applied. */
+/* Ends a call whose log index has been applied. If the entry at that index has another term, a new leader has
+ * overwritten the command, so it was certainly not applied. */
 static void command_applied(struct node *node, struct node_call *call, struct disk_entry *entry)
 {
     assert(call->priv.stage == WAITER_PROPOSED && call->priv.index <= entry->index);
@@ -88,13 +88,13 @@ static void applied_run(struct node *node, const struct disk_run *run, struct di
 {
     assert(run->count > 0);
     struct group *group = node_group(node, run->slot);
-    group_applied(group, entries[run->count - 1].index); /* first: the answers contain it */
+    group_applied(group, entries[run->count - 1].index); /* first, because the replies contain the applied index */
     for (uint32_t i = 0; i < run->count; i++) {
         struct disk_entry *entry = &entries[i];
         if (entry->result != NULL) {
             stats_deletes(node, entry->result);
             if (entry->result->deleted.logged) {
-                raft_log_save_commit(group); /* a restart applies it without a leader */
+                raft_log_save_commit(group); /* so that after a restart the delete is applied even without a leader */
                 purge_deleted(group, &entry->result->deleted);
             }
             if (entry->result->kind == COMMAND_USER_DELETION)
@@ -128,10 +128,12 @@ static void install_done(struct node *node, struct node_disk_job *job)
     tasks_done(&job->install_tasks);
 }
 
-/* If an install has begun meanwhile, the entries are dropped, like those of the next job. */
+/* Sets aside (parks) the entries that the job could not apply without a disk read, and starts to prefetch their rows.
+ * Does nothing if the group has parked entries already, or if an install has begun meanwhile and made the entries
+ * obsolete. */
 static void park(struct group *group, struct disk_apply *apply)
 {
-    if (disk_is_parked(group) || (!replica_is_complete(group) && !MUTANT(parks_during_install)))
+    if (disk_is_parked(group) || !replica_is_complete(group))
         return;
     disk_park(group, apply);
     reads_for_parked(group);
@@ -173,7 +175,7 @@ static void written_done(struct node *node, struct node_disk_job *job)
 bool node_disk_done(struct node *node, struct node_disk_job *job)
 {
     ASSERT_THREAD(&node->loop);
-    assert(job == node->disk->flying);
+    assert(job == node->disk->in_flight);
     unsigned part = job->delivered;
     assert(part < NODE_DISK_PARTS);
     node->now_ms = node_now_us(node) / 1000;
@@ -190,8 +192,8 @@ bool node_disk_done(struct node *node, struct node_disk_job *job)
         case NODE_DISK_WRITE:
             written_done(node, job);
             break;
-        case NODE_DISK_CARE:
-            if (space_seen(node, &job->space))
+        case NODE_DISK_UPKEEP:
+            if (space_update(node, &job->space))
                 route_retry_all(node);
             break;
         case NODE_DISK_PARTS:
@@ -200,13 +202,13 @@ bool node_disk_done(struct node *node, struct node_disk_job *job)
     }
     job->delivered = disk_part_from(job, part + 1);
     if (job->delivered == NODE_DISK_PARTS)
-        node->disk->flying = NULL;
-    return node->disk->flying == NULL;
+        node->disk->in_flight = NULL;
+    return node->disk->in_flight == NULL;
 }
 
 void node_disk_abandon(struct node *node, struct node_disk_job *job)
 {
-    assert(job == node->disk->flying);
-    node->disk->flying = NULL;
+    assert(job == node->disk->in_flight);
+    node->disk->in_flight = NULL;
     node->is_failed = true;
 }

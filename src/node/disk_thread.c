@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs the parts of a disk job (engine/disk.c has their order). Thread: disk. */
+/* The code that the disk thread runs for each part of a disk job. engine/disk.c builds the jobs and describes their
+ * parts; delivered.c processes the results on the loop. A *run* is a sequence of committed entries of one slot. An
+ * entry that needs a disk read is *parked*: it is left unapplied until a prefetch has read its rows. Thread: disk. */
 #include "base/alloc.h"
 #include "node/engine/alarm.h"
 #include "node/engine/disk.h"
@@ -9,11 +11,11 @@
 #include "sys/failpoint.h"
 #include "wire/command.h"
 
-/* A larger job takes much longer than waking the disk thread. */
+/* The loop may run jobs below this size itself. For larger jobs, the cost of waking the disk thread is negligible. */
 enum { SHORT_BYTES = 64 << 10 };
 
-/* Each entry that is not in memory is one read, and after a start there can be millions. A job leaves the remaining ones
- * to the next job when its reads have taken this long, so that slow reads are not taken for a write that hangs. */
+/* Time that a job may spend on reading log entries from the disk; it leaves the remaining entries to the next job.
+ * After a restart there can be millions, and disk_watch would mistake such a long job for a write that hangs. */
 enum { LOG_READS_US = NODE_DISK_SLOW_MS * 1000 / 3 };
 
 struct log_reads {
@@ -21,12 +23,13 @@ struct log_reads {
     uint64_t spent_us;
 };
 
+/* Whether the entry is in memory already (its kind is not 0), or the job still has time to read it from the log. */
 static bool can_load(const struct log_reads *reads, const struct disk_entry *entry)
 {
     return entry->kind != 0 || reads->spent_us < LOG_READS_US;
 }
 
-/* Reads an entry that the job does not have. If it is damaged, the node fails: its log is not sound. */
+/* Reads the entry from the Raft log on disk, unless the job already has it in memory. An error stops the node. */
 static enum err job_load_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct log_reads *reads,
                                struct why *why)
 {
@@ -47,15 +50,14 @@ static enum err job_load_entry(struct node *node, slot_id slot, struct disk_entr
     return OK;
 }
 
-/* After ERR_CORRUPT and ERR_WOULD_WAIT the entry has changed nothing. */
+/* Applies one entry to the state machine. After ERR_CORRUPT or ERR_WOULD_WAIT, the entry has changed nothing. */
 static enum err job_apply_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct why *why)
 {
     struct bytes payload = entry->payload == NULL ? BYTES_NONE : blob_bytes(entry->payload);
     if (entry->kind != RAFT_ENTRY_DATA)
         return msg_apply_nothing(node->msg, slot, entry->index, entry->term, why);
-    if (MUTANT(replay_skips_deletes) && entry->is_from_log && command_kind_of(payload) == COMMAND_DELETE)
-        return msg_apply_nothing(node->msg, slot, entry->index, entry->term, why);
-    /* Every node counts deletes and looks at jobs, not only where a call waits for the result. */
+    /* Every node needs the result of a command that deletes data, as an edit and a forget also do, even if no call
+     * waits for it: applied_run (delivered.c) schedules the purge from it, and keeps track of the delete jobs. */
     uint8_t kind = command_kind_of(payload);
     bool is_wanted = entry->is_wanted || kind == COMMAND_DELETE || kind == COMMAND_EDIT || kind == COMMAND_FORGET ||
                      kind == COMMAND_USER_DELETION;
@@ -70,7 +72,7 @@ static enum err job_apply_entry(struct node *node, slot_id slot, struct disk_ent
     return err;
 }
 
-/* Fills run->applied. */
+/* Writes the open batch to the store, and copies the slot's applied position and digest to run->applied. */
 static enum err job_note_state(struct node *node, struct disk_run *run, struct why *why)
 {
     enum err err = msg_apply_flush(node->msg, why);
@@ -79,7 +81,7 @@ static enum err job_note_state(struct node *node, struct disk_run *run, struct w
     return err;
 }
 
-/* Returns the earlier run of this job at which the same slot has stopped, or NULL. */
+/* Returns an earlier run of the same slot in this job that stopped before its end, or NULL. */
 static const struct disk_run *find_stop(const struct disk_apply *apply, const struct disk_run *run)
 {
     for (const struct disk_run *other = apply->runs; other < run; other++)
@@ -88,27 +90,29 @@ static const struct disk_run *find_stop(const struct disk_apply *apply, const st
     return NULL;
 }
 
-/* Waits for a table only if the rows of the entry do not stay in the cache. */
+/* Applies an entry, or returns ERR_WOULD_WAIT if that needs a disk read. After NODE_PARKINGS_MAX parkings, the entry
+ * is allowed to wait for the disk: its rows evidently do not stay in the cache. */
 static enum err job_try_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct why *why)
 {
     bool may_wait = entry->parkings >= NODE_PARKINGS_MAX;
     STAT_ADD(node, apply_stalls_total, may_wait);
-    store_forbid_waiting(!may_wait && !MUTANT(apply_waits));
+    store_forbid_waiting(!may_wait);
     enum err err = job_apply_entry(node, slot, entry, why);
     bool would_wait = store_would_have_waited();
     store_forbid_waiting(false);
     assert(err != OK || !would_wait); /* no command ignores a failed read */
-    return would_wait && err == ERR_CORRUPT && !MUTANT(missing_is_damaged) ? ERR_WOULD_WAIT : err;
+    return would_wait && err == ERR_CORRUPT ? ERR_WOULD_WAIT : err;
 }
 
-/* Ends the run before its entry `at`. The loop needs the commands of the next ones, to have their rows read. */
+/* Stops the run before its entry `at`. Also loads the next entries from the log, because the loop needs their
+ * commands to prefetch their rows. */
 static enum err job_pause_run(struct node *node, struct disk_entry *entries, struct disk_run *run, uint32_t at,
                               struct log_reads *reads, struct why *why)
 {
     enum err err = OK;
     run->waiting = run->count - at;
     run->count = at;
-    uint32_t end = at + MIN(run->waiting, (uint32_t)NODE_LOOK_ENTRIES);
+    uint32_t end = at + MIN(run->waiting, (uint32_t)NODE_PREFETCH_ENTRIES);
     for (uint32_t i = at; err == OK && i < end && can_load(reads, &entries[i]); i++)
         err = job_load_entry(node, run->slot, &entries[i], reads, why);
     return err;
@@ -134,7 +138,8 @@ static enum err job_apply_run(struct node *node, struct disk_apply *apply, struc
         }
         if (err != OK)
             return err;
-        if (entries[i].is_from_log) { /* after a start, all slots together can have much more than fits into a job */
+        if (entries[i].is_from_log) {
+            /* Free it now: after a restart, the entries of all slots may not fit into memory */
             blob_unref(entries[i].payload);
             entries[i].payload = NULL;
         }
@@ -143,13 +148,11 @@ static enum err job_apply_run(struct node *node, struct disk_apply *apply, struc
     return OK;
 }
 
-/* Entries may replace a log tail whose last term is newer than theirs. If the process ended after
- * writing them and before writing their promise, the next start would find a log that is shorter
- * than promised. So the promise is lowered first. */
+/* Lowers the log position in the promise file before entries are overwritten by entries of an older term. Otherwise
+ * a crash between the write of the log and the write of the promise file would leave a log that ends before the
+ * position in the promise file, and the next start would take that for lost data. */
 static enum err promise_less(const struct node_disk_job *job, struct why *why)
 {
-    if (MUTANT(promise_last))
-        return OK;
     struct promise *promise = store_promise(job->node->store);
     bool is_less = false;
     for (uint32_t i = 0; i < job->write.tickets_count; i++) {
@@ -211,8 +214,10 @@ static enum err job_apply(struct node_disk_job *job, struct why *why)
         bool is_stopped = run->damage != NULL || run->waiting > 0;
         has_stop |= is_stopped;
         run->wants_state &= run->damage == NULL;
+        /* If the next run is of the same slot, the loop has split the two at an index where replicas compare their
+         * digests. Record the digest before the next run changes it. */
         bool is_cut = r + 1 < job->apply.runs_count && run[1].slot == run->slot;
-        if (err == OK && is_cut && !is_stopped) /* the run ends at an index whose state is compared */
+        if (err == OK && is_cut && !is_stopped)
             err = job_note_state(node, run, why);
     }
     store_value_done(&reads.value);
@@ -230,7 +235,7 @@ static enum err job_apply(struct node_disk_job *job, struct why *why)
     return err;
 }
 
-/* Failpoints for what a write may contain besides entries. */
+/* Triggers the failpoints for install markers, log compactions and installs, before or after the write is synced. */
 static void write_passes(const struct node_disk_job *job, bool is_synced)
 {
     const struct disk_write *write = &job->write;
@@ -248,8 +253,6 @@ static void write_passes(const struct node_disk_job *job, bool is_synced)
 
 static enum err write_batch(struct node *node, struct disk_write *write, bool has_installed, struct why *why)
 {
-    if (MUTANT(no_sync))
-        return store_write(node->store, write->batch, false, why);
     bool has_rows = has_installed || store_batch_has_rows(write->batch);
     enum err err =
         has_rows ? store_write(node->store, write->batch, true, why) : store_write_log(node->store, write->batch, why);
@@ -276,13 +279,9 @@ static enum err job_write(struct node_disk_job *job, struct why *why)
     }
     if (err == OK && FAILPOINT_FAILS("write.failed"))
         err = why_set(why, ERR_DISK_FAILED, "failed by a failpoint after the write");
-    if (MUTANT(retry_fsync))
-        err = OK; /* the result of a second fsync */
     if (err != OK)
         return err;
     stat_observe(&node->stats.fsync, node_now_us(node) - began_us);
-    STAT_ADD(node, batches_total, 1);
-    STAT_ADD(node, loop_batches_total, thread_is(&node->loop));
     struct promise *promise = store_promise(node->store);
     for (uint32_t i = 0; i < job->write.tickets_count; i++)
         promise_set(promise, job->write.tickets[i].slot, &job->write.tickets[i].promise);
@@ -292,14 +291,14 @@ static enum err job_write(struct node_disk_job *job, struct why *why)
     return err;
 }
 
-static enum err job_care(struct node_disk_job *job, struct why *why)
+static enum err job_upkeep(struct node_disk_job *job, struct why *why)
 {
     enum err err = store_sync_promises(job->node->store, false, why);
     FAILPOINT("promise.synced");
     if (err != OK)
         return err;
     alarm_save(job->node);
-    space_look(job->node, &job->space);
+    space_measure(job->node, &job->space);
     return store_poll(job->node->store, why);
 }
 
@@ -325,8 +324,8 @@ bool node_disk_run(struct node_disk_job *job)
         case NODE_DISK_WRITE:
             job->err[part] = job_write(job, why);
             break;
-        case NODE_DISK_CARE:
-            job->err[part] = job_care(job, why);
+        case NODE_DISK_UPKEEP:
+            job->err[part] = job_upkeep(job, why);
             break;
         case NODE_DISK_PARTS:
             break;

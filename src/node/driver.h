@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions for the code that runs the loop of a node: node/real/ in the daemon, and the simulator.
- * The node does all I/O with the functions of struct node_world (world.h). With the same world, store,
- * calls and packets, it does the same again.
+/* Functions for the code that runs a node's event loop: node/real/ in the daemon, and the simulator.
  *
- * In each iteration, pass everything that has arrived to the node (node_disk_done, node_receive,
- * node_submit, ...), and then call node_turn. Begin the next iteration when world.wake is called, or
- * at node_next_deadline_ms.
+ * The node does all I/O through struct node_world (world.h), so it is deterministic: the same world, store, calls
+ * and packets give the same behaviour. In each iteration, pass everything that has arrived to the node
+ * (node_disk_done, node_receive, node_submit, ...), and then call node_turn. Begin the next iteration when
+ * world.wake is called, or at node_next_deadline_ms.
  *
- * Thread: the loop, which is one thread, unless a comment says otherwise. */
+ * Thread: the loop's thread, unless a comment says otherwise. */
 #ifndef NODE_DRIVER_H
 #define NODE_DRIVER_H
 
@@ -19,91 +18,93 @@ struct store;
 struct msg;
 
 struct node_boot {
-    bool has_ballast;  /* the ballast file exists and has the size of the options */
-    bool owes_ballast; /* it was removed so that the store could be opened */
-    /* Options of the Raft cores, from heartbeat_ticks on; NULL: the defaults. Borrowed for node_new. */
+    bool has_ballast;  /* the ballast file (world.set_ballast) exists and has the configured size */
+    bool owes_ballast; /* the ballast file was removed so that the store could be opened */
+    /* Options for the Raft cores, except slot, self, boot and seed; NULL: the defaults. Borrowed for node_new. */
     const struct raft_options *limits;
 };
 
-/* Makes a node on an open store: reads the state of its groups and checks their logs. Copies world
- * and options, borrows store and msg until node_free. Sends nothing, and writes only the first
- * configurations (synced). Errors: ERR_BAD_CONFIG, ERR_CORRUPT, ERR_DISK_FAILED, ERR_LOG_TOO_SHORT,
- * ERR_WRONG_FORMAT */
+/* Creates a node on an open store: reads the state of its groups and checks their logs. Copies world and options,
+ * and borrows store and msg until node_free. Sends nothing, and writes only the first configurations (synced).
+ * Errors: ERR_BAD_CONFIG, ERR_CORRUPT, ERR_DISK_FAILED, ERR_LOG_TOO_SHORT, ERR_WRONG_FORMAT */
 MUST_USE enum err node_new(const struct node_options *options, const struct node_world *world, struct store *store,
                            struct msg *msg, const struct node_boot *boot, struct node **ret_node, struct why *why);
 /* Restores the alarms that world.save_alarms saved. Call it before the first turn.
- * Errors: ERR_BAD_FORMAT  some may be restored */
+ * Errors: ERR_BAD_FORMAT   the alarms before the malformed line are restored */
 MUST_USE enum err node_recall_alarms(struct node *node, struct bytes text, struct why *why);
 /* Ends open calls with an error, and frees the node. No job may be running. */
 void node_free(struct node *node);
 
 /* ---- a turn ---------------------------------------------------------------------------------- */
-/* One turn: takes calls from the queue, advances the timers, and carries out the updates of all
- * Raft groups. */
+/* One turn: takes calls from the queue, advances the timers, and carries out the writes and sends that the Raft cores
+ * ask for. */
 void node_turn(struct node *node);
-/* Calls the function of node_on_news if there is news. Call it before the loop waits for events or for the disk. */
-void node_report_news(struct node *node);
-/* When node_turn must run at the latest, in mono_us / 1000; may be in the past. */
+/* Calls the listener of node_set_listener if calls have ended or entries were applied. Call it before the loop waits
+ * for events or for the disk. */
+void node_notify_listener(struct node *node);
+/* Returns when node_turn must run at the latest, in milliseconds of world.mono_us. The time may be in the past. */
 uint64_t node_next_deadline_ms(const struct node *node);
-/* A packet from a node whose identity was verified. Borrowed for the call; takes references to the
- * payloads. */
+/* Delivers a Raft packet from a node that has passed the handshake. Borrows the packet for the call, and takes
+ * references to its payloads. */
 void node_receive(struct node *node, const struct raft_packet *packet);
-/* The connection to a node broke. is_gone: its process has ended, so the slots that it led elect a
- * new leader at once. */
+/* Reports that the connection to a node broke. is_gone: the node's process has ended, so the slots that it led elect
+ * a new leader at once. */
 void node_peer_down(struct node *node, node_id peer, bool is_gone);
-/* What a node reported about itself; "" and 0: unknown. */
+/* What a node reported about itself in the handshake; "" and 0: unknown. */
 struct node_peer_hello {
     const char *http_address, *version, *zone;
     uint64_t incarnation;
     uint32_t feature_level;
     bool is_blank; /* its data directory is empty */
 };
-/* The connections in both directions work. Borrows hello for the call. */
+/* Reports that the connections to and from a node work. Borrows hello for the call. */
 void node_peer_up(struct node *node, node_id peer, const struct node_peer_hello *hello);
 /* Result of world.probe. */
 struct node_found {
-    bool is_answered, speaks; /* speaks: it has a protocol version in common with this node */
+    bool is_answered, speaks; /* is_answered: a node answered. speaks: the two have a protocol version in common */
     bool accepts;             /* its 'cluster.members' names this node */
     node_id node;
     char name[NAME_SIZE];
     uint64_t incarnation;
     uint32_t feature_level, slot_count;
-    struct cluster_identity identity; /* none: its data directory is empty */
+    struct cluster_identity identity; /* empty if the node's data directory is empty */
     const char *cluster_id, *text;    /* text: why there was no answer; borrowed for the call */
 };
 void node_found(struct node *node, uint64_t number, const struct node_found *found);
-/* Checks a node that connects against the member table. Call it before you pass on anything from that node.
- * has_identity: its data directory belongs to this cluster. If the table here lacks the node, it is older, and the node
- * brings the new one.
+/* Checks a connecting node against the member table. Call it before you pass on anything from that node.
+ * has_identity: the node's data directory belongs to this cluster. Such a node is accepted even if the table here
+ * does not list it: this table is then out of date, and the node will send the newer one.
  * Errors: ERR_REMOVED         it was removed permanently
  *         ERR_NEW_DIRECTORY   it has another data directory than before
  *         ERR_WRONG_FORMAT    its feature level is too low: its build is too old
  *         ERR_WRONG_IDENTITY  it is not a member */
 MUST_USE enum err node_admits(const struct node *node, node_id peer, uint64_t incarnation, uint32_t feature_level,
                               bool has_identity, struct why *why);
-/* A node with an empty data directory has the name of this member, and is refused with ERR_NEW_DIRECTORY. Sets why to
- * what happens next, or to what its replacement waits for. */
+/* Explains the refusal (ERR_NEW_DIRECTORY) of a node that has this member's name but an empty data directory. Sets
+ * why to what happens next, or to what the automatic replacement of the member is waiting for. */
 void node_explain_blank(const struct node *node, node_id member, struct why *why);
-/* A handshake failed: the other node refused this one (is_by_peer), or this one refused the other.
- * If this node was refused, it may have been removed (ERR_REMOVED), have another data directory than
- * before (ERR_NEW_DIRECTORY), or an older copy of it (ERR_OLD_DIRECTORY). */
+/* Reports a failed handshake: the other node refused this one (is_by_peer), or this one refused the other. If this
+ * node was refused, it may have been removed (ERR_REMOVED), have another data directory than before
+ * (ERR_NEW_DIRECTORY), or have an older copy of its directory (ERR_OLD_DIRECTORY). */
 void node_peer_refused(struct node *node, node_id peer, bool is_by_peer, enum err err, const char *text);
-/* A node with data has connected because its member table names this node. Call it before anything from that node is
- * passed on, also if the handshake is refused. Not for probes. */
+/* Reports that a node that is not blank has connected to this node, which it knows from its own member table. Call it
+ * before anything from that node is passed on, even if the handshake is refused. Do not call it for probes. */
 void node_called(struct node *node, node_id from, const char *name, const struct cluster_identity *identity);
-/* Whether the stored member table has more than one node. `otherwise` if the store has no readable table. */
+/* Returns whether the stored member table has more than one node, or `otherwise` if the store has no readable table. */
 bool node_has_peers(struct store *store, bool otherwise);
 /* As node_call_start, but from the loop and without the queue: for calls from other nodes. */
 MUST_USE enum err node_submit(struct node *node, struct node_call *call, struct why *why);
-/* The body of an INSTALL, DIGESTS or CLOCK frame from a node whose identity was verified. Borrowed for the
- * call. Errors: ERR_BAD_FORMAT  malformed: close the link */
+/* Delivers the body of an INSTALL, DIGESTS, CLOCK or NOTIFICATION frame from a node that has passed the handshake.
+ * Borrows the body for the call.
+ * Errors: ERR_BAD_FORMAT   the frame is malformed: close the link */
 MUST_USE enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struct bytes body, struct why *why);
-/* A call from another node. world.send_response gets the answer. Borrows request for the call. */
+/* Delivers a call from another node. The answer is sent with world.send_response. Borrows request for the call. */
 void node_receive_request(struct node *node, node_id from, const struct call_request *request);
 void node_receive_response(struct node *node, node_id from, const struct call_response *response);
 
-enum { NODE_DISK_STUCK_MS = 30000 }; /* a job takes longer: the process ends */
-/* Whether the loop may wait for the job: it has few bytes, and no part that reads or copies a lot. */
+enum { NODE_DISK_STUCK_MS = 30000 }; /* if a disk job takes longer, the process exits */
+/* Returns whether the job is short enough to run on the loop's thread: it has few bytes, and no part that reads or
+ * copies much data. */
 bool node_disk_is_short(const struct node_disk_job *job);
 
 /* ---- the disk thread ------------------------------------------------------------------------- */
@@ -111,17 +112,19 @@ bool node_disk_is_short(const struct node_disk_job *job);
  * the world calls node_disk_done(node, job) on the loop, in the same order. Thread: disk, or any
  * single one */
 bool node_disk_run(struct node_disk_job *job);
-/* True: that was the last part; the job belongs to the node again. */
+/* Processes the result of the next part of the job. Returns true after the last part; the job then belongs to the
+ * node again. */
 bool node_disk_done(struct node *node, struct node_disk_job *job);
-/* The simulated process dies before the job is done. Only node_free may follow. */
+/* Gives up a running job because the simulated process dies. Only node_free may follow. */
 void node_disk_abandon(struct node *node, struct node_disk_job *job);
-/* Returns the part that the next node_disk_run will run, for tests that make writes fail. */
-enum node_disk_part { NODE_DISK_INSTALL, NODE_DISK_APPLY, NODE_DISK_WRITE, NODE_DISK_CARE, NODE_DISK_PARTS };
+/* The parts of a disk job (engine/disk.c). node_disk_next returns the part that the next node_disk_run will run. */
+enum node_disk_part { NODE_DISK_INSTALL, NODE_DISK_APPLY, NODE_DISK_WRITE, NODE_DISK_UPKEEP, NODE_DISK_PARTS };
 enum node_disk_part node_disk_next(const struct node_disk_job *job);
 
 /* ---- the background threads ------------------------------------------------------------------ */
-/* Each lane runs one job at a time. So a flush does not wait for a check, which can take minutes. READ is the first of
- * many lanes with one queue: for the rows of entries, and for reads of other nodes. The lowest free one is used. */
+/* A background lane (unrelated to the lanes of a link) is a thread that runs one background job at a time. Separate
+ * lanes keep a flush from waiting for a check, which can take minutes. READ is the first of NODE_READ_LANES lanes that
+ * share one queue. They prefetch rows, and serve reads for other nodes. A job goes to the lowest free read lane. */
 enum { NODE_READ_LANES = 64 };
 enum node_background_lane {
     NODE_BACKGROUND_CATCHUP,
@@ -134,9 +137,10 @@ enum node_background_lane {
 enum node_background_lane node_background_lane(const struct node_background_job *job);
 /* Runs the job. Thread: background, or any single one */
 void node_background_run(struct node_background_job *job);
-/* The job has run and belongs to the node again, which may submit the next one from this call. */
+/* Reports that the job has run. The job belongs to the node again, and the node may submit the next job during this
+ * call. */
 void node_background_done(struct node *node, struct node_background_job *job);
-/* As node_disk_abandon. */
+/* As node_disk_abandon, for a background job. */
 void node_background_abandon(struct node *node, struct node_background_job *job);
 
 /* ---- stopping -------------------------------------------------------------------------------- */
@@ -148,13 +152,13 @@ bool node_is_drained(const struct node *node);
  * ERR_OUTCOME_UNKNOWN. */
 void node_end_calls(struct node *node);
 
-/* ---- for worlds ------------------------------------------------------------------------------ */
+/* ---- for implementations of struct node_world ------------------------------------------------ */
 /* The calling thread becomes the loop's thread, until node_release_loop. */
 void node_claim_loop(struct node *node);
 void node_release_loop(struct node *node);
 void *node_world_arg(const struct node *node);
-/* Returns the cluster that the data directory belongs to. None: the directory is empty, and the node
- * does not vote or serve yet. Valid until the next turn. */
+/* Returns the identity of the cluster that the data directory belongs to. The identity is empty while the node is
+ * blank; the node then does not vote or serve yet. Valid until the next turn. */
 const struct cluster_identity *node_identity(const struct node *node);
 const struct members *node_members(const struct node *node); /* the current member table; valid until the next turn */
 /* Returns the address of a node: the one in this node's 'cluster.members', else the one in the member

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Receives packets and frames of other nodes, and reports about their connections. */
+/* Entry points for the network: passes the packets and frames of other nodes, and events of their connections, to
+ * the parts of the node that handle them. Also has the table that maps each kind of call to its handler. */
 #include "node/engine/cluster_time.h"
 #include "node/engine/engine.h"
 #include "node/engine/space.h"
+#include "node/engine/subscriptions.h"
 #include "node/internal.h"
 #include "node/upkeep/upkeep.h"
 #include "wire/frame.h"
@@ -19,19 +21,21 @@ call_handler *const node_call_table[NODE_CALL_KINDS] = {
     [NODE_CALL_CHECK] = check_slot,
     [NODE_CALL_MEMBER] = member_change,
     [NODE_CALL_PLACEMENT] = member_placement,
-    [NODE_CALL_TELL] = member_announcement,
+    [NODE_CALL_ANNOUNCE] = member_announcement,
     [NODE_CALL_GONE] = replica_has_left,
     [NODE_CALL_JOB] = jobs_request,
 };
 
-/* A delta is added to the rows of this replica. A crash would remove the newest rows, but not the delta, so they must
- * be durable before it begins. The leader repeats its offer. */
+/* Returns whether the packet may be passed to the core. If the packet offers a delta while some applied rows are not
+ * durable yet, requests a flush and returns false; the leader repeats its offer. A delta builds on the rows of this
+ * replica, so a crash must not lose these rows and keep the delta. */
 static bool may_begin(struct group *group, const struct raft_packet *packet)
 {
     bool is_delta = packet->kind == RAFT_INSTALL && packet->install.kind == RAFT_DELTA;
     bool is_applying = !replica_is_halted(group) && group->applying != group->applied;
-    if (!is_delta || group->state == REPLICA_INSTALLING || !raft_is_fit(group->raft) || /* it refuses a delta */
-        (!is_applying && group->applied == group->durable_applied) || MUTANT(delta_without_base)) {
+    /* A replica that is installing or not fit (raft_is_fit) needs no flush: the core will refuse the delta anyway */
+    if (!is_delta || group->state == REPLICA_INSTALLING || !raft_is_fit(group->raft) ||
+        (!is_applying && group->applied == group->durable_applied)) {
         return true;
     }
     flush_want(group->node);
@@ -41,12 +45,16 @@ static bool may_begin(struct group *group, const struct raft_packet *packet)
 void node_receive(struct node *node, const struct raft_packet *packet)
 {
     ASSERT_THREAD(&node->loop);
-    if (packet->slot >= node->groups_count || node->is_failed)
+    if (packet->slot >= node->groups_count || node->is_failed || node_find_peer(node, packet->from) == NULL)
         return;
     peers_heard(node, packet->from);
     struct group *group = &node->groups[packet->slot];
     if (!members_accept(group, packet) || !may_begin(group, packet))
         return; /* as if the packet were lost */
+    /* Drop entries while too many payloads wait for a slow disk. Each leader limits only the entries in flight for
+     * its own slot, so this node must limit the sum. */
+    if (packet->entries_count > 0 && node->kept_bytes > node->options.buffer_bytes)
+        return;
     struct raft_packet cut;
     const struct raft_packet *taken = space_admit(group, packet, &cut);
     if (taken == NULL)
@@ -88,11 +96,13 @@ static enum err frame_install(struct node *node, node_id from, struct bytes body
 enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struct bytes body, struct why *why)
 {
     ASSERT_THREAD(&node->loop);
-    if (node->is_failed)
+    if (node->is_failed || node_find_peer(node, from) == NULL)
         return OK;
     node->now_ms = node_now_us(node) / 1000;
     if (kind == FRAME_INSTALL)
         return frame_install(node, from, body, why);
+    if (kind == FRAME_NOTIFICATION)
+        return subscriptions_receive(node, from, body, why);
     if (kind == FRAME_CLOCK) {
         struct frame_clock clock;
         enum err err = frame_decode_clock(body, &clock, why);

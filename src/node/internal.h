@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions that the files of this folder share. They call every other folder of the module; no
- * folder calls them. Thread: loop, unless a comment says otherwise. */
+/* Functions that the files directly in src/node share. These files call all subdirectories of the module, and no
+ * subdirectory calls them. Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_INTERNAL_H
 #define NODE_INTERNAL_H
 
@@ -18,26 +18,26 @@
 
 /* outage.c: slots without a majority */
 struct outage {
-    uint64_t since_ms; /* 0: there are none */
+    uint64_t since_ms; /* since when some slot has had no majority; 0: all have one */
     bool is_logged;
 };
 
-/* node->driver: the state of the files in this folder. */
+/* node->driver: the state of the files directly in src/node. */
 struct driver {
-    uint64_t ticked_ms, second_ms; /* turn.c: the last tick, the last housekeeping */
-    struct node_boot boot;         /* boot.c: for groups that are booted again; limits is owned */
+    uint64_t ticked_ms, second_ms; /* turn.c: time of the last tick, and of the last once-a-second work */
+    struct node_boot boot;         /* boot.c: kept for groups that are started again; boot.limits points to `limits` */
     struct raft_options limits;
     struct tune *tune;   /* owned: tune.c */
     struct views *views; /* owned: stats.c; under view_lock */
     struct outage outage;
 };
 
-/* ---- boot.c: groups from what the store has -------------------------------------------------- */
+/* ---- boot.c: loading the groups from the store ----------------------------------------------- */
 MUST_USE enum err boot_groups(struct node *node, const struct node_boot *boot, struct why *why);
 
 /* ---- turn.c ---------------------------------------------------------------------------------- */
-/* Takes the time. After a long pause most ticks are skipped, and the groups must know this before they take
- * reads. */
+/* Updates node->now_ms. After a long pause, skips most of the missed ticks and reports that to the Raft cores, which
+ * must know it before they accept reads. */
 void node_wake(struct node *node);
 
 /* ---- intake.c -------------------------------------------------------------------------------- */
@@ -47,14 +47,14 @@ extern call_handler *const node_call_table[NODE_CALL_KINDS];
 /* Carries out NODE_CALL_JOB on this node, or forwards it to the node that it is for. */
 void jobs_request(struct group *group, struct node_call *call);
 
-/* ---- ready.c: updates of the groups' cores --------------------------------------------------- */
-/* Takes the updates of all dirty groups and carries them out. */
+/* ---- ready.c: updates of the Raft cores ------------------------------------------------------ */
+/* Collects the output of each core in node->dirty (what to write, send and apply), and carries it out. */
 void ready_run(struct node *node);
-/* Sends packet now. An APPEND gets its entries here. */
+/* Sends the packet now. For an APPEND, first loads the entries that the packet names. */
 void ready_send(struct group *group, const struct raft_packet *packet);
-/* Followers learn of a commit with the next entries. Where none follow for NODE_COMMIT_REPORT_MS, a
- * packet of its own leaves: ready_report_commits sends those that are due, ready_commits_ms is when
- * the next one is. */
+/* Followers normally learn the commit index with the next entries. If none follow within NODE_COMMIT_REPORT_MS, the
+ * index is sent in its own packet. ready_report_commits sends the packets that are due; ready_commits_ms returns
+ * when the next one is due. */
 void ready_report_commits(struct node *node);
 uint64_t ready_commits_ms(const struct node *node);
 
@@ -64,13 +64,13 @@ void outage_second(struct node *node);
 /* ---- stats.c: copies of the state for other threads ------------------------------------------ */
 void stats_new(struct node *node);
 void stats_free(struct node *node);
-void stats_publish(struct node *node);                                 /* of the groups that have changed */
+void stats_publish(struct node *node); /* publishes the gauges and the groups that have changed */
 void stats_slot_call(struct group *group, struct node_call *call);     /* NODE_CALL_SLOT */
 void stats_replicas_call(struct group *group, struct node_call *call); /* NODE_CALL_REPLICAS */
 
 /* ---- tune.c: options that change while the node runs ----------------------------------------- */
 void tune_new(struct node *node);
 void tune_free(struct node *node);
-void tune_take(struct node *node); /* between two turns: puts the new values in force */
+void tune_take(struct node *node); /* applies the values of node_tune; call it at the beginning of a turn */
 
 #endif

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests about jobs. Any node answers for any job: a job's id names its node, and a NODE_CALL_JOB goes to
- * that node as a CALL_ADMIN request. It is never forwarded a second time, and does not depend on the leader of
- * a slot.
+/* Gets, lists and cancels jobs, on this node or on another one. A job's id names the node that runs it, so any node
+ * can send a NODE_CALL_JOB there as a CALL_ADMIN request. The request is forwarded at most once, and does not depend
+ * on the leader of any slot.
  *
- * Request: u8 kind (enum node_job_ask), block text (a job's id or a family).
- * Response: the job as jobs_encode writes it, or the id of the job that was started, or the node's part of
- * a certificate of erasure. */
+ * Request: u8 kind (enum node_job_ask), then a text with a length prefix (a job's id, or the name of a column family).
+ * Response: the job as jobs_encode writes it, or the id of the job that was started, or the node's part of a
+ * certificate of erasure. */
 #include <stdio.h>
 #include <string.h>
 
@@ -61,10 +61,10 @@ static enum err carry_out(struct node *node, uint8_t kind, struct bytes text, st
     return err;
 }
 
-/* Whether the rows for a certificate are in memory. Otherwise the call is started again when they are. */
+/* Returns whether the rows for a certificate are in memory. If not, they are prefetched and the call is restarted. */
 static bool can_attest(struct group *group, struct node_call *call, struct bytes job)
 {
-    return MUTANT(job_certificate_waits) || checked_has_rows(group, call, purge_read_for_job, purge_hash_job(job));
+    return checked_has_rows(group, call, purge_read_for_job, purge_hash_job(job));
 }
 
 static void answer(struct group *group, struct node_call *call)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Changes of the nodes of the cluster, and the placement of slots, as calls carry them. Part of
- * node.h. Thread: any. */
+/* Requests and results of the calls that change the nodes of the cluster, or report the placement of slots
+ * (NODE_CALL_MEMBER, NODE_CALL_PLACEMENT). Part of node.h. Thread: any. */
 #ifndef NODE_MEMBERSHIP_H
 #define NODE_MEMBERSHIP_H
 
@@ -17,15 +17,15 @@ enum {
 };
 
 enum node_member_what {
-    /* Adds the node with name, address and zone. id 0: the cluster chooses it. learner: it does not vote until it is
-     * promoted. replaces: this node is removed in the same step. If it has the same name, the new one takes its slots,
-     * zone and state */
+    /* Adds the node with name, address and zone. id 0: the cluster chooses the id. learner: the node does not vote
+     * until it is promoted. replaces: the id of a node to remove in the same change. If both nodes have the same
+     * name, the new node inherits the old one's slots, zone and state */
     NODE_MEMBER_ADD,
-    NODE_MEMBER_PROMOTE, /* gives a learner votes in the slots that it holds */
-    NODE_MEMBER_DRAIN,   /* moves its leaderships, and its replicas if possible, to other nodes */
-    NODE_MEMBER_UNDRAIN, /* allows it to hold leaders and replicas again */
-    NODE_MEMBER_REMOVE,  /* permanently, after its replicas have moved to other nodes */
-    NODE_MEMBER_PLAN,    /* places the slots again, for example after a change of zones */
+    NODE_MEMBER_PROMOTE, /* makes a learner a voter in the slots that it holds */
+    NODE_MEMBER_DRAIN,   /* moves a node's leaderships, and if possible its replicas, to other nodes */
+    NODE_MEMBER_UNDRAIN, /* allows a drained node to hold leaders and replicas again */
+    NODE_MEMBER_REMOVE,  /* removes a node permanently, after its replicas have moved to other nodes */
+    NODE_MEMBER_PLAN,    /* places the slots again, after a change of zones or with another replica_count */
     NODE_MEMBER_CANCEL,  /* cancels the operation with this revision, if it is running */
     /* After an upgrade: raises the feature level of the cluster, which then refuses older builds */
     NODE_MEMBER_FINALIZE,
@@ -35,16 +35,17 @@ enum node_member_what {
 struct node_member_change {
     enum node_member_what what;
     node_id id, replaces;
-    uint64_t revision;     /* CANCEL */
+    uint64_t revision;     /* CANCEL: the operation to cancel */
+    uint8_t replica_count; /* PLAN: the new number of replicas; 0: unchanged */
     bool learner, dry_run; /* dry_run: only check and plan */
     char name[NAME_SIZE];
     char address[NODE_ADDRESS_MAX_BYTES];
     char zone[NODE_ZONE_MAX_BYTES + 1];
 };
-/* One reference, for node_call.command */
+/* Encodes the change for node_call.command. The caller owns the returned reference. */
 struct blob *node_member_encode(const struct node_member_change *change);
 
-/* As in wire/members.h. */
+/* The same values as enum members_state in wire/members.h. */
 enum node_placed_state { NODE_PLACED_ACTIVE = 1, NODE_PLACED_DRAINING, NODE_PLACED_LEAVING };
 struct node_placed {
     node_id id;
@@ -52,7 +53,7 @@ struct node_placed {
     uint8_t state; /* enum node_placed_state */
     bool learner;
     char zone[NODE_ZONE_MAX_BYTES + 1];
-    uint32_t slots_before, slots_after; /* in which it votes, before and after the change */
+    uint32_t slots_before, slots_after; /* number of slots in which the node votes, before and after the change */
 };
 struct node_move {
     uint32_t slot;
@@ -72,14 +73,14 @@ struct node_operation {
     uint64_t revision;
     node_id node, replaced;
     uint64_t started_ms, ended_ms; /* Unix time; ended_ms 0: it is running */
-    uint32_t moves, moves_settled; /* slots to move; slots that have moved */
+    uint32_t moves, moves_settled; /* number of slots to move, and how many of them have moved */
 };
 
 struct node_placement {
-    uint64_t revision; /* of the member table; 0: it never changed */
+    uint64_t revision; /* revision of the member table; 0: the table has never changed */
     uint8_t replica_count;
-    uint32_t slots, settled; /* all slots; slots whose replicas are on the nodes that the table names */
-    uint32_t feature_level;  /* of the cluster */
+    uint32_t slots, settled; /* number of slots, and how many of them have their replicas where the member table says */
+    uint32_t feature_level;  /* the level that the cluster uses */
     struct node_operation operation;
     struct node_operation earlier[NODE_OPERATIONS_EARLIER_MAX]; /* the operations before it, oldest first */
     uint32_t earlier_count;
@@ -87,7 +88,7 @@ struct node_placement {
     struct node_placed nodes[NODE_MEMBERS_MAX];
     struct node_move moves[]; /* NODE_CALL_MEMBER: the slots that the change moves */
 };
-/* Returns the caller's, free(). NULL: malformed. */
+/* Decodes the answer of a MEMBER or PLACEMENT call. Returns NULL if it is malformed. The caller frees the result. */
 struct node_placement *node_placement_decode(struct bytes answer);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The metrics of a node. A row has the field of struct node_metrics, and the name and the help text at /metrics.
- * Part of node.h. */
+/* The metrics of a node. Each row of the tables below has a field of struct node_metrics, its name at /metrics, and
+ * its help text. Part of node.h. */
 #ifndef NODE_METRICS_H
 #define NODE_METRICS_H
 
@@ -21,10 +21,6 @@
     X(reads_total, "reads_total", "Reads started on this node.") \
     X(reads_forwarded_total, "reads_forwarded_total", "Reads that another node carried out for this one.") \
     X(reads_for_others_total, "reads_for_others_total", "Reads that this node carried out for other nodes.") \
-    X(entries_written_total, "entries_written_total", "Log entries written.") \
-    X(batches_total, "write_batches_total", "Synced write batches.") \
-    X(loop_batches_total, "write_batches_on_loop_total", \
-      "Write batches that the node's event loop synced itself, instead of the disk thread.") \
     X(apply_pauses_total, "apply_pauses_total", \
       "Times a slot stopped applying entries until their rows were read from the disk. Other slots continue.") \
     X(apply_stalls_total, "apply_stalls_total", \
@@ -32,7 +28,8 @@
     X(reads_ahead_total, "apply_reads_ahead_total", \
       "Messages and other commands whose rows were read from the disk by a read thread.") \
     X(packets_sent_total, "packets_sent_total", "Packets sent to other nodes.") \
-    X(packets_dropped_total, "packets_dropped_total", "Packets dropped because a send queue was full.") \
+    X(packets_dropped_total, "packets_dropped_total", \
+      "Packets not sent: a link was down, a queue was full, or log entries could not be read.") \
     X(elections_total, "elections_total", "Elections started by this node.") \
     X(leader_changes_total, "leader_changes_total", "Leader changes seen by this node.") \
     X(catchup_failed_total, "catchup_failed_total", "Catch-ups that this node started as leader and that failed.") \
@@ -46,7 +43,7 @@
     X(purges_total, "erasure_purges_total", \
       "Passes that removed the bytes of deleted messages from the files of this node.")
 
-/* The same, but /metrics shows them with a label (http/cluster/metrics.c). */
+/* Counters that STAT_ADD increases, and that /metrics shows as label values of one metric (http/cluster/metrics.c). */
 #define NODE_COUNTER_PARTS(X) \
     X(digests_equal_total) X(digests_different_total) X(digests_unknown_total) \
     X(checks_ok_total) X(checks_diverged_total) X(checks_unchecked_total)
@@ -78,7 +75,7 @@
     X(open_calls, "open_calls", "Calls in progress.") \
     X(tail_bytes, "raft_tail_bytes", "Size of the log entries kept in memory.") \
     X(peer_queued_bytes, "peer_queued_bytes", "Bytes waiting to be sent to other nodes.") \
-    X(unapplied_entries, "unapplied_entries", "Committed log entries that are not applied yet.") \
+    X(unapplied_entries, "unapplied_entries", "Log entries that are not applied yet, committed or not.") \
     X(slots_full, "slots_full", \
       "Slots led by this node that refuse appends because its disk is full, or no majority has space.") \
     X(unpurged_since_s, "erasure_oldest_pending_timestamp_seconds", \
@@ -91,7 +88,7 @@
       "Age of the oldest delete that a consumer has not confirmed, in the slots that this node leads.") \
     X(disk_soft_free_bytes, "disk_soft_free_bytes", "Free space below which appends are refused.")
 
-/* The same, copied from the fields of struct store_stats with these names. */
+/* Gauges that are copied from the fields of the same name in struct store_stats. */
 #define NODE_STORE_GAUGES(X) \
     X(memtable_bytes, "rocksdb_memtable_bytes", "Memory used by memtables.") \
     X(block_cache_bytes, "rocksdb_block_cache_bytes", "Memory used by the block cache, with indexes and filters.") \
@@ -117,7 +114,7 @@
     X(oldest_snapshot_s, "rocksdb_oldest_snapshot_timestamp_seconds", \
       "Creation time of the oldest open snapshot, in seconds since 1970.")
 
-/* Durations that stat_observe adds. */
+/* Histograms of durations, filled by stat_observe. */
 #define NODE_HISTOGRAMS(X) \
     X(fsync, "fsync_seconds", "Duration of synced writes.") \
     X(apply, "apply_seconds", "Time to apply a batch of log entries.") \

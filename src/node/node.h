@@ -27,23 +27,28 @@ enum { NODE_FEATURE_LEVEL = 1 };
 #define NODE_UNKNOWN UINT64_MAX
 
 struct node_member {
-    node_id id; /* in the options: while the data directory is empty; 0: it follows from the names */
+    node_id id; /* in node_options: the id to use while the data directory is empty; 0: derive it from the names */
     char name[NAME_SIZE];
     char address[NODE_ADDRESS_MAX_BYTES];      /* host:port of its peer listener */
     char http_address[NODE_ADDRESS_MAX_BYTES]; /* host:port; "": unknown */
 };
 
 struct node_options {
-    /* The NODE rows of config/options.h. Their strings are borrowed until node_stop. */
+    /* One field for each option that config/options.h marks as NODE. Their strings are borrowed until node_stop. */
     CONFIG_TABLE(CONFIG_FIELD, CONFIG_SKIP, CONFIG_SKIP)
     node_id id; /* set by the node: see node_self */
-    /* 'cluster.members': this node and the others; borrowed for the call. 0: a cluster of one */
+    /* 'cluster.members': this node and the others; borrowed for the call. members_count 0: a cluster of one node */
     const struct node_member *members;
     uint32_t members_count;
     char listen[NODE_ADDRESS_MAX_BYTES];       /* host:port for other nodes; "": none */
     char http_address[NODE_ADDRESS_MAX_BYTES]; /* host:port; reported to other nodes */
-    uint32_t catchup_chunk_rows;               /* 0: as many as fit (tests set it) */
-    /* How long this node keeps a replica after its slot has moved to other nodes; 10 s */
+    /* Memory limit for each buffer of log entries: entries that wait to be written, to be sent to a peer or to be
+     * applied, and the newest entries that are kept in memory. The commands of open calls may use four times as much;
+     * further commands get BUSY. */
+    uint64_t buffer_bytes;
+    uint32_t store_threads;      /* threads for flushes and compactions */
+    uint32_t catchup_chunk_rows; /* rows per catch-up chunk; 0: as many as fit. Only tests set it */
+    /* How long this node keeps a replica after its slot has moved to other nodes; 10 s by default */
     uint64_t leave_delay_ms;
     uint32_t feature_level; /* NODE_FEATURE_LEVEL; tests use others */
     /* For tests: all members begin the same cluster at once, without connecting first */
@@ -62,8 +67,9 @@ void node_stop(struct node *node, uint32_t timeout_ms);
 /* Reads the TLS files again, for new connections. After an error, the old ones stay in use. Thread: main
  * Errors: ERR_BAD_CONFIG, ERR_NOT_FOUND, ERR_IO  why names the file */
 MUST_USE enum err node_reload(struct node *node, struct why *why);
-/* Changes the RELOAD options to the values in `options`, from the next turn of the loop on.
- * Errors: ERR_BAD_CONFIG  a limit of the queue is 0; nothing was changed */
+/* Changes the options that config/options.h marks as RELOAD to the values in `options`, from the next turn of the loop
+ * on.
+ * Errors: ERR_BAD_CONFIG  a limit of the queue of calls is 0; nothing was changed */
 MUST_USE enum err node_tune(struct node *node, const struct node_options *options, struct why *why);
 /* Sets a function that is called, on any thread, when a node cannot continue, for example after a
  * failed write. The process must then end with a non-zero code. Call it before node_start. */
@@ -77,11 +83,13 @@ enum node_checked { NODE_UNCHECKED, NODE_CHECKED_OK, NODE_DIVERGED };
 struct node_replica {
     node_id node;
     bool leader, learner;
-    /* It has not replied since this leader was elected: match_index, applied_index and lag are unknown, and 0 */
+    /* The replica has not replied since this leader was elected: match_index, applied_index and lag are unknown, and
+     * 0 */
     bool unheard;
-    bool is_needed;  /* leader: without it, no majority of the voters is known to be up and current */
+    /* Set by the leader: without this replica, no majority of the voters is known to be up and current */
+    bool is_needed;
     uint8_t state;   /* enum node_progress */
-    uint8_t checked; /* enum node_checked; the leader is OK if another member has the same digest */
+    uint8_t checked; /* enum node_checked; the leader is OK if a majority has its digest */
     raft_index checked_index;
     raft_index match_index, applied_index; /* as last reported */
     uint64_t lag;                          /* entries that the leader has and this replica has not */
@@ -117,7 +125,7 @@ struct node_slot {
     raft_term term;
     raft_index commit_index, applied_index, durable_applied_index, first_index, last_index;
     uint64_t log_count, log_bytes;
-    bool has_counts;           /* the fields up to digest are known: the store could be read */
+    bool has_counts;           /* the store could be read, so the next fields up to digest are valid */
     uint64_t delete_log_floor; /* records of deletes up to this log index were removed */
     uint64_t delete_log_count, channels;
     struct hash128 digest; /* at digest_index */
@@ -127,28 +135,28 @@ struct node_slot {
     /* amnesia: this replica lost acknowledged log entries, and does not vote until it has them again.
      * quarantined: its rows are damaged or wrong, and it does not serve until a full copy replaces them */
     bool amnesia, installing, quarantined;
-    bool leaving;  /* this replica will be removed, because the slot no longer has it */
+    bool leaving;  /* this replica will be removed, because the slot has moved to other nodes */
     bool diverged; /* a majority has another digest than this replica */
     /* Leader: the replicas differ and no state has a majority; appends are refused */
     bool undecided;
-    bool replaying;  /* it is applying the entries that its log had at this start */
+    bool replaying;  /* the replica is still applying the log that it had at startup */
     bool read_only;  /* writes are refused because of damaged data */
-    bool uncopyable; /* this is the only copy, and damaged rows prevent further ones */
-    bool degraded;   /* as in struct node_cluster */
-    /* The leader is 0 only because leadership is being handed over. The slot counts as having a leader */
+    bool uncopyable; /* this is the only copy, and damaged rows prevent copying it to other nodes */
+    bool degraded;   /* the slot has no leader, or a replica is missing, down or behind */
+    /* `leader` is 0 only because leadership is being transferred. The slot counts as having a leader */
     bool in_handover;
-    /* Nodes that should have a replica, by the member table. Until they have one, voters_count is lower. */
+    /* Number of nodes that should have a replica, by the member table. Until all have one, voters_count is lower. */
     uint32_t wanted_count;
-    uint8_t install_kind;                 /* installing: enum raft_install_kind */
     uint64_t install_bytes, install_rows; /* installing: received so far */
-    /* The nodes with a replica, by its configuration; without a replica here, by the member table */
+    /* The nodes with a replica: from the Raft configuration or, if this node has no replica, from the member table */
     uint32_t voters_count, learners_count;
     node_id voters[RAFT_MEMBERS_MAX], learners[RAFT_MEMBERS_MAX];
-    uint32_t replicas_count; /* if this node does not lead the slot: only its own */
+    uint32_t replicas_count; /* a node that does not lead the slot lists only its own replica */
     struct node_replica replicas[RAFT_MEMBERS_MAX * 2];
 };
 
-/* `replica_state` in the API: the slug of the state, unless a fact beside it says more. Returns a static string. */
+/* Returns `replica_state` for the API, a static string: the name of slot->state, unless the replica is leaving, absent
+ * or in amnesia. */
 static inline const char *node_slot_state_slug(const struct node_slot *slot)
 {
     if (slot->leaving)
@@ -173,14 +181,14 @@ enum node_call_kind {
     NODE_CALL_SLOT,     /* the slot as its leader sees it: admin->slot */
     /* Every member computes its digest from stored rows; used by node_start_check */
     NODE_CALL_CHECK,
-    /* For the whole cluster: slot must be 0, because the leader of slot 0 carries them out. Decode
-     * the answer with node_placement_decode. */
+    /* The next two calls concern the whole cluster. slot must be 0, because the leader of slot 0 carries them out.
+     * Decode their answer with node_placement_decode. */
     NODE_CALL_MEMBER,    /* changes the nodes of the cluster; command is from node_member_encode */
     NODE_CALL_PLACEMENT, /* returns which nodes hold each slot now, and which ones should */
-    NODE_CALL_TELL,      /* used between nodes */
-    /* For a node, about one of its jobs (operations.h). slot is 0 */
+    NODE_CALL_ANNOUNCE,  /* between nodes: announces the member table and the leaders */
+    /* Asks a node about one of its jobs (operations.h). slot must be 0 */
     NODE_CALL_JOB,
-    NODE_CALL_GONE, /* used between nodes: may a node remove its replica? */
+    NODE_CALL_GONE, /* between nodes: asks the leader whether a node may remove its replica */
     NODE_CALL_KINDS
 };
 
@@ -192,6 +200,11 @@ struct node_attested {
     uint8_t public_key[32], signature[64];
 };
 
+/* Values of skipped_reason for a node that does not hold the slot. NODE_FORMER_REPLICA: its files may still have rows
+ * of the slot. NODE_NO_REPLICA: they have none. */
+#define NODE_FORMER_REPLICA "former_replica"
+#define NODE_NO_REPLICA "no_replica"
+
 /* Result for one member. */
 struct node_admin_item {
     node_id node;
@@ -199,22 +212,23 @@ struct node_admin_item {
     raft_index applied;                   /* REPLICAS: as last reported; CHECK: index of the digest */
     /* REPLICAS: the member has purged all deletes up to this log index; 0: unknown */
     raft_index purged;
-    uint64_t purged_ms;            /* when it purged that of delete_index, if it has */
-    struct node_attested attested; /* REPLICAS with attests */
-    bool unheard;                  /* it never replied to this leader: applied is unknown, and 0 */
-    bool is_silent;                /* REPLICAS: it has not answered now, so purged is unknown */
+    uint64_t purged_ms;            /* when the member purged the delete at delete_index, if it has */
+    struct node_attested attested; /* REPLICAS, if `attests` was set */
+    bool unheard;                  /* the member has never replied to this leader: applied is unknown, and 0 */
+    bool is_silent;                /* REPLICAS: the member did not answer this call, so purged is unknown */
     uint8_t checked;               /* CHECK: enum node_checked */
-    struct hash128 digest;         /* CHECK: of the rows; if they are damaged, the stored digest */
-    /* Why the member has not done everything; "": it has. COMPACT: node_down, no_answer, transfer,
-     * not_durably_applied, installing, nothing_to_do. REPLICAS: node_down, no_answer, installing, or
-     * what a running purge waits for. CHECK: the reason why the member is not ok */
+    struct hash128 digest;         /* CHECK: computed from the rows; if they are damaged, the stored digest */
+    /* Why the member did not complete its part; "": it did. COMPACT: node_down, no_answer, transfer,
+     * not_durably_applied, installing, nothing_to_do. REPLICAS: node_down, no_answer, installing, or what a running
+     * purge waits for. CHECK: why the member is not ok */
     char skipped_reason[64];
 };
 
 struct node_admin {
-    struct node_admin_item items[RAFT_MEMBERS_MAX * 2]; /* COMPACT, REPLICAS, CHECK */
+    /* COMPACT, REPLICAS, CHECK. One more item than a slot can have members, so that at least one former replica fits */
+    struct node_admin_item items[RAFT_MEMBERS_MAX * 2 + 1];
     uint32_t items_count;
-    raft_index floor_before, floor_after; /* COLLECT */
+    raft_index floor_before, floor_after; /* COLLECT: the log index up to which the delete log is removed */
     uint64_t removed;                     /* COLLECT: records removed on the leader */
     /* COLLECT: members that have not applied all old records */
     node_id held_by[RAFT_MEMBERS_MAX * 2];
@@ -223,31 +237,37 @@ struct node_admin {
     struct node_slot slot; /* SLOT */
 };
 
-enum node_consistency { NODE_LINEARIZABLE, NODE_LEADER, NODE_LOCAL };
+/* How up to date the rows of a READ call must be. calls/read.c has the details. */
+enum node_consistency {
+    NODE_LINEARIZABLE, /* sees every write and delete that was acknowledged before the call */
+    NODE_LEADER,       /* a leader asks no majority, so it is stale if just replaced; on a follower: linearizable */
+    NODE_LOCAL         /* does not ask the leader, so it may return deleted messages; max_staleness_ms limits the lag */
+};
 
-/* What the node notes about an open call. Callers leave it 0. */
+/* The node's own state for an open call. Callers leave it 0. */
 struct node_call_private {
     struct list link; /* in the list of its stage */
     struct heap_node deadline;
     uint8_t stage; /* enum waiter_stage */
     uint8_t hops;  /* how often it was forwarded */
     node_id forwarded_to;
-    uint64_t id;          /* by which the reply that it waits for names it */
-    uint64_t index, term; /* of the log entry that it waits for */
+    uint64_t id; /* matches a reply to this call: the id of a forwarded request, or of a request for a read index */
+    uint64_t index, term; /* of the log entry that the call waits for */
     uint64_t started_us;
-    uint64_t wait_until_ms; /* for a leader; 0: it has not waited yet */
-    struct look *look;      /* owned; its rows are being read */
-    uint8_t fetches;        /* how often a read thread has read them (checked_has_rows) */
-    bool is_checked;        /* they were read */
-    bool is_admitted;       /* counts for submit_max_commands */
-    bool is_remote;         /* from another node */
-    bool is_part;           /* of a call for all members: it concerns only the replica here */
-    bool is_probed;         /* MEMBER: the new node was checked */
-    node_id avoided;        /* READ: the node that could not read last; 0: none */
-    uint64_t asked_ms;      /* READ: when it was sent to another node; CHECK: to this replica */
+    uint64_t wait_until_ms;    /* end of the wait for a leader; 0: the call has not waited yet */
+    struct prefetch *prefetch; /* owned; the running prefetch of the call's rows */
+    uint8_t fetches;           /* prefetches so far (checked_has_rows) */
+    bool is_checked;           /* a prefetch of its rows has ended */
+    bool is_admitted;          /* counts towards submit_max_commands */
+    bool is_remote;            /* from another node */
+    bool is_part;              /* one member's part of a call to all members: concerns only the local replica */
+    bool is_probed;            /* MEMBER: the new node was checked */
+    node_id avoided;           /* READ: the last node that failed to answer; 0: none */
+    uint64_t asked_ms;         /* READ: when it was sent to another node; CHECK: when it reached this replica */
 };
 
-/* The caller sets the fields before `err`. All others must be 0. Of each union, use only the member of the kind. */
+/* A request to the node. The caller sets the fields before `err`; all others must be 0. In each union, use only the
+ * member that belongs to the call's kind. */
 struct node_call {
     enum node_call_kind kind;
     uint32_t slot;
@@ -256,15 +276,15 @@ struct node_call {
     uint64_t deadline_ms; /* clock_mono_ms: the call ends at this time or earlier */
     /* for logs (base/origin.h); borrowed until on_done; NULL: none */
     const char *request_id, *trace_id;
-    void (*on_done)(struct node_call *call, void *arg); /* once, on the loop: must not block */
+    void (*on_done)(struct node_call *call, void *arg); /* called once, on the loop; must not block */
     void *arg;
     union {
         struct {
             enum node_consistency consistency;
             uint64_t min_index;        /* wait until this index is applied */
-            uint64_t max_staleness_ms; /* local: if older, ERR_TOO_STALE; 0: no limit */
-            /* At most MSG_QUERIES_MAX; borrowed until on_done. If this node's replica may not be read, another
-             * member answers them. Without queries, the call then ends with ERR_UNREADY. */
+            uint64_t max_staleness_ms; /* NODE_LOCAL: ERR_TOO_STALE if the replica may lag by more; 0: no limit */
+            /* At most MSG_QUERIES_MAX; borrowed until on_done. If this node's replica is not readable, another
+             * member answers these queries; a call without queries then ends with ERR_UNREADY. */
             const struct msg_query *queries;
             uint32_t queries_count;
             /* Set before on_done: the data includes everything that was acknowledged more than staleness_ms
@@ -282,27 +302,27 @@ struct node_call {
             bool force_floor; /* also remove records that some members have not applied */
         } collect;
         struct {
-            raft_index delete_index; /* the members say when they purged this delete, */
-            bool attests;            /* and sign it */
+            raft_index delete_index; /* the members report when they purged the delete at this log index */
+            bool attests;            /* the members also sign that report */
         } replicas;
         struct {
-            uint64_t index, term; /* of the entry at which digests are computed; set by the leader */
+            uint64_t index, term; /* the log entry at which digests are computed; set by the leader */
         } check;
         struct {
-            node_id node; /* that has the replica or the job; JOB: 0 is this one */
+            node_id node; /* the node that has the replica or the job; JOB: 0 means this node */
         } full_sync, job, gone;
     };
 
     /* set before on_done */
-    enum err err; /* of kind REFUSED: certainly not applied. ERR_OUTCOME_UNKNOWN: it may be */
+    enum err err; /* an error of kind REFUSED: certainly not applied. ERR_OUTCOME_UNKNOWN: possibly applied */
     struct why why;
-    /* The node that carried the call out (READ: whose store is read), and the applied index of the
-     * slot there, which includes the effect of the call. After an error: this node */
+    /* served_by: the node that carried the call out; for a READ, the node whose store is read; after an error, this
+     * node. applied_index: the slot's applied index on that node, which includes the effect of the call */
     node_id served_by;
     uint64_t applied_index;
     node_id leader;                /* as last known; 0: none */
     uint32_t retry_after_ms;       /* if refused: when to try again; 0: default */
-    union {                        /* the caller's; NULL after an error */
+    union {                        /* owned by the caller; NULL after an error */
         struct msg_result *result; /* COMMAND; msg_result_free */
         struct node_admin *admin;  /* COMPACT, COLLECT, REPLICAS, SLOT, CHECK; free */
         /* MEMBER, PLACEMENT, TELL, JOB, GONE, and a READ that another node carried out; blob_unref */
@@ -320,20 +340,21 @@ void node_call_free_result(struct node_call *call);
 MUST_USE enum err node_call_start(struct node *node, struct node_call *call, struct why *why);
 
 /* ---- reads ----------------------------------------------------------------------------------- */
-/* The present history of the cluster (msg/changes.h). 0: the node is in no cluster yet, and no read has succeeded. */
+/* Returns the id of the cluster's current history (msg/changes.h), which changes with each restore. Returns 0 while
+ * the node is in no cluster; no read succeeds until then. */
 uint64_t node_history(const struct node *node);
 /* Answers a query from this node's own store, which may be out of date. Returns ret->err. Errors: those of the
  * query; ERR_UNREADY  the replica here is being replaced, or there is none */
 MUST_USE enum err node_ask(struct node *node, const struct msg_query *query, struct arena *arena,
                            struct msg_answer *ret, struct why *why);
-/* The same for a thread that others depend on. Errors: also ERR_WOULD_WAIT  the answer is not in memory; node_ask on
- * another thread reads it */
+/* As node_ask, but never blocks on the disk.
+ * Errors: also ERR_WOULD_WAIT   the rows are not in memory: call node_ask on a thread that may block */
 MUST_USE enum err node_try_ask(struct node *node, const struct msg_query *query, struct arena *arena,
                                struct msg_answer *ret, struct why *why);
-/* A thread of the caller that may wait for tables calls this before each piece of work, with its own number. The node
- * then treats a read of the store that hangs on it like one of its own read threads (NODE_ALARM_SLOW_DISK). */
-enum { NODE_READERS_MAX = 64 };
-void node_watch_reader(struct node *node, uint32_t number);
+/* Registers the calling thread for the detection of a slow disk (NODE_ALARM_SLOW_DISK). A thread that may block on
+ * reads of the store calls this before each piece of work, with its own number below NODE_READ_THREADS_MAX. */
+enum { NODE_READ_THREADS_MAX = 64 };
+void node_watch_read_thread(struct node *node, uint32_t number);
 /* Answers call->read.queries[at] after a READ call has ended with OK: reads this node's store, or decodes
  * call->answer if another node did the read. The result may borrow from call->answer. Returns
  * ret->err. Errors: those of the query; ERR_UNREADY  the replica here is being replaced: repeat the
@@ -343,12 +364,12 @@ MUST_USE enum err node_answer(struct node *node, const struct node_call *call, u
 
 struct msg_snapshot;
 struct snapshot_head;
-/* Opens the rows of head->slot in this node's store for a backup, or with head->is_journal for a journal. Call it after a
- * linearizable READ. Sets all other members of head except known_ms. The caller closes *ret (msg/snapshot.h).
+/* Opens the rows of head->slot in this node's store for a backup, or with head->is_journal for a journal. Call it after
+ * a linearizable READ. Sets all other members of head except known_ms. The caller closes *ret (msg/snapshot.h).
  * Errors: as node_ask */
 MUST_USE enum err node_open_snapshot(struct node *node, struct snapshot_head *head, struct msg_snapshot **ret,
                                      struct why *why);
-/* As msg_snapshot_next. The node learns of damage and of a failed disk. */
+/* As msg_snapshot_next, but also reports damaged rows and disk failures to the node. */
 MUST_USE enum err node_read_snapshot(struct node *node, uint32_t slot, struct msg_snapshot *snapshot,
                                      struct bytes *ret_rows, bool *ret_is_last, struct why *why);
 
@@ -356,18 +377,27 @@ MUST_USE enum err node_read_snapshot(struct node *node, uint32_t slot, struct ms
 /* The applied index of the slot, as reads of this node's store see it. 0: there is no such slot.
  * Takes no lock. */
 uint64_t node_applied_index(struct node *node, uint32_t slot);
-/* The slot has applied the entries in (after, through]. */
-struct node_news {
+/* A change notification: the slot has applied the entries in (after, through]. */
+struct node_notification {
     uint32_t slot;
     uint64_t after, through;
+    bool is_remote; /* another node has applied them: see node_subscribe */
 };
-typedef void node_listener(void *arg, const struct node_news *news, uint32_t count);
-/* Sets a function that the loop calls before it waits, if calls have ended or entries were applied. So the caller can
- * wake its threads once for many calls. The function must not block. NULL removes it. When node_on_news returns, the
- * previous function is no longer running. */
-void node_on_news(struct node *node, node_listener *on_news, void *arg);
-/* As msg_visit_changed. */
-bool node_visit_changed(struct node *node, struct node_news news, msg_on_changed *on_changed, void *arg);
+typedef void node_listener(void *arg, const struct node_notification *notifications, uint32_t count);
+/* Sets a function that the loop calls before it waits, if calls have ended or entries were applied. The listener can
+ * thus wake its own threads once for many calls. The function must not block. NULL removes it. When node_set_listener
+ * returns, the previous function is no longer running. */
+void node_set_listener(struct node *node, node_listener *on_notification, void *arg);
+/* Calls on_changed for each channel that the entries of `notification` have changed. Returns false if the node no
+ * longer remembers which channels these were; any channel may then have changed. */
+bool node_visit_changed(struct node *node, struct node_notification notification, msg_on_changed *on_changed,
+                        void *arg);
+/* Declares that a reader waits for changes of the slot until until_ms (clock_mono_ms). If this node cannot read the
+ * slot, it subscribes to notifications from another node for that time. slot must exist. */
+void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms);
+/* Returns whether, by the notifications so far, the channel may have changed after the log index. Reads only memory.
+ * channel: a channel_hash; 0: any entry counts. slot must exist. */
+bool node_has_changed(struct node *node, uint32_t slot, uint64_t channel, uint64_t index);
 
 /* ---- the state of the node and the cluster: a copy, at most one tick old --------------------- */
 struct node_peer {
@@ -378,18 +408,20 @@ struct node_peer {
     char zone[NODE_ZONE_MAX_BYTES + 1];
     char refusal[256]; /* why connections between it and this node are refused; "": they are not */
     bool up, self, draining, leaving, learner;
-    uint64_t incarnation;     /* random number of its data directory; 0: unknown */
+    uint64_t incarnation;     /* random number that identifies its data directory; 0: unknown */
     uint32_t feature_level;   /* 0: unknown */
     uint64_t last_contact_ms; /* time since its last packet; NODE_UNKNOWN: none since this node started */
-    uint32_t slots, leaders;  /* slots that it should hold; slots that it leads */
+    uint32_t slots, leaders;  /* number of slots that it should hold, and number that it leads */
 };
 
 enum { NODE_IDENTITY_SIZE = 17, NODE_REMOVED_MAX = 1024 };
 
 /* The replicas of this node are up to date if it is not joining, and no slot is behind. */
 struct node_readiness {
-    bool is_joining;                     /* it is no member yet, or the job that adds it has not ended */
-    uint32_t slots_behind, first_behind; /* whose replica here is missing, incomplete or old; the first of them */
+    bool is_joining; /* the node is not a member yet, or the job that adds it has not ended */
+    /* Number of slots whose replica here is missing, incomplete or out of date, and the first such slot */
+    uint32_t slots_behind, first_behind;
+    uint32_t slots_unled; /* slots for which this node knows no leader, although another node may */
 };
 
 struct node_cluster {
@@ -398,18 +430,19 @@ struct node_cluster {
     node_id self;
     uint64_t incarnation, boot;
     uint32_t slots_total;
-    uint32_t slots_with_leader; /* including those in a handover */
-    uint32_t slots_replaying;   /* as in struct node_slot */
+    uint32_t slots_with_leader; /* including those whose leadership is being transferred */
+    uint32_t slots_replaying;   /* slots whose replica here is still applying the log that it had at startup */
     uint32_t slots_degraded;    /* without a leader, or a replica is missing, down or behind */
-    uint32_t slots_read_only;   /* led here, and writes are refused because of damaged data */
-    uint32_t first_read_only;   /* one of them */
-    /* Led here, and damaged rows of their only copy prevent further ones; and the first of them */
+    uint32_t slots_read_only;   /* slots led by this node that refuse writes because of damaged data */
+    uint32_t first_read_only;   /* the first such slot */
+    /* Slots led by this node whose only copy is too damaged to be copied to other nodes, and the first such slot */
     uint32_t slots_uncopyable, first_uncopyable;
-    uint32_t slots_full; /* led here, and appends are refused for lack of disk space */
-    bool is_stalled;     /* the loop, or a write to the disk, has not moved for several seconds */
+    uint32_t slots_full; /* slots led by this node that refuse appends for lack of disk space */
+    bool is_stalled;     /* the loop or a disk job has made no progress for several seconds */
     char down[128];      /* ids of the nodes that are down, like "2, 3"; or "none" */
     struct node_readiness readiness;
-    /* serving: every slot has a leader, and this node has applied its log, takes part and is not draining */
+    /* serving: every slot has a leader, and this node has applied its log, is accepted by the cluster, and is
+     * neither stalled nor draining */
     bool serving, draining;
     /* Why the cluster does not accept this node, which then refuses all requests: ERR_REMOVED,
      * ERR_NEW_DIRECTORY or ERR_OLD_DIRECTORY. ERR_STARTING: not known yet. OK: it accepts the node */
@@ -417,10 +450,10 @@ struct node_cluster {
     /* Why this node is not ready: it belongs to no cluster yet, or other nodes of 'cluster.members' belong to another
      * one. "": neither */
     char notice[NODE_NOTICE_MAX_BYTES];
-    uint64_t revision;      /* of the member table; 0: it never changed */
-    uint32_t feature_level; /* that the cluster uses */
-    uint32_t replica_count; /* of each slot, if there are enough nodes */
-    uint64_t kept_from_ms;  /* earlier records of deletes and jobs have expired, and may be gone */
+    uint64_t revision;      /* revision of the member table; 0: the table has never changed */
+    uint32_t feature_level; /* the level that the cluster uses */
+    uint32_t replica_count; /* replicas of each slot, if there are enough nodes */
+    uint64_t kept_from_ms;  /* records of deletes and jobs from before this time have expired, and may be gone */
     uint32_t peers_count;
     struct node_peer peers[NODE_MEMBERS_MAX];
     uint32_t removed_count;
@@ -429,24 +462,26 @@ struct node_cluster {
 
 void node_get_cluster(struct node *node, struct node_cluster *ret);
 uint32_t node_slot_count(const struct node *node);
-/* The id of the data directory. It can change once, when an empty data directory joins a cluster. */
+/* Returns this node's id. The id can change once, when a node with an empty data directory joins a cluster. */
 node_id node_self(const struct node *node);
 uint64_t node_lag_threshold(const struct node *node); /* the option replica_lag_threshold */
-/* The key that signs what this node states. Thread: any */
+/* Returns the key with which this node signs certificates of erasure. Thread: any */
 const struct certificate_key *node_key(const struct node *node);
 
-/* Returns the cluster time in milliseconds since 1970. It is computed from the clocks of all members, so one wrong clock
- * does not change it (engine/cluster_time.c). node, msg and http use only this time, not the wall clock. Thread: any */
+/* Returns the cluster time in milliseconds since 1970. It is computed from the clocks of all members, so one wrong
+ * clock does not change it (engine/cluster_time.c). node, msg and http use only this time, not the wall clock.
+ * Thread: any */
 uint64_t node_time_ms(const struct node *node);
-/* Returns the time of age_ms ago, for everything that expires. 0: nothing may expire now, because no majority confirms the
- * time or because it has jumped. Thread: any */
+/* Returns the cluster time minus age_ms, as the cutoff for everything that expires. Returns 0 if nothing may expire
+ * now, because no majority confirms the time or because the time has jumped. Thread: any */
 uint64_t node_ago_ms(const struct node *node, uint64_t age_ms);
-uint32_t node_feature_level(const struct node *node); /* of this build */
-/* False: there is no such slot. digest and digest_index belong together. It can wait for a table. */
+uint32_t node_feature_level(const struct node *node); /* the level of this build */
+/* Copies the status of a slot. Returns false if there is no such slot. May block on a disk read. */
 bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);
-/* The same for threads that must not wait: has_counts is false if the counts are not in memory. */
+/* As node_get_slot, but never blocks: has_counts is false if the counts are not in memory. */
 bool node_try_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);
-/* Whether this node holds the slot, and knows neither a leader nor a handover. It does not read the store. */
+/* Whether this node has a replica of the slot but knows no leader, and no leadership transfer is under way. Does not
+ * read the store. */
 bool node_lacks_leader(struct node *node, uint32_t slot);
 /* Whether a COMMAND would be refused with ERR_QUEUE_FULL now. If so, counts it as refused. */
 bool node_refuses_command(struct node *node);

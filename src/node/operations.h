@@ -6,8 +6,7 @@
 #include "node/node.h"
 
 /* ---- jobs: work that takes longer than a request --------------------------------------------- */
-/* Each node keeps its own jobs in memory, the last NODE_JOBS_MAX. Only one job of a kind can be
- * queued or running. */
+/* Each node keeps its last NODE_JOBS_MAX jobs in memory. Only one job of each kind can be queued or running. */
 #define NODE_JOB_KIND_TABLE(X)  /* symbol, slug */                                                                     \
     X(CHECK, "check")           /* compares the rows of all replicas: node_start_check */                              \
     X(COMPACTION, "compaction") /* rewrites the files of the store: node_start_compaction */
@@ -23,7 +22,7 @@
 enum node_job_kind { NODE_JOB_KIND_TABLE(X) NODE_JOB_KINDS };
 enum node_job_state { NODE_JOB_STATE_TABLE(X) NODE_JOB_STATES };
 #undef X
-const char *node_job_kind_slug(enum node_job_kind kind); /* static string, as below */
+const char *node_job_kind_slug(enum node_job_kind kind); /* both return a static string */
 const char *node_job_state_slug(enum node_job_state state);
 
 enum {
@@ -40,7 +39,7 @@ struct node_job_item {
     node_id node;       /* 0: the whole slot */
     const char *result; /* static string: "ok", "diverged", "unchecked" ... */
     char reason[96];    /* may be "" */
-    /* COMPACTION: family, a static string; slot and node are 0 */
+    /* COMPACTION: the column family, a static string; slot and node are 0 */
     const char *family;
     uint64_t before_bytes, after_bytes;
 };
@@ -49,12 +48,12 @@ struct node_job {
     char id[NODE_JOB_ID_BYTES];
     uint8_t kind, state;
     int64_t slot;                              /* -1: all */
-    uint32_t progress;                         /* of NODE_JOB_PROGRESS_MAX */
+    uint32_t progress;                         /* 0 to NODE_JOB_PROGRESS_MAX */
     uint64_t created_ms, started_ms, ended_ms; /* wall clock; 0: not yet */
     uint64_t eta_ms;                           /* running: estimated time until it ends; 0: unknown */
     char text[192];                            /* FAILED: why */
     struct node_job_item *items;
-    uint32_t items_count, items_left_out; /* left_out: above NODE_JOB_ITEMS_MAX */
+    uint32_t items_count, items_left_out; /* items_left_out: items dropped because of NODE_JOB_ITEMS_MAX */
 };
 
 /* Starts a consistency check of one slot, or of all (-1): every replica computes its digest from
@@ -64,20 +63,21 @@ struct node_job {
  *         ERR_CONFLICT   a check is queued or running
  *         ERR_BUSY (too many jobs), ERR_DRAINING */
 MUST_USE enum err node_start_check(struct node *node, int64_t slot, char *ret_id, struct why *why);
-/* Starts to rewrite the files of this node's store, of one family or of all (NULL), so that
- * deleted data no longer takes space. The job's items have "ok" for each family, with its size before
- * and after. A cancelled job ends after the current family.
+/* Starts to rewrite the files of one column family of this node's store, or of all (NULL), so that deleted data no
+ * longer takes space. The job's items have "ok" for each family, with its size before and after. A cancelled job
+ * ends after the current family.
  * Errors: ERR_BAD_PARAMETER  there is no such family
  *         ERR_CONFLICT       a compaction is queued or running
  *         ERR_BUSY (too many jobs), ERR_DRAINING */
 MUST_USE enum err node_start_compaction(struct node *node, const char *family, char *ret_id, struct why *why);
-/* Copies the job; its items are in arena. ERR_NOT_FOUND: why names the node that has it, or the jobs
- * of this node. */
+/* Copies a job to *ret; its items are allocated in arena.
+ * Errors: ERR_NOT_FOUND   why names the node that has the job, or describes the jobs of this node */
 MUST_USE enum err node_get_job(struct node *node, struct bytes id, struct arena *arena, struct node_job *ret,
                                struct why *why);
-/* Newest first, without items (but with items_count). Returns the number of jobs. */
+/* Lists this node's jobs, newest first, without items (but with items_count). Returns the number of jobs. */
 uint32_t node_list_jobs(struct node *node, struct arena *arena, struct node_job **ret);
-/* The state of the job becomes CANCELLED at once. Parts that are running may end later; their results are not reported.
+/* Cancels a job: its state becomes CANCELLED at once. Parts that are running may end later; their results are not
+ * reported.
  * Errors: ERR_NOT_FOUND, ERR_CONFLICT  it has ended */
 MUST_USE enum err node_cancel_job(struct node *node, struct bytes id, struct why *why);
 
@@ -87,21 +87,23 @@ MUST_USE enum err node_cancel_job(struct node *node, struct bytes id, struct why
  * ERR_BAD_FORMAT, ERR_NOT_SUPPORTED (its build does not know the request) */
 enum node_job_ask {
     NODE_JOB_ASK_GET,     /* text: id of the job. Decode the answer with node_job_answer_decode */
-    NODE_JOB_ASK_CANCEL,  /* likewise */
-    NODE_JOB_ASK_COMPACT, /* text: family, "": all. Answer: id of the new job */
+    NODE_JOB_ASK_CANCEL,  /* text and answer as for GET */
+    NODE_JOB_ASK_COMPACT, /* text: a column family, "": all. Answer: id of the new job */
     /* text: id of a job that deletes a user's messages. Decode the answer with node_attested_decode. Also
      * ERR_CONFLICT: the node cannot sign yet that it has purged them; why.text has the reason */
     NODE_JOB_ASK_ATTEST,
     NODE_JOB_ASKS
 };
-struct blob *node_job_ask_encode(enum node_job_ask what, struct bytes text); /* one reference */
-/* False: malformed, or from a newer build. Items and strings are in arena. */
+/* Encodes a request for call.command. The caller owns the returned reference. */
+struct blob *node_job_ask_encode(enum node_job_ask what, struct bytes text);
+/* Decodes a job; its items and strings are allocated in arena. Returns false if the answer is malformed or from a
+ * newer build. */
 bool node_job_answer_decode(struct bytes answer, struct arena *arena, struct node_job *ret);
-/* The node's part of a certificate of erasure; without slots, it has no replica, and its part does not count. False:
- * malformed, or from a newer build. All is in arena. */
+/* Decodes a node's part of a certificate of erasure into arena. A part without slots comes from a node without
+ * replicas, and does not count. Returns false if the answer is malformed or from a newer build. */
 struct certificate_part;
 bool node_attested_decode(struct bytes answer, struct arena *arena, struct certificate_part *ret);
-/* The node that has the job with this id; 0: not an id of a job */
+/* Returns the node that runs the job with this id, or 0 if the id is malformed. */
 node_id node_job_owner(struct bytes id);
 
 /* ---- leaders --------------------------------------------------------------------------------- */
@@ -150,10 +152,10 @@ struct node_alarm {
     bool active;                /* its cause exists now */
     uint64_t since_ms, last_ms; /* wall clock: first and last time since it was last cleared */
     uint64_t count;             /* how often it was raised */
-    /* DIVERGED: slots whose replicas differ now, the first ones */
+    /* DIVERGED: the first NODE_ALARM_SLOTS_MAX slots whose replicas differ now */
     uint32_t slots[NODE_ALARM_SLOTS_MAX];
     uint32_t slots_count;
-    char detail[NODE_ALARM_DETAIL_BYTES]; /* of the last time: one line, without data of messages */
+    char detail[NODE_ALARM_DETAIL_BYTES]; /* describes the latest occurrence in one line; never contains message data */
 };
 const char *node_alarm_slug(enum node_alarm_kind kind); /* static text */
 /* Copies the raised alarms of this node, and returns their number. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Logs once when slots have lost their majority, with the nodes that are down, and once when all of them have
- * it again. */
+/* Logs outages: one error when slots have lost their majority, with the nodes that are down, and one message when
+ * all slots have a majority again. The loop calls outage_second once a second. */
 #include "node/engine/engine.h"
 #include "node/engine/limits.h"
 #include "node/internal.h"

@@ -1,15 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Takes the updates of the groups' cores and carries them out. The order within an update matters
- * (the rules are in src/raft/README.md):
+/* Takes the output of each group's Raft core (an *update*, struct raft_update) and carries it out. The order within
+ * an update matters; labels such as R9 name the safety rules in src/raft/README.md.
  *
- *   1. Truncation, entries and hard state go into the batch that is being filled, together (R9).
- *   2. Packets whose ticket is durable are sent. The others wait until the disk reports their
- *      ticket (R1, R2, R3, R6).
- *   3. Committed entries are handed to the disk thread to be applied (R10), and reads get their
- *      index (R16).
+ * 1. Truncation, entries and hard state go into the same write batch (R9). The batch gets a *ticket*: a sequence
+ *    number that the disk thread reports when the batch is durable.
+ * 2. Packets whose ticket is durable are sent. The others are held, so that a crash cannot undo a term, vote or
+ *    acknowledgement that was sent (R1, R2, R3, R6).
+ * 3. Entries that are committed and durable here go to the disk thread to be applied (R10). Linearizable reads get
+ *    their read index: the log index that must be applied before they are answered (R16).
  *
- * An update cannot be carried out in part. When the batch is full, no more updates are taken: the
- * groups stay dirty, and the limits of their cores slow down clients and peers. */
+ * An update is always carried out completely. When the batch is full, no more updates are taken: the groups stay in the
+ * list node->dirty, and the limits of their cores slow down clients and peers. */
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
 #include "node/engine/limits.h"
@@ -20,16 +21,16 @@
 #include "sys/log.h"
 #include "wire/config.h"
 
-/* Each entry that is not in memory is one read, for which the loop waits. After this time it sends what it has, and leaves
- * further updates to its next turn. */
+/* Time limit for the work of this file in one turn, because the loop blocks while it reads entries that are not in
+ * memory. At the limit, the loop sends the entries that it has read, and leaves other updates to the next turn. */
 enum { READY_US = 100000 };
 
 /* ---- 1: the log ------------------------------------------------------------------------------ */
 
-/* The log has lost its entries after `last`, so nothing must wait for them to be applied. */
+/* Lowers the indexes that reads and readiness wait for after a restart, because the log now ends at `last`. */
 static void ready_limit_replay(struct group *group, raft_index last)
 {
-    if (group->readable_from > last && !MUTANT(waits_for_lost_delete))
+    if (group->readable_from > last)
         group->readable_from = last;
     if (group->last_at_start > last)
         group->last_at_start = last;
@@ -95,7 +96,6 @@ static void ready_persist(struct group *group, const struct raft_update *update)
         ready_truncate(group, update->truncate_from);
     for (uint32_t i = 0; i < update->entries_count; i++)
         ready_entry(group, &update->entries[i]);
-    STAT_ADD(node, entries_written_total, update->entries_count);
     group->term = update->term;
     group->vote = update->vote;
     group->commit = update->commit;
@@ -119,8 +119,8 @@ static void ready_persist(struct group *group, const struct raft_update *update)
 
 /* ---- 2: packets ------------------------------------------------------------------------------ */
 
-/* Reads entries for an APPEND from the store, as far as they are there and have the terms of the
- * current log. Returns how many. The caller releases their payloads. */
+/* Fills `entries` for an APPEND from the log on disk, and returns their number. Stops at bytes_max, after READY_US,
+ * or at an entry that is missing or has another term than the core expects. The caller releases the payloads. */
 static uint32_t ready_fill_cold(struct group *group, raft_index from, raft_index to, uint32_t bytes_max,
                                 struct raft_entry *entries, uint64_t *bytes)
 {
@@ -141,14 +141,15 @@ static uint32_t ready_fill_cold(struct group *group, raft_index from, raft_index
         *bytes += row->payload.len;
     }
     enum err err = store_iter_done(iter);
-    if (err == ERR_CORRUPT && from + count <= group->applied && !MUTANT(damaged_entry_ends_leader))
+    if (err == ERR_CORRUPT && from + count <= group->applied)
         raft_log_damaged(group, from + count);
     else if (err != OK)
         node_fail(node, err, "cannot read log entries for a peer");
     return count;
 }
 
-/* As ready_fill_cold, from the log tail. The payloads are borrowed. */
+/* As ready_fill_cold, but from the newest entries that are kept in memory (the log tail, engine/log_tail.h). The
+ * payloads are borrowed. */
 static uint32_t ready_fill_warm(struct group *group, raft_index from, raft_index to, uint32_t bytes_max,
                                 struct raft_entry *entries, uint64_t *bytes)
 {
@@ -178,8 +179,7 @@ static void ready_transmit(struct group *group, const struct raft_packet *packet
     raft_unreachable(group->raft, packet->to);
 }
 
-/* Sends an APPEND with the entries [first, last], or as many as fit, and reports to the core which
- * they were. */
+/* Sends an APPEND with the entries [first, last], or as many as fit, and reports the sent range to the core. */
 static void ready_send_range(struct group *group, const struct raft_packet *packet)
 {
     assert(packet->first > 0 && packet->first <= packet->last);
@@ -202,7 +202,7 @@ static void ready_send_range(struct group *group, const struct raft_packet *pack
         ready_transmit(group, &filled, NODE_LANE_BULK);
     } else {
         STAT_ADD(node, packets_dropped_total, 1);
-        if (raft_log_has_damaged(group)) /* not again before the next heartbeat */
+        if (raft_log_has_damaged(group)) /* do not retry before the next heartbeat */
             raft_unreachable(group->raft, packet->to);
     }
     for (uint32_t i = 0; is_cold && i < count; i++)
@@ -223,10 +223,6 @@ static void ready_packets(struct group *group, const struct raft_update *update)
 {
     for (uint32_t i = 0; i < update->packets_count; i++) {
         const struct raft_packet *packet = &update->packets[i];
-        if (MUTANT(send_before_sync)) {
-            ready_send(group, packet);
-            continue;
-        }
         if (packet->wait_seq <= group->durable_seq)
             ready_send(group, packet);
         else
@@ -236,8 +232,7 @@ static void ready_packets(struct group *group, const struct raft_update *update)
 
 /* ---- 3: applies, reads, roles ---------------------------------------------------------------- */
 
-/* Hands the entries [from, to] to the disk thread. The calls that wait for them are sorted by index
- * too. */
+/* Adds the committed entries [from, to] to the next disk job, and flags those whose result a call waits for. */
 static void ready_apply(struct group *group, raft_index from, raft_index to)
 {
     struct node *node = group->node;
@@ -311,12 +306,11 @@ static void ready_installs(struct group *group, const struct raft_update *update
     sender_check(group);
 }
 
-/* ---- commits that no entry reports to the followers ------------------------------------------ */
+/* ---- sending the commit index when no entry follows ------------------------------------------ */
 
-/* The next APPEND of a group also reports the commit index, and most groups soon have one. So a
- * commit gets a packet of its own only if no entry follows for NODE_COMMIT_REPORT_MS; that saves
- * the packet, its answer, and a turn on each follower. A linearizable read does not wait for it:
- * its round of heartbeats reports the commit index. */
+/* Schedules a packet with the new commit index for NODE_COMMIT_REPORT_MS from now. Usually an APPEND carries the
+ * index before then, which saves the packet, its reply, and a turn on each follower. Linearizable reads are not
+ * delayed, because the leader sends the commit index at once for them. */
 static void ready_note_commit(struct group *group)
 {
     if (list_is_empty(&group->commit_due) && raft_owes_commit(group->raft)) {
@@ -336,13 +330,13 @@ void ready_report_commits(struct node *node)
     while (ready_commits_ms(node) <= node->now_ms) {
         struct group *group = CONTAINER_OF(list_first(&node->commits_due), struct group, commit_due);
         list_remove(&group->commit_due);
-        raft_tell_commit(group->raft);
+        raft_send_commit(group->raft);
         group_dirty(group);
     }
 }
 
-/* Entries that are being applied are durable here. If the other members have them too, they are rarely read again. They
- * leave memory at once, so that the next entries use memory that is still in the processor's cache. */
+/* Drops entries from memory once all members have them and they are being applied here; such entries are durable. They
+ * are rarely needed again, and freeing them at once lets new entries reuse memory that is still in the CPU cache. */
 static void ready_evict_shared(struct group *group)
 {
     raft_index shared = raft_shared(group->raft);
@@ -382,11 +376,11 @@ static void ready_take(struct group *group)
 
 /* ---- the size of all log tails --------------------------------------------------------------- */
 
-/* If a member is slow, keeps the tails within NODE_TAIL_MAX_BYTES: group after group drops a quarter of its applied
- * entries. Entries that are not applied may not be durable yet, so they stay. */
+/* Keeps the total size of the log tails within buffer_bytes; they grow while a member is slow. One group after
+ * another evicts a quarter of its applied entries. Unapplied entries stay, because they may not be durable yet. */
 static void ready_evict(struct node *node)
 {
-    for (uint32_t i = 0; i < node->groups_count && node->tail_bytes > NODE_TAIL_MAX_BYTES; i++) {
+    for (uint32_t i = 0; i < node->groups_count && node->tail_bytes > node->options.buffer_bytes; i++) {
         struct group *group = &node->groups[(node->now_ms + i) % node->groups_count];
         struct tail *tail = &group->tail;
         uint64_t before = tail->bytes;

@@ -9,9 +9,9 @@
     X(HALTED, "halted")           /* an entry needs a damaged row: nothing is applied */                               \
     X(QUARANTINED, "quarantined") /* the rows are wrong, and wait for a full copy */                                   \
     X(DAMAGED, "quarantined")     /* halted and quarantined */                                                         \
-    X(INTERRUPTED, "installing")  /* a start found an install that had not ended */                                    \
+    X(INTERRUPTED, "installing")  /* a restart has interrupted an install */                                           \
     X(INSTALLING, "installing")   /* an install replaces the rows */                                                   \
-    X(FINISHING, "installing")    /* its last rows are being written */                                                \
+    X(FINISHING, "installing")    /* the last rows of an install are being written */                                  \
     X(REMOVING, "leaving")        /* the slot has moved, and the rows are being removed */                             \
     X(REMOVED, "left")
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Copies of the node's state for other threads. At each tick, the loop updates the copy of each group
- * that has changed, under one short lock. */
+/* Publishes the state of the node for other threads, and implements the functions of node.h that read it: status of
+ * slots, status of the cluster, and metrics. At each tick, the loop updates the copy (*view*) of each group that has
+ * changed, under one short lock. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,16 +16,16 @@
 #include "node/members/balance.h"
 #include "store/store.h"
 
-/* A handover that takes longer has failed. It needs two syncs, which are slow on a busy machine. */
+/* A leadership transfer that takes longer counts as failed. It needs two syncs, which are slow on a busy machine. */
 enum { HANDOVER_MAX_MS = 5000 };
-/* A node whose loop or disk has not moved for this long cannot serve. */
+/* A node is reported as stalled if its loop or its disk job has made no progress for this long. */
 enum { STALLED_MS = 4000 };
 
-/* Under view_lock. */
+/* The published copies. Protected by view_lock. */
 struct views {
     struct node_slot *slots;    /* owned, by slot */
     uint64_t *handovers_ms;     /* owned, by slot: handover_ms of the group */
-    uint64_t moved_ms;          /* when the running disk job began; without one, the last turn */
+    uint64_t moved_ms;          /* start of the running disk job or, if there is none, time of the last publication */
     struct node_metrics gauges; /* only the fields that publish_gauges sets */
     struct node_readiness readiness;
 };
@@ -35,7 +36,7 @@ void stats_new(struct node *node)
 {
     struct views *views = alloc_zero(sizeof(*views));
     node->driver->views = views;
-    views->readiness.slots_behind = node->groups_count;
+    views->readiness.slots_behind = views->readiness.slots_unled = node->groups_count;
     node->publish = publish_groups;
     views->slots = alloc_array(node->groups_count, sizeof(*views->slots));
     views->handovers_ms = alloc_array(node->groups_count, sizeof(*views->handovers_ms));
@@ -69,7 +70,8 @@ static uint8_t progress_of(const struct raft_progress_status *peer)
     return NODE_PROBE;
 }
 
-/* Whether a voter can acknowledge the next entry soon. status: of the leader */
+/* Returns whether the voter is up and nearly up to date, so that it can acknowledge the next entry soon. status must
+ * be the leader's. */
 static bool is_current(const struct node *node, const struct raft_status *status, node_id id)
 {
     const struct raft_progress_status *peer = group_find_progress(status, id);
@@ -109,14 +111,14 @@ static void stats_replicas(const struct group *group, const struct raft_status *
                                               .state = NODE_REPLICATE,
                                               .match_index = status->durable,
                                               .applied_index = status->applied};
-    if (status->role != RAFT_LEADER) /* a leader is not behind itself while it writes */
+    if (status->role != RAFT_LEADER) /* a leader never lags, even if its own write is not durable yet */
         view->replicas[0].lag = status->last.index - status->durable;
     view->replicas[0].checked = (uint8_t)digest_checked(group, status->self, &view->replicas[0].checked_index);
     for (uint32_t i = 0; i < status->peers_count && view->replicas_count < ARRAY_LEN(view->replicas); i++) {
         const struct raft_progress_status *peer = &status->peers[i];
         if (peer->peer == status->self)
             continue;
-        /* A replica that needs a copy of the slot has applied entries without matching the log. */
+        /* A replica that needs an install has no matching log entry, so its applied index counts too. */
         raft_index has = MAX(peer->match, peer->applied);
         struct node_replica *replica = &view->replicas[view->replicas_count++];
         *replica = (struct node_replica){.node = peer->peer,
@@ -146,8 +148,9 @@ static void stats_members(const struct group *group, const struct raft_status *s
     }
 }
 
-/* The last entries of the log are applied only after a leader has confirmed them. If it does not do that soon, this
- * replica waits for an install, which can take long. */
+/* Returns whether the replica is still applying the log that it had at startup, or expiring messages after a
+ * restore. The last entries are applied only when a leader confirms them. If a new leader has not done so within a
+ * second, the replica probably needs an install, which can take long and does not count as replaying. */
 static bool is_replaying(const struct group *group)
 {
     bool has_new_leader = group->leader != 0 && group->node->now_ms - group->leader_since_ms < NODE_SECOND_MS;
@@ -159,7 +162,8 @@ static void stats_view(struct group *group, struct node_slot *view)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
-    group_note_leader(group, status.leader, status.term); /* its update may not be taken yet */
+    /* The core may have a new leader that ready.c has not seen yet */
+    group_note_leader(group, status.leader, status.term);
     view->slot = group->slot;
     view->holds = atomic_load(&group->holds);
     view->leader = view->holds ? status.leader : group->reported_leader;
@@ -172,7 +176,7 @@ static void stats_view(struct group *group, struct node_slot *view)
     view->last_index = status.last.index;
     view->log_count = status.last.index - group->base.index;
     view->log_bytes = raft_log_bytes(group);
-    view->amnesia = status.amnesia && view->holds; /* without a part in the slot, it does not end */
+    view->amnesia = status.amnesia && view->holds; /* amnesia never ends on a node without a replica, so hide it */
     view->state = group->state;
     view->leaving = replica_is_leaving(group);
     view->installing = status.installing && group->state != REPLICA_REMOVED;
@@ -183,7 +187,6 @@ static void stats_view(struct group *group, struct node_slot *view)
     view->replaying = is_replaying(group) && !status.installing;
     view->uncopyable = status.role == RAFT_LEADER && group->is_uncopyable;
     view->wanted_count = group->place.count;
-    view->install_kind = view->installing ? status.install.kind : 0;
     view->install_bytes = view->install_rows = 0;
     if (status.installing)
         receiver_get_progress(group, &view->install_bytes, &view->install_rows);
@@ -235,7 +238,7 @@ void stats_publish(struct node *node)
     mutex_lock(&node->view_lock);
     node->driver->views->readiness = readiness;
     publish_gauges(node, &node->driver->views->gauges);
-    node->driver->views->moved_ms = node->disk->flying != NULL ? node->disk->flying_since_ms : node->now_ms;
+    node->driver->views->moved_ms = node->disk->in_flight != NULL ? node->disk->in_flight_since_ms : node->now_ms;
     mutex_unlock(&node->view_lock);
 }
 
@@ -257,7 +260,8 @@ void stats_slot_call(struct group *group, struct node_call *call)
     waiter_finish(group->node, call, OK, NULL);
 }
 
-/* What is applied here is also in the log on disk, so a crash does not undo it. */
+/* Answers this replica's part of NODE_CALL_REPLICAS: how far it has applied and purged. The applied index is safe to
+ * report, because applied entries are in the log on disk and survive a crash. */
 static void answer_for_replica(struct group *group, struct node_call *call)
 {
     if (!checked_has_rows(group, call, purge_read_for_status, call->replicas.delete_index))
@@ -271,13 +275,15 @@ static void answer_for_replica(struct group *group, struct node_call *call)
     item->purged = purge_get(group);
     item->purged_ms = purge_get_time(group, call->replicas.delete_index);
     const char *reason = status.installing ? "installing" : purge_blocked_by(group);
+    if (!atomic_load(&group->holds) && group->state != REPLICA_INSTALLING)
+        reason = purge_find_leftover(group) == NULL ? NODE_NO_REPLICA : NODE_FORMER_REPLICA;
     (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s", reason == NULL ? "" : reason);
     if (call->replicas.attests)
         purge_attest(group, call->replicas.delete_index, item);
     waiter_finish(group->node, call, OK, NULL);
 }
 
-/* Adds the members that are no replicas now, but can return with what they have of the slot. */
+/* Adds the nodes that are not replicas of the slot now, but may return with an old copy of its data. */
 static void add_returning(const struct group *group, struct node_admin *admin)
 {
     for (uint32_t i = 0; i < group->node->peers_count && admin->items_count < ARRAY_LEN(admin->items); i++) {
@@ -292,7 +298,8 @@ static void add_returning(const struct group *group, struct node_admin *admin)
     }
 }
 
-/* For a member that did not answer, the leader knows what it last reported. */
+/* Ends NODE_CALL_REPLICAS. For a member that did not answer, uses the applied index that it last reported to the
+ * leader. */
 static void replicas_answered(struct group *group, struct node_call *call, struct node_admin *admin)
 {
     struct raft_status status;
@@ -321,16 +328,18 @@ void stats_replicas_call(struct group *group, struct node_call *call)
 
 /* ---- reading: any thread --------------------------------------------------------------------- */
 
-/* Without a replica here, the leader is known from announcements. These end with the leader of slot 0, so a node
- * that is down leads nothing. Under view_lock. */
+/* Returns the leader of the slot, or 0. A node without a replica knows the leader only from the announcements of slot
+ * 0's leader (members/announce.c), which stop when slot 0 has no leader. So it ignores an announced leader that is
+ * down. Call it under view_lock. */
 static node_id leader_of(const struct node *node, const struct node_slot *view, uint64_t now_ms)
 {
     const struct peer *peer = view->holds ? NULL : node_find_peer(node, view->leader);
     return view->holds || (peer != NULL && peer_is_up(node, peer, now_ms)) ? view->leader : 0;
 }
 
-/* Whether a handover began a moment ago, and enough voters are up to complete it. A node without a replica is not told
- * of a handover: if the leader has stopped, it counts from the last contact. Under view_lock. */
+/* Returns whether a leadership transfer began recently, and enough voters are up to complete it. A node without a
+ * replica does not see transfers, so it assumes that one began at its last contact with the leader. Call it under
+ * view_lock. */
 static bool is_in_handover(const struct node *node, const struct node_slot *view, uint64_t now_ms)
 {
     const struct peer *leader = view->holds ? NULL : node_find_peer(node, view->leader);
@@ -340,18 +349,18 @@ static bool is_in_handover(const struct node *node, const struct node_slot *view
         const struct peer *peer = node_find_peer(node, view->voters[i]);
         up += peer != NULL && peer_is_up(node, peer, now_ms);
     }
-    return !MUTANT(handover_is_outage) && since_ms != 0 && now_ms < since_ms + HANDOVER_MAX_MS &&
-           up > view->voters_count / 2u;
+    return since_ms != 0 && now_ms < since_ms + HANDOVER_MAX_MS && up > view->voters_count / 2u;
 }
 
-/* A handover is no outage: calls wait for the next leader. Under view_lock. */
+/* Returns whether the slot has a leader or is in a leadership transfer. A transfer is not an outage, because calls
+ * wait for the next leader. Call it under view_lock. */
 static bool is_led(const struct node *node, const struct node_slot *view, uint64_t now_ms)
 {
     return leader_of(node, view, now_ms) != 0 || is_in_handover(node, view, now_ms);
 }
 
-/* Only the leader knows how far each replica is. On other nodes, a slot is degraded if a voter is
- * down. Under view_lock. */
+/* Returns whether the slot lacks a leader, or a replica is missing, down or behind. Only the leader knows whether
+ * replicas are behind. Call it under view_lock. */
 static bool slot_is_degraded(const struct node_slot *view, const struct node *node, uint64_t now_ms)
 {
     if (!is_led(node, view, now_ms) || view->amnesia || view->installing || view->quarantined ||
@@ -490,17 +499,18 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     ret->rejection = node_rejection(node);
     ret->kept_from_ms = node_ago_ms(node, TUNED(node, delete_log_retention_ms));
     mutex_lock(&node->view_lock);
-    uint64_t now_ms = node_now_us(node) / 1000; /* under the lock, so that no contact is later */
+    /* Read under the lock, so that no peer's contact_ms is later than now_ms */
+    uint64_t now_ms = node_now_us(node) / 1000;
     ret->slots_full = (uint32_t)node->driver->views->gauges.slots_full;
     ret->is_stalled = now_ms > node->driver->views->moved_ms + STALLED_MS + node->options.tick_ms;
     ret->readiness = node->driver->views->readiness;
     ret->self = node->options.id;
-    ret->revision = node->revision_shown;
-    memcpy(ret->identity, node->identity_shown, sizeof(ret->identity));
+    ret->revision = node->published_revision;
+    memcpy(ret->identity, node->published_identity, sizeof(ret->identity));
     memcpy(ret->removed, node->removed, node->removed_count * sizeof(*ret->removed));
     ret->removed_count = node->removed_count;
-    ret->feature_level = node->level_shown;
-    ret->replica_count = node->replica_count_shown;
+    ret->feature_level = node->published_level;
+    ret->replica_count = node->published_replica_count;
     memcpy(ret->notice, node->notice, sizeof(ret->notice));
     cluster_peers(node, now_ms, ret);
     peers_list_down(node, now_ms, ret->down, sizeof(ret->down));
@@ -527,7 +537,7 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
 
 void node_plan_leaders(struct node *node, struct arena *arena, struct node_leader_plan *ret)
 {
-    uint32_t slots_count = node->groups_count, room[NODE_MEMBERS_MAX];
+    uint32_t slots_count = node->groups_count, capacity[NODE_MEMBERS_MAX];
     struct balance_slot *slots = arena_zero(arena, slots_count * sizeof(*slots));
     struct node_cluster *cluster = arena_alloc(arena, sizeof(*cluster));
     struct node_slot *view = arena_alloc(arena, sizeof(*view));
@@ -536,13 +546,13 @@ void node_plan_leaders(struct node *node, struct arena *arena, struct node_leade
     for (uint32_t i = 0; i < cluster->peers_count; i++) {
         const struct node_peer *peer = &cluster->peers[i];
         ret->nodes[ret->nodes_count] = (struct node_leader_count){.node = peer->id};
-        room[ret->nodes_count++] = (peer->up || peer->self) && !peer->draining ? UINT32_MAX : 0;
+        capacity[ret->nodes_count++] = (peer->up || peer->self) && !peer->draining ? UINT32_MAX : 0;
     }
     for (uint32_t i = 0; i < slots_count; i++) {
         (void)node_try_get_slot(node, i, view);
         balance_add_slot(&slots[i], view, ret);
     }
-    balance_plan(slots, slots_count, room, slots_count, ret);
+    balance_plan(slots, slots_count, capacity, slots_count, ret);
 }
 
 static void histogram_copy(struct stat_histogram *from, struct node_histogram *ret)

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Options that change while the node runs. node_tune leaves the new values under a lock; the loop
- * puts them in force at the beginning of its next turn, so they are constant within a turn. Only
- * the loop writes node->options; other threads read single fields with TUNED. They may see two
- * values that changed together one after the other. */
+/* Changes options while the node runs. node_tune stores the new values under a lock. The loop applies them at the
+ * beginning of its next turn, so options are constant within a turn.
+ *
+ * Only the loop writes node->options. Other threads read single fields with TUNED, so they may see one new and one
+ * old value of two options that were changed together. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -12,8 +13,8 @@
 
 struct tune {
     struct mutex lock;
-    struct node_options wanted; /* under lock; only the RELOAD options are used */
-    atomic_bool is_wanted;      /* the loop has not taken them yet */
+    struct node_options wanted; /* under lock; only the options marked RELOAD in config/options.h are used */
+    atomic_bool is_wanted;      /* `wanted` has values that the loop has not applied yet */
 };
 
 void tune_new(struct node *node)
@@ -44,7 +45,8 @@ void tune_take(struct node *node)
 {
     if (!atomic_load_explicit(&node->driver->tune->is_wanted, memory_order_relaxed))
         return;
-    atomic_store(&node->driver->tune->is_wanted, false); /* before the copy: a later change is not lost */
+    /* Clear the flag before copying, so that a concurrent change is not lost */
+    atomic_store(&node->driver->tune->is_wanted, false);
     struct node_options before = node->options;
     mutex_lock(&node->driver->tune->lock);
     struct node_options *to = &node->options, *from = &node->driver->tune->wanted;

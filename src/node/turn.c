@@ -1,21 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One turn of the loop, and the end of a node. The order of a turn is fixed: first calls, then
- * time, then the updates of the cores, then one job for the disk thread. Packets are delivered
- * before the turn, so that after a pause a follower hears from its leader before its election timer
- * advances. */
+/* One turn of the node's event loop, and the shutdown of a node. A turn has a fixed order: new calls, then timers,
+ * then the output of the Raft cores (ready.c), then one job for the disk thread. Packets are delivered before the turn,
+ * so that after a pause a follower hears from its leader before its election timer advances. */
 #include "node/engine/cluster_time.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
 #include "node/engine/limits.h"
 #include "node/engine/reads.h"
+#include "node/engine/subscriptions.h"
 #include "node/internal.h"
 
 static void node_tick(struct node *node, unsigned n)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
         if (!members_may_tick(&node->groups[i])) {
-            if (!MUTANT(removal_keeps_age))
-                raft_slept(node->groups[i].raft, n);
+            raft_slept(node->groups[i].raft, n);
             continue;
         }
         raft_tick(node->groups[i].raft, n);
@@ -27,7 +26,7 @@ static void node_second(struct node *node)
 {
     node->driver->second_ms = node->now_ms;
     peers_second(node);
-    disk_want_care(node);
+    disk_want_upkeep(node);
     upkeep_second(node);
     user_deletions_second(node);
     checks_second(node);
@@ -72,7 +71,7 @@ void node_turn(struct node *node)
     if (node->is_failed)
         return;
     node_wake(node);
-    if (!MUTANT(read_error_goes_on) && atomic_load_explicit(&node->read_failed, memory_order_relaxed)) {
+    if (atomic_load_explicit(&node->read_failed, memory_order_relaxed)) {
         node_fail(node, ERR_DISK_FAILED, "the disk failed a read");
         return;
     }
@@ -94,7 +93,7 @@ void node_turn(struct node *node)
     read_ask(node);
     uint64_t ticked_ms = node->driver->ticked_ms;
     node_time(node);
-    if (node->is_failed) /* disk_watch gave up */
+    if (node->is_failed) /* disk_watch has found that the disk hangs */
         return;
     calls_expire(node);
     catchup_run(node);
@@ -108,7 +107,8 @@ void node_turn(struct node *node)
         node->view_due = false;
         stats_publish(node);
     }
-    reads_turn(node); /* for the new entries */
+    reads_turn(node); /* prefetch the rows of the entries that ready_run has added */
+    subscriptions_turn(node, node->driver->ticked_ms != ticked_ms);
     disk_hand_over(node);
     node->world.flush(node->world.arg);
     arena_clear(&node->scratch);
@@ -122,8 +122,8 @@ uint64_t node_next_deadline_ms(const struct node *node)
     if (!list_is_empty(&node->dirty) && !disk_is_full(node))
         return 0;
     uint64_t next_ms = node->driver->ticked_ms + node->options.tick_ms;
-    uint64_t tell_ms = ready_commits_ms(node);
-    next_ms = MIN(tell_ms, next_ms);
+    uint64_t commits_ms = ready_commits_ms(node);
+    next_ms = MIN(commits_ms, next_ms);
     uint64_t call_ms = calls_next_deadline_ms(node);
     return MIN(call_ms, next_ms);
 }
@@ -142,9 +142,8 @@ bool node_is_drained(const struct node *node)
     if (node->is_failed)
         return true;
     if (!node->was_drained || calls_next_deadline_ms(node) != UINT64_MAX || !list_is_empty(&node->dirty) ||
-        !node_is_idle(node)) {
+        !node_is_idle(node))
         return false;
-    }
     for (uint32_t i = 0; i < node->groups_count; i++) {
         if (node->groups[i].role == RAFT_LEADER && !group_is_alone(&node->groups[i])) {
             struct raft_status status;

@@ -13,15 +13,15 @@ enum node_work {
     NODE_WORK_JOB,
     NODE_WORK_RAFT_LOG,
     NODE_WORK_DELETE_LOG,
-    NODE_WORK_CONSUMER, /* not the work of a node: a consumer must confirm a delete */
+    NODE_WORK_CONSUMER, /* work of a client, not of a node: a consumer must confirm a delete */
     NODE_WORKS
 };
 
-/* The oldest item of one kind that should be done by now. */
+/* The most overdue item of one kind of work. */
 struct node_overdue {
-    uint64_t ms;            /* by how much it is late; 0: there is none */
-    int32_t slot;           /* -1: it belongs to no slot */
-    const char *blocked_by; /* static string */
+    uint64_t ms;            /* by how much the item is late; 0: no item is late */
+    int32_t slot;           /* -1: the item belongs to no slot */
+    const char *blocked_by; /* what the item waits for; a static string */
 };
 
 #endif

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The functions that a node calls for clocks, random numbers, disk threads, and connections to other
- * nodes. The daemon implements them with threads and sockets (node/real/). Tests and simulators use
- * one thread and a seed (tests/lib/world.h), so that a run can be repeated.
+/* The node's environment (its *world*): the functions that a node calls for clocks, random numbers, disk threads,
+ * and connections to other nodes. The daemon implements them with threads and sockets (node/real/). Tests and
+ * simulators use one thread and a seed (tests/lib/world.h), so that a run can be repeated.
  *
- * No member may be NULL. "Thread" is the thread from which the node calls the function. */
+ * No function may be NULL. "Thread" is the thread from which the node calls the function. */
 #ifndef NODE_WORLD_H
 #define NODE_WORLD_H
 
@@ -20,7 +20,7 @@ struct node_background_job;
 struct call_request;
 struct call_response;
 
-/* Heartbeats and votes (URGENT) do not wait for entries. */
+/* Packets travel in two lanes, so that heartbeats and votes (URGENT) do not queue behind entries (BULK). */
 enum node_lane { NODE_LANE_URGENT, NODE_LANE_BULK };
 
 struct node_link_stats {
@@ -31,16 +31,16 @@ struct node_link_stats {
 struct node_world {
     void *arg; /* borrowed; the first argument of all functions */
 
-    const struct certificate_key *key; /* signs what this node states; borrowed; NULL: it signs nothing */
+    const struct certificate_key *key; /* signs certificates of erasure; borrowed; NULL: this node signs nothing */
     uint64_t (*mono_us)(void *arg);    /* monotonic. Thread: any */
-    uint64_t (*boot_ms)(void *arg);    /* likewise, and counts time in suspend. Thread: any */
+    uint64_t (*boot_ms)(void *arg);    /* monotonic, and includes time in suspend. Thread: any */
     uint64_t (*wall_ms)(void *arg);    /* Unix time; may jump, may be wrong. Thread: any */
     uint64_t (*random_u64)(void *arg); /* Thread: loop */
     /* Causes a call of node_turn soon. Must be cheap if one is due already. Thread: any */
     void (*wake)(void *arg);
 
     /* Runs job with node_disk_run, on another thread or later, but not within this call. The next
-     * job is submitted when all parts of this one are delivered (driver.h). Thread: loop */
+     * job is submitted when node_disk_done has been called for all parts of this job (driver.h). Thread: loop */
     void (*disk_submit)(void *arg, struct node_disk_job *job);
 
     /* Sends packet, which is borrowed for the call. False: there is no link, or its buffer is full.
@@ -54,13 +54,13 @@ struct node_world {
     bool (*send_request)(void *arg, node_id to, const struct call_request *request);
     bool (*send_response)(void *arg, node_id to, const struct call_response *response);
 
-    /* Runs job with node_background_run, on another thread or later, but not within this call. Each
-     * lane (node_background_lane) has one job at a time. Thread: loop */
+    /* Runs job with node_background_run, on another thread or later, but not within this call. At most one job of each
+     * background lane (driver.h) is submitted at a time. Thread: loop */
     void (*background_submit)(void *arg, struct node_background_job *job);
-    /* Sleeps, to limit how fast a background job reads. False: time cannot pass during a job.
-     * Thread: background */
+    /* Sleeps, to limit how fast a background job reads. Returns false if this world cannot sleep during a job, as in
+     * a simulation. Thread: background */
     bool (*pause_us)(void *arg, uint64_t us);
-    /* Sends a frame of kind INSTALL, DIGESTS or CLOCK; body is borrowed for the call. It may be lost,
+    /* Sends a frame of kind INSTALL, DIGESTS, CLOCK or NOTIFICATION; body is borrowed for the call. It may be lost,
      * delayed or duplicated. False: certainly not sent. Thread: loop */
     bool (*send_frame)(void *arg, node_id to, uint8_t kind, struct bytes body);
     /* Whether INSTALL frames to that node are still being sent, as on a slow link. Thread: loop */
@@ -77,9 +77,9 @@ struct node_world {
     /* Returns the time at which data from this node last arrived, in mono_us / 1000; 0: never. Thread: loop */
     uint64_t (*heard_ms)(void *arg, node_id peer);
 
-    /* Called when the data directory begins to belong to a cluster. Report this identity, and node_self, in
-     * handshakes, make all connections again, and forget the data directories of the other nodes. A
-     * call of set_members follows. Thread: loop */
+    /* Called when the data directory joins a cluster. The world must report this identity and node_self in
+     * handshakes from now on, reconnect to all nodes, and forget their incarnations. A call of set_members follows.
+     * Thread: loop */
     void (*set_identity)(void *arg, const struct cluster_identity *identity);
 
     /* Returns counters of all connections. Thread: any */

@@ -1,27 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Invariants of one group. tests/sim checks those across nodes and restarts. */
+/* raft_check, which tests call to assert the invariants of one group. tests/sim checks the invariants that span
+ * nodes and restarts.
+ *
+ * Labels such as R15 name the safety rules in src/raft/README.md. */
 #include "raft/internal.h"
 
-static void check_marks(const struct raft *raft)
+/* Asserts the order of the log's base and the applied, commit and last indexes, and of the tickets. */
+static void check_indexes(const struct raft *raft)
 {
     assert(raft->commit <= raft->log.last);
     assert(raft->commit >= raft->log.base.index);
-    if (!MUTANT(R17F))
-        assert(raft->commit <= raft->verified || raft->role == RAFT_LEADER);
+    assert(raft->commit <= raft->verified || raft->role == RAFT_LEADER);
     assert(raft->verified <= raft->log.last);
     assert(raft->durable_applied <= raft->applied);
     assert(raft->applied <= raft->handed);
     if (!raft->installing && !raft->suspect) {
         assert(raft->log.base.index <= raft->applied);
         assert(raft->applied == raft->log.floor);
-        if (!MUTANT(R8))
-            assert(raft->handed <= raft->commit);
+        assert(raft->handed <= raft->commit);
     }
     assert(raft->durable_seq <= raft->seq);
     assert(raft->hard_seq <= raft->seq);
     assert(log_term(&raft->log, raft->log.last) <= raft->term || raft->log.last == 0 || raft->amnesia);
 }
 
+/* Asserts that the configurations are valid, and belong to ascending entries of the log. */
 static void check_configs(const struct raft *raft)
 {
     assert(raft->configs_count > 0);
@@ -35,17 +38,19 @@ static void check_configs(const struct raft *raft)
         }
         assert(at->config.voters_count == 0 || member_is_valid(&at->config));
     }
-    /* At most one uncommitted configuration (R15). A follower may have more, in entries that will be overwritten. */
-    if (!MUTANT(R15) && raft->role == RAFT_LEADER && raft->configs_count > 1)
+    /* A leader has at most one uncommitted configuration (R15). A follower can have more, because its commit index
+     * lags. */
+    if (raft->role == RAFT_LEADER && raft->configs_count > 1)
         assert(raft->configs[raft->configs_count - 2].pos.index <= raft->commit);
 }
 
+/* Asserts that the node has only the state that its role allows. */
 static void check_roles(const struct raft *raft)
 {
     bool is_leader = raft->role == RAFT_LEADER;
     assert(is_leader == (raft->leader == raft->self));
     assert(is_leader == (raft->peers != NULL));
-    if (!MUTANT(R3) && raft->role != RAFT_FOLLOWER)
+    if (raft->role != RAFT_FOLLOWER)
         assert(!raft->installing && !raft->amnesia && !raft->suspect);
     if (raft->role == RAFT_CANDIDATE) {
         assert(raft->vote == raft->self);
@@ -63,6 +68,7 @@ static void check_roles(const struct raft *raft)
         assert(raft->amnesia);
 }
 
+/* Asserts that a leader has a valid progress record for each other voter, and none for a non-member. */
 static void check_peers(const struct raft *raft)
 {
     const struct raft_config *config = member_config(raft);
@@ -84,7 +90,7 @@ static void check_peers(const struct raft *raft)
 void raft_check(const struct raft *raft)
 {
     log_check(&raft->log);
-    check_marks(raft);
+    check_indexes(raft);
     check_configs(raft);
     check_roles(raft);
     check_peers(raft);

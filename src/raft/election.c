@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Campaigns and CheckQuorum (thesis 3.4, 9.6, 6.2).
+/* Elections, pre-votes and CheckQuorum (Ongaro's thesis, 3.4, 9.6, 6.2).
  *
- * A node first sends PREVOTE requests, which change nothing, and starts an election only if a majority would vote for it.
- * VOTE requests are sent after the new term and the node's own vote are durable (R3), and only then the own vote counts
- * (R4). */
+ * A node first sends PREVOTE requests, which change nothing, and starts an election only if a majority would vote
+ * for it. VOTE requests are sent, and the node's own vote counts, only once the new term and that vote are durable
+ * (R3, R4).
+ *
+ * Labels such as R3 name the safety rules in src/raft/README.md. */
 #include "raft/internal.h"
 
-/* Whether this node is a voter of the current configuration, or of the previous one while the current one is not
- * committed: then this node may be the only one that has the new configuration (thesis 4.2.2). */
+/* Whether the configuration allows this node to campaign. A voter may. So may a voter that an uncommitted
+ * configuration removes: it may be the only node with that entry, and then no other node may be able to win (thesis
+ * 4.2.2). */
 static bool is_eligible(const struct raft *raft)
 {
     if (member_is_voter(member_config(raft), raft->self))
@@ -17,32 +20,34 @@ static bool is_eligible(const struct raft *raft)
            member_is_voter(&raft->configs[count - 2].config, raft->self);
 }
 
-/* If only quarantined replicas have the newest entries, no other one can win. Then one of them leads, only to send its
- * log to the candidate and to hand over. The log of a quarantined replica is intact. */
+/* Whether this replica must campaign although it is quarantined. If only quarantined replicas have the newest
+ * entries, they refuse every healthy candidate, and no one wins. So after refusing REFUSALS pre-votes, this replica
+ * campaigns. As leader it sends its log to the healthy candidate, and hands the leadership over. That is safe: only
+ * its rows are damaged, not its log. */
 static bool is_needed(const struct raft *raft)
 {
     enum { REFUSALS = 5 };
-    return raft->refusals >= REFUSALS && !MUTANT(quarantined_never_leads);
+    return raft->refusals >= REFUSALS;
 }
 
-/* The last choice waits until the election timers of all other nodes have run out. */
+/* Whether the value that the driver has set with raft_may_lead allows a campaign now. With RAFT_LEAD_LAST the node
+ * waits until the election timers of all other nodes have run out. */
 static bool is_willing(const struct raft *raft)
 {
     if (raft->may_lead != RAFT_LEAD_LAST)
         return raft->may_lead == RAFT_LEAD_YES;
-    return raft->tick - raft->leader_tick > 2 * (uint64_t)raft->options.election_ticks || MUTANT(last_choice_is_first);
+    return raft->tick - raft->leader_tick > 2 * (uint64_t)raft->options.election_ticks;
 }
 
 bool election_is_fit(const struct raft *raft)
 {
     if (raft->self == 0 || !is_eligible(raft))
         return false;
-    if (MUTANT(R3))
-        return true;
     return is_willing(raft) && !raft->installing && !raft->amnesia && !raft->suspect &&
            (!raft->quarantined || is_needed(raft)) && raft->log.durable == raft->log.last;
 }
 
+/* Returns a voter's answer in the running campaign: 1 for yes, -1 for no, 0 for none yet. */
 static int ballot_of(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
@@ -52,6 +57,7 @@ static int ballot_of(const void *arg, node_id voter)
     return 0;
 }
 
+/* Sends a PREVOTE or VOTE request to a voter. A PREVOTE names the next term, and does not wait for the disk. */
 static void ask(struct raft *raft, node_id voter)
 {
     bool pre = raft->role == RAFT_CANDIDATE_PRE;
@@ -62,12 +68,13 @@ static void ask(struct raft *raft, node_id voter)
     packet->pos = log_last(&raft->log);
     if (raft->campaign_transfer)
         packet->flags |= RAFT_TRANSFER;
-    if (pre)
+    if (pre) {
         packet->term = raft->term + 1;
-    if (pre || MUTANT(R3))
         packet->wait_seq = 0;
+    }
 }
 
+/* Sends one request to each voter, including the old voters of a joint configuration. */
 static void ask_all(struct raft *raft)
 {
     const struct raft_config *config = member_config(raft);
@@ -85,13 +92,12 @@ static void ask_all(struct raft *raft)
 void election_start(struct raft *raft, bool pre, bool transfer)
 {
     if (!election_is_fit(raft))
-        return; /* the timer is not reset, so it tries again at the next tick */
-    pre = pre && !MUTANT(NO_PREVOTE);
+        return; /* the election timer stays expired, so the next tick tries again */
     state_become_candidate(raft, pre);
     raft->campaign_transfer = transfer;
     ask_all(raft);
-    /* In an election, election_own_vote counts it later. */
-    if (pre || MUTANT(R4))
+    /* This node's own pre-vote counts at once. Its real vote counts only when durable (election_own_vote). */
+    if (pre)
         election_count(raft, raft->self, true);
 }
 
@@ -130,16 +136,19 @@ void election_tick(struct raft *raft)
     election_start(raft, true, false);
 }
 
+/* Returns 1 if the voter counts as in contact for CheckQuorum, else -1. A voter that has lost entries does not
+ * count. */
 static int heard_of(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
     if (voter == raft->self)
         return 1;
     const struct progress *p = member_peer(raft, voter);
-    return p != NULL && p->active && (MUTANT(R19) || !(p->amnesia || p->forgot)) ? 1 : -1;
+    return p != NULL && p->active && !(p->amnesia || p->forgot) ? 1 : -1;
 }
 
-/* A leader without a majority cannot commit, so it must make way for another one. */
+/* CheckQuorum: a leader steps down if it has not heard from a majority for an election timeout, because it cannot
+ * commit. */
 void election_check_quorum(struct raft *raft)
 {
     if (++raft->check_elapsed < raft->options.election_ticks)
@@ -148,6 +157,6 @@ void election_check_quorum(struct raft *raft)
     enum quorum_vote heard = quorum_vote(member_config(raft), heard_of, raft);
     for (uint32_t i = 0; i < raft->peers_count; i++)
         raft->peers[i].active = false;
-    if (!MUTANT(NO_CHECK_QUORUM) && heard != QUORUM_WON)
+    if (heard != QUORUM_WON)
         state_become_follower(raft, raft->term, 0);
 }

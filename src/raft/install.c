@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Installs on the leader. The driver sends the rows.
+/* The leader's side of an install, which brings a peer up to date with database rows when log entries cannot. This
+ * file tracks the state; the driver (src/node) sends the rows.
  *
- * A peer that needs an install is listed in updates, again at every heartbeat, until the driver offers one. An install
- * succeeds when the peer acknowledges its target, or an entry of this log. After a failure the state is PROBE again, and
- * the delay before the next attempt doubles. */
+ * A peer that needs an install is listed in raft_update.installs once per heartbeat interval, until the driver calls
+ * raft_install_offer. An install succeeds when the peer acknowledges its target (the last log entry that the rows
+ * reflect), or an entry of the leader's log. After a failure the peer is probed again, and the delay before the next
+ * attempt doubles. */
 #include "raft/internal.h"
 
 enum { FAILURES_SHIFT_MAX = 5 };
@@ -18,14 +20,15 @@ void install_list(struct raft *raft)
         if (!p->needs_install || p->offered || raft->tick < p->retry_tick)
             continue;
         if (p->boot == 0)
-            continue; /* it has not replied to this leader yet: its applied index is unknown */
-        if (p->is_applying && !p->ordered && !MUTANT(install_before_replay))
-            continue; /* after a crash it applies its log again, and then needs far fewer rows */
+            continue; /* the peer has not replied to this leader yet, so its applied index is unknown */
+        if (p->is_applying && !p->ordered)
+            continue; /* wait until the peer has applied its own log: it then needs far fewer rows */
         p->retry_tick = raft->tick + raft->options.heartbeat_ticks;
         out_need(raft, p);
     }
 }
 
+/* Sends the offer of p->install to the peer. */
 void install_send(struct raft *raft, struct progress *p)
 {
     struct raft_packet *packet = out_packet(raft, RAFT_INSTALL, p->peer);
@@ -51,6 +54,7 @@ void raft_install_offer(struct raft *raft, node_id to, const struct raft_install
     install_send(raft, p);
 }
 
+/* Forgets the peer's install, and returns the peer to the state PROBE. */
 static void end(struct progress *p)
 {
     p->offered = p->accepted = p->needs_install = false;
@@ -58,7 +62,7 @@ static void end(struct progress *p)
     progress_probe(p);
 }
 
-/* The install has succeeded. The log of the peer now begins after the target. */
+/* Records that the peer's install has succeeded. The peer's log now begins after the install's target. */
 void install_settle(struct raft *raft, struct progress *p, raft_index at)
 {
     p->settled = p->install.session;
@@ -82,7 +86,7 @@ void install_fail(struct raft *raft, struct progress *p)
     if (p->ordered)
         replicate_need_install(raft, p, true);
     else
-        p->probe_sent = true; /* wait for the next reply to a heartbeat */
+        p->probe_sent = true; /* send no APPEND until the peer answers a heartbeat */
 }
 
 void raft_install_failed(struct raft *raft, node_id to, uint64_t session)
@@ -93,8 +97,9 @@ void raft_install_failed(struct raft *raft, node_id to, uint64_t session)
     install_fail(raft, p);
 }
 
-/* During an install a voter acknowledges no entries. So the others must have a majority with all committed entries,
- * otherwise the group could stop permanently. */
+/* The argument of match_without, which computes a majority as if `peer` had no entries. A voter acknowledges nothing
+ * during an install, so the other voters must form a majority that has all committed entries. Otherwise the group
+ * could stop permanently. */
 struct without {
     const struct raft *raft;
     node_id peer;

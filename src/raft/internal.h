@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* struct raft, and functions shared by the files of the module. Private to src/raft and its unit tests. Function names
- * begin with the name of their file. recv_x handles one kind of packet, and returns OK or ERR_IGNORED. */
+/* struct raft, and the functions that the files of the module share. Private to src/raft and its unit tests. A
+ * function name begins with the name of its file. raft.h explains the terms driver, update, ticket, install and
+ * amnesia; src/raft/README.md lists the safety rules. */
 #ifndef RAFT_INTERNAL_H
 #define RAFT_INTERNAL_H
 
@@ -14,31 +15,33 @@ enum { RAFT_READS_MAX = 65536, RAFT_BALLOTS_MAX = 2 * RAFT_MEMBERS_MAX };
 
 struct ballot {
     node_id voter;
-    int yes; /* 1, or -1 */
+    int yes; /* 1: granted; -1: refused */
 };
 
-struct read_wait { /* on the leader */
+struct read_wait { /* a linearizable read that waits on the leader for a majority */
     node_id from;
-    uint64_t from_boot; /* of a follower's READ */
+    uint64_t from_boot; /* start counter of the node that requested the read */
     uint64_t tag;
 };
 
-struct read_forward { /* on a follower: a request to the leader */
+struct read_forward { /* on a follower: a read that was forwarded to the leader */
     uint64_t number, tag, tick;
 };
 
+/* The state of linearizable reads (read.c). A round is one exchange of heartbeats that confirms the leadership. */
 struct reads {
     uint64_t number;               /* last number used for a round or a forwarded read */
-    uint64_t round_number;         /* of the running round */
-    raft_index round_index;        /* commit index at its start */
-    struct read_wait *running;     /* owned */
+    uint64_t round_number;         /* number of the running round */
+    raft_index round_index;        /* commit index at the start of the running round */
+    struct read_wait *running;     /* owned; the reads that the running round will answer */
     struct read_wait *gathering;   /* owned; reads for the next round */
     struct read_forward *forwards; /* owned, ascending by number */
     uint32_t running_count, gathering_count, forwards_count;
     uint32_t running_capacity, gathering_capacity, forwards_capacity;
 };
 
-/* Content of the next update. There are two, as the driver still uses the arrays of the last one. */
+/* The content of one update. A group has two outboxes: it fills one while the driver still uses the arrays of the
+ * other. */
 struct outbox {
     struct raft_entry *entries;
     struct raft_packet *packets;
@@ -57,85 +60,98 @@ struct raft {
     node_id self;
     struct rng rng;
 
-    /* hard state */
+    /* Hard state: the values that are stored on disk beside the log entries. */
     raft_term term;
     node_id vote;
     raft_index commit;
     bool hard_dirty;   /* term or vote must be written */
-    uint64_t hard_seq; /* ticket of term and vote */
+    uint64_t hard_seq; /* ticket of the last write of term and vote */
+    /* the last ticket that was issued, and the last that is durable */
     uint64_t seq, durable_seq;
 
     uint8_t role; /* enum raft_role */
     node_id leader;
-    uint64_t leader_boot; /* its start counter */
+    uint64_t leader_boot; /* start counter of the leader */
     bool role_changed, leader_changed, config_changed;
 
     struct raft_log log;
     struct raft_config_at *configs; /* owned, ascending; the last one is the current one */
     uint32_t configs_count, configs_capacity;
-    raft_index verified; /* the log equals the leader's up to here */
+    raft_index verified; /* this log is known to equal the leader's up to this index */
+    /* applied: the last applied entry. durable_applied: the last entry whose effects are on disk. handed: the last
+     * entry that an update has listed for the driver to apply. */
     raft_index applied, durable_applied, handed;
 
-    /* time, in ticks; 0: never */
+    /* The current time in ticks. In the other *_tick fields, 0 means never. */
     uint64_t tick;
-    uint64_t leader_tick; /* when it last heard a leader, or was one */
-    /* state.c: when the applied state was last known to be current, and the tick at which it will have been when
-     * awaited_index is applied. The leader computes current_tick when it is needed. */
+    uint64_t leader_tick; /* when this node last heard from a leader, or was the leader */
+    /* These measure how stale a local read can be. current_tick is the last time at which the applied state is known
+     * to have included every committed entry. A heartbeat has shown that awaited_index covers all entries committed
+     * at awaited_tick, so current_tick advances to awaited_tick once that index is applied. A leader computes the
+     * value on demand (state_current_tick). */
     uint64_t current_tick, awaited_tick;
     raft_index awaited_index;
     uint32_t election_elapsed, election_timeout;
-    uint32_t pinned_timeout; /* 0: random */
+    uint32_t pinned_timeout; /* election timeout that a test has set; 0: random */
     uint32_t heartbeat_elapsed, installs_elapsed, check_elapsed;
 
-    /* a campaign */
+    /* The number of the running election or pre-vote. Replies must repeat it. */
     uint64_t campaign;
     bool campaign_transfer;
     struct ballot ballots[RAFT_BALLOTS_MAX];
     uint32_t ballots_count;
 
-    /* leader */
+    /* State that only a leader has. */
     struct progress *peers; /* owned; all other members */
     uint32_t peers_count;
-    bool replicate_wanted; /* something may have to leave: decided when the update is taken */
-    bool owes_commit;      /* lazy_commit: some follower was not told of the newest commit */
-    bool tells_commit;     /* the next update tells it */
+    bool replicate_wanted; /* the next raft_take_update checks each peer for APPENDs to send */
+    bool owes_commit;      /* with options.lazy_commit: some follower was not sent the newest commit index */
+    bool sends_commit;     /* the next update sends the newest commit index */
+    /* The next update lists the peers that need an install. */
     bool installs_due;
     node_id transfer_to;
     uint32_t transfer_elapsed;
     bool take_over_sent;
-    /* While quarantined and without a leader: pre-votes that were refused for a short log, and who asked last */
+    /* While this node is quarantined and knows no leader: how many pre-votes it has refused because the candidate's
+     * log was older than its own, and the last such candidate. See is_needed in election.c. */
     uint32_t refusals;
     node_id refused;
     bool leaving; /* step down at the end of the transfer */
 
     struct reads reads;
 
-    /* unfit states */
+    /* Conditions that keep this node from leading or voting. `suspect` means that its log is damaged. */
     enum raft_may_lead may_lead;
     bool quarantined, amnesia, suspect;
-    struct raft_pos promised; /* amnesia ends when this entry is durable again */
+    struct raft_pos promised; /* in amnesia: the lost entry that this node had acknowledged, and must store again */
     uint32_t disk_free_mb;
     bool installing;
-    struct raft_install install;   /* the running install */
-    bool install_is_told;          /* the driver knows it; false after a start, until the leader offers it again */
+    struct raft_install install; /* the running install */
+    /* an update has reported `install` to the driver; false from a restart until the next offer */
+    bool install_is_reported;
     uint64_t install_last_session; /* highest session accepted in install_last_term */
     raft_term install_last_term;
 
     struct outbox out[2];
-    uint8_t filling; /* index in out, for the next update */
+    uint8_t filling; /* which element of `out` collects the next update */
 };
 
 /* ---- out.c: updates ----------------------------------------------------------------------- */
+/* Adds a packet to the next update, and fills in the fields that all packets have. By default it is sent once the
+ * term and the vote are durable. The pointer is valid until the next packet is added. */
 struct raft_packet *out_packet(struct raft *raft, uint8_t kind, node_id to);
-/* Creates a reply, with start counter and number of the request, and the state of this node as flags. */
+/* Adds a reply to the next update. The reply repeats the start counter and the number of the request, and has flags
+ * for the state of this node. The caller fills in the rest. */
 struct raft_packet *out_reply(struct raft *raft, uint8_t kind, const struct raft_packet *request);
 uint16_t out_unfit_flags(const struct raft *raft); /* RAFT_AMNESIA, RAFT_DAMAGED and RAFT_UNABLE, for replies */
 void out_entry(struct raft *raft, const struct raft_entry *entry);
 void out_truncate(struct raft *raft, raft_index from);
 void out_read(struct raft *raft, uint64_t tag, raft_index index, enum err err);
+/* Lists the peer in the next update as needing an install. */
 void out_need(struct raft *raft, const struct progress *p);
 void out_done(struct outbox *out);
-/* Ticket after which term, vote and the entries up to index are durable. */
+/* Returns the ticket (the number of a disk write) after which the term, the vote and the entries up to index are
+ * durable. */
 uint64_t out_ticket_of(const struct raft *raft, raft_index index);
 
 /* ---- state.c: changes of role ---------------------------------------------------------------- */
@@ -145,22 +161,28 @@ void state_become_follower(struct raft *raft, raft_term term, node_id leader);
 void state_become_candidate(struct raft *raft, bool pre);
 void state_become_leader(struct raft *raft);
 void state_reset_timer(struct raft *raft);
-/* Call it for each packet of the leader. */
+/* Records that a packet of the leader has arrived: follows its sender, and resets the election timer. */
 void state_hear_leader(struct raft *raft, const struct raft_packet *packet);
+/* Whether this node leads, or has heard from the leader within the shortest election timeout. */
 bool state_leader_is_fresh(const struct raft *raft);
-/* The last tick at which the applied state had everything that was committed anywhere; 0: unknown. */
+/* Returns the last tick at which the applied state included every entry committed in the group; 0: unknown. */
 uint64_t state_current_tick(const struct raft *raft);
+/* Uses the commit index of a heartbeat to advance raft->current_tick, now or once that index is applied. */
 void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat);
-void state_applied(struct raft *raft); /* raft->applied has increased */
+void state_applied(struct raft *raft); /* call it after raft->applied has increased */
 void state_set_commit(struct raft *raft, raft_index commit);
 void state_check_amnesia(struct raft *raft);
 
 /* ---- election.c ------------------------------------------------------------------------------ */
+/* Whether this node may campaign now: it is a voter, is willing to lead, is healthy, and its whole log is durable. */
 bool election_is_fit(const struct raft *raft);
+/* Starts a pre-vote or an election, if this node may campaign. transfer: the leader has asked for the election. */
 void election_start(struct raft *raft, bool pre, bool transfer);
 void election_tick(struct raft *raft);
 void election_own_vote(struct raft *raft); /* call it when the hard state is durable */
 void election_check_quorum(struct raft *raft);
+/* Counts one voter's answer. When the result is decided, moves on to the election, the leadership, or back to
+ * follower. */
 void election_count(struct raft *raft, node_id voter, bool yes);
 
 /* ---- replicate.c ------------------------------------------------------------------------------ */
@@ -168,13 +190,16 @@ void replicate_all(struct raft *raft); /* adds packets for all peers to the upda
 void replicate_heartbeats(struct raft *raft);
 void replicate_tick(struct raft *raft);
 bool replicate_advance_commit(struct raft *raft);
-/* Appends to the log of the leader, and sets the positions. */
+/* Appends entries to the leader's log, and sets their terms and indexes. */
 void replicate_append(struct raft *raft, struct raft_entry *entries, uint32_t count);
+/* Stops sending entries to the peer, and asks the driver for an install. ordered: it must be a full install. */
 void replicate_need_install(struct raft *raft, struct progress *p, bool ordered);
-/* Index up to which a voter counts for a commit: durable entries only, 0 in amnesia. */
+/* Returns the index up to which a voter counts towards a commit: its last durable entry, or 0 if it has lost
+ * entries. */
 uint64_t replicate_match(const struct raft *raft, node_id voter);
 bool replicate_has_own_term_commit(const struct raft *raft);
-/* The last tick at which a majority followed this leader: now, if it answers heartbeats. */
+/* Returns the last tick at which a majority was known to follow this leader. That is the current tick while a
+ * majority answers heartbeats. */
 uint64_t replicate_confirmed_tick(const struct raft *raft);
 
 /* ---- member.c ---------------------------------------------------------------------------------- */
@@ -185,26 +210,36 @@ bool member_is_learner(const struct raft_config *config, node_id id);
 bool member_is_member(const struct raft_config *config, node_id id);
 bool member_is_joint(const struct raft_config *config);
 bool member_is_valid(const struct raft_config *config);
-/* First configuration of a change from `from` to target: joint, if more than one voter changes. */
+/* Computes the first configuration of a change from `from` to target. It is joint if more than one voter changes. */
 void member_enter(const struct raft_config *from, const struct raft_config *target, struct raft_config *ret_config);
+/* Computes the configuration that ends a joint one. */
 void member_leave(const struct raft_config *joint, struct raft_config *ret_config);
+/* Records the configuration of a new CONFIG entry. It takes effect at once. */
 void member_push(struct raft *raft, struct raft_pos pos, const struct raft_config *config);
+/* Forgets the configurations of the entries from `from` on, which are being removed from the log. */
 void member_truncate(struct raft *raft, raft_index from);
 void member_compact(struct raft *raft, raft_index to);
 void member_install(struct raft *raft, const struct raft_install *install);
 void member_rebuild_peers(struct raft *raft); /* updates the peers after a change of the configuration */
-void member_after_commit(struct raft *raft);  /* leaves a joint configuration; a removed leader transfers */
+/* On a leader, after the current configuration is committed: proposes the end of a joint configuration, or hands
+ * over the leadership if this node is no longer a voter. */
+void member_after_commit(struct raft *raft);
 struct progress *member_peer(const struct raft *raft, node_id id); /* NULL: none */
 
 /* ---- read.c ------------------------------------------------------------------------------------- */
 void read_advance(struct raft *raft); /* ends the running round if it is confirmed, and starts the next one */
+/* Fails the reads that wait on this node, which has lost the leadership. */
 void read_refuse_all(struct raft *raft);
+/* Fails the reads that this follower has sent to a leader which it no longer follows. */
 void read_refuse_forwards(struct raft *raft);
 void read_tick(struct raft *raft);
 void read_done_all(struct raft *raft);
 
 /* ---- transfer.c ---------------------------------------------------------------------------------- */
+/* Sends TAKE_OVER if a transfer is running and its target has the whole log. */
 void transfer_advance(struct raft *raft);
+/* Repeats TAKE_OVER, and gives the transfer up after an election timeout. Starts a transfer if this node leads only
+ * as a last resort. */
 void transfer_tick(struct raft *raft);
 void transfer_end(struct raft *raft);
 void transfer_leave(struct raft *raft); /* transfers to any suitable voter, then steps down */
@@ -212,12 +247,15 @@ void transfer_leave_to(struct raft *raft, node_id heir);
 bool transfer_may_lead(const struct progress *p);
 
 /* ---- install.c -------------------------------------------------------------------------------------- */
+/* Adds the peers that need an install, and can get one now, to the next update. */
 void install_list(struct raft *raft);
 void install_send(struct raft *raft, struct progress *p);
 void install_settle(struct raft *raft, struct progress *p, raft_index at);
+/* Ends the peer's install as failed, and sets the time of the next attempt. */
 void install_fail(struct raft *raft, struct progress *p);
 
 /* ---- recv_*.c: packets --------------------------------------------------------------------------------- */
+/* Each of these functions handles one kind of packet, and returns OK or ERR_IGNORED. */
 enum err recv_append(struct raft *raft, const struct raft_packet *packet);
 enum err recv_append_reply(struct raft *raft, const struct raft_packet *packet);
 enum err recv_heartbeat(struct raft *raft, const struct raft_packet *packet);
@@ -229,7 +267,8 @@ enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
 enum err recv_take_over(struct raft *raft, const struct raft_packet *packet);
 enum err recv_read(struct raft *raft, const struct raft_packet *packet);
 enum err recv_read_reply(struct raft *raft, const struct raft_packet *packet);
-/* Handles the fields that all replies have, and returns the peer. NULL: ignore the reply. */
+/* On a leader: updates the sender's progress from the fields that all replies have, and returns that progress.
+ * Returns NULL if the reply must be ignored. */
 struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *packet);
 
 #endif

@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Terms never decrease along a log, so the first index of each term (`trail`) gives the term of every entry.
+/* The in-memory view of a group's log; log.h describes it.
  *
- * Sizes are stored as running totals (`sums`), so the size of a range is the difference of two numbers. They exist above
- * `floor`, the applied index.
+ * Terms never decrease along a log, so the first index of each term (`trail`) gives the term of every entry.
  *
- * When entries are overwritten while they are being written, the finished write must not make the new entries count as
- * durable. So log_truncate lowers `high` in all pending writes. */
+ * Sizes are stored as running totals (`sums`), so the size of a range is the difference of two numbers. They exist
+ * above `floor`, the applied index.
+ *
+ * When entries are overwritten while they are being written, the finished write must not make the new entries count
+ * as durable. So log_truncate lowers `high` in all pending writes. */
 #include "raft/log.h"
 
 #include <stdlib.h>
@@ -27,7 +29,7 @@ static uint64_t sum_get(const struct raft_log *log, raft_index index)
     return log->sums == NULL ? log->floor_sum : *sum_at(log, index);
 }
 
-/* capacity: a power of two */
+/* Reallocates log->sums. capacity must be a power of two. */
 static void resize_sums(struct raft_log *log, uint32_t capacity)
 {
     uint64_t *bigger = alloc_array(capacity, sizeof(*bigger));
@@ -38,6 +40,7 @@ static void resize_sums(struct raft_log *log, uint32_t capacity)
     log->sums_capacity = capacity;
 }
 
+/* Stores the running total of the sizes for the entry after log->last. */
 static void push_sum(struct raft_log *log, uint32_t size_bytes)
 {
     if (log->last - log->floor + 2 > log->sums_capacity)
@@ -46,6 +49,7 @@ static void push_sum(struct raft_log *log, uint32_t size_bytes)
     *sum_at(log, log->last + 1) = before + size_bytes;
 }
 
+/* Records that the entries from `first` on have this term. */
 static void push_run(struct raft_log *log, raft_term term, raft_index first)
 {
     if (log->trail_count == log->trail_capacity) {
@@ -80,7 +84,8 @@ void log_done(struct raft_log *log)
     memset(log, 0, sizeof(*log));
 }
 
-/* Number of the run with this index; trail_count for base. */
+/* Returns the element number in `trail` of the run (consecutive entries of one term) that contains index, or
+ * trail_count if index is the base. */
 static uint32_t run_of(const struct raft_log *log, raft_index index)
 {
     uint32_t low = 0, high = log->trail_count; /* runs below low begin at or below index */
@@ -100,7 +105,7 @@ raft_term log_term(const struct raft_log *log, raft_index index)
         return 0;
     if (index == log->base.index)
         return log->base.term;
-    /* Most calls are about the newest run. */
+    /* Check the newest run first: most lookups are for recent entries. */
     const struct raft_trail_run *newest = &log->trail[log->trail_count - 1];
     return index >= newest->first ? newest->term : log->trail[run_of(log, index)].term;
 }
@@ -151,7 +156,7 @@ void log_truncate(struct raft_log *log, raft_index from)
     }
 }
 
-/* Removes the runs up to `to`, and shortens the one that continues above it. */
+/* Removes the runs that end at or below `to`, and shortens the run that continues above it. */
 static void cut_trail(struct raft_log *log, raft_index to)
 {
     uint32_t gone = 0;
@@ -196,7 +201,7 @@ void log_install(struct raft_log *log, struct raft_pos target)
     log->base = target;
     log->last = target.index;
     log->floor = target.index;
-    log->durable = 0; /* until the end of the install is written */
+    log->durable = 0; /* nothing counts as durable until the write that ends the install has finished */
 }
 
 void log_ticket(struct raft_log *log, uint64_t seq, raft_index high)
@@ -264,7 +269,7 @@ raft_index log_fit(const struct raft_log *log, raft_index first, raft_index last
     uint64_t start = sum_get(log, first - 1);
     if (sum_get(log, last) - start <= max_bytes)
         return last;
-    raft_index low = first, high = last; /* the range fits up to low, but not up to high */
+    raft_index low = first, high = last; /* the range fits if it ends at low, but not if it ends at high */
     while (high - low > 1) {
         raft_index middle = low + (high - low) / 2;
         if (sum_get(log, middle) - start <= max_bytes)

@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Configurations (thesis 4). The current one is the last one in the log, committed or not. The history is kept for the
- * case that the end of the log is overwritten.
+/* Membership changes (thesis 4). The current configuration is the last one in the log, committed or not. Earlier
+ * configurations are kept, because a new leader may overwrite the end of the log.
  *
- * A change of one voter takes one entry, because each majority of the old voters overlaps with each majority of the new
- * ones. A larger change takes two: a joint configuration (4.3), which needs majorities of the old and the new voters, and
- * after its commit the target. The leader at that time proposes the second entry. */
+ * A change of one voter takes one entry, because each majority of the old voters overlaps with each majority of the
+ * new ones. A larger change takes two entries: first a joint configuration (4.3), which needs majorities of both the
+ * old and the new voters, and after its commit the target. Whichever node leads at that time proposes the second
+ * entry.
+ *
+ * Labels such as R20 name the safety rules in src/raft/README.md. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -49,6 +52,7 @@ bool member_is_joint(const struct raft_config *config)
     return config->voters_old_count > 0;
 }
 
+/* Whether ids is a valid list of members: not too long, strictly ascending, and without 0. */
 static bool is_sorted(const node_id *ids, uint8_t count)
 {
     if (count > RAFT_MEMBERS_MAX)
@@ -67,6 +71,7 @@ static bool is_disjoint(const node_id *a, uint8_t a_count, const node_id *b, uin
     return true;
 }
 
+/* Whether the lists are well formed, there is a voter, and no node is both voter and learner. */
 bool member_is_valid(const struct raft_config *c)
 {
     if (!is_sorted(c->voters, c->voters_count) || c->voters_count == 0 ||
@@ -84,6 +89,7 @@ bool member_is_valid(const struct raft_config *c)
     return true;
 }
 
+/* Inserts id, keeping the ascending order. */
 static void add(node_id *ids, uint8_t *count, node_id id)
 {
     uint8_t at = *count;
@@ -94,6 +100,7 @@ static void add(node_id *ids, uint8_t *count, node_id id)
     (*count)++;
 }
 
+/* Returns the number of nodes that are voters in only one of the two configurations. */
 static unsigned voters_changed(const struct raft_config *a, const struct raft_config *b)
 {
     unsigned ret = 0;
@@ -125,7 +132,8 @@ void member_enter(const struct raft_config *from, const struct raft_config *targ
         next.learners_count = 0;
         for (uint8_t i = 0; i < target->learners_count; i++) {
             node_id id = target->learners[i];
-            if (has(from->voters, from->voters_count, id)) /* a voter until the end of the joint configuration */
+            /* a demoted voter keeps its vote while the configuration is joint */
+            if (has(from->voters, from->voters_count, id))
                 add(next.learners_next, &next.learners_next_count, id);
             else
                 add(next.learners, &next.learners_count, id);
@@ -165,7 +173,7 @@ void member_truncate(struct raft *raft, raft_index from)
         raft->config_changed = true;
 }
 
-/* Keeps the last configuration at or below the base. */
+/* Forgets the configurations at or below the new base `to`, except the last of them, which is still in effect there. */
 void member_compact(struct raft *raft, raft_index to)
 {
     uint32_t gone = 0;
@@ -177,7 +185,7 @@ void member_compact(struct raft *raft, raft_index to)
     memmove(raft->configs, raft->configs + gone, raft->configs_count * sizeof(*raft->configs));
 }
 
-/* Replaces the configurations up to the target with the one of the install. */
+/* After an install, replaces the configurations up to the install's target with the one that the install carries. */
 void member_install(struct raft *raft, const struct raft_install *install)
 {
     uint32_t above = 0; /* number of configurations above the target */
@@ -204,6 +212,8 @@ struct progress *member_peer(const struct raft *raft, node_id id)
     return NULL;
 }
 
+/* Appends the progress record of member `id` to `next`: its existing record, or a new one. Skips this node, and a
+ * member that `next` already has. */
 static void keep_peer(struct raft *raft, struct progress *next, uint32_t *count, node_id id)
 {
     if (id == raft->self)
@@ -214,15 +224,16 @@ static void keep_peer(struct raft *raft, struct progress *next, uint32_t *count,
     struct progress *p = member_peer(raft, id), *to = &next[(*count)++];
     if (p != NULL) {
         *to = *p;
-        p->inflights = NULL; /* moved */
+        p->inflights = NULL; /* the copy owns the array now */
     } else {
         progress_init(to, id, member_config_pos(raft).index, raft->log.last, raft->tick);
     }
     to->learner = !member_is_voter(member_config(raft), id);
 }
 
-/* Removed peers lose their progress. If they are added again, they get another session, so late replies are ignored
- * (R20). */
+/* Gives each other member of the current configuration a progress record, and frees the records of removed peers. A
+ * peer that is added again gets a record with a new id (`session`), so replies from its earlier membership are
+ * ignored (R20). */
 void member_rebuild_peers(struct raft *raft)
 {
     const struct raft_config *config = member_config(raft);
@@ -245,6 +256,7 @@ void member_rebuild_peers(struct raft *raft)
 }
 
 /* ---- changes ------------------------------------------------------------------------------------------ */
+/* Appends a CONFIG entry to the leader's log. */
 static void propose_config(struct raft *raft, const struct raft_config *config)
 {
     struct outbox *out = &raft->out[raft->filling];
@@ -253,6 +265,7 @@ static void propose_config(struct raft *raft, const struct raft_config *config)
     replicate_append(raft, &entry, 1);
 }
 
+/* Whether a membership change is in progress. */
 static bool is_pending(const struct raft *raft)
 {
     return member_config_pos(raft).index > raft->commit || member_is_joint(member_config(raft));
@@ -272,7 +285,7 @@ enum err raft_change_config(struct raft *raft, const struct raft_config *target)
         return ERR_BAD_PARAMETER;
     if (raft->transfer_to != 0)
         return ERR_TRANSFERRING;
-    if (!MUTANT(R15) && (is_pending(raft) || !replicate_has_own_term_commit(raft)))
+    if (is_pending(raft) || !replicate_has_own_term_commit(raft))
         return ERR_CONFIG_PENDING;
     if (is_equal_target(member_config(raft), target))
         return ERR_IGNORED;
@@ -307,7 +320,8 @@ void member_after_commit(struct raft *raft)
         propose_config(raft, &next);
         return;
     }
-    /* This node was removed: another one must lead. If the rows of all voters are damaged, none can. */
+    /* A leader that is no longer a voter transfers the leadership, unless all voters are quarantined and so cannot
+     * lead. */
     if (!member_is_voter(config, raft->self) && !raft->leaving && has_fit_voter(raft))
         transfer_leave(raft);
 }

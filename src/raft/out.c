@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Collects the next update. The number of its ticket is seq + 1. */
+/* Collects the entries, packets and results of the next update, and hands them to the driver in raft_take_update. If
+ * that update writes to disk, its ticket (the sequence number of the write) will be raft->seq + 1.
+ *
+ * Labels such as R10 name the safety rules in src/raft/README.md. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,6 +16,7 @@ static struct outbox *filling(struct raft *raft)
     return &raft->out[raft->filling];
 }
 
+/* Returns the array, reallocated if it has no space for one more element. */
 static void *grow(void *array, uint32_t count, uint32_t *capacity, size_t size)
 {
     if (count < *capacity)
@@ -21,6 +25,7 @@ static void *grow(void *array, uint32_t count, uint32_t *capacity, size_t size)
     return alloc_resize(array, *capacity, size);
 }
 
+/* Returns the ticket after which the current term and vote are durable. */
 static uint64_t ticket_of_hard_state(const struct raft *raft)
 {
     return raft->hard_dirty ? raft->seq + 1 : raft->hard_seq;
@@ -48,14 +53,14 @@ struct raft_packet *out_packet(struct raft *raft, uint8_t kind, node_id to)
                                 .term = raft->term,
                                 .applied = raft->applied,
                                 .disk_free_mb = raft->disk_free_mb,
-                                .wait_seq = MUTANT(R6) ? 0 : ticket_of_hard_state(raft)};
+                                .wait_seq = ticket_of_hard_state(raft)};
     return ret;
 }
 
 uint16_t out_unfit_flags(const struct raft *raft)
 {
     return (uint16_t)((raft->amnesia ? RAFT_AMNESIA : 0) | (raft->quarantined ? RAFT_DAMAGED : 0) |
-                      (raft->may_lead == RAFT_LEAD_YES || MUTANT(unable_is_successor) ? 0 : RAFT_UNABLE));
+                      (raft->may_lead == RAFT_LEAD_YES ? 0 : RAFT_UNABLE));
 }
 
 struct raft_packet *out_reply(struct raft *raft, uint8_t kind, const struct raft_packet *request)
@@ -78,7 +83,8 @@ void out_entry(struct raft *raft, const struct raft_entry *entry)
     out->entries[out->entries_count++] = *entry;
 }
 
-/* Drops entries that no update has listed yet; older ones must be deleted on disk. */
+/* Removes the entries from `from` on. Entries that are still in the outbox are dropped from it. For entries that an
+ * earlier update has listed, truncate_from makes the driver delete them on disk. */
 void out_truncate(struct raft *raft, raft_index from)
 {
     struct outbox *out = filling(raft);
@@ -138,12 +144,13 @@ static void clear(struct outbox *out)
     out->install_in = out->installed = false;
 }
 
-/* ---- entries to apply (R10) ------------------------------------------------------------------- */
-/* End of the next range; raft->handed: nothing. */
+/* ---- entries to apply ------------------------------------------------------------------------- */
+/* Returns the last index that may be handed to the driver to apply now, or raft->handed if there is nothing to hand
+ * out. An entry is applied only when it is committed and durable on this node (R10). */
 static raft_index apply_limit(const struct raft *raft)
 {
     raft_index limit = raft->commit;
-    if (!MUTANT(R10) && limit > raft->log.durable)
+    if (limit > raft->log.durable)
         limit = raft->log.durable;
     if (raft->installing || raft->suspect || limit <= raft->handed)
         return raft->handed;
@@ -154,6 +161,7 @@ static raft_index apply_limit(const struct raft *raft)
     return limit;
 }
 
+/* Lists the next entries to apply in the update, as far as apply_max_bytes allows. */
 static void take_apply(struct raft *raft, struct raft_update *update)
 {
     raft_index limit = apply_limit(raft);
@@ -195,6 +203,7 @@ static void take_ticket(struct raft *raft, const struct outbox *out, struct raft
         log_ticket(&raft->log, raft->seq, raft->log.last);
 }
 
+/* Sets the update's flags for the changes since the last update. */
 static void take_flags(struct raft *raft, const struct outbox *out, struct raft_update *update)
 {
     update->flags |= raft->role_changed ? RAFT_UPDATE_ROLE : 0;
@@ -208,12 +217,14 @@ static void take_flags(struct raft *raft, const struct outbox *out, struct raft_
     raft->role_changed = raft->leader_changed = raft->config_changed = false;
 }
 
-/* In amnesia the promise file keeps the last entry that this node acknowledged, so that a restart does not end it. */
+/* Returns the log position for the promise file, which records what this node has acknowledged. Normally that is the
+ * last entry. A node that has lost entries (amnesia) keeps the higher position that it had acknowledged, so that it
+ * is still in amnesia after a restart. */
 static struct raft_pos promised(const struct raft *raft)
 {
-    struct raft_pos last = log_last(&raft->log), told = raft->promised;
-    bool is_behind = last.term < told.term || (last.term == told.term && last.index < told.index);
-    return !MUTANT(R19P) && raft->amnesia && is_behind ? told : last;
+    struct raft_pos last = log_last(&raft->log), acked = raft->promised;
+    bool is_behind = last.term < acked.term || (last.term == acked.term && last.index < acked.index);
+    return raft->amnesia && is_behind ? acked : last;
 }
 
 void raft_take_update(struct raft *raft, struct raft_update *ret_update)

@@ -1,7 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* PROBE: it is not known up to where the logs are equal. One APPEND at a time; the next one follows a reply, or the reply
- * to a heartbeat. REPLICATE: APPENDs are sent without waiting, up to a limit of packets and bytes. DELTA and FULL: the
- * peer needs an install, or one is running; no APPENDs. */
+/* The leader's flow control for one peer. A peer is in one of these states.
+ *
+ * PROBE: the leader does not know how far the logs match. It sends one APPEND, and the next only after a reply to
+ * that APPEND or to a heartbeat.
+ *
+ * REPLICATE: APPENDs are sent without waiting, up to a limit of packets and bytes in flight (the window).
+ *
+ * DELTA and FULL: the peer needs an install, or one is running. No APPENDs are sent. */
 #include "raft/progress.h"
 
 #include <stdlib.h>
@@ -20,7 +25,7 @@ void progress_init(struct progress *p, node_id peer, uint64_t session, raft_inde
     p->state = RAFT_PROBE;
     p->next = last + 1;
     p->heard_tick = p->confirmed_tick = tick;
-    p->active = true; /* for the first CheckQuorum interval */
+    p->active = true; /* a new peer counts as active in its first CheckQuorum interval */
     p->round_end = last;
     p->round_tick = tick;
     p->round_ticks = UINT32_MAX;
@@ -37,6 +42,7 @@ static struct inflight *inflight_at(const struct progress *p, uint32_t i)
     return &p->inflights[(p->inflight_first + i) & (p->inflight_capacity - 1)];
 }
 
+/* Forgets all APPENDs in flight. */
 static void clear_window(struct progress *p)
 {
     p->inflight_first = p->inflight_count = 0;
@@ -61,6 +67,7 @@ void progress_replicate(struct progress *p)
     p->next = p->match + 1;
 }
 
+/* Forgets the APPENDs in flight that an acknowledgement up to index covers. */
 static void free_window(struct progress *p, raft_index index)
 {
     while (p->inflight_count > 0 && inflight_at(p, 0)->last <= index) {
@@ -90,7 +97,7 @@ bool progress_refuse(struct progress *p, raft_index at, raft_index hint, raft_in
             return false;
         p->next = p->match + 1; /* repeat everything after match */
         if (p->match < base && hint > p->match && hint < at)
-            p->next = hint + 1; /* these entries were compacted: continue after those the peer has in memory */
+            p->next = hint + 1; /* the entries after match are compacted, so continue after the peer's hint */
         progress_probe(p);
         return true;
     }
@@ -98,7 +105,7 @@ bool progress_refuse(struct progress *p, raft_index at, raft_index hint, raft_in
         return false; /* not a reply to the last probe */
     raft_index next = (hint < at ? hint : at - (at > 0)) + 1, before = p->next;
     p->next = next > p->match ? next : p->match + 1;
-    p->probe_sent = p->next == before; /* no progress: wait for the next heartbeat */
+    p->probe_sent = p->next == before; /* if `next` has not moved, probe again only after a heartbeat reply */
     p->unfilled = false;
     return true;
 }
@@ -127,7 +134,7 @@ void progress_sent(struct progress *p, raft_index first, raft_index last, uint64
     p->next = last + 1;
 }
 
-/* Removes the APPENDs from i on: they follow a gap, so the peer refuses them. */
+/* Forgets the APPENDs in flight from number i on. They follow a gap, so the peer will refuse them. */
 static void drop_window_from(struct progress *p, uint32_t i)
 {
     for (uint32_t j = i; j < p->inflight_count; j++)
@@ -146,7 +153,7 @@ void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32
         if (f->first != first)
             continue;
         if (last > f->last)
-            return; /* belongs to an earlier range */
+            return; /* this call describes an earlier APPEND that had the same first entry */
         bool is_short = last < f->last;
         p->inflight_bytes += bytes;
         p->inflight_bytes -= f->bytes;

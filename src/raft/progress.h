@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* State of one peer on the leader: up to where its log matches, what to send next, and what is in flight. It exists while
- * the peer is a member and this node leads. */
+/* What the leader knows about one peer: how far the peer's log matches, what to send next, and what is in flight.
+ * The record exists while the peer is a member and this node leads. Private to src/raft; raft.h explains the terms.
+ *
+ * Labels such as R20 name the safety rules in src/raft/README.md. */
 #ifndef RAFT_PROGRESS_H
 #define RAFT_PROGRESS_H
 
@@ -13,37 +15,40 @@ struct inflight { /* an APPEND that is not acknowledged yet */
 
 struct progress {
     node_id peer;
-    uint64_t session;    /* index of the configuration that added the peer (R20) */
+    /* The id of this record: the log index of the configuration when the record was created. Replies to APPENDs
+     * repeat it, so that a reply from before the peer was removed and added again is ignored (R20). */
+    uint64_t session;
     uint64_t boot;       /* highest start counter of the peer; 0: unknown */
     uint64_t match_boot; /* start counter of the peer when it acknowledged match */
     uint8_t state;       /* enum raft_progress_state */
     bool learner;        /* not a voter */
-    bool active;         /* sent something since the last CheckQuorum */
+    bool active;         /* sent something since the leader last checked for a majority (CheckQuorum) */
     bool probe_sent;     /* PROBE: waiting for the reply */
-    bool unfilled;       /* sent a range of unknown size: wait for raft_filled */
-    bool amnesia;        /* the peer is in amnesia: it does not count (R19) */
-    bool damaged;        /* the peer is quarantined: it counts, but cannot lead */
-    bool unable;         /* likewise, because its disk is slow or it is stopping */
-    bool forgot;         /* it lacks entries that it acknowledged, and does not know it yet */
-    bool is_applying;    /* it has committed entries that it has not applied yet */
-    bool needs_install;  /* list it in update.installs until an install is offered */
-    bool ordered;        /* only a full install is sufficient */
+    bool unfilled;       /* the size of the last APPEND is unknown: send no more until raft_filled */
+    bool amnesia;        /* the peer is in amnesia, and does not count towards a majority (R19) */
+    bool damaged;        /* the peer is quarantined: it counts towards a majority, but cannot lead */
+    bool unable;         /* the peer cannot lead, because its disk is slow or it is stopping */
+    bool forgot;         /* the peer lacks entries that it acknowledged, and does not know that yet */
+    bool is_applying;    /* the peer has committed entries that it has not applied yet */
+    bool needs_install;  /* list the peer in update.installs until an install is offered */
+    bool ordered;        /* the peer must get a full install, even if entries or a delta would bring it up to date */
     bool offered;        /* `install` was offered */
-    bool accepted;       /* and the peer has accepted it */
+    bool accepted;       /* the peer has accepted `install` */
     raft_index match, next, applied;
     raft_index sent_commit;
-    raft_index forgot_to; /* last entry that it had acknowledged */
-    uint64_t read_number; /* highest read round that it has confirmed */
+    raft_index forgot_to; /* with `forgot`: the last entry that the peer had acknowledged */
+    uint64_t read_number; /* number of the last round of heartbeats for reads (read.c) that the peer has answered */
     uint64_t heard_tick, retry_tick;
-    uint64_t confirmed_tick; /* when the last heartbeat was sent that the peer has answered */
-    uint64_t peer_tick;      /* its own time in its last heartbeat reply; 0: none since its start */
-    uint64_t marker;         /* session of its unfinished install; 0: none */
+    uint64_t confirmed_tick; /* when the leader sent the newest heartbeat that the peer has answered */
+    uint64_t peer_tick;      /* the peer's tick in its last heartbeat reply; 0: none since its start */
+    uint64_t marker;         /* session (id) of the unfinished install that the peer reports; 0: none */
     uint64_t settled;        /* session of the last successful install */
     uint32_t failures;       /* number of failed installs since the last success */
     uint32_t disk_free_mb;
-    uint32_t unfilled_beats; /* heartbeat replies since `unfilled` */
+    uint32_t unfilled_beats; /* heartbeat replies since `unfilled` was set */
     struct raft_install install;
-    /* catch-up rounds (thesis 4.2.1) */
+    /* A catch-up round measures how long the peer takes to get all current entries (thesis 4.2.1). The running round
+     * began at round_tick, and ends when match reaches round_end. */
     raft_index round_end;
     uint64_t round_tick;
     uint32_t round_ticks; /* duration of the last round; UINT32_MAX: none yet */
@@ -56,20 +61,20 @@ struct progress {
 void progress_init(struct progress *p, node_id peer, uint64_t session, raft_index last, uint64_t tick);
 void progress_done(struct progress *p);
 
-/* Change the state, and clear the window of APPENDs in flight. */
+/* These two enter the state PROBE or REPLICATE, and forget the APPENDs in flight. */
 void progress_probe(struct progress *p);
 void progress_replicate(struct progress *p);
 
 /* Handles an acknowledgement up to index. Returns whether match has increased. */
 bool progress_ack(struct progress *p, raft_index index);
-/* Handles a refused APPEND after the entry `at`. hint: last entry up to which the logs can be equal. base: start of the
- * leader's log. Returns false if the refusal is outdated. */
+/* Moves `next` back after the peer has refused the APPEND whose previous entry is `at`. hint is the last index at
+ * which the two logs can match, and base is the base of the leader's log. Returns false if the refusal is outdated. */
 bool progress_refuse(struct progress *p, raft_index at, raft_index hint, raft_index base);
 
 bool progress_window_full(const struct progress *p, const struct raft_options *options);
 /* Records an APPEND with the entries from first to last. */
 void progress_sent(struct progress *p, raft_index first, raft_index last, uint64_t bytes);
-/* See raft_filled. */
+/* Records which entries the driver has put into an APPEND; see raft_filled. */
 void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32_t bytes);
 
 /* Ends a catch-up round if the peer has all entries that existed at its start. */

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Computes the index that a majority has reached and the result of a vote, for plain and joint configurations. */
 #include "raft/quorum.h"
 
 #include "base/check.h"
@@ -41,7 +42,7 @@ uint64_t quorum_index(const struct raft_config *config, quorum_index_of *index_o
         return 0;
     uint64_t now = quorum_majority_index(config->voters, config->voters_count, index_of, arg);
     uint64_t old = quorum_majority_index(config->voters_old, config->voters_old_count, index_of, arg);
-    return !MUTANT(NEW_QUORUM_ONLY) && old < now ? old : now;
+    return old < now ? old : now;
 }
 
 enum quorum_vote quorum_vote(const struct raft_config *config, quorum_ballot_of *ballot_of, const void *arg)
@@ -49,8 +50,6 @@ enum quorum_vote quorum_vote(const struct raft_config *config, quorum_ballot_of 
     if (config->voters_count == 0)
         return QUORUM_PENDING;
     enum quorum_vote now = quorum_majority_vote(config->voters, config->voters_count, ballot_of, arg);
-    if (MUTANT(NEW_QUORUM_ONLY))
-        return now;
     enum quorum_vote old = quorum_majority_vote(config->voters_old, config->voters_old_count, ballot_of, arg);
     if (now == QUORUM_LOST || old == QUORUM_LOST)
         return QUORUM_LOST;

@@ -15,7 +15,8 @@ typedef int quorum_ballot_of(const void *arg, node_id voter);
 uint64_t quorum_majority_index(const node_id *voters, uint8_t count, quorum_index_of *index_of, const void *arg);
 enum quorum_vote quorum_majority_vote(const node_id *voters, uint8_t count, quorum_ballot_of *ballot_of,
                                       const void *arg);
-/* Likewise for a configuration. Without voters: 0 and QUORUM_PENDING. */
+/* The same two computations for a whole configuration, which may be joint. Without voters they return 0 and
+ * QUORUM_PENDING. */
 uint64_t quorum_index(const struct raft_config *config, quorum_index_of *index_of, const void *arg);
 enum quorum_vote quorum_vote(const struct raft_config *config, quorum_ballot_of *ballot_of, const void *arg);
 

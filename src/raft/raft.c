@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Start, time, finished writes, and packets. The terms of all packets are compared here (thesis 3.3). */
+/* Creates and frees a group, and handles the driver's main events: ticks, finished writes and incoming packets. The
+ * term of every packet is checked here (thesis 3.3) before a recv_* function gets the packet.
+ *
+ * Labels such as R19 name the safety rules in src/raft/README.md. */
 #include "raft/raft.h"
 
 #include <stdlib.h>
@@ -28,6 +31,7 @@ void raft_options_init(struct raft_options *options, slot_id slot, node_id self,
                                      .disk_low_mb = 1024};
 }
 
+/* Loads the stored configurations. */
 static void boot_configs(struct raft *raft, const struct raft_boot *boot)
 {
     assert(boot->configs_count > 0);
@@ -37,8 +41,9 @@ static void boot_configs(struct raft *raft, const struct raft_boot *boot)
     raft->config_changed = false;
 }
 
-/* Compares term, vote and log with the promise file (R19). If the disk has lost something, the node starts in amnesia, with
- * the promised term and vote. */
+/* Compares term, vote and log with the promise file, which records what this node has acknowledged. If the disk has
+ * lost any of that, or the log is damaged (suspect_log), the node starts in amnesia: it neither votes nor counts
+ * towards a majority (R19). A lost term or vote is restored from the file. */
 static void boot_promise(struct raft *raft, const struct raft_boot *boot)
 {
     struct raft_pos last = log_last(&raft->log), promised = boot->promised_last;
@@ -46,7 +51,7 @@ static void boot_promise(struct raft *raft, const struct raft_boot *boot)
         boot->promised_term > raft->term ||
         (boot->promised_term == raft->term && boot->promised_vote != 0 && raft->vote != boot->promised_vote);
     bool log_behind = promised.term > last.term || (promised.term == last.term && promised.index > last.index);
-    if (MUTANT(R19) || !(term_behind || log_behind || boot->suspect_log))
+    if (!(term_behind || log_behind || boot->suspect_log))
         return;
     raft->amnesia = true;
     raft->suspect = boot->suspect_log;
@@ -76,9 +81,10 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     bool bad_applied = boot->applied > boot->last;
     raft->applied = bad_applied ? raft->log.floor : boot->applied;
     raft->durable_applied = raft->handed = raft->applied;
-    /* Everything up to the base, and everything applied, is committed (R8). */
+    /* The entries up to log.floor (those compacted or applied) are committed, even if the stored commit index is
+     * lower (R8). */
     raft->commit = boot->commit < boot->last ? boot->commit : boot->last;
-    if (!MUTANT(R8) && raft->commit < raft->log.floor)
+    if (raft->commit < raft->log.floor)
         raft->commit = raft->log.floor;
     raft->verified = raft->commit;
     boot_configs(raft, boot);
@@ -89,7 +95,7 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     }
     boot_promise(raft, boot);
     if (bad_applied && !raft->installing)
-        raft->amnesia = raft->suspect = true; /* the rows are newer than the log: one of them is wrong */
+        raft->amnesia = raft->suspect = true; /* the applied index is beyond the log: rows or log are damaged */
     state_reset_timer(raft);
     return raft;
 }
@@ -110,6 +116,7 @@ void raft_free(struct raft *raft)
 }
 
 /* ---- time ------------------------------------------------------------------------------------------ */
+/* Advances the timers of this node's role by one tick. */
 static void tick_once(struct raft *raft)
 {
     raft->tick++;
@@ -176,7 +183,7 @@ void raft_persisted(struct raft *raft, uint64_t seq)
 
 void raft_applied(struct raft *raft, raft_index index, bool durable)
 {
-    /* An install replaces the state. */
+    /* Ignore the report during an install, which replaces the applied state. */
     if (raft->installing || index > raft->handed)
         return;
     if (index > raft->applied) {
@@ -190,7 +197,7 @@ void raft_applied(struct raft *raft, raft_index index, bool durable)
 
 void raft_compacted(struct raft *raft, raft_index to)
 {
-    assert(to <= raft->durable_applied); /* R12 */
+    assert(to <= raft->durable_applied); /* only entries whose effects are on disk may leave the log (R12) */
     if (to <= raft->log.base.index)
         return;
     log_compact(&raft->log, to);
@@ -204,19 +211,21 @@ static bool is_reply(uint8_t kind)
            kind == RAFT_HEARTBEAT_REPLY || kind == RAFT_INSTALL_REPLY || kind == RAFT_READ_REPLY;
 }
 
+/* Whether only a leader sends packets of this kind. */
 static bool is_of_leader(uint8_t kind)
 {
     return kind == RAFT_APPEND || kind == RAFT_HEARTBEAT || kind == RAFT_INSTALL || kind == RAFT_TAKE_OVER;
 }
 
-/* R20: ignores replies to an earlier start of this node, and those of nodes that are not members. The leader that sends a
- * READ_REPLY may not be in this node's configuration yet; the number of the reply is checked instead. */
+/* Whether a packet must be ignored because it is misaddressed, replies to an earlier run of this process, or is a
+ * reply from a non-member (R20). A READ_REPLY is exempt from the last test, because its leader may not be in this
+ * node's configuration yet. recv_read_reply accepts it only if it matches a pending read. */
 static bool is_foreign(const struct raft *raft, const struct raft_packet *packet)
 {
     if (packet->slot != raft->options.slot || packet->to != raft->self || packet->from == 0 ||
         packet->from == raft->self)
         return true;
-    if (MUTANT(R20) || !is_reply(packet->kind))
+    if (!is_reply(packet->kind))
         return false;
     if (packet->to_boot != raft->options.boot)
         return true;
@@ -232,7 +241,7 @@ static enum err answer_old_term(struct raft *raft, const struct raft_packet *pac
                                                        [RAFT_HEARTBEAT] = RAFT_HEARTBEAT_REPLY,
                                                        [RAFT_INSTALL] = RAFT_INSTALL_REPLY};
     uint8_t kind = replies[packet->kind];
-    if (kind == 0 || (!MUTANT(R19) && raft->amnesia && (packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE)))
+    if (kind == 0 || (raft->amnesia && (packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE)))
         return ERR_IGNORED;
     struct raft_packet *reply = out_reply(raft, kind, packet);
     reply->flags |= RAFT_REFUSED;
@@ -241,12 +250,13 @@ static enum err answer_old_term(struct raft *raft, const struct raft_packet *pac
     return OK;
 }
 
-/* Adopts a higher term. PREVOTE requests do not change it, and votes are ignored while there is an active leader. Returns
- * false if the packet must be ignored. */
+/* Adopts the packet's term if it is higher. Pre-vote requests and granted pre-votes do not change the term. Returns
+ * false for a vote or pre-vote request that must be ignored: this node is in amnesia, or it has an active leader and
+ * the request is not part of a leadership transfer. */
 static bool adopt_term(struct raft *raft, const struct raft_packet *packet)
 {
     bool is_vote = packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE;
-    if (is_vote && !MUTANT(R19) && raft->amnesia)
+    if (is_vote && raft->amnesia)
         return false;
     if (is_vote && state_leader_is_fresh(raft) && !(packet->flags & RAFT_TRANSFER))
         return false;
@@ -259,6 +269,7 @@ static bool adopt_term(struct raft *raft, const struct raft_packet *packet)
     return true;
 }
 
+/* Passes a packet, whose term is already checked, to the handler for its kind. */
 static enum err dispatch(struct raft *raft, const struct raft_packet *packet)
 {
     switch ((enum raft_packet_kind)packet->kind) {
@@ -296,12 +307,10 @@ enum err raft_receive(struct raft *raft, const struct raft_packet *packet)
 {
     if (packet->kind == 0 || packet->kind >= RAFT_PACKET_KINDS || is_foreign(raft, packet))
         return ERR_IGNORED;
-    if (packet->term < raft->term) {
-        if (!MUTANT(R17A) || packet->kind != RAFT_APPEND)
-            return answer_old_term(raft, packet);
-    } else if (!adopt_term(raft, packet)) {
+    if (packet->term < raft->term)
+        return answer_old_term(raft, packet);
+    if (!adopt_term(raft, packet))
         return ERR_IGNORED;
-    }
     bool leads = is_of_leader(packet->kind);
     if (leads && packet->term == raft->term &&
         (raft->role == RAFT_LEADER || (raft->leader != 0 && raft->leader != packet->from)))

@@ -1,10 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Raft for one group. The driver (src/node) calls a function for each event: a tick, a packet, a proposal, a finished
- * write. Then it takes an update, which lists the entries to write, the packets to send, and the entries to apply.
+/* Raft for one group. The driver (src/node) calls a function for each event: a tick, a packet, a proposal, a
+ * finished write. Then it takes an update, which lists the entries to write, the packets to send, and the entries to
+ * apply.
  *
- * The algorithm is that of Diego Ongaro, "Consensus: Bridging Theory and Practice", 2014; comments refer to its sections
- * ("thesis 3.5") and to the rules in README.md ("R2"). The module is deterministic: it has no clock, I/O or threads, and
- * the same options, boot record and events give the same updates. One thread owns a group. */
+ * The algorithm is that of Diego Ongaro, "Consensus: Bridging Theory and Practice", 2014; comments refer to its
+ * sections ("thesis 3.5") and to the safety rules in src/raft/README.md ("R2"). The module is deterministic: it has
+ * no clock, I/O or threads, and the same options, stored state (struct raft_boot) and events give the same updates.
+ * One thread owns a group.
+ *
+ * A ticket is the sequence number of an update's disk write; the driver reports it when the write is durable. The
+ * start counter (`boot`) of a node grows with each start of its process. An install brings a replica up to date with
+ * database rows instead of log entries. A node is in amnesia while it lacks log entries or votes that it had
+ * acknowledged; it then neither votes nor counts towards a majority. A replica is quarantined if its rows are
+ * damaged. */
 #ifndef RAFT_RAFT_H
 #define RAFT_RAFT_H
 
@@ -19,7 +27,7 @@ enum raft_role { RAFT_FOLLOWER, RAFT_CANDIDATE_PRE, RAFT_CANDIDATE, RAFT_LEADER 
 enum raft_may_lead {
     RAFT_LEAD_NO,
     RAFT_LEAD_YES,
-    RAFT_LEAD_LAST, /* it campaigns after the others had time to, and leads only until one of them can */
+    RAFT_LEAD_LAST, /* last resort: campaigns later than other nodes, and yields to any voter that can lead */
 };
 
 struct raft_options {
@@ -27,26 +35,28 @@ struct raft_options {
     node_id self;
     uint64_t boot;                  /* start counter of this node; must be durable before the first packet */
     uint64_t seed;                  /* hash(node, slot, boot) */
-    uint32_t heartbeat_ticks;       /* 3 */
-    uint32_t election_ticks;        /* 15: timeouts are random, from 15 to 29 */
-    uint32_t append_max_bytes;      /* 256 KiB: soft limit of one APPEND */
-    uint32_t append_max_entries;    /* 1024 */
-    uint32_t inflight_max_packets;  /* 64 per peer */
-    uint64_t inflight_max_bytes;    /* 4 MiB per peer */
-    uint64_t uncommitted_max_bytes; /* 8 MiB; above: ERR_BUSY */
-    uint32_t entry_max_bytes;       /* 8 MiB; above: ERR_TOO_LARGE */
-    uint64_t apply_max_bytes;       /* 4 MiB: entries given to the driver to apply, and not applied yet */
-    uint64_t unapplied_max_bytes;   /* 64 MiB: above, a follower refuses appends; see raft_has_backlog */
-    uint32_t unapplied_max_entries; /* 100000 */
-    uint32_t disk_low_mb;           /* 1024: free disk below it is low (raft_is_disk_low) */
-    /* false. If true, a new commit index is sent with the next entries or heartbeat, or after raft_tell_commit, instead
-     * of in a packet of its own. */
+    uint32_t heartbeat_ticks;       /* default 3 */
+    uint32_t election_ticks;        /* default 15: timeouts are then random, from 15 to 29 */
+    uint32_t append_max_bytes;      /* default 256 KiB: soft limit of one APPEND */
+    uint32_t append_max_entries;    /* default 1024 */
+    uint32_t inflight_max_packets;  /* default 64, per peer */
+    uint64_t inflight_max_bytes;    /* default 4 MiB, per peer */
+    uint64_t uncommitted_max_bytes; /* default 8 MiB; a proposal beyond it gets ERR_BUSY */
+    uint32_t entry_max_bytes;       /* default 8 MiB; a larger entry gets ERR_TOO_LARGE */
+    uint64_t apply_max_bytes;       /* default 4 MiB: limit of the entries that the driver is applying */
+    /* default 64 MiB: a follower refuses appends at this much committed, unapplied data */
+    uint64_t unapplied_max_bytes;
+    uint32_t unapplied_max_entries; /* default 100000: the same limit as a number of entries */
+    uint32_t disk_low_mb;           /* default 1024: less free space counts as low (raft_is_disk_low) */
+    /* Default false. If true, a new commit index is sent with the next entries or heartbeat, or after
+     * raft_send_commit, instead of in a packet of its own. */
     bool lazy_commit;
 };
 
 /* Sets the defaults in the comments above. */
 void raft_options_init(struct raft_options *options, slot_id slot, node_id self, uint64_t boot);
 
+/* A run of consecutive log entries that have the same term. */
 struct raft_trail_run {
     raft_term term;
     raft_index first; /* first index with this term */
@@ -66,30 +76,33 @@ struct raft_boot {
     raft_index last;                    /* last index in the log; base.index if it is empty */
     const struct raft_trail_run *trail; /* terms of the entries above base, ascending */
     uint32_t trail_count;
-    const uint32_t *sizes; /* payload sizes of the entries above max(applied, base) */
-    raft_index applied;    /* durably applied index */
-    const struct raft_config_at
-        *configs; /* ascending; the first one is at or below base, or the initial configuration */
+    const uint32_t *sizes;                /* payload sizes of the entries above max(applied, base) */
+    raft_index applied;                   /* durably applied index */
+    const struct raft_config_at *configs; /* ascending; the first is the configuration in effect at base */
     uint32_t configs_count;
     struct raft_install install; /* an unfinished install; kind NONE: none */
-    /* from the promise file: the highest term, vote and log position that this node has sent to others (R19); 0: none */
+    /* From the promise file, which the store keeps apart from the log to detect lost writes: the highest term, vote
+     * and log position that this node has acknowledged. A node whose disk has less must not vote (R19). 0: none. */
     raft_term promised_term;
     node_id promised_vote;
     struct raft_pos promised_last;
-    bool suspect_log; /* the log is damaged: the node is in amnesia (README.md) until a full install */
-    bool quarantined; /* the rows are damaged: serves nothing, and leads only to hand over, until a full install */
+    bool suspect_log; /* the log is damaged: the node is in amnesia until a full install */
+    /* The rows are damaged. Until a full install, the replica serves no reads, and leads only to send its log to a
+     * healthy replica. */
+    bool quarantined;
 };
 
 enum raft_update_flag {
     RAFT_UPDATE_HARD_STATE = 1,
     RAFT_UPDATE_ENTRIES = 2,
-    RAFT_UPDATE_SYNC = 4, /* the ticket must be synced */
+    RAFT_UPDATE_SYNC = 4, /* the update's write needs an fsync */
     RAFT_UPDATE_ROLE = 8,
     RAFT_UPDATE_CONFIG = 16,
-    RAFT_UPDATE_INSTALL_IN = 32, /* install_in: write the marker, then fetch the rows; if the
-                                  marker has this session, continue at its cursor */
-    RAFT_UPDATE_INSTALLED = 64,  /* an install has finished: base, config and applied are new */
-    RAFT_UPDATE_LEADER = 128     /* the known leader changed */
+    /* Begin the install `install_in`: store its marker (the record that an install is running), then fetch the rows.
+     * If the stored marker has the same session, continue after the last row that was stored. */
+    RAFT_UPDATE_INSTALL_IN = 32,
+    RAFT_UPDATE_INSTALLED = 64, /* an install has finished: base, config and applied are new */
+    RAFT_UPDATE_LEADER = 128    /* the known leader changed */
 };
 
 struct raft_read_done {
@@ -103,17 +116,19 @@ struct raft_need {
     node_id peer;
     raft_index applied; /* the peer's applied index */
     uint64_t session;   /* session of an unfinished install of the peer; 0: none */
-    bool ordered;       /* a full install is necessary */
+    bool ordered;       /* the peer needs a full install; a delta is not enough */
 };
 
-/* Arrays are valid until the next raft_take_update of the group. */
+/* The work that the driver must do: entries to write, packets to send and entries to apply. Its arrays are valid
+ * until the group's next raft_take_update. */
 struct raft_update {
     uint32_t flags; /* enum raft_update_flag */
     uint64_t seq;   /* ticket of this write; 0: nothing to write */
     raft_term term;
     node_id vote;
     raft_index commit;
-    struct raft_pos promised; /* for the promise file: the end of the log; in amnesia, what the log lacks */
+    /* For the promise file: the last entry of the log, or in amnesia the acknowledged entry that the log lacks. */
+    struct raft_pos promised;
     raft_index truncate_from; /* if not 0: delete entries from here on, before writing new ones */
     const struct raft_entry *entries;
     const struct raft_packet *packets;
@@ -131,21 +146,24 @@ enum raft_progress_state { RAFT_PROBE, RAFT_REPLICATE, RAFT_PROGRESS_DELTA, RAFT
 struct raft_progress_status {
     node_id peer;
     uint8_t state; /* enum raft_progress_state */
-    bool active;   /* it sent something in the last election timeout */
+    bool active;   /* the peer sent something within the last election timeout */
     bool learner;
-    bool unheard; /* it has not replied to this leader yet: match and applied are unknown */
+    bool unheard; /* the peer has not replied to this leader yet: match and applied are unknown */
     raft_index match, next, applied;
     uint32_t inflight_packets;
     uint64_t inflight_bytes;
-    uint32_t silent_ticks; /* since the last packet from it */
+    uint32_t silent_ticks; /* since the last packet from the peer */
     uint32_t disk_free_mb;
-    uint32_t round_ticks;     /* duration of the last catch-up round (thesis 4.2.1); UINT32_MAX: none yet */
-    bool amnesia;             /* it does not count towards a majority */
-    bool damaged;             /* it is quarantined: it counts towards a majority, but cannot lead */
-    bool may_lead;            /* a voter that is neither of these, and says it may lead: raft_transfer accepts it */
+    /* How long the peer last took to get all entries that the leader had (a catch-up round, thesis 4.2.1).
+     * UINT32_MAX: not measured yet. */
+    uint32_t round_ticks;
+    bool amnesia;             /* the peer has lost entries, and does not count towards a majority */
+    bool damaged;             /* the peer is quarantined: it counts towards a majority, but cannot lead */
+    bool may_lead;            /* the peer is a healthy voter and willing to lead, so raft_transfer accepts it */
     uint64_t install_session; /* of the running install; 0: none */
 };
 
+/* A copy of the state of a group, from raft_status. struct raft in internal.h describes the fields of the same name. */
 struct raft_status {
     slot_id slot;
     node_id self, leader, vote;
@@ -156,11 +174,11 @@ struct raft_status {
     raft_index durable; /* highest durable log index */
     struct raft_pos base, last;
     uint64_t seq, durable_seq; /* last ticket, last durable ticket */
-    struct raft_config config; /* current one */
+    struct raft_config config; /* the latest configuration in the log */
     struct raft_pos config_pos;
     bool config_pending;
     uint64_t uncommitted_bytes;
-    /* Since the applied state last had everything that was committed anywhere; UINT64_MAX: unknown */
+    /* Ticks since the applied state last included every entry committed in the group; UINT64_MAX: unknown. */
     uint64_t stale_ticks;
     struct raft_install install;
     uint32_t peers_count; /* only on the leader; other elements of peers are not set */
@@ -172,7 +190,8 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
 void raft_free(struct raft *raft);
 
 bool raft_has_update(const struct raft *raft);
-/* The driver must carry out each update completely, and in order. */
+/* Returns the work that has accumulated since the last update. The driver must carry out each update completely, and
+ * in order. */
 void raft_take_update(struct raft *raft, struct raft_update *ret_update);
 void raft_status(const struct raft *raft, struct raft_status *ret_status);
 enum raft_role raft_role(const struct raft *raft);
@@ -181,7 +200,8 @@ bool raft_is_fit(const struct raft *raft);               /* neither in amnesia n
 bool raft_is_voter(const struct raft *raft, node_id id); /* in a joint configuration: of the old or the new voters */
 /* Whether this node leads, and no majority of the voters has disk_low_mb free. */
 bool raft_is_disk_low(const struct raft *raft);
-/* On a leader: the last entry that all members have, without those that are silent. Otherwise: the last entry. */
+/* On a leader, returns the last index that all recently active peers have. On other nodes, returns the last index of
+ * the log. */
 raft_index raft_shared(const struct raft *raft);
 /* Term of an entry; 0 if it is not in the log. */
 raft_term raft_term_at(const struct raft *raft, raft_index index);
@@ -193,52 +213,66 @@ void raft_check(const struct raft *raft);
  * ERR_BUSY, ERR_TOO_LARGE, ERR_TRANSFERRING, ERR_CONFIG_PENDING, ERR_BAD_PARAMETER, ERR_IGNORED (nothing to do, or a
  * packet of another group, start or term). */
 void raft_tick(struct raft *raft, unsigned ticks);
-/* The group did nothing during these ticks, for example because the machine was suspended. They do not count for
- * timeouts, but for the age of the state (stale_ticks). */
+/* Reports ticks during which the group did not run, for example because the machine was suspended. They do not count
+ * towards timeouts, but they do add to stale_ticks. */
 void raft_slept(struct raft *raft, uint64_t ticks);
 void raft_campaign(struct raft *raft);      /* starts an election now */
-void raft_forget_leader(struct raft *raft); /* the process of the leader has ended: start an election soon */
+void raft_forget_leader(struct raft *raft); /* the leader's process has ended: start an election soon */
 /* For tests: sets the election timeout; 0: random again. */
 void raft_pin_timeout(struct raft *raft, uint32_t ticks);
-/* Packets to the peer were dropped. This also ends a transfer to it. */
+/* Reports that packets to the peer were dropped. The leader probes the peer again, and cancels a transfer of
+ * leadership to it unless the leader must step down. */
 void raft_unreachable(struct raft *raft, node_id peer);
 /* The link to the peer is up again. A leader sends heartbeats now, so that the peer does not wait for the next ones. */
 void raft_reachable(struct raft *raft, node_id peer);
-/* Entries and payloads of the packet must stay valid until the next raft_take_update. */
+/* Handles a packet from another node. Its entries and payloads must stay valid until the next raft_take_update. */
 enum err raft_receive(struct raft *raft, const struct raft_packet *packet);
-/* Appends DATA or EMPTY entries, and sets their positions. Payloads must stay valid until the next raft_take_update. */
+/* Appends DATA or EMPTY entries, and sets their terms and indexes. Payloads must stay valid until the next
+ * raft_take_update. */
 enum err raft_propose(struct raft *raft, struct raft_entry *entries, uint32_t count, struct raft_pos *ret_first);
-/* Whether the committed entries that are not applied have unapplied_max_bytes or more. Fast followers commit entries
- * however slowly their leader applies them, so its driver then refuses the commands of clients. raft_propose does not. */
+/* Whether the committed but unapplied entries have reached unapplied_max_bytes. A leader that applies slowly keeps
+ * committing as long as its followers are fast, so the driver must check this and refuse client commands.
+ * raft_propose does not check it. */
 bool raft_has_backlog(const struct raft *raft);
-/* Requests a linearizable read. update.reads has the result, with this tag. Works on all roles. */
+/* Requests a linearizable read, in any role. A later update lists the result in `reads`, with this tag. */
 enum err raft_read(struct raft *raft, uint64_t tag);
+/* Starts to transfer the leadership to a voter. Proposals are refused until the transfer ends. Returns ERR_IGNORED
+ * if that node cannot lead. */
 enum err raft_transfer(struct raft *raft, node_id to);
+/* Starts a change to the voters and learners of target, which must not be a joint configuration. Only one change
+ * runs at a time. */
 enum err raft_change_config(struct raft *raft, const struct raft_config *target);
-/* Starts a full install of the peer. ERR_IGNORED: one is running, or the peer is not a member. ERR_BUSY: without the peer,
- * the committed entries would not be on a majority. With two voters, this is always so: make the peer a learner first. */
+/* Makes the leader request a full install of the peer. Errors: ERR_IGNORED if an install is running or the peer is
+ * not a member; ERR_BUSY if the other voters alone are not a majority that has all committed entries. With two
+ * voters they never are, so make the peer a learner first. */
 enum err raft_order_install(struct raft *raft, node_id peer);
 void raft_persisted(struct raft *raft, uint64_t seq); /* all tickets up to seq are durable */
-/* Ignored during an install, which replaces the state. */
+/* Reports that the entries up to index are applied, and whether that is durable. Ignored during an install, which
+ * replaces the state. */
 void raft_applied(struct raft *raft, raft_index index, bool durable);
 void raft_compacted(struct raft *raft, raft_index to); /* the log now begins after `to` */
-/* With lazy_commit: whether the latest commit index was not sent to the followers yet. raft_tell_commit sends it with the
+/* With lazy_commit: whether the latest commit index was not sent to the followers yet. raft_send_commit sends it with the
  * next update. */
 bool raft_owes_commit(const struct raft *raft);
-void raft_tell_commit(struct raft *raft);
-/* Reports which entries an APPEND contained: `count` entries up to `last`. Required for entries at or below the applied
- * index, whose sizes are unknown here: until then the peer gets no more entries. count 0: the entries after `last` could
- * not be read. */
+void raft_send_commit(struct raft *raft);
+/* Reports which entries the driver has put into an APPEND: `count` entries that end at `last`. This module does not
+ * know the sizes of applied entries. So after an APPEND with such entries, it sends the peer no further APPEND until
+ * the driver reports the size here. count is 0 if the entries after `last` could not be read. */
 void raft_filled(struct raft *raft, node_id to, raft_index last, uint32_t count, uint32_t bytes);
+/* Sets whether this node is willing to lead, and its free disk space. With RAFT_LEAD_NO a leader transfers the
+ * leadership, or steps down. */
 void raft_may_lead(struct raft *raft, enum raft_may_lead may_lead, uint32_t disk_free_mb);
 /* Changes disk_low_mb of the options. */
 void raft_set_disk_low(struct raft *raft, uint32_t disk_low_mb);
+/* Sets whether the rows of this replica are damaged. A leader with damaged rows gives up the leadership. */
 void raft_quarantine(struct raft *raft, bool yes);
-/* Offers an install to a peer listed in update.installs. Ignored if the peer does not need one any more, or if one is
- * running. install_session in the status of the peer shows whether it is running. */
+/* Offers an install to a peer listed in update.installs. Ignored if the peer no longer needs an install, or if one
+ * is running. install_session in the status of the peer shows whether the offer was made. */
 void raft_install_offer(struct raft *raft, node_id to, const struct raft_install *install);
+/* On the leader, reports that the driver could not send the install. The peer is tried again after a delay. */
 void raft_install_failed(struct raft *raft, node_id to, uint64_t session);
-/* On the receiver: the install has finished (ok: with the right digest; write its end with the next update) or failed. */
+/* On the receiver, reports the end of an install. ok means that all rows have arrived and match the digest; the next
+ * update then has RAFT_UPDATE_INSTALLED. */
 void raft_install_received(struct raft *raft, uint64_t session, bool ok);
 
 #endif

@@ -1,18 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Linearizable reads (R16; thesis 6.4), without leases.
+/* Linearizable reads (thesis 6.4), without leases.
  *
- * The leader notes its commit index and sends heartbeats with a new number. When a majority has replied with this number
- * or a higher one, the node was still the leader after the reads had arrived, so the noted index is valid for them. Only one
- * such round runs at a time; later reads share the next one. Reads wait until the leader has committed an entry of its own
- * term: before, its commit index may be too low.
+ * The leader notes its commit index and sends heartbeats with a new number. When a majority has replied with this
+ * number or a higher one, the node was still the leader after the reads had arrived, so the noted index is valid for
+ * them. Only one such round runs at a time; later reads share the next one. Reads wait until the leader has
+ * committed an entry of its own term, because until then its commit index may be too low (R16).
  *
- * A follower sends a READ request to the leader, with a unique number to match the reply. */
+ * A follower sends a READ request to the leader, with a unique number to match the reply. The follower sends it
+ * after the client's read has reached it, and the request carries its term. So the request confirms the leader for
+ * this read, as a reply to a heartbeat would. If the two nodes are a majority, as with three voters, the leader
+ * answers without a round.
+ *
+ * Labels such as R16 name the safety rules in src/raft/README.md. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
 #include "raft/internal.h"
 
+/* Reports the result of a read: in the next update if this node asked, else in a READ_REPLY. */
 static void answer(struct raft *raft, const struct read_wait *wait, raft_index index, enum err err)
 {
     if (wait->from == raft->self) {
@@ -27,6 +33,7 @@ static void answer(struct raft *raft, const struct read_wait *wait, raft_index i
         reply->flags |= RAFT_REFUSED;
 }
 
+/* Returns the number of the last round of heartbeats that the voter has answered. */
 static uint64_t number_of(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
@@ -36,13 +43,13 @@ static uint64_t number_of(const void *arg, node_id voter)
     return p == NULL ? 0 : p->read_number;
 }
 
+/* Whether a majority has answered the heartbeats of the running round. */
 static bool is_confirmed(const struct raft *raft)
 {
-    if (MUTANT(READ_NO_INDEX))
-        return true;
     return quorum_index(member_config(raft), number_of, raft) >= raft->reads.round_number;
 }
 
+/* Starts a round of heartbeats for the reads that have gathered, and notes the commit index for them. */
 static void start_round(struct raft *raft)
 {
     struct reads *reads = &raft->reads;
@@ -56,10 +63,10 @@ static void start_round(struct raft *raft)
     reads->gathering_capacity = capacity;
     reads->round_number = ++reads->number;
     reads->round_index = raft->commit;
-    if (!is_confirmed(raft)) /* do not wait for the next tick */
+    if (!is_confirmed(raft)) /* send the round's heartbeats now, not at the next tick */
         replicate_heartbeats(raft);
-    else /* a learner may wait for this commit index, and no heartbeat is sent now */
-        raft_tell_commit(raft);
+    else /* the only voter needs no heartbeats, but a learner cannot serve its read until it knows the commit index */
+        raft_send_commit(raft);
 }
 
 void read_advance(struct raft *raft)
@@ -67,7 +74,7 @@ void read_advance(struct raft *raft)
     struct reads *reads = &raft->reads;
     if (raft->role != RAFT_LEADER)
         return;
-    if (!MUTANT(R16) && !replicate_has_own_term_commit(raft))
+    if (!replicate_has_own_term_commit(raft))
         return;
     for (;;) {
         if (reads->running_count > 0) {
@@ -83,6 +90,7 @@ void read_advance(struct raft *raft)
     }
 }
 
+/* On the leader, queues a read for the next round. */
 static enum err gather(struct raft *raft, struct read_wait wait)
 {
     struct reads *reads = &raft->reads;
@@ -95,6 +103,7 @@ static enum err gather(struct raft *raft, struct read_wait wait)
     return OK;
 }
 
+/* On a follower, asks the leader for a read index. */
 static enum err forward(struct raft *raft, uint64_t tag)
 {
     struct reads *reads = &raft->reads;
@@ -120,11 +129,31 @@ enum err raft_read(struct raft *raft, uint64_t tag)
     return forward(raft, tag);
 }
 
+static uint64_t is_in_pair(const void *arg, node_id voter)
+{
+    const struct raft_packet *request = arg;
+    return voter == request->from || voter == request->to;
+}
+
+/* Whether this leader and the sender of a READ request are a majority. A sender in amnesia does not count (R19), nor
+ * does one that has lost entries without knowing it yet (`forgot`). */
+static bool is_confirmed_by(const struct raft *raft, const struct raft_packet *request)
+{
+    const struct progress *p = member_peer(raft, request->from);
+    return p != NULL && p->boot == request->from_boot && !p->amnesia && !p->forgot &&
+           quorum_index(member_config(raft), is_in_pair, request) > 0;
+}
+
 enum err recv_read(struct raft *raft, const struct raft_packet *packet)
 {
     struct read_wait wait = {packet->from, packet->from_boot, packet->number};
-    if (raft->role != RAFT_LEADER || gather(raft, wait) != OK)
+    if (raft->role == RAFT_LEADER && replicate_has_own_term_commit(raft) && is_confirmed_by(raft, packet)) {
+        answer(raft, &wait, raft->commit, OK);
+        /* Send the commit index now: the follower serves the read only after it has applied this index. */
+        raft->sends_commit = raft->replicate_wanted = true;
+    } else if (raft->role != RAFT_LEADER || gather(raft, wait) != OK) {
         answer(raft, &wait, 0, ERR_NO_LEADER);
+    }
     return OK;
 }
 
@@ -161,7 +190,7 @@ void read_refuse_forwards(struct raft *raft)
     reads->forwards_count = 0;
 }
 
-/* Ends forwarded reads after a timeout: the request or its reply was lost. */
+/* Fails forwarded reads that are older than an election timeout, because the request or its reply was probably lost. */
 void read_tick(struct raft *raft)
 {
     struct reads *reads = &raft->reads;

@@ -2,11 +2,14 @@
 /* APPEND and HEARTBEAT on a follower (thesis 3.5), and their replies on the leader.
  *
  * The log up to `verified` equals that of the leader of this term. Entries above it may come from an older leader, so they
- * are neither acknowledged nor committed. An acknowledgement is sent when its entries are durable (R2). */
+ * are neither acknowledged nor committed. An acknowledgement is sent when its entries are durable (R2).
+ *
+ * Labels such as R2 name the safety rules in src/raft/README.md. */
 #include "raft/internal.h"
 
 enum { UNFILLED_BEATS_MAX = 5 };
 
+/* Whether the entries of an APPEND are consecutive, and have valid terms, kinds and configurations. */
 static bool has_valid_entries(const struct raft_packet *packet)
 {
     raft_term term = packet->pos.term;
@@ -23,7 +26,8 @@ static bool has_valid_entries(const struct raft_packet *packet)
     return packet->pos.term <= packet->term;
 }
 
-/* The last entry that this node is about to apply; 0: none. An install waits for that (install.c). */
+/* Returns the last entry that this node is about to apply, or 0. Replies carry this index, so that the leader delays
+ * an install until the node has applied its own log (install.c). */
 static raft_index applying_to(const struct raft *raft)
 {
     raft_index last = raft->commit < raft->log.durable ? raft->commit : raft->log.durable;
@@ -31,14 +35,15 @@ static raft_index applying_to(const struct raft *raft)
     return is_able && last > raft->applied ? last : 0;
 }
 
+/* Acknowledges the log up to index. The reply is sent once those entries are durable. */
 static void ack(struct raft *raft, const struct raft_packet *request, raft_index index)
 {
     struct raft_packet *reply = out_reply(raft, RAFT_APPEND_REPLY, request);
     reply->pos = (struct raft_pos){log_term(&raft->log, index), index};
-    if (!MUTANT(R2))
-        reply->wait_seq = out_ticket_of(raft, index);
+    reply->wait_seq = out_ticket_of(raft, index);
 }
 
+/* Refuses an APPEND. hint is the last entry at which this log can match the leader's. */
 static void refuse(struct raft *raft, const struct raft_packet *request, struct raft_pos hint)
 {
     struct raft_packet *reply = out_reply(raft, RAFT_APPEND_REPLY, request);
@@ -47,7 +52,7 @@ static void refuse(struct raft *raft, const struct raft_packet *request, struct 
     reply->pos = request->pos;
     reply->hint = hint;
     if (raft->suspect)
-        reply->flags |= RAFT_INSTALLING; /* without a session: this node needs a full install */
+        reply->flags |= RAFT_INSTALLING; /* with install.session 0, this flag asks the leader for a full install */
 }
 
 bool raft_has_backlog(const struct raft *raft)
@@ -55,26 +60,27 @@ bool raft_has_backlog(const struct raft *raft)
     return log_bytes(&raft->log, raft->log.floor, raft->commit) >= raft->options.unapplied_max_bytes;
 }
 
-/* A follower that applies entries too slowly accepts no new ones. Only committed entries count, because refusing others
- * could prevent their commit. */
+/* Whether this follower is so far behind with applying that it accepts no new entries. Only committed entries count
+ * towards the limit: uncommitted entries cannot be applied, and may need later entries to become committed. */
 static bool is_overloaded(const struct raft *raft)
 {
     raft_index unapplied = raft->commit - raft->log.floor;
     return unapplied >= raft->options.unapplied_max_entries || raft_has_backlog(raft);
 }
 
+/* Removes the uncommitted entries from `from` on, and their configurations. */
 static void truncate(struct raft *raft, raft_index from)
 {
-    assert(MUTANT(R17E) || from > raft->commit);
-    assert(MUTANT(R17E) || from > raft->verified);
-    if (!MUTANT(R9))
-        out_truncate(raft, from);
+    assert(from > raft->commit);
+    assert(from > raft->verified);
+    out_truncate(raft, from);
     log_truncate(&raft->log, from);
     member_truncate(raft, from);
     if (raft->verified >= from)
         raft->verified = from - 1;
 }
 
+/* Appends one of the leader's entries to the log, and lists it for writing. */
 static void take_entry(struct raft *raft, const struct raft_entry *entry)
 {
     log_append(&raft->log, entry->pos.term, entry->size_bytes);
@@ -83,13 +89,12 @@ static void take_entry(struct raft *raft, const struct raft_entry *entry)
         member_push(raft, entry->pos, entry->config);
 }
 
-/* Skips entries that exist, truncates the log at the first one with another term, and appends the rest (R17E). */
+/* Skips entries that the log has, truncates the log at the first entry with another term, and appends the rest
+ * (R17E). Returns the last index that now matches the leader's log. */
 static raft_index merge_entries(struct raft *raft, const struct raft_packet *packet)
 {
     raft_index end = packet->pos.index;
     bool busy = is_overloaded(raft);
-    if (MUTANT(R17E) && packet->pos.index < raft->log.last)
-        truncate(raft, packet->pos.index + 1);
     for (uint32_t i = 0; i < packet->entries_count; i++) {
         const struct raft_entry *entry = &packet->entries[i];
         if (entry->pos.index <= raft->log.last && log_term(&raft->log, entry->pos.index) == entry->pos.term) {
@@ -106,24 +111,26 @@ static raft_index merge_entries(struct raft *raft, const struct raft_packet *pac
     return end;
 }
 
+/* Adopts the leader's commit index, but only as far as this log is known to equal the leader's (R17F). */
 static void follow_commit(struct raft *raft, raft_index commit)
 {
-    raft_index limit = MUTANT(R17F) ? raft->log.last : raft->verified;
-    state_set_commit(raft, commit < limit ? commit : limit);
+    state_set_commit(raft, MIN(commit, raft->verified));
 }
 
-/* The leader reports that this log lacks an entry that this node acknowledged (R19). */
+/* Enters amnesia (no votes, not counted in majorities) if the leader reports that this log lacks an entry that this
+ * node had acknowledged (R19). */
 static void hear_forgot(struct raft *raft, const struct raft_packet *packet)
 {
-    if (MUTANT(R19) || !(packet->flags & RAFT_FORGOT) || packet->hint.index <= raft->log.durable)
+    if (!(packet->flags & RAFT_FORGOT) || packet->hint.index <= raft->log.durable)
         return;
     if (raft->amnesia && packet->hint.index <= raft->promised.index)
         return;
     raft->amnesia = true;
     raft->promised = packet->hint;
-    raft->hard_dirty = true; /* store it for the next start */
+    raft->hard_dirty = true; /* forces a write, which stores `promised` for the next start */
 }
 
+/* Whether an install has ended, and the driver has not yet taken the update that stores its result. */
 static bool is_install_unwritten(const struct raft *raft)
 {
     return raft->out[raft->filling].installed;
@@ -135,23 +142,23 @@ enum err recv_append(struct raft *raft, const struct raft_packet *packet)
         return ERR_IGNORED;
     state_hear_leader(raft, packet);
     hear_forgot(raft, packet);
-    if (!MUTANT(R17B) && (raft->installing || raft->suspect)) {
+    if (raft->installing || raft->suspect) {
         refuse(raft, packet, log_last(&raft->log));
         return OK;
     }
     raft_index before = packet->pos.index;
-    if (!MUTANT(R17C) && before < raft->commit) {
+    if (before < raft->commit) {
         ack(raft, packet, raft->commit);
         return OK;
     }
-    if (!MUTANT(R17D) &&
-        (before > raft->log.last || packet->pos.term == 0 ? before != 0
+    /* Refuse unless this log has the entry before the new ones, with the term that the leader names (R17D). */
+    if ((before > raft->log.last || packet->pos.term == 0 ? before != 0
                                                           : log_term(&raft->log, before) != packet->pos.term)) {
         refuse(raft, packet, log_find_hint(&raft->log, before, packet->pos.term));
         return OK;
     }
     if (before > raft->log.last || before < raft->log.floor)
-        return ERR_IGNORED; /* only possible without the rules above */
+        return ERR_IGNORED; /* a safeguard: the checks above exclude this case */
     raft_index end = merge_entries(raft, packet);
     if (end > raft->verified)
         raft->verified = end;
@@ -159,7 +166,7 @@ enum err recv_append(struct raft *raft, const struct raft_packet *packet)
     state_check_amnesia(raft);
     /* No reply if entries were refused because of overload: the leader tries again after a heartbeat. */
     if (end == before + packet->entries_count)
-        ack(raft, packet, MUTANT(R2) ? raft->log.last : raft->verified);
+        ack(raft, packet, raft->verified);
     return OK;
 }
 
@@ -186,12 +193,13 @@ static void hear_boot(struct raft *raft, struct progress *p, const struct raft_p
         return;
     bool restarted = p->boot != 0;
     p->boot = packet->from_boot;
-    p->accepted = false; /* it may have lost the marker of the install: offer it again */
-    p->settled = 0;      /* an install that it still reports is not settled */
+    p->accepted = false; /* the peer may have lost its record of the install: offer it again */
+    p->settled = 0;      /* if the peer still reports an install, that install is unfinished */
     p->applied = packet->applied;
     p->peer_tick = 0;
     if (restarted && (p->state == RAFT_REPLICATE || p->state == RAFT_PROBE)) {
-        /* Its log may be longer than match: do not start an install because match is below the base. */
+        /* Resume after match, unless those entries are compacted. The peer's log may be longer than match, so a
+         * probe at `next` can still avoid an install. */
         if (p->match >= raft->log.base.index)
             p->next = p->match + 1;
         progress_probe(p);
@@ -199,20 +207,22 @@ static void hear_boot(struct raft *raft, struct progress *p, const struct raft_p
     }
 }
 
+/* Updates the peer's progress from the flags of its reply. Requests an install if the peer reports one that this
+ * leader did not offer, or asks for one. */
 static void hear_flags(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
     p->amnesia = packet->flags & RAFT_AMNESIA;
     p->damaged = packet->flags & RAFT_DAMAGED;
     p->unable = packet->flags & RAFT_UNABLE;
     if (p->amnesia)
-        p->forgot = false; /* it knows it now */
+        p->forgot = false; /* the peer now knows that it has lost entries */
     p->marker = packet->flags & RAFT_INSTALLING ? packet->install.session : 0;
     if (!(packet->flags & RAFT_INSTALLING)) {
         if (packet->kind != RAFT_HEARTBEAT_REPLY)
             return;
-        p->accepted = false; /* its reply to the offer or to the end was lost: offer again */
+        p->accepted = false; /* the peer is not installing: repeat a pending offer, since a reply may be lost */
         if (p->needs_install && !p->ordered && p->next - 1 >= raft->log.base.index) {
-            p->needs_install = false; /* an install of an older leader ended: the log will do */
+            p->needs_install = false; /* the peer has ended an earlier install, so log entries are enough */
             progress_probe(p);
         }
         return;
@@ -240,17 +250,18 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
     hear_flags(raft, p, packet);
     if (!was_unfit || p->amnesia || p->forgot)
         return p;
-    replicate_advance_commit(raft);         /* its acknowledged entries count again */
-    return member_peer(raft, packet->from); /* the commit of a configuration may move the peers */
+    replicate_advance_commit(raft);         /* the peer's acknowledged entries count again */
+    return member_peer(raft, packet->from); /* the commit may have reallocated raft->peers */
 }
 
-/* If the peer refuses an entry that it acknowledged before a restart, it has lost entries, and maybe votes (R19). */
+/* Handles a refused APPEND. If the peer refuses an entry that it had acknowledged before a restart, it has lost
+ * entries, and maybe votes, and no longer counts towards a majority (R19). */
 static void hear_refusal(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
     bool lost = p->state == RAFT_PROBE && packet->pos.index == p->next - 1 && packet->pos.index <= p->match &&
                 p->match > 0 && p->boot > p->match_boot;
     if (lost) {
-        p->forgot = !MUTANT(R19) && !p->amnesia;
+        p->forgot = !p->amnesia;
         p->forgot_to = p->match;
         p->match = 0;
     }
@@ -260,10 +271,12 @@ static void hear_refusal(struct raft *raft, struct progress *p, const struct raf
         raft->replicate_wanted = true;
 }
 
+/* Handles a peer's acknowledgement up to index: resumes streaming if the peer was probed or has caught up, and
+ * advances the commit index and a transfer of leadership. */
 static void hear_ack(struct raft *raft, struct progress *p, raft_index index)
 {
     bool moved = progress_ack(p, index);
-    if (index >= p->match) /* a lower acknowledgement after a restart does not confirm match */
+    if (index >= p->match) /* the restarted peer has confirmed `match` only if it acknowledges that much */
         p->match_boot = p->boot;
     bool meets = p->state == RAFT_PROBE && (moved || index == p->match);
     bool caught_up = (p->state == RAFT_PROGRESS_DELTA || p->state == RAFT_PROGRESS_FULL) && moved && !p->ordered &&
@@ -285,7 +298,7 @@ static void hear_ack(struct raft *raft, struct progress *p, raft_index index)
 enum err recv_append_reply(struct raft *raft, const struct raft_packet *packet)
 {
     struct progress *p = recv_from_peer(raft, packet);
-    if (p == NULL || (!MUTANT(R20) && packet->number != p->session))
+    if (p == NULL || packet->number != p->session)
         return ERR_IGNORED;
     if (packet->flags & RAFT_REFUSED) {
         if (!(packet->flags & RAFT_INSTALLING))
@@ -298,8 +311,8 @@ enum err recv_append_reply(struct raft *raft, const struct raft_packet *packet)
     return OK;
 }
 
-/* After a heartbeat reply: packets in flight may be lost. Sends an empty append after the last entry that was sent; the
- * peer acknowledges or refuses it. */
+/* Restarts replication to a peer that has answered a heartbeat, in case APPENDs or their replies were lost. If
+ * entries are unacknowledged, sends an empty APPEND after the last of them, which the peer acknowledges or refuses. */
 static void probe_again(struct raft *raft, struct progress *p)
 {
     if (p->state == RAFT_REPLICATE && p->unfilled) {
@@ -335,12 +348,10 @@ enum err recv_heartbeat_reply(struct raft *raft, const struct raft_packet *packe
     if (p == NULL)
         return ERR_IGNORED;
     p->peer_tick = packet->tick;
-    uint64_t confirmed_tick = MUTANT(late_reply_is_new) ? raft->tick : packet->echo;
-    if (confirmed_tick > p->confirmed_tick && confirmed_tick <= raft->tick)
-        p->confirmed_tick = confirmed_tick;
+    if (packet->echo > p->confirmed_tick && packet->echo <= raft->tick)
+        p->confirmed_tick = packet->echo;
     probe_again(raft, p);
-    if (packet->number > p->read_number && packet->number <= raft->reads.number &&
-        (MUTANT(R19) || !(p->amnesia || p->forgot))) {
+    if (packet->number > p->read_number && packet->number <= raft->reads.number && !(p->amnesia || p->forgot)) {
         p->read_number = packet->number;
         read_advance(raft);
     }

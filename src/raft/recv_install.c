@@ -1,21 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Installs on the receiver, and their replies on the leader (R14).
+/* The receiver's side of an install, and the leader's handling of the receiver's replies. An install replaces or
+ * updates the replica's database rows so that they reflect the log up to a target position.
  *
- * During an install the node has its term, vote and log, so it votes and replies to heartbeats. It does not start
- * elections, acknowledge entries, apply or serve reads. A marker of the install is durable before the node accepts the offer,
- * so before the first row changes. The end replaces base, configuration and applied index in one write.
+ * During an install the node keeps its term, vote and log, so it votes and replies to heartbeats. It does not start
+ * elections, acknowledge entries, apply or serve reads. A marker, which records that the install is running, is
+ * durable before the node accepts the offer, and so before the first row changes. At the end, one write replaces the
+ * log's base, the configuration and the applied index. Each reply is sent only after the marker or that write is
+ * durable (R14).
  *
- * A repeated or late offer must not start a finished install again. The sessions of a leader increase, so an offer is
- * ignored if its session is not higher than the last one in this term. */
+ * A repeated or late offer must not start a finished install again. The sessions of a leader increase, so an offer
+ * is ignored if its session is not higher than the last one in this term.
+ *
+ * Labels such as R14 name the safety rules in src/raft/README.md. */
 #include "raft/internal.h"
 
-/* Whether the log already has the target. */
+/* Whether the log is known to contain the leader's entry at target, so that no install is needed. */
 static bool has_target(const struct raft *raft, struct raft_pos target)
 {
     return target.index <= raft->commit ||
            (target.index <= raft->verified && log_term(&raft->log, target.index) == target.term);
 }
 
+/* Adds an INSTALL_REPLY about this session to the next update. */
 static struct raft_packet *reply_to(struct raft *raft, const struct raft_packet *packet, uint64_t session)
 {
     struct raft_packet *reply = out_reply(raft, RAFT_INSTALL_REPLY, packet);
@@ -23,12 +29,12 @@ static struct raft_packet *reply_to(struct raft *raft, const struct raft_packet 
     return reply;
 }
 
+/* Tells the leader that this log already has the target of the offer, so that no install is needed. */
 static void ack_target(struct raft *raft, const struct raft_packet *packet)
 {
     struct raft_packet *reply = reply_to(raft, packet, packet->install.session);
     reply->pos = packet->install.target;
-    if (!MUTANT(R14))
-        reply->wait_seq = out_ticket_of(raft, packet->install.target.index);
+    reply->wait_seq = out_ticket_of(raft, packet->install.target.index);
 }
 
 static void refuse(struct raft *raft, const struct raft_packet *packet)
@@ -37,8 +43,9 @@ static void refuse(struct raft *raft, const struct raft_packet *packet)
     reply->flags |= RAFT_REFUSED;
 }
 
-/* The rows were removed (a marker without a target), or the slot is returning to this node. No leader needs it for a
- * commit, so it can wait for a later target. A voter must not: the leader may be unable to apply more without it. */
+/* Whether this node may have left the group: its rows were removed (the install marker has no target), or its
+ * unfinished install does not make it a voter. No commit depends on such a node, so it can refuse an offer and wait
+ * for a later target. A voter must not wait, because the leader may be unable to commit more without it. */
 static bool may_have_left(const struct raft *raft)
 {
     return raft->installing && (raft->install.target.index == 0 || !member_is_voter(&raft->install.config, raft->self));
@@ -50,8 +57,8 @@ static bool is_acceptable(const struct raft *raft, const struct raft_install *of
 {
     if (!raft->suspect && offer->target.index < raft->applied)
         return false; /* applied entries cannot be undone: the leader must first apply more */
-    if (may_have_left(raft) && offer->target.index < raft->log.base.index && !MUTANT(returns_behind))
-        return false; /* the base stands for what this node has acknowledged */
+    if (may_have_left(raft) && offer->target.index < raft->log.base.index)
+        return false; /* the node has acknowledged the entries up to its base, and must not go back */
     if (offer->kind == RAFT_FULL)
         return true;
     if (raft->suspect || raft->quarantined || offer->base > raft->applied)
@@ -59,20 +66,22 @@ static bool is_acceptable(const struct raft *raft, const struct raft_install *of
     return !raft->installing || (raft->install.kind == RAFT_DELTA && offer->target.index >= raft->install.target.index);
 }
 
+/* Begins or resumes the offered install. The reply is sent once the install marker is durable. */
 static void accept(struct raft *raft, const struct raft_packet *packet)
 {
     struct outbox *out = &raft->out[raft->filling];
     raft->installing = true;
     raft->install = packet->install;
-    raft->install_is_told = true;
+    raft->install_is_reported = true;
     raft->install_last_term = raft->term;
     raft->install_last_session = packet->install.session;
     out->install_in = true;
     out->install = packet->install;
     struct raft_packet *reply = reply_to(raft, packet, packet->install.session);
-    reply->wait_seq = MUTANT(R14) ? 0 : raft->seq + 1;
+    reply->wait_seq = raft->seq + 1;
 }
 
+/* Whether the fields of an INSTALL packet are consistent. */
 static bool is_valid_offer(const struct raft_packet *packet)
 {
     const struct raft_install *offer = &packet->install;
@@ -82,6 +91,8 @@ static bool is_valid_offer(const struct raft_packet *packet)
            offer->config_pos.index <= offer->target.index && member_is_valid(&offer->config);
 }
 
+/* Handles an offer of an install. Repeats the reply if that install is running, and acknowledges the target if the
+ * log has it. Otherwise ignores a late offer, and accepts or refuses a new one. */
 enum err recv_install(struct raft *raft, const struct raft_packet *packet)
 {
     const struct raft_install *offer = &packet->install;
@@ -90,12 +101,12 @@ enum err recv_install(struct raft *raft, const struct raft_packet *packet)
         return ERR_IGNORED;
     state_hear_leader(raft, packet);
     if (raft->installing && raft->install.session == offer->session) {
-        if (!raft->install_is_told) { /* after a restart: continue at the stored cursor */
+        if (!raft->install_is_reported) { /* after a restart: the driver continues after the last stored row */
             accept(raft, packet);
             return OK;
         }
         struct raft_packet *reply = reply_to(raft, packet, offer->session);
-        reply->wait_seq = MUTANT(R14) ? 0 : raft->seq; /* the marker is written with this ticket or an earlier one */
+        reply->wait_seq = raft->seq; /* the marker is written with this ticket or an earlier one */
         return OK;
     }
     bool is_late = raft->install_last_term == raft->term && offer->session <= raft->install_last_session;
@@ -114,7 +125,8 @@ enum err recv_install(struct raft *raft, const struct raft_packet *packet)
     return OK;
 }
 
-/* Sets base, configuration, applied and commit to those of the target. */
+/* Ends a successful install: moves the log's base, the configuration, and the applied and commit indexes to the
+ * target. */
 static void finish(struct raft *raft)
 {
     struct outbox *out = &raft->out[raft->filling];
@@ -155,22 +167,22 @@ void raft_install_received(struct raft *raft, uint64_t session, bool ok)
     reply->flags |= out_unfit_flags(raft);
     if (!ok) {
         reply->flags |= RAFT_REFUSED | RAFT_INSTALLING;
-        reply->hint = raft->install.target; /* the digest differed */
+        reply->hint = raft->install.target; /* tells the leader that the rows did not match the digest */
         return;
     }
     reply->pos = raft->install.target;
-    if (!MUTANT(R14))
-        reply->wait_seq = raft->seq + 1;
+    reply->wait_seq = raft->seq + 1;
 }
 
+/* On the leader, handles the peer's refusal, acceptance or completion of the offered install. */
 enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
 {
     struct progress *p = recv_from_peer(raft, packet);
     if (p == NULL || !p->offered || packet->install.session != p->install.session)
         return ERR_IGNORED;
     if (packet->flags & RAFT_REFUSED) {
-        /* After a failed delta try a full install. But if the peer has restarted with a lower applied index, a delta from
-         * that one is still possible. */
+        /* After a failed delta, require a full install. The exception is a peer that has restarted with an applied
+         * index below the delta's base: a delta from that lower index can still succeed. */
         p->ordered |= p->install.kind == RAFT_DELTA && p->install.base <= p->applied;
         install_fail(raft, p);
         return OK;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* TAKE_OVER: the leader asks this node to start an election at once, without PREVOTE. */
+/* The receiver's side of a transfer of leadership (transfer.c). With TAKE_OVER the leader asks this node to start an
+ * election at once, without a pre-vote. */
 #include "raft/internal.h"
 
 enum err recv_take_over(struct raft *raft, const struct raft_packet *packet)

@@ -2,7 +2,9 @@
 /* PREVOTE and VOTE requests (thesis 3.4, 3.6.1, 9.6), and their replies.
  *
  * raft.c has already compared the terms, and ignored the request if there is an active leader (4.2.3), unless it has the flag
- * TRANSFER. Learners vote too, because they may be voters without knowing it yet. */
+ * TRANSFER. Learners vote too, because they may be voters without knowing it yet.
+ *
+ * Labels such as R7 name the safety rules in src/raft/README.md. */
 #include "raft/internal.h"
 
 enum { GIVE_WAY_TICKS = 3 };
@@ -14,6 +16,7 @@ static bool is_recent(const struct raft *raft, struct raft_pos pos)
     return pos.term > last.term || (pos.term == last.term && pos.index >= last.index);
 }
 
+/* Grants or refuses a PREVOTE or VOTE request. */
 static void answer(struct raft *raft, const struct raft_packet *packet, bool yes)
 {
     bool pre = packet->kind == RAFT_PREVOTE;
@@ -21,15 +24,14 @@ static void answer(struct raft *raft, const struct raft_packet *packet, bool yes
     if (!yes)
         reply->flags |= RAFT_REFUSED;
     if (pre && yes) {
-        reply->term = packet->term; /* nothing has to be durable (R7) */
+        reply->term = packet->term; /* a granted pre-vote changes no state, so it need not wait for the disk (R7) */
         reply->wait_seq = 0;
     }
-    if (!pre && yes && MUTANT(R1))
-        reply->wait_seq = 0;
 }
 
-/* If two nodes grant each other's pre-votes, each votes for itself, and the slot has no leader for another election
- * timeout. So a follower lets the other node try first. Of two nodes that have both asked, the lower id continues. */
+/* Delays this node's own campaign after it has granted a pre-vote to `other`. Otherwise two nodes could grant each
+ * other's pre-votes, each would vote for itself, and the slot would have no leader for another election timeout. If
+ * both have already sent pre-vote requests, the node with the lower id continues. */
 static void give_way(struct raft *raft, node_id other)
 {
     if (raft->role == RAFT_CANDIDATE_PRE && other < raft->self)
@@ -38,6 +40,8 @@ static void give_way(struct raft *raft, node_id other)
         raft->election_timeout = raft->election_elapsed + GIVE_WAY_TICKS;
 }
 
+/* Grants a pre-vote if the candidate's planned term is higher than this node's, and its log is up to date. A
+ * quarantined node counts its refusals for is_needed in election.c. */
 static enum err recv_prevote(struct raft *raft, const struct raft_packet *packet)
 {
     bool yes = packet->term > raft->term && is_recent(raft, packet->pos);
@@ -45,7 +49,7 @@ static enum err recv_prevote(struct raft *raft, const struct raft_packet *packet
         raft->refusals++;
         raft->refused = packet->from;
     }
-    if (yes && !MUTANT(both_campaign))
+    if (yes)
         give_way(raft, packet->from);
     answer(raft, packet, yes);
     return OK;
@@ -53,8 +57,8 @@ static enum err recv_prevote(struct raft *raft, const struct raft_packet *packet
 
 enum err recv_vote(struct raft *raft, const struct raft_packet *packet)
 {
-    if (!MUTANT(R19) && raft->amnesia)
-        return ERR_IGNORED; /* it may have voted for another node in this term */
+    if (raft->amnesia)
+        return ERR_IGNORED; /* this node has lost state, and may already have voted in this term */
     if (packet->kind == RAFT_PREVOTE)
         return recv_prevote(raft, packet);
     bool free = raft->vote == 0 && (raft->leader == 0 || raft->leader == packet->from);
@@ -74,10 +78,10 @@ enum err recv_vote_reply(struct raft *raft, const struct raft_packet *packet)
     bool pre = packet->kind == RAFT_PREVOTE_REPLY;
     if (raft->role != (pre ? RAFT_CANDIDATE_PRE : RAFT_CANDIDATE))
         return ERR_IGNORED;
-    if (!MUTANT(R20) && packet->number != raft->campaign)
+    if (packet->number != raft->campaign)
         return ERR_IGNORED;
     bool yes = !(packet->flags & RAFT_REFUSED);
-    if (!MUTANT(R19) && yes && packet->flags & RAFT_AMNESIA)
+    if (yes && packet->flags & RAFT_AMNESIA)
         return ERR_IGNORED;
     election_count(raft, packet->from, yes);
     return OK;

@@ -1,17 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Replication on the leader (thesis 3.5, 10.2).
  *
- * Events only set replicate_wanted. APPENDs are created when the update is taken, so that all events of a turn share packets.
- * An APPEND has a range of indexes, and the driver adds the entries. If their sizes are unknown, because they are applied, the
- * peer gets no more entries until raft_filled. APPENDs do not wait for the leader's own disk (thesis 10.2.1). */
+ * Events only set replicate_wanted. APPENDs are created when the driver takes the update, so that all events since
+ * the last update share packets. An APPEND names a range of indexes, and the driver adds the entries. This module
+ * does not know the sizes of applied entries, so after such a range the peer gets no more until the driver calls
+ * raft_filled. APPENDs do not wait for the leader's own disk (thesis 10.2.1).
+ *
+ * Labels such as R17F name the safety rules in src/raft/README.md. */
 #include "raft/internal.h"
 
 uint64_t replicate_match(const struct raft *raft, node_id voter)
 {
     if (voter == raft->self)
-        return MUTANT(R4) ? raft->log.last : raft->log.durable;
+        return raft->log.durable;
     const struct progress *p = member_peer(raft, voter);
-    if (p == NULL || (!MUTANT(R19) && (p->amnesia || p->forgot)))
+    if (p == NULL || p->amnesia || p->forgot)
         return 0;
     return p->match;
 }
@@ -21,8 +24,8 @@ static uint64_t match_of(const void *arg, node_id voter)
     return replicate_match(arg, voter);
 }
 
-/* Only entries of the current term are committed by counting replicas; older ones are committed with them (thesis
- * 3.6.2). */
+/* Advances the commit index to what a majority has, and returns whether it moved. Only entries of the current term
+ * are committed by counting replicas; older ones are committed with them (thesis 3.6.2). */
 bool replicate_advance_commit(struct raft *raft)
 {
     if (raft->role != RAFT_LEADER)
@@ -32,7 +35,7 @@ bool replicate_advance_commit(struct raft *raft)
         index = raft->log.last;
     if (index <= raft->commit)
         return false;
-    if (!MUTANT(COMMIT_OLD_TERM) && log_term(&raft->log, index) != raft->term)
+    if (log_term(&raft->log, index) != raft->term)
         return false;
     state_set_commit(raft, index);
     raft->replicate_wanted = true;
@@ -58,10 +61,9 @@ void replicate_append(struct raft *raft, struct raft_entry *entries, uint32_t co
     }
     raft->verified = raft->log.last;
     raft->replicate_wanted = true;
-    if (MUTANT(R4))
-        replicate_advance_commit(raft);
 }
 
+/* Returns when this leader sent the newest heartbeat that the voter has answered; 0: none. */
 static uint64_t confirmed_tick_of(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
@@ -71,8 +73,8 @@ static uint64_t confirmed_tick_of(const void *arg, node_id voter)
     return p == NULL || p->boot == 0 ? 0 : p->confirmed_tick;
 }
 
-/* The last time at which a majority followed this leader. Heartbeats that were confirmed are a little older than now;
- * meanwhile the voters elect no other leader, because their election timeout is longer. */
+/* Returns the last tick at which a majority followed this leader. A confirmation within the last two heartbeat
+ * intervals counts as now: the election timeout is longer, so those voters cannot have elected another leader since. */
 uint64_t replicate_confirmed_tick(const struct raft *raft)
 {
     uint64_t tick = quorum_index(member_config(raft), confirmed_tick_of, raft);
@@ -81,7 +83,8 @@ uint64_t replicate_confirmed_tick(const struct raft *raft)
 }
 
 /* ---- one peer ---------------------------------------------------------------------------------- */
-static void mark_forgot(struct raft_packet *packet, const struct progress *p, raft_term term)
+/* If the peer has lost entries that it had acknowledged, and does not know yet, tells it so in the packet. */
+static void add_forgot_flag(struct raft_packet *packet, const struct progress *p, raft_term term)
 {
     if (!p->forgot)
         return;
@@ -99,9 +102,7 @@ static void send_range(struct raft *raft, struct progress *p, raft_index first, 
     packet->first = first;
     packet->last = last;
     packet->bytes_max = bytes_max;
-    if (MUTANT(R5))
-        packet->wait_seq = out_ticket_of(raft, last);
-    mark_forgot(packet, p, raft->term);
+    add_forgot_flag(packet, p, raft->term);
     p->sent_commit = raft->commit;
 }
 
@@ -121,12 +122,14 @@ static raft_index cut_range(const struct raft *raft, raft_index first, uint32_t 
     return last;
 }
 
+/* Returns the most payload bytes that the peer's next APPEND may have. */
 static uint32_t budget_of(const struct raft *raft, const struct progress *p)
 {
     uint64_t left = raft->options.inflight_max_bytes - p->inflight_bytes;
     return left < raft->options.append_max_bytes ? (uint32_t)left : raft->options.append_max_bytes;
 }
 
+/* Sends one APPEND to find out where the peer's log matches, unless such a probe is unanswered. */
 static void probe(struct raft *raft, struct progress *p)
 {
     if (p->probe_sent)
@@ -141,6 +144,7 @@ static void probe(struct raft *raft, struct progress *p)
     send_range(raft, p, p->next, last, budget);
 }
 
+/* Sends APPENDs until the peer has been sent all entries, or the limit of data in flight is reached. */
 static void stream(struct raft *raft, struct progress *p)
 {
     while (p->next <= raft->log.last && !p->unfilled && !progress_window_full(p, &raft->options)) {
@@ -154,14 +158,15 @@ static void stream(struct raft *raft, struct progress *p)
     }
     if (p->sent_commit >= raft->commit || p->unfilled || progress_window_full(p, &raft->options))
         return;
-    /* Send the new commit index in an empty append, now or after raft_tell_commit. If it is lost, the follower applies the
-     * entries later. */
-    if (!raft->options.lazy_commit || raft->tells_commit)
+    /* The peer lacks only the new commit index. Send it in an empty APPEND, now or after raft_send_commit. If that
+     * packet is lost, the follower merely applies the entries later. */
+    if (!raft->options.lazy_commit || raft->sends_commit)
         send_range(raft, p, p->next, p->next - 1, 0);
     else
         raft->owes_commit = true;
 }
 
+/* Sends the peer what its state allows, or requests an install if its next entry is compacted. */
 static void replicate_peer(struct raft *raft, struct progress *p)
 {
     if (p->state != RAFT_PROBE && p->state != RAFT_REPLICATE)
@@ -182,7 +187,7 @@ void replicate_all(struct raft *raft)
     if (raft->role == RAFT_LEADER)
         for (uint32_t i = 0; i < raft->peers_count; i++)
             replicate_peer(raft, &raft->peers[i]);
-    raft->tells_commit = false;
+    raft->sends_commit = false;
 }
 
 bool raft_owes_commit(const struct raft *raft)
@@ -190,10 +195,10 @@ bool raft_owes_commit(const struct raft *raft)
     return raft->owes_commit;
 }
 
-void raft_tell_commit(struct raft *raft)
+void raft_send_commit(struct raft *raft)
 {
     if (raft->owes_commit)
-        raft->tells_commit = raft->replicate_wanted = true;
+        raft->sends_commit = raft->replicate_wanted = true;
 }
 
 void replicate_need_install(struct raft *raft, struct progress *p, bool ordered)
@@ -201,15 +206,16 @@ void replicate_need_install(struct raft *raft, struct progress *p, bool ordered)
     p->ordered |= ordered;
     if (p->offered)
         return;
-    progress_probe(p); /* clears the window */
+    progress_probe(p); /* forgets the APPENDs in flight */
     p->state = p->ordered ? RAFT_PROGRESS_FULL : RAFT_PROGRESS_DELTA;
     p->needs_install = true;
     raft->installs_due = true;
 }
 
 /* ---- heartbeats ----------------------------------------------------------------------------------- */
-/* A follower commits only up to `verified`, so it can get the whole commit index (R17F). Until the leader has
- * committed an entry of its own term, its commit index may be older than what was acknowledged before. */
+/* Sends a heartbeat to each peer. It carries the leader's full commit index, which is safe because a follower
+ * commits only entries that it has compared with the leader's log (R17F). RAFT_UNCONFIRMED warns that the index may
+ * be out of date: no majority has replied lately, or this leader has not yet committed an entry of its own term. */
 void replicate_heartbeats(struct raft *raft)
 {
     raft->heartbeat_elapsed = 0;
@@ -223,11 +229,12 @@ void replicate_heartbeats(struct raft *raft)
         packet->echo = p->peer_tick;
         packet->commit = raft->commit;
         packet->flags |= is_confirmed ? 0 : RAFT_UNCONFIRMED;
-        mark_forgot(packet, p, raft->term);
+        add_forgot_flag(packet, p, raft->term);
     }
 }
 
-/* Lists and offers installs at regular intervals. Heartbeats are not regular, as reads send them early. */
+/* Once per heartbeat interval, lists the peers that need an install and repeats unanswered offers. This has its own
+ * timer, because reads trigger early heartbeats and so reset the heartbeat timer. */
 static void replicate_installs(struct raft *raft)
 {
     if (++raft->installs_elapsed < raft->options.heartbeat_ticks)
@@ -263,7 +270,8 @@ enum err raft_propose(struct raft *raft, struct raft_entry *entries, uint32_t co
             return ERR_TOO_LARGE;
         bytes += entries[i].size_bytes;
     }
-    /* Accept a single entry of any size, as otherwise a small limit would refuse it permanently. */
+    /* The limit does not apply while nothing is uncommitted. Otherwise a proposal larger than the limit could never
+     * succeed. */
     uint64_t held = log_bytes(&raft->log, raft->commit, raft->log.last);
     if (bytes > 0 && held > 0 && held + bytes > raft->options.uncommitted_max_bytes)
         return ERR_BUSY;
@@ -286,7 +294,7 @@ void raft_filled(struct raft *raft, node_id to, raft_index last, uint32_t count,
 void raft_unreachable(struct raft *raft, node_id peer)
 {
     struct progress *p = member_peer(raft, peer);
-    if (raft->transfer_to == peer && !raft->leaving) /* proposals would wait until it times out */
+    if (raft->transfer_to == peer && !raft->leaving) /* otherwise proposals stay blocked until the transfer times out */
         transfer_end(raft);
     if (p == NULL || p->state != RAFT_REPLICATE)
         return;

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* All changes of role, term, vote and commit index, with everything that must change with them. */
+/* All changes of role, term, vote and commit index, with everything that must change with them.
+ *
+ * Labels such as R19 name the safety rules in src/raft/README.md. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -39,7 +41,7 @@ void state_reset_timer(struct raft *raft)
         raft->election_timeout = raft->pinned_timeout;
 }
 
-/* In a new term, only the log up to the commit index is known to equal the leader's. */
+/* Enters a new term. In it, only the log up to the commit index is known to equal the leader's. */
 static void set_term(struct raft *raft, raft_term term)
 {
     assert(term > raft->term);
@@ -59,7 +61,7 @@ static void drop_leadership(struct raft *raft)
     raft->peers_count = 0;
     raft->transfer_to = 0;
     raft->take_over_sent = raft->leaving = false;
-    raft->replicate_wanted = raft->installs_due = raft->owes_commit = raft->tells_commit = false;
+    raft->replicate_wanted = raft->installs_due = raft->owes_commit = raft->sends_commit = false;
     raft->leader_tick = raft->tick;
     read_refuse_all(raft);
     state_reset_timer(raft);
@@ -85,7 +87,7 @@ void state_become_candidate(struct raft *raft, bool pre)
     state_set_leader(raft, 0);
     raft->ballots_count = 0;
     raft->campaign++;
-    if (!pre || MUTANT(R7))
+    if (!pre)
         set_term(raft, raft->term + 1);
     if (!pre)
         state_set_vote(raft, raft->self);
@@ -93,13 +95,12 @@ void state_become_candidate(struct raft *raft, bool pre)
     state_reset_timer(raft);
 }
 
-/* The first entry of a leader is empty. Its commit also commits all earlier entries, and is required for reads and changes of
- * the configuration (thesis 6.4, 4.1). */
+/* Makes this node the leader, and appends an empty entry. Committing that entry also commits all earlier ones, and
+ * is required for reads and changes of the configuration (thesis 6.4, 4.1). */
 void state_become_leader(struct raft *raft)
 {
     assert(raft->role == RAFT_CANDIDATE);
-    if (!MUTANT(R4))
-        assert(!raft->hard_dirty && raft->hard_seq <= raft->durable_seq);
+    assert(!raft->hard_dirty && raft->hard_seq <= raft->durable_seq);
     set_role(raft, RAFT_LEADER);
     raft->ballots_count = 0;
     raft->campaign_transfer = false;
@@ -131,7 +132,8 @@ bool state_leader_is_fresh(const struct raft *raft)
     return raft->leader != 0 && raft->tick - raft->leader_tick < raft->options.election_ticks;
 }
 
-/* A new leader may not have applied everything that was acknowledged before its term. */
+/* A leader's state counts as up to date only once it has applied an entry of its own term. Until then it may lack
+ * entries that earlier leaders have committed. */
 uint64_t state_current_tick(const struct raft *raft)
 {
     if (raft->role != RAFT_LEADER || log_term(&raft->log, raft->applied) != raft->term)
@@ -141,11 +143,12 @@ uint64_t state_current_tick(const struct raft *raft)
 
 void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat)
 {
-    /* The leader sent this heartbeat after the time that it returns. */
+    /* The heartbeat echoes a tick of this node, so the leader sent it after that tick. Once the heartbeat's commit
+     * index is applied, this replica has everything that was committed at that tick. */
     uint64_t tick = heartbeat->to_boot == raft->options.boot ? heartbeat->echo : 0;
     if (heartbeat->flags & RAFT_UNCONFIRMED || tick <= raft->current_tick || tick > raft->tick)
         return;
-    if (raft->applied >= heartbeat->commit || MUTANT(HEARD_IS_CURRENT)) {
+    if (raft->applied >= heartbeat->commit) {
         raft->current_tick = tick;
         raft->awaited_tick = 0;
     } else if (raft->awaited_tick == 0) {
@@ -171,8 +174,9 @@ void state_set_commit(struct raft *raft, raft_index commit)
     state_check_amnesia(raft);
 }
 
-/* Ends amnesia when the acknowledged entries are durable again, and an entry of the current term is committed and durable: then
- * the log has everything that this node may have acknowledged (R19). */
+/* Ends amnesia, the state of a node that has lost entries which it had acknowledged. Those entries must be durable
+ * again, and so must a committed entry of the current term. The log then has everything that this node may have
+ * acknowledged (R19). */
 void state_check_amnesia(struct raft *raft)
 {
     if (!raft->amnesia || raft->suspect || raft->leader == 0)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Queries, which do not change the group. */
+/* Read-only queries of a group's state, for the driver and for status reports. */
 #include <string.h>
 
 #include "raft/internal.h"
@@ -19,12 +19,13 @@ raft_term raft_term_at(const struct raft *raft, raft_index index)
     return log_term(&raft->log, index);
 }
 
+/* Returns -1 if the voter is low on disk space, else 1, as a vote for quorum_majority_vote. */
 static int has_space(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
     const struct progress *p = voter == raft->self ? NULL : member_peer(raft, voter);
     uint32_t free_mb = voter == raft->self ? raft->disk_free_mb : p == NULL ? 0 : p->disk_free_mb;
-    /* 0: unknown, because the peer has not connected yet. */
+    /* A free_mb of 0 means that the peer has not reported yet. Such a peer counts as having enough space. */
     return free_mb != 0 && free_mb < raft->options.disk_low_mb ? -1 : 1;
 }
 
@@ -45,7 +46,8 @@ bool raft_is_voter(const struct raft *raft, node_id id)
     return member_is_voter(member_config(raft), id);
 }
 
-/* `active` is false for all peers at the start of each CheckQuorum interval. */
+/* Whether the peer has sent something within the last election timeout. p->active alone is not enough, because each
+ * CheckQuorum clears it. */
 static bool is_active(const struct raft *raft, const struct progress *p)
 {
     return p->active || (p->boot != 0 && raft->tick - p->heard_tick < raft->options.election_ticks);
@@ -62,6 +64,7 @@ raft_index raft_shared(const struct raft *raft)
     return ret;
 }
 
+/* Copies a peer's progress into the form that raft_status reports. */
 static void fill_peer(const struct raft *raft, const struct progress *p, struct raft_progress_status *ret)
 {
     uint64_t silent = raft->tick - p->heard_tick;

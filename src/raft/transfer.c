@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Transfer of leadership (thesis 3.10). The leader accepts no proposals, waits until the target has the whole log, and sends
- * TAKE_OVER, after which the target starts an election. It gives up after an election timeout. A leader that must not lead any
- * more (raft_may_lead, quarantine, removal) then steps down. One that is only the last choice continues to lead. */
+/* Transfer of leadership (thesis 3.10). The leader accepts no proposals, waits until the target has the whole log,
+ * and sends TAKE_OVER, which makes the target start an election. The leader gives up after an election timeout. If
+ * it must not lead any more (RAFT_LEAD_NO, quarantine, removal), it then steps down. Otherwise it continues to lead. */
 #include "raft/internal.h"
 
 void transfer_end(struct raft *raft)
@@ -11,6 +11,7 @@ void transfer_end(struct raft *raft)
     raft->transfer_elapsed = 0;
 }
 
+/* Starts a transfer of the leadership to node `to`. */
 static void begin(struct raft *raft, node_id to)
 {
     raft->transfer_to = to;
@@ -31,7 +32,7 @@ void transfer_advance(struct raft *raft)
     out_packet(raft, RAFT_TAKE_OVER, raft->transfer_to);
 }
 
-/* The active voter with the highest match, which is at least min_match; 0: none. */
+/* Returns the best successor: the active voter with the highest match, which must be at least min_match. 0: none. */
 static node_id find_heir(const struct raft *raft, raft_index min_match)
 {
     const struct progress *best = NULL;
@@ -45,11 +46,12 @@ static node_id find_heir(const struct raft *raft, raft_index min_match)
     return best == NULL ? 0 : best->peer;
 }
 
-/* Proposals are refused during a transfer, so the last choice does not begin one to a voter that is behind. */
+/* Hands over the leadership of a node that leads only as a last resort (RAFT_LEAD_LAST). Proposals are refused
+ * during a transfer, so only a voter that has all committed entries is chosen. */
 static void make_way(struct raft *raft)
 {
     node_id heir = find_heir(raft, raft->commit);
-    if (heir != 0 && !MUTANT(last_choice_stays))
+    if (heir != 0)
         begin(raft, heir);
 }
 
@@ -110,6 +112,7 @@ void transfer_leave_to(struct raft *raft, node_id heir)
     begin(raft, heir);
 }
 
+/* Gives up the leadership or the campaign if this node may no longer lead. */
 static void leave_when_unfit(struct raft *raft)
 {
     if (raft->role == RAFT_LEADER && (raft->may_lead == RAFT_LEAD_NO || raft->quarantined))

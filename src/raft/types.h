@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Types of src/raft that src/wire and src/node use too. A slot has one Raft group; a position is a term and an index.
- * An install brings a replica up to date with rows instead of log entries: either those that changed since its last
- * index (delta) or all rows (full). */
+/* Types of src/raft that src/wire and src/node use too. A slot has one Raft group. A log position (raft_pos) is a
+ * term and an index. An install brings a replica up to date with rows instead of log entries: either those that
+ * changed since its applied index (delta) or all rows (full). */
 #ifndef RAFT_TYPES_H
 #define RAFT_TYPES_H
 
@@ -22,8 +22,8 @@ struct raft_pos {
     raft_index index;
 };
 
-/* A joint configuration has voters_old. learners_next: old voters that become learners at the end of the joint
- * configuration. All arrays are ascending. */
+/* The members of a group; all arrays are ascending. The configuration is joint (thesis 4.3) if voters_old is not
+ * empty. learners_next then lists the old voters that become learners when the joint configuration ends. */
 struct raft_config {
     node_id voters[RAFT_MEMBERS_MAX], voters_old[RAFT_MEMBERS_MAX];
     node_id learners[RAFT_MEMBERS_MAX], learners_next[RAFT_MEMBERS_MAX];
@@ -43,7 +43,7 @@ struct raft_entry {
 enum raft_install_kind { RAFT_INSTALL_NONE = 0, RAFT_DELTA = 1, RAFT_FULL = 2 };
 
 struct raft_install {
-    uint64_t session; /* start counter and number of the sender: unique */
+    uint64_t session; /* unique id of the install, made of the sender's start counter and a sequence number */
     uint8_t kind;     /* enum raft_install_kind */
     raft_index base;  /* delta: applied index of the receiver */
     struct raft_pos target, config_pos;
@@ -61,47 +61,54 @@ enum raft_packet_kind {
     RAFT_HEARTBEAT_REPLY,
     RAFT_INSTALL,
     RAFT_INSTALL_REPLY,
-    RAFT_TAKE_OVER,
+    RAFT_TAKE_OVER, /* TimeoutNow in the thesis: the receiver starts an election at once */
     RAFT_READ,
     RAFT_READ_REPLY,
-    RAFT_PACKET_KINDS /* one more than the last */
+    RAFT_PACKET_KINDS /* the highest kind plus 1 */
 };
 
 enum raft_packet_flag {
     RAFT_REFUSED = 1,
-    RAFT_TRANSFER = 2,
-    RAFT_INSTALLING = 4,
-    RAFT_AMNESIA = 8,
-    RAFT_FORGOT = 16,      /* from the leader: your log lacks `hint`, which you acknowledged */
-    RAFT_ORDERED = 32,     /* INSTALL: accept it although your log has the target */
-    RAFT_UNCONFIRMED = 64, /* HEARTBEAT: no majority has replied lately: another node may lead */
+    RAFT_TRANSFER = 2,     /* VOTE: the leader has asked for this election */
+    RAFT_INSTALLING = 4,   /* the sender receives an install, or needs one */
+    RAFT_AMNESIA = 8,      /* the sender has lost entries or votes */
+    RAFT_FORGOT = 16,      /* from the leader: the receiver's log lacks `hint`, which it had acknowledged */
+    RAFT_ORDERED = 32,     /* INSTALL: the receiver must accept even if its log has the target */
+    RAFT_UNCONFIRMED = 64, /* HEARTBEAT: the leadership is unconfirmed, so `commit` may be out of date */
     RAFT_DAMAGED = 128,    /* the sender is quarantined: it cannot lead */
-    RAFT_UNABLE = 256,     /* the sender is no successor (raft_may_lead) */
+    RAFT_UNABLE = 256,     /* the sender does not want the leadership (raft_may_lead) */
     RAFT_FLAGS_ALL = 511
 };
 
 struct raft_packet {
     slot_id slot;
     node_id from, to;
-    uint64_t from_boot, to_boot; /* start counters; to_boot: in replies and heartbeats */
+    uint64_t from_boot, to_boot; /* start counters of both nodes; to_boot only in replies and heartbeats */
     uint8_t kind;
     uint16_t flags;
-    raft_term term;            /* of the sender; PREVOTE and its positive reply: the requested term */
-    struct raft_pos pos, hint; /* pos: entry before the first (APPEND), last entry (VOTE),
-                                    acknowledged or refused entry (APPEND_REPLY) */
-    /* commit: of the sender. READ_REPLY: the read index. HEARTBEAT_REPLY, refusal of an APPEND: the last entry that
-     * the sender is about to apply; 0: none. */
+    raft_term term; /* the sender's term; in a PREVOTE and its granting reply, the term of the planned election */
+    /* pos is the entry before the first one sent (APPEND), the last entry (PREVOTE, VOTE), or the acknowledged or
+     * refused entry (APPEND_REPLY). In a refusal, hint is the last entry at which the two logs can match; see also
+     * RAFT_FORGOT. */
+    struct raft_pos pos, hint;
+    /* `commit` is the sender's commit index, with two exceptions. In a READ_REPLY it is the read index. In a
+     * HEARTBEAT_REPLY or a refusal of an APPEND it is the last entry that the sender is about to apply, or 0. */
     raft_index commit, applied;
-    uint64_t number; /* HEARTBEAT: read round; votes: campaign; READ: tag; APPEND: session of the peer */
-    /* HEARTBEAT, HEARTBEAT_REPLY: the time of the sender, in ticks since its start, and the last time that it received
-     * from the other node; 0: none. So each side knows how old the other one's knowledge is, even if packets are late. */
+    /* Repeated in the reply, to match it with its request. HEARTBEAT: the number of the round of heartbeats that
+     * confirms reads (read.c). PREVOTE, VOTE: the number of the campaign. READ: the number of the read. APPEND: the
+     * id of the leader's record of the peer (`session` in progress.h). */
+    uint64_t number;
+    /* In HEARTBEAT and HEARTBEAT_REPLY: `tick` is the sender's clock, in ticks since its start. `echo` repeats the
+     * last `tick` that the sender has received from the other node, or is 0. The echo shows the receiver, on its own
+     * clock, the earliest time at which the packet can have been sent. */
     uint64_t tick, echo;
-    raft_index first, last;            /* APPEND, outgoing: entries that the driver adds; first > last: none */
-    const struct raft_entry *entries;  /* APPEND, received: the entries */
-    uint32_t entries_count, bytes_max; /* bytes_max, outgoing: limit of the payloads */
+    raft_index first, last;           /* APPEND, outgoing: entries that the driver adds; first > last: none */
+    const struct raft_entry *entries; /* APPEND, received: the entries */
+    /* bytes_max: for an outgoing APPEND, the most payload bytes that the driver may add */
+    uint32_t entries_count, bytes_max;
     struct raft_install install;
     uint32_t disk_free_mb;
-    uint64_t wait_seq; /* outgoing: send it when this ticket is durable */
+    uint64_t wait_seq; /* outgoing: send the packet only once the write with this ticket is durable */
 };
 
 #endif

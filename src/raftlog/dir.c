@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The files of a log in a directory: 000001.log, ... */
+/* Implements the file operations of files.h with a directory. The files are named 000001.log, 000002.log and so on. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,7 +11,8 @@
 #include "sys/random.h"
 
 enum { FIRST_BYTES = 1 << 20, MOST_BYTES = 16 << 20, BLOCK_BYTES = 4096 };
-/* What the database needs for its own log and options, and for a start. */
+/* Disk space that the log leaves free, because the node cannot start unless RocksDB can write its own log and
+ * options files. */
 enum { SPARE_BYTES = 3 << 20 };
 
 struct log_dir {
@@ -46,6 +47,7 @@ static enum err dir_list(struct log_files *files, struct buf *ret, struct why *w
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
+/* Creates a file, and the directory if it is missing. Syncs the directory, so that the new name is durable. */
 static enum err create_file(struct log_files *files, const char *path, int *ret_fd, struct why *why)
 {
     const char *dir = CONTAINER_OF(files, struct log_dir, files)->path;
@@ -107,11 +109,12 @@ static enum err dir_extend(struct log_file *file, uint64_t bytes, struct why *wh
     return file_extend(file->fd, bytes, why);
 }
 
-static bool dir_has_room(struct log_files *files, uint64_t bytes)
+/* Whether SPARE_BYTES would stay free after `bytes` more are used. True if the free space is unknown. */
+static bool dir_has_space(struct log_files *files, uint64_t bytes)
 {
     struct file_disk disk;
     return file_disk_of(CONTAINER_OF(files, struct log_dir, files)->path, &disk, NULL) != OK || disk.total_bytes == 0 ||
-           disk.free_bytes >= bytes + SPARE_BYTES || MUTANT(log_fills_disk);
+           disk.free_bytes >= bytes + SPARE_BYTES;
 }
 
 static uint64_t dir_new_secret(struct log_files *files)
@@ -135,7 +138,7 @@ static const struct log_files_ops dir_ops = {
     .read = dir_read,
     .write = dir_write,
     .extend = dir_extend,
-    .has_room = dir_has_room,
+    .has_space = dir_has_space,
     .new_secret = dir_new_secret,
     .free = dir_free,
 };

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Declarations shared by the files of this module. */
+/* Private declarations of src/raftlog: the encoding of records, and the in-memory index. The log is a sequence of
+ * segment files. A segment is a sequence of writes, and a write is a sequence of records from START to END.
+ * README.md describes the format. */
 #ifndef RAFTLOG_INTERNAL_H
 #define RAFTLOG_INTERNAL_H
 
@@ -10,19 +12,22 @@
 /* ---- record.c: records and writes ------------------------------------------------------------- */
 enum record_kind {
     RECORD_START = 1, /* begins each write */
-    RECORD_ENTRY,
-    RECORD_STATE,
-    RECORD_CUT,
-    RECORD_BASE,
-    RECORD_RESET,
-    RECORD_BOUNDS, /* at the start of a segment: what the log of a slot had then */
-    RECORD_SEAL,   /* the segment is complete */
-    RECORD_END,    /* ends each write, with a checksum of it */
-    RECORD_MOVED,  /* an entry that the log has already, at a new place */
+    RECORD_ENTRY,     /* a Raft entry */
+    RECORD_STATE,     /* a slot's term, vote and commit index */
+    RECORD_CUT,       /* removes the end of a slot's log */
+    RECORD_BASE,      /* removes the beginning of a slot's log */
+    RECORD_RESET,     /* removes a slot's whole log */
+    RECORD_BOUNDS,    /* at the start of a segment: the base and last index of a slot's log */
+    RECORD_SEAL,      /* the segment is complete */
+    RECORD_END,       /* ends each write, with a checksum of it */
+    RECORD_MOVED,     /* a copy of an existing entry, written so that its old segment can be deleted */
     RECORD_KINDS
 };
 
-enum { SEGMENT_HEAD_BYTES = 64, RECORD_HEAD_BYTES = 20, RECORD_CUTS_AT = 16, LOG_VERSION = 1 };
+enum { SEGMENT_HEAD_BYTES = 64, RECORD_HEAD_BYTES = 20, LOG_VERSION = 1 };
+
+/* Offsets in the header of a record. */
+enum { RECORD_KIND_AT = 8, RECORD_SLOT_AT = 10, RECORD_TAG_AT = 12, RECORD_CUTS_AT = 16 };
 
 struct record {
     uint8_t kind, entry_kind;
@@ -32,7 +37,8 @@ struct record {
     struct bytes body;
 };
 
-/* A place in the log: generation of the segment << 32 | offset. */
+/* Returns a place, which is an address in the log's files: the segment's generation (its sequence number) in the
+ * high 32 bits, and the offset in the low 32 bits. */
 static inline uint64_t place_of(uint32_t generation, uint64_t offset)
 {
     return (uint64_t)generation << 32 | offset;
@@ -41,83 +47,96 @@ static inline uint64_t place_of(uint32_t generation, uint64_t offset)
 void record_put_bounds(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_bounds *bounds);
 void record_put_moved(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_entry *entry);
 void record_put_seal(struct raftlog_batch *batch);
-/* Ends the write, so that its size is known. */
+/* Appends the END record. The batch then has its final size. */
 void record_put_end(struct raftlog_batch *batch);
 /* Adds the checksum of a record to that of its write. */
 uint32_t record_sum(uint32_t all, uint32_t crc);
-/* Completes an ended batch for this place. secret: of the segment. durable: the place up to which the log is durable.
- * chain: checksum of the last record before. Returns that of the last one of the batch. */
+/* Fills in the checksums and tags of a batch that will be written at `place`. A tag is the low half of the segment's
+ * secret, a random number that keeps clients from forging records (see checksum in record.c). Call record_put_end
+ * first. secret is the segment's secret, durable is the place up to which the log is synced, and chain is the
+ * checksum of the preceding record. Returns the checksum of the batch's last record. */
 uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t secret, uint64_t durable, uint32_t chain);
-/* The header of a segment. */
+/* Appends the header of a segment to buf. */
 void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret, uint32_t owner);
-/* 0: unknown. It has no checksum, so it counts only if both copies have it. */
+/* Returns the owner field of a segment header, which identifies the data directory, or 0 if its two copies differ.
+ * The field has no checksum. */
 uint32_t record_get_owner(const uint8_t head[SEGMENT_HEAD_BYTES]);
-/* Returns its generation. 0: the file is not in use, or (*ret_is_damaged) the header is invalid. */
+/* Returns the generation in a segment header. Returns 0 if the file is not in use, or if the header is invalid; the
+ * latter sets *ret_is_damaged. */
 uint32_t record_get_segment(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t *ret_secret, bool *ret_is_damaged);
-/* The version in a header whose checksum is correct, else 0. All versions keep it and the checksum in their places. */
+/* Returns the format version of a segment header, or 0 if its checksum is wrong. Every version must keep the version
+ * and the checksum at the same offsets. */
 uint32_t record_get_version(const uint8_t head[SEGMENT_HEAD_BYTES]);
-/* bytes: from the record to the end of what was read. Returns false if there is no valid record. It reads only the
- * header of other bytes, also if they look like a long record. */
+/* Parses and verifies the record at the start of bytes, which may extend beyond it. Returns false if there is no
+ * valid record. Bytes without the segment's tag are rejected from the header alone, so scanning a file for records
+ * is cheap. */
 bool record_parse(struct bytes bytes, uint64_t place, uint64_t secret, struct record *ret);
 /* Size of the record whose header this is. */
 uint32_t record_size(const uint8_t head[RECORD_HEAD_BYTES]);
 
 /* ---- raftlog.c -------------------------------------------------------------------------------- */
+/* The in-memory index of one slot's log: where each entry is in the files. */
 struct slot_log {
     struct raftlog_state state;
     uint64_t base, base_term;
-    uint32_t cuts; /* how often entries were removed at the end, modulo 2^31 */
-    /* Places of the entries base + 1, ... : 8 bytes for each. 0: the entry is lost. Owned */
+    uint32_t cuts; /* number of truncations of the log's end, modulo 2^31; see count_cuts in raftlog.c */
+    /* Owned. places[first + i] is the place of entry base + 1 + i, or 0 if that entry is lost. */
     uint64_t *places;
-    uint32_t first, count, capacity; /* first: of places that are in use */
-    uint64_t unordered_to;           /* the entries after this one are not lost, and their places ascend */
+    uint32_t first, count, capacity; /* `count` elements of places are in use, from `first` on */
+    /* Up to this index, entries may be lost or moved. Above it, all entries exist and their places ascend. */
+    uint64_t unordered_to;
     bool has_state;
-    /* While the records of a batch get their number of cuts: as after the record before. */
+    /* Used by put_cuts while it goes through a batch: the values of `cuts` and of the last index after the records
+     * seen so far. */
     uint32_t batch_cuts;
     uint64_t batch_last;
 };
 
 struct segment {
     struct log_file *file; /* owned */
+    /* number is in the file's name. generation is the segment's position in the log; a reused file gets a new one. */
     uint32_t number, generation;
-    uint64_t secret;  /* of this use of the file */
+    uint64_t secret;  /* random; changes when the file is reused */
     uint64_t bytes;   /* size of the file */
-    uint32_t entries; /* of all slots, that are still in their logs */
-    uint32_t readers; /* it stays while it is read */
-    uint32_t origin;  /* generation of the first use of a reused file, whose bytes it may still have; 0: it is new */
+    uint32_t entries; /* number of entries here that are still part of a slot's log */
+    uint32_t readers; /* reads in progress; the segment is not removed while there are any */
+    uint32_t origin;  /* for a reused file, which may still hold old bytes: its first generation; else 0 */
 };
 
 struct raftlog {
     struct log_files *files; /* owned */
     uint32_t slot_count;
-    uint32_t owner; /* as in the headers; not 0 */
+    uint32_t owner; /* identifies the data directory in segment headers; not 0 */
     bool read_only;
-    bool is_foreign;     /* while it is loaded: a segment has another owner */
+    bool is_foreign;     /* set during the load if a segment belongs to another data directory */
     uint64_t damaged_to; /* see raftlog_places */
 
-    /* For writers, who take turns. */
+    /* write_lock serializes writers, and protects the fields from here to `strays`. */
     struct mutex write_lock;
-    struct raftlog_batch own; /* records that the log itself adds */
-    uint64_t durable;         /* up to this place */
-    uint32_t end;             /* offset in the last segment */
+    struct raftlog_batch own; /* a batch for the records that this module writes itself */
+    uint64_t durable;         /* the log is synced up to this place */
+    uint32_t end;             /* offset of the next write in the last segment */
+    /* chain: the checksum of the last record, which the next write repeats. next_number: the number in the name of
+     * the next new file. */
     uint32_t chain, next_number;
-    int64_t movable_bytes;  /* the budget of raftlog_move; other writes increase it */
-    uint32_t renewed;       /* files up to this generation have removed entries, and are not used again */
-    uint64_t renewed_bytes; /* written by the steps of the last renewal */
-    bool is_renewing;       /* it has another step */
-    bool is_sealed;         /* the last segment: the next write begins another one */
-    struct segment spare;   /* the next segment; file NULL: none yet */
-    struct buf strays;      /* owned; uint32_t each: files that are not part of the log */
+    int64_t movable_bytes;  /* how much raftlog_move may still write; ordinary writes increase it */
+    uint32_t renewed;       /* a renewal (raftlog_renew) deletes, and never reuses, the files up to this generation */
+    uint64_t renewed_bytes; /* bytes that the last renewal has written so far */
+    bool is_renewing;       /* the renewal has paused, and needs raftlog_continue_renewal */
+    bool is_sealed;         /* the last segment is complete, so the next write begins a new one */
+    struct segment spare;   /* the file for the next segment; spare.file is NULL if there is none */
+    struct buf strays;      /* owned; the numbers (uint32_t) of files that are not part of the log */
 
-    /* Changed with both locks; either one is enough to read. */
+    /* A change of the fields below needs both write_lock and lock. Either lock is enough to read them. */
     struct mutex lock;
-    uint32_t spare_origin;    /* as origin, of the spare file; 0: there is none, or it is new */
+    uint32_t spare_origin;    /* `origin` of the spare file; 0 if there is none, or if it is new */
     struct slot_log *slots;   /* owned */
     struct segment *segments; /* owned; their generations are consecutive */
     uint32_t segments_count, segments_capacity;
 };
 
-/* Updates the slots. records: valid ones, beginning at place, in a segment of the list. */
+/* Updates the index of each slot from valid records that are stored at `place`. Their segment must be in
+ * log->segments. */
 void raftlog_apply(struct raftlog *log, struct bytes records, uint64_t place);
 void raftlog_add_segment(struct raftlog *log, const struct segment *segment);
 

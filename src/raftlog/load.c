@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the log when it is opened. The last write may be torn, because the machine stopped during it: the log ends
- * before it. If a later write shows that the incomplete one had been synced, the disk has lost or changed data.
- * Then all valid records are used, and the caller finds out which entries are missing
- * (raftlog_find_lost, and the promise file). */
+/* Reads the segment files when the log is opened, and builds the index of the entries (internal.h explains the
+ * terms).
+ *
+ * The last write may be incomplete (torn), because the machine stopped during it. The log then ends before that
+ * write. But each write records how far the log was synced. If a later write shows that an incomplete write had been
+ * synced, the disk has lost or changed data. Then all valid records are used, and the caller finds out which entries
+ * are missing, with raftlog_find_lost and the promise file. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -16,23 +19,26 @@ struct load {
     uint64_t secret;
     struct bytes bytes; /* of the segment */
     size_t at;
+    /* checksum of the previous record, which the next write must repeat */
     uint32_t chain;
-    bool is_any_chain; /* the record before was damaged */
+    bool is_any_chain; /* the previous record was damaged, so `chain` is unknown */
 };
 
+/* Parses the record at offset `at` of the segment. Returns false if there is no valid record. */
 static bool parse_at(const struct load *load, size_t at, struct record *ret)
 {
     return at < load->bytes.len && record_parse(bytes_of(load->bytes.data + at, load->bytes.len - at),
                                                 place_of(load->generation, at), load->secret, ret);
 }
 
-/* Where the log was durable when this write began. */
+/* Returns the place up to which the log was synced when the write with this START record began. */
 static uint64_t durable_of(const struct record *start)
 {
     struct reader reader = reader_of(start->body);
     return reader_le64(&reader);
 }
 
+/* Returns the checksum of the record that preceded this START record when it was written. */
 static uint32_t chain_of(const struct record *start)
 {
     struct reader reader = reader_of(start->body);
@@ -40,14 +46,15 @@ static uint32_t chain_of(const struct record *start)
     return reader_le32(&reader);
 }
 
-/* The checksum of the write that an end has. */
+/* Returns the checksum of a whole write, from its END record. */
 static uint32_t sum_of(const struct record *end)
 {
     struct reader reader = reader_of(end->body);
     return reader_le32(&reader);
 }
 
-/* Applies the next write if it is whole. *ret_is_seal: it completes the segment. */
+/* Applies the next write to the index. Returns false if that write is incomplete. *ret_is_seal is set if the write
+ * ends the segment. */
 static bool take_write(struct load *load, bool *ret_is_seal)
 {
     struct record record;
@@ -55,20 +62,17 @@ static bool take_write(struct load *load, bool *ret_is_seal)
     uint32_t all = 0;
     bool is_seal = false;
     if (!parse_at(load, end, &record) || record.kind != RECORD_START ||
-        (!load->is_any_chain && !MUTANT(old_writes_return) && chain_of(&record) != load->chain))
+        (!load->is_any_chain && chain_of(&record) != load->chain))
         return false;
     while (record.kind != RECORD_END) {
         all = record_sum(all, record.crc);
         end += record.size;
-        if (!parse_at(load, end, &record)) {
-            if (!MUTANT(half_writes))
-                return false;
-            break;
-        }
+        if (!parse_at(load, end, &record))
+            return false;
         is_seal |= record.kind == RECORD_SEAL;
     }
-    if (sum_of(&record) != all && !MUTANT(half_writes) && !MUTANT(mixed_writes))
-        return false; /* some records are of an earlier write, which was lost */
+    if (sum_of(&record) != all)
+        return false; /* some records are left over from an earlier, lost write at this place */
     end += record.kind == RECORD_END ? record.size : 0;
     raftlog_apply(load->log, bytes_of(load->bytes.data + load->at, end - load->at),
                   place_of(load->generation, load->at));
@@ -79,7 +83,8 @@ static bool take_write(struct load *load, bool *ret_is_seal)
     return true;
 }
 
-/* The last offset that was durable according to writes after this one. */
+/* Scans the rest of the segment for START records, and returns the highest offset that any of them reports as
+ * synced; at least load->at. An unreadable write below that offset is damage, not a torn last write. */
 static size_t find_durable(const struct load *load)
 {
     size_t ret = load->at;
@@ -94,7 +99,8 @@ static size_t find_durable(const struct load *load)
     return ret;
 }
 
-/* Applies every valid record up to `to`. Returns whether one completes the segment. */
+/* Reads through a damaged part: applies every valid record up to `to`. Returns whether one of them seals the
+ * segment. */
 static bool salvage(struct load *load, size_t to)
 {
     struct record record = {0};
@@ -116,7 +122,7 @@ static bool salvage(struct load *load, size_t to)
     return false;
 }
 
-/* Returns whether the segment is complete. */
+/* Applies all writes of a segment. Returns whether the segment is sealed. */
 static bool load_records(struct load *load, bool is_last)
 {
     bool is_sealed = false;
@@ -133,6 +139,7 @@ static bool load_records(struct load *load, bool is_last)
     return true;
 }
 
+/* Reads log->segments[number] into buf, applies its records, and sets the log's end to the end of this segment. */
 static enum err load_segment(struct raftlog *log, uint32_t number, struct buf *buf, struct why *why)
 {
     const struct segment *segment = &log->segments[number];
@@ -149,7 +156,8 @@ static enum err load_segment(struct raftlog *log, uint32_t number, struct buf *b
         log->is_sealed = load_records(&load, is_last);
         log->end = (uint32_t)load.at;
         log->chain = load.chain;
-        log->durable = place_of(segment->generation, 0); /* the end may only be in memory */
+        /* the segment counts as not synced: it may be only in the page cache */
+        log->durable = place_of(segment->generation, 0);
     }
     return err;
 }
@@ -161,13 +169,15 @@ static int by_generation(const void *left, const void *right)
     return (a->generation > b->generation) - (a->generation < b->generation);
 }
 
-/* raftlog_sweep removes the file. */
+/* Closes a file that is not part of the log, and lists it for raftlog_sweep to delete. */
 static void drop(struct raftlog *log, const struct segment *segment)
 {
     log->files->ops->close(segment->file);
     buf_append(&log->strays, &segment->number, sizeof(segment->number));
 }
 
+/* Opens a file, and adds it to log->segments. If its header is damaged, drops the file and sets *has_damaged
+ * instead. */
 static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_damaged, struct why *why)
 {
     uint8_t head[SEGMENT_HEAD_BYTES] = {0};
@@ -176,7 +186,7 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
     if (err == OK && segment.bytes >= sizeof(head))
         err = log->files->ops->read(segment.file, head, sizeof(head), 0, why);
     uint32_t version = record_get_version(head);
-    if (err == OK && version > LOG_VERSION) /* it must not be removed as a damaged file */
+    if (err == OK && version > LOG_VERSION) /* fail, or the file would be deleted as damaged */
         err = why_set(why, ERR_WRONG_FORMAT,
                       "the Raft log has format %u, this version knows %d: run the version that wrote it", version,
                       LOG_VERSION);
@@ -193,12 +203,13 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
         return OK;
     }
     uint32_t owner = record_get_owner(head);
-    log->is_foreign |= segment.generation != 0 && owner != 0 && owner != log->owner && !MUTANT(log_of_anyone);
+    log->is_foreign |= segment.generation != 0 && owner != 0 && owner != log->owner;
     raftlog_add_segment(log, &segment);
     return OK;
 }
 
-/* A file that is not part of the log was the spare one, or its removal was interrupted. */
+/* Drops the first `count` segments, which are not part of the log: the spare file, or files whose removal was
+ * interrupted. */
 static void drop_first(struct raftlog *log, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
@@ -207,6 +218,7 @@ static void drop_first(struct raftlog *log, uint32_t count)
     memmove(log->segments, log->segments + count, log->segments_count * sizeof(*log->segments));
 }
 
+/* Opens all files of the log, in any order, and sets log->next_number. */
 static enum err open_segments(struct raftlog *log, bool *ret_has_damaged, struct why *why)
 {
     struct buf numbers = BUF_INIT;
@@ -221,7 +233,8 @@ static enum err open_segments(struct raftlog *log, bool *ret_has_damaged, struct
     return err;
 }
 
-/* A segment begins with the states and bounds of all slots. If this first write is torn, the segment was never used. */
+/* Drops the last segment if its first write, with the states and bounds of all slots, is torn. Such a segment was
+ * never used. */
 static void drop_unbegun(struct raftlog *log)
 {
     if (log->segments_count == 0 || log->end > SEGMENT_HEAD_BYTES)
@@ -230,18 +243,20 @@ static void drop_unbegun(struct raftlog *log)
     log->is_sealed = log->segments_count > 0;
 }
 
-/* An empty one remains if the creation of a data directory is interrupted. */
+/* Handles a log that belongs to another data directory. An empty log is dropped, because an interrupted creation of
+ * a data directory leaves one. Any other log is an error. */
 static enum err drop_foreign(struct raftlog *log, struct why *why)
 {
     for (const struct slot_log *slot = log->slots; slot < log->slots + log->slot_count; slot++)
         if (slot->has_state || slot->base + slot->count > 0)
             return why_set(why, ERR_WRONG_IDENTITY,
-                           "the folder 'log' has files of another data directory: restore the folder of this one");
+                           "'log' has files of another data directory: put back the 'log' directory of this one");
     drop_first(log, log->segments_count);
     log->is_sealed = false;
     return OK;
 }
 
+/* Loads the newest segment and the older ones with consecutive generations. Other files are not part of the log. */
 enum err raftlog_load(struct raftlog *log, struct why *why)
 {
     bool has_damaged = false; /* a file without a valid header */
@@ -259,13 +274,13 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
     drop_first(log, first);
     if (has_damaged && log->segments_count > 0)
         log->damaged_to = place_of(log->segments[0].generation, 0);
-    struct buf buf = BUF_INIT; /* one for all segments: page faults take longer than the reads */
+    struct buf buf = BUF_INIT; /* shared by all segments, because page faults cost more than the reads */
     for (uint32_t i = 0; err == OK && i < log->segments_count; i++)
         err = load_segment(log, i, &buf, why);
     buf_done(&buf);
     if (err == OK)
         drop_unbegun(log);
-    if (has_damaged && log->is_sealed) /* it may have been the newest one */
+    if (has_damaged && log->is_sealed) /* the damaged file may have been the newest segment */
         log->damaged_to = UINT64_MAX;
     return err == OK && log->is_foreign ? drop_foreign(log, why) : err;
 }

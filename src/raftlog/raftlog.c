@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes, reads, and the index of the log: where the entries of each slot are. A batch goes to the end of the last
- * segment. If it does not fit, the segment is sealed, and a new one begins with the bounds and states of all slots.
- * So a segment can be removed as soon as no slot has an entry in it. */
+/* Writes and reads the Raft log that all slots share, and keeps the index of where each entry is. An address in the
+ * log is called a place: the generation (sequence number) of a segment file, and an offset in it.
+ *
+ * A batch goes to the end of the last segment. If it does not fit, the segment is sealed (marked as complete), and a
+ * new one begins with the index range, term, vote and commit index of every slot. So the oldest segment can be
+ * removed as soon as no slot has an entry in it. */
 #include "raftlog/raftlog.h"
 
 #include <stdlib.h>
@@ -21,7 +24,7 @@ enum {
     SPARE_FILES = 4,
     SEAL_BYTES = 80,
     READ_BYTES = 1024,
-    SINGLE_READS_MAX = 8, /* a segment with more entries to move is read whole */
+    SINGLE_READS_MAX = 8, /* to move more entries than this, their segment is read as a whole */
     PLACES_MIN = 16
 };
 
@@ -31,6 +34,7 @@ static uint64_t last_of(const struct slot_log *slot)
     return slot->base + slot->count;
 }
 
+/* Returns the element of the index that holds the place of an entry. The entry must be in the slot's log. */
 static uint64_t *place_at(const struct slot_log *slot, uint64_t index)
 {
     return &slot->places[slot->first + (index - slot->base - 1)];
@@ -42,6 +46,7 @@ static struct segment *segment_of(const struct raftlog *log, uint64_t place)
     return &log->segments[generation - log->segments[0].generation];
 }
 
+/* Sets an element of the index, and updates the entry counts of the old and the new segment. Place 0 means none. */
 static void set_place(struct raftlog *log, uint64_t *at, uint64_t place)
 {
     if (*at != 0)
@@ -58,7 +63,8 @@ static void replace_place(struct raftlog *log, struct slot_log *slot, uint64_t i
     slot->unordered_to = MAX(index, slot->unordered_to);
 }
 
-/* Leaves room for an eighth more entries. The logs of a busy node have millions of them. */
+/* Resizes a slot's array of places to its entries plus an eighth. Doubling would waste too much memory, because a
+ * busy node has millions of entries. */
 static void fit_places(struct slot_log *slot)
 {
     if (slot->first > 0)
@@ -68,6 +74,7 @@ static void fit_places(struct slot_log *slot)
     slot->places = alloc_resize(slot->places, slot->capacity, sizeof(*slot->places));
 }
 
+/* Adds an entry at the end of the slot's index. Place 0 adds a lost entry. */
 static void append_place(struct raftlog *log, struct slot_log *slot, uint64_t place)
 {
     if (slot->first + slot->count == slot->capacity)
@@ -79,6 +86,7 @@ static void append_place(struct raftlog *log, struct slot_log *slot, uint64_t pl
         slot->unordered_to = last_of(slot);
 }
 
+/* Removes the entries after `last` from the slot's index. */
 static void drop_after(struct raftlog *log, struct slot_log *slot, uint64_t last)
 {
     for (; slot->count > 0 && last_of(slot) > last; slot->count--)
@@ -86,6 +94,7 @@ static void drop_after(struct raftlog *log, struct slot_log *slot, uint64_t last
     slot->unordered_to = MIN(slot->unordered_to, last);
 }
 
+/* Empties the slot's index, and sets a new base. */
 static void drop_all(struct raftlog *log, struct slot_log *slot, uint64_t base, uint64_t term)
 {
     drop_after(log, slot, 0);
@@ -94,17 +103,20 @@ static void drop_all(struct raftlog *log, struct slot_log *slot, uint64_t base, 
     slot->base_term = term;
 }
 
-/* Makes the log end with this entry. Entries that it lacks are lost, unless later records remove them or have them: the
- * segments with their first records may have been deleted. */
+/* Truncates or extends a slot's log so that it ends at `last`. Added entries count as lost until a later record
+ * supplies or removes them; that is normal when the segment with their first copy was deleted. If more than gap_max
+ * entries would be added, or `last` is below the base, all entries are dropped, and the base becomes last - 1. */
 static void end_at(struct raftlog *log, struct slot_log *slot, uint64_t last, uint64_t gap_max)
 {
     if (last < slot->base || (last > last_of(slot) && last - last_of(slot) > gap_max))
-        drop_all(log, slot, last == 0 ? 0 : last - 1, 0); /* the record with the base is lost */
+        /* the record that set the base was lost, so the base's term is unknown */
+        drop_all(log, slot, last == 0 ? 0 : last - 1, 0);
     drop_after(log, slot, last);
     while (last_of(slot) < last)
         append_place(log, slot, 0);
 }
 
+/* Removes the entries up to the given one from memory, and makes that entry the slot's base. */
 static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t index, uint64_t term)
 {
     if (index < slot->base)
@@ -118,29 +130,33 @@ static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t inde
     slot->base_term = term;
 }
 
-/* Each record of a slot has the number of cuts before it, and in the lowest bit whether it is one. If the number is
- * unexpected, a cut is lost, and entries that were not committed may have been replaced. */
+/* Detects that damage has destroyed a record which truncated (cut) a slot's log. The `cuts` field of each record has
+ * the number of earlier cuts, and in its lowest bit whether the record is itself a cut. If the number is unexpected,
+ * the uncommitted entries may have been replaced, so they are dropped. */
 static void count_cuts(struct raftlog *log, struct slot_log *slot, uint32_t cuts)
 {
-    if (cuts >> 1 != slot->cuts && !MUTANT(lost_cut_unnoticed))
+    if (cuts >> 1 != slot->cuts)
         drop_after(log, slot, slot->state.commit);
     slot->cuts = ((cuts >> 1) + (cuts & 1)) & CUTS_MASK;
 }
 
-/* NULL: the record is of no slot. */
+/* Returns the slot that a record belongs to, or NULL if it belongs to none. */
 static struct slot_log *slot_of(const struct raftlog *log, const uint8_t *head)
 {
-    uint32_t number = (uint32_t)(head[10] | head[11] << 8);
-    bool is_of_write = head[8] == RECORD_START || head[8] == RECORD_SEAL || head[8] == RECORD_END;
+    uint32_t number = (uint32_t)(head[RECORD_SLOT_AT] | head[RECORD_SLOT_AT + 1] << 8);
+    bool is_of_write = head[RECORD_KIND_AT] == RECORD_START || head[RECORD_KIND_AT] == RECORD_SEAL ||
+                       head[RECORD_KIND_AT] == RECORD_END;
     return is_of_write || number >= log->slot_count ? NULL : &log->slots[number];
 }
 
+/* Updates the slot's index from one record. a and b are the first two numbers of its body: a log index and a term,
+ * except in STATE (term and vote) and CUT (only a log index). */
 static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8_t *head, uint64_t place)
 {
     struct reader reader = reader_of(bytes_of(head + RECORD_CUTS_AT, record_size(head) - (uint32_t)RECORD_CUTS_AT));
     count_cuts(log, slot, reader_le32(&reader));
     uint64_t a = reader_le64(&reader), b = reader_le64(&reader);
-    switch ((enum record_kind)head[8]) {
+    switch ((enum record_kind)head[RECORD_KIND_AT]) {
     case RECORD_ENTRY:
         end_at(log, slot, a - 1, GAP_MAX);
         append_place(log, slot, place);
@@ -188,7 +204,7 @@ void raftlog_apply(struct raftlog *log, struct bytes records, uint64_t place)
     }
 }
 
-/* Sets the number of cuts in the records of a batch, for count_cuts. */
+/* Fills in the `cuts` field of each record of a batch, with which count_cuts detects a lost truncation. */
 static void put_cuts(struct raftlog *log, struct buf *records)
 {
     for (size_t at = 0; at < records->len; at += record_size(records->data + at)) {
@@ -205,12 +221,13 @@ static void put_cuts(struct raftlog *log, struct buf *records)
             continue;
         struct reader body = reader_of(bytes_of(head + RECORD_HEAD_BYTES, 8));
         uint64_t index = reader_le64(&body);
-        bool is_entry = head[8] == RECORD_ENTRY;
-        bool is_cut = head[8] == RECORD_CUT || head[8] == RECORD_RESET || (is_entry && index <= slot->batch_last);
+        bool is_entry = head[RECORD_KIND_AT] == RECORD_ENTRY;
+        bool is_cut = head[RECORD_KIND_AT] == RECORD_CUT || head[RECORD_KIND_AT] == RECORD_RESET ||
+                      (is_entry && index <= slot->batch_last);
         buf_set_le32(records, at + RECORD_CUTS_AT, slot->batch_cuts << 1 | is_cut);
         slot->batch_cuts += is_cut;
         if (is_entry || is_cut)
-            slot->batch_last = head[8] == RECORD_CUT ? index - 1 : index;
+            slot->batch_last = head[RECORD_KIND_AT] == RECORD_CUT ? index - 1 : index;
     }
 }
 
@@ -226,7 +243,7 @@ static struct segment *last_segment(const struct raftlog *log)
     return log->segments_count == 0 ? NULL : &log->segments[log->segments_count - 1];
 }
 
-/* Makes the spare segment at least this large. */
+/* Makes the spare file, which becomes the next segment, at least this large. Creates the file if there is none. */
 static enum err extend_spare(struct raftlog *log, uint64_t bytes, struct why *why)
 {
     struct segment *spare = &log->spare;
@@ -244,6 +261,7 @@ static enum err extend_spare(struct raftlog *log, uint64_t bytes, struct why *wh
     return err;
 }
 
+/* Returns the normal size of the next segment: twice the last one, up to most_bytes. */
 static uint64_t next_bytes(const struct raftlog *log)
 {
     const struct segment *last = last_segment(log);
@@ -251,6 +269,7 @@ static uint64_t next_bytes(const struct raftlog *log)
     return MIN(bytes, log->files->most_bytes);
 }
 
+/* Adds the state and the bounds of every slot in use to the batch, for the beginning of a segment. */
 static void put_slots(struct raftlog *log, struct raftlog_batch *batch)
 {
     for (uint32_t i = 0; i < log->slot_count; i++) {
@@ -264,12 +283,13 @@ static void put_slots(struct raftlog *log, struct raftlog_batch *batch)
     }
 }
 
+/* Marks the last segment as complete, and syncs it. */
 static enum err seal(struct raftlog *log, struct why *why)
 {
     struct segment *last = last_segment(log);
     if (last == NULL)
         return OK;
-    if (log->is_sealed) /* by the process before, which may have ended before the sync */
+    if (log->is_sealed) /* sealed by an earlier process, which may have ended before the sync */
         return log->files->ops->write(last->file, BYTES_NONE, log->end, true, why);
     struct raftlog_batch batch = {0};
     record_put_seal(&batch);
@@ -280,18 +300,20 @@ static enum err seal(struct raftlog *log, struct why *why)
     return err;
 }
 
-static bool has_room(const struct raftlog *log, uint64_t segment_bytes)
+/* Whether the disk has space to extend the spare file to segment_bytes. */
+static bool has_space(const struct raftlog *log, uint64_t segment_bytes)
 {
-    return segment_bytes <= log->spare.bytes || log->files->ops->has_room(log->files, segment_bytes - log->spare.bytes);
+    return segment_bytes <= log->spare.bytes ||
+           log->files->ops->has_space(log->files, segment_bytes - log->spare.bytes);
 }
 
-/* Prepares the next segment, with room for `more` bytes: its file, and its first write in log->own. After
- * ERR_DISK_FULL the log is unchanged. */
+/* Prepares the next segment, with space for `more` bytes: allocates its file, and builds its first write in
+ * log->own. After ERR_DISK_FULL the log is unchanged. */
 static enum err prepare_segment(struct raftlog *log, size_t more, struct why *why)
 {
     raftlog_batch_clear(&log->own);
     put_slots(log, &log->own);
-    if (log->own.count == 0) /* every segment begins with a write */
+    if (log->own.count == 0) /* no slot is in use, but the first write needs a record */
         record_put_bounds(&log->own, 0, &(struct raftlog_bounds){0});
     record_put_end(&log->own);
     put_cuts(log, &log->own.records);
@@ -299,15 +321,15 @@ static enum err prepare_segment(struct raftlog *log, size_t more, struct why *wh
     uint64_t needed = SEGMENT_HEAD_BYTES + log->own.records.len + more + SEAL_BYTES;
     while (bytes < needed)
         bytes *= 2;
-    while (bytes / 2 >= needed && bytes / 2 % PAGE_BYTES == 0 && !has_room(log, bytes))
+    while (bytes / 2 >= needed && bytes / 2 % PAGE_BYTES == 0 && !has_space(log, bytes))
         bytes /= 2;
-    enum err err = has_room(log, bytes) ? extend_spare(log, bytes, why) : ERR_DISK_FULL;
-    if (err == ERR_DISK_FULL) /* a short one will do */
+    enum err err = has_space(log, bytes) ? extend_spare(log, bytes, why) : ERR_DISK_FULL;
+    if (err == ERR_DISK_FULL) /* fall back to the smallest segment that fits */
         err = extend_spare(log, (needed + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES, why);
     return err;
 }
 
-/* Seals the last segment, and begins the next one, with room for `more` bytes. */
+/* Seals the last segment, and begins the next one, with space for `more` bytes. */
 static enum err begin_segment(struct raftlog *log, size_t more, struct why *why)
 {
     struct segment *last = last_segment(log);
@@ -318,7 +340,7 @@ static enum err begin_segment(struct raftlog *log, size_t more, struct why *why)
         err = seal(log, why);
     FAILPOINT("raftlog.sealed");
     if (err == OK) {
-        uint64_t secret = MUTANT(payload_is_record) ? 0 : log->files->ops->new_secret(log->files);
+        uint64_t secret = log->files->ops->new_secret(log->files);
         log->spare.secret = secret;
         log->durable = place_of(generation, 0);
         log->chain = record_finish(&log->own, place_of(generation, SEGMENT_HEAD_BYTES), secret, log->durable, 0);
@@ -341,12 +363,14 @@ static enum err begin_segment(struct raftlog *log, size_t more, struct why *why)
 }
 
 /* ---- removal -------------------------------------------------------------------------------- */
+/* Whether to keep an unneeded segment as the spare file: there is no spare, the segment has the full size, and no
+ * renewal (raftlog_renew) requires its deletion. */
 static bool is_reusable(const struct raftlog *log, const struct segment *segment)
 {
     return log->spare.file == NULL && segment->bytes == log->files->most_bytes && segment->generation > log->renewed;
 }
 
-/* Takes the first segment out of the list if nothing needs it. */
+/* Takes the oldest segment out of the list if it has no entries and no readers. Returns whether it did. */
 static bool take_unneeded(struct raftlog *log, struct segment *ret)
 {
     mutex_lock(&log->lock);
@@ -362,6 +386,7 @@ static bool take_unneeded(struct raftlog *log, struct segment *ret)
     return is_unneeded;
 }
 
+/* Deletes the spare file, if there is one. */
 static enum err drop_spare(struct raftlog *log, struct why *why)
 {
     struct segment spare = log->spare;
@@ -376,7 +401,8 @@ static enum err drop_spare(struct raftlog *log, struct why *why)
     return err;
 }
 
-/* What allows the removal is durable. One segment is used again. */
+/* Deletes the oldest segments while they are unused, but keeps one file as the spare. The records that removed or
+ * moved their entries must be durable. */
 static enum err remove_unneeded(struct raftlog *log, struct why *why)
 {
     static const uint8_t unused[SEGMENT_HEAD_BYTES];
@@ -384,7 +410,7 @@ static enum err remove_unneeded(struct raftlog *log, struct why *why)
     enum err err = OK;
     while (err == OK && take_unneeded(log, &old)) {
         if (is_reusable(log, &old)) {
-            log->spare = old; /* without its header it is not taken for a part of the log */
+            log->spare = old; /* its header gets zeroed, so that raftlog_load ignores the file */
             err = log->files->ops->write(old.file, bytes_of(unused, sizeof(unused)), 0, true, why);
             continue;
         }
@@ -395,17 +421,19 @@ static enum err remove_unneeded(struct raftlog *log, struct why *why)
 }
 
 /* ---- writes --------------------------------------------------------------------------------- */
+/* Whether a write of this size fits into the last segment, and leaves space for the seal. */
 static bool fits(const struct raftlog *log, size_t bytes)
 {
     const struct segment *last = last_segment(log);
     return last != NULL && !log->is_sealed && log->end + bytes + SEAL_BYTES <= last->bytes;
 }
 
-/* The first write to a block also changes the metadata of the file, and the sync must write that, too. So a short write
- * that enters a zone fills the rest of the zone with zeros: the next syncs then write only data. Long writes need few
- * syncs per zone, and would only write each byte twice.
+/* Makes later syncs faster by writing zeros ahead of the log's end. The first write to a block also changes the
+ * file's metadata, which a sync must then write too. So a short write that enters a new zone (ZONE_BLOCKS blocks)
+ * fills the rest of the zone with zeros, and the next syncs write only data. Long writes skip this: they need few
+ * syncs per zone, and would write each byte twice.
  *
- * Each block is a write of its own. After a larger write, Linux can cache the zone as one large page, and some file
+ * Each block is written separately. After a larger write, Linux can cache the zone as one large page, and some file
  * systems then write all of it with each sync. */
 static enum err write_zeros_ahead(struct raftlog *log, size_t bytes, struct why *why)
 {
@@ -421,6 +449,8 @@ static enum err write_zeros_ahead(struct raftlog *log, size_t bytes, struct why 
     return err;
 }
 
+/* Writes a batch at the end of the log, in a new segment if necessary, and updates the index. After a sync, removes
+ * the segments that are no longer needed. The caller holds write_lock. */
 static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, bool sync, struct why *why)
 {
     if (batch->count > 0)
@@ -450,7 +480,7 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
     mutex_unlock(&log->lock);
     if (sync)
         log->durable = place + bytes;
-    if (sync || MUTANT(files_go_early))
+    if (sync)
         err = remove_unneeded(log, why);
     return err;
 }
@@ -498,16 +528,19 @@ static uint64_t last_in_oldest(const struct raftlog *log, const struct slot_log 
     return low > slot->base ? low : 0;
 }
 
-/* Entries that are written again. Their writes are short, so that they fill the files. */
+/* The state of a move, which copies entries from the oldest segment to the newest so that the oldest can be deleted.
+ * The copies are written in small batches, so that little space stays unused at the end of a segment. */
 struct move {
     struct raftlog_batch batch;
     struct buf entry;
-    struct buf file;     /* of the oldest segment; empty: it was not read */
-    uint32_t generation; /* of that segment */
-    uint64_t bytes;      /* written */
-    bool is_full;        /* the disk has no room for more */
+    struct buf file;     /* content of the oldest segment; empty if it was not read whole */
+    uint32_t generation; /* generation of the segment that `file` is for */
+    uint64_t bytes;      /* bytes written so far */
+    bool is_full;        /* the disk has no space for more copies */
 };
 
+/* Parses the record at the start of bytes. Returns ERR_CORRUPT unless it is the valid entry `index` of slot
+ * `number`. */
 static enum err parse_entry(struct bytes bytes, uint64_t place, uint64_t secret, uint32_t number, uint64_t index,
                             struct raftlog_entry *ret)
 {
@@ -523,8 +556,8 @@ static enum err parse_entry(struct bytes bytes, uint64_t place, uint64_t secret,
     return ret->index == index ? OK : ERR_CORRUPT;
 }
 
-/* All writes wait for a move, so it must not wait for the disk once per entry. If the file cannot be read whole, the
- * reads of its entries show whether that matters. */
+/* Reads an entry of the oldest segment for a move. A move blocks all writes, so a segment with many entries is read
+ * once as a whole. If that read fails, the entries are read one by one, since the fault may be in an unused part. */
 static enum err read_in_oldest(struct raftlog *log, uint32_t number, uint64_t index, struct move *move,
                                struct raftlog_entry *ret)
 {
@@ -545,18 +578,20 @@ static enum err read_in_oldest(struct raftlog *log, uint32_t number, uint64_t in
                        index, ret);
 }
 
-/* Moved entries leave some space free. An empty segment may take the last bytes, because old ones can go after it.
- * Returns an error only if the disk has failed. */
+/* Prepares a segment for `bytes` of moved entries, or sets move->is_full. Moved entries must not use the disk space
+ * that the log leaves free for the node's other files (has_space in files.h). An empty segment (bytes is 0) may use
+ * that space, because it allows older segments to be deleted. Returns an error only if the disk has failed. */
 static enum err reserve_segment(struct raftlog *log, struct move *move, size_t bytes, struct why *why)
 {
-    enum err err = bytes == 0 || has_room(log, bytes) ? prepare_segment(log, bytes, why) : ERR_DISK_FULL;
+    enum err err = bytes == 0 || has_space(log, bytes) ? prepare_segment(log, bytes, why) : ERR_DISK_FULL;
     move->is_full = err == ERR_DISK_FULL;
     return move->is_full ? OK : err;
 }
 
+/* Writes the copies in move->batch, without a sync. If the disk has no space, drops them and sets move->is_full. */
 static enum err write_moved(struct raftlog *log, struct move *move, struct why *why)
 {
-    size_t bytes = move->batch.records.len + SEAL_BYTES; /* the end is shorter than a seal */
+    size_t bytes = move->batch.records.len + SEAL_BYTES; /* SEAL_BYTES also covers the END record */
     enum err err = move->batch.count == 0 || fits(log, bytes) ? OK : reserve_segment(log, move, bytes, why);
     if (err == OK && !move->is_full && move->batch.count > 0) {
         err = write_locked(log, &move->batch, false, why);
@@ -566,6 +601,7 @@ static enum err write_moved(struct raftlog *log, struct move *move, struct why *
     return err;
 }
 
+/* Copies the entries that slot `number` has in the oldest segment. The last copies may remain in move->batch. */
 static enum err move_slot(struct raftlog *log, uint32_t number, struct move *move, struct why *why)
 {
     struct slot_log *slot = &log->slots[number];
@@ -578,7 +614,7 @@ static enum err move_slot(struct raftlog *log, uint32_t number, struct move *mov
         err = read_in_oldest(log, number, i, move, &entry);
         if (err == OK) {
             record_put_moved(&move->batch, number, &entry);
-        } else if (err == ERR_CORRUPT) { /* as the next start would find it */
+        } else if (err == ERR_CORRUPT) { /* record the entry as lost, as the next start would */
             mutex_lock(&log->lock);
             replace_place(log, slot, i, 0);
             mutex_unlock(&log->lock);
@@ -623,7 +659,9 @@ enum err raftlog_move(struct raftlog *log, uint32_t number, struct why *why)
     return err;
 }
 
-/* A file with a few entries costs a read of all its bytes and a sync, however little is written. So a step counts files. */
+/* Continues a renewal (raftlog_renew), which replaces all files so that none contains removed entries: empties and
+ * deletes old segments, and pauses after RENEWED_FILES_MAX of them. The limit counts files because each file costs a
+ * full read and a sync, however few entries it has. */
 static enum err renew_step(struct raftlog *log, struct why *why)
 {
     struct move move = {.bytes = log->renewed_bytes};
@@ -631,7 +669,7 @@ static enum err renew_step(struct raftlog *log, struct why *why)
     uint32_t moved = 0, files = 0;
     enum err err = OK;
     log->is_renewing = false;
-    /* A segment that is being read stays until a later write. */
+    /* The loop also ends if the segment just emptied is still there because of a reader. A later write deletes it. */
     while (err == OK && !move.is_full && move.bytes < max_bytes && log->segments[0].generation <= log->renewed &&
            log->segments[0].generation != moved) {
         if (files++ == RENEWED_FILES_MAX) {
@@ -646,6 +684,7 @@ static enum err renew_step(struct raftlog *log, struct why *why)
     return err;
 }
 
+/* Starts a renewal: deletes the spare file, begins a new segment, and empties the first old ones. */
 static enum err renew_locked(struct raftlog *log, struct why *why)
 {
     struct move move = {0};
@@ -717,7 +756,7 @@ uint64_t raftlog_find_lost(struct raftlog *log, uint32_t number, uint64_t after)
     return ret;
 }
 
-/* The first read takes a short record whole. */
+/* Reads the record at offset into buf. A record of up to READ_BYTES needs one read, a longer one two. */
 static enum err read_record(struct raftlog *log, struct log_file *file, uint64_t bytes_left, uint64_t offset,
                             struct buf *buf, struct why *why)
 {
@@ -753,7 +792,7 @@ enum err raftlog_read(struct raftlog *log, uint32_t number, uint64_t index, stru
 
     enum err err = read_record(log, file, left, offset, buf, NULL);
     mutex_lock(&log->lock);
-    segment_of(log, place)->readers--; /* the list may have moved */
+    segment_of(log, place)->readers--; /* log->segments may have changed, so `segment` is stale */
     mutex_unlock(&log->lock);
     return err == OK ? parse_entry(buf_bytes(buf), place, secret, number, index, ret) : err;
 }
@@ -785,7 +824,7 @@ void raftlog_get_files(struct raftlog *log, uint32_t *ret_oldest, uint32_t *ret_
     bool is_empty = log->segments_count == 0;
     *ret_oldest = is_empty ? 0 : log->segments[0].generation;
     *ret_newest = is_empty ? 0 : last_segment(log)->generation;
-    for (uint32_t i = 0; i <= log->segments_count && !MUTANT(reused_file_is_new); i++) {
+    for (uint32_t i = 0; i <= log->segments_count; i++) {
         uint32_t origin = i < log->segments_count ? log->segments[i].origin : log->spare_origin;
         *ret_oldest = origin == 0 ? *ret_oldest : MIN(*ret_oldest, origin);
     }

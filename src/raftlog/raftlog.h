@@ -28,7 +28,8 @@ struct raftlog_bounds {
     bool has_state;
 };
 
-/* Takes ownership of files, also on failure. owner: a random number of the data directory. An empty log of another owner counts as none.
+/* Loads the log, or with `creates` makes one if there is none. Takes ownership of files, also on failure.
+ * owner: a random number that identifies the data directory. An empty log of another owner is treated as missing.
  * Errors: ERR_NOT_FOUND  there are no files, and creates is false
  *         ERR_WRONG_FORMAT  a newer version has written a file
  *         ERR_WRONG_IDENTITY  a file has another owner
@@ -36,15 +37,17 @@ struct raftlog_bounds {
 MUST_USE enum err raftlog_open(struct log_files *files, uint32_t slot_count, uint64_t owner, bool creates,
                                bool read_only, struct raftlog **ret, struct why *why);
 void raftlog_close(struct raftlog *log); /* NULL is allowed */
-/* Places in the log. A later write has a higher one. */
+/* A place is an address in the log's files. It combines a file's sequence number and an offset in one value, so a
+ * later write has a higher place. */
 struct raftlog_places {
-    uint64_t synced, end;
-    /* The end of the last synced part that could not be read when the log was opened. 0: none; UINT64_MAX: unknown */
+    uint64_t synced, end; /* up to where the log is synced; where the next write goes */
+    /* Where the damage ends, if data that had been synced could not be read when the log was opened. 0: no damage;
+     * UINT64_MAX: damage at an unknown place. */
     uint64_t damaged_to;
 };
 void raftlog_get_places(struct raftlog *log, struct raftlog_places *ret);
-/* Deletes files that are not part of the log: spare, unfinished and damaged ones. Call it when the log is
- * complete, because otherwise they may be needed to repair it. */
+/* Deletes the files that raftlog_open found not to be part of the log: spare, unfinished and damaged ones. Call it
+ * only after checking that the log lacks nothing, because a repair may need those files. */
 MUST_USE enum err raftlog_sweep(struct raftlog *log, struct why *why);
 
 /* ---- writes --------------------------------------------------------------------------------- */
@@ -55,13 +58,13 @@ struct raftlog_batch {
 void raftlog_batch_done(struct raftlog_batch *batch);
 void raftlog_batch_clear(struct raftlog_batch *batch);
 
-/* An entry replaces the one with the same index and all after it. */
+/* Adds an entry to the batch. It replaces the slot's entry with the same index, and all later ones. */
 void raftlog_put_entry(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_entry *entry);
 void raftlog_put_state(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_state *state);
 void raftlog_put_cut(struct raftlog_batch *batch, uint32_t slot, uint64_t from); /* removes [from, last] */
-/* Removes the entries up to index, which must be in the log, and have this term. */
+/* Removes the entries up to index. The entry at index must be in the log, and have this term. */
 void raftlog_put_base(struct raftlog_batch *batch, uint32_t slot, uint64_t index, uint64_t term);
-/* Removes all entries. The next one is index + 1. */
+/* Removes all entries of the slot. Its next entry will have index + 1. */
 void raftlog_put_reset(struct raftlog_batch *batch, uint32_t slot, uint64_t index, uint64_t term);
 
 /* Writes the batch atomically, and empties it, also on failure. With sync, this write and all earlier ones are
@@ -69,15 +72,15 @@ void raftlog_put_reset(struct raftlog_batch *batch, uint32_t slot, uint64_t inde
  * Errors: ERR_DISK_FAILED, ERR_DISK_FULL  the result is unknown: write nothing more */
 MUST_USE enum err raftlog_write(struct raftlog *log, struct raftlog_batch *batch, bool sync, struct why *why);
 
-/* Writes the slot's entries in the oldest file again, into the newest one, so that the old file can be deleted. A damaged
- * entry is lost then. Does nothing if the disk is full, or if moves have written more than the other writes.
- * Errors: as raftlog_write */
+/* Copies the slot's entries from the oldest file to the newest, so that the oldest file can be deleted. An entry
+ * that turns out to be damaged is recorded as lost. Does nothing if the disk is full, or if moves have already
+ * written more bytes than ordinary writes. Errors: as raftlog_write. */
 MUST_USE enum err raftlog_move(struct raftlog *log, uint32_t slot, struct why *why);
 
-/* Removes the bytes of removed entries from the disk: begins a new file, and for each old file writes its remaining
- * entries again and deletes it. Ends early if the disk is full, or when it has written as much as 16 files hold. The next
- * call continues with the oldest file.
- * Errors: as raftlog_write */
+/* Starts a renewal, which rewrites the log so that no file contains removed entries: begins a new file, copies the
+ * remaining entries of each old file, and deletes that file. Ends early if the disk is full, or after writing as
+ * much as 16 files hold; call it again for the rest.
+ * Errors: as raftlog_write. */
 MUST_USE enum err raftlog_renew(struct raftlog *log, struct why *why);
 /* A renewal pauses after it has read 16 files, so that other writes need not wait for all of them. Continue it until
  * raftlog_is_renewing returns false.
@@ -101,13 +104,15 @@ MUST_USE enum err raftlog_read(struct raftlog *log, uint32_t slot, uint64_t inde
                                struct raftlog_entry *ret);
 
 /* ---- size ----------------------------------------------------------------------------------- */
-uint64_t raftlog_bytes(struct raftlog *log);       /* of all files */
-uint64_t raftlog_index_bytes(struct raftlog *log); /* in memory */
-/* Files are numbered in the order in which they become a part of the log. A file that is used again gets a new number,
- * but it still has old bytes. So its first number counts for *ret_oldest, also while it waits for that use. */
+uint64_t raftlog_bytes(struct raftlog *log);       /* total size of all files */
+uint64_t raftlog_index_bytes(struct raftlog *log); /* memory that the index of the entries uses */
+/* Returns the generations of the oldest and the newest data on disk; 0 if there are no files. A file gets the next
+ * generation when it becomes a part of the log. A reused file gets a new generation but may still hold old bytes, so
+ * its first generation counts for *ret_oldest, also while the file waits for reuse. */
 void raftlog_get_files(struct raftlog *log, uint32_t *ret_oldest, uint32_t *ret_newest);
-/* Returns the slot's last entry in the oldest file. The file is deleted when no slot has entries in it. Returns 0
- * if the slot has no entry there, or if the files are not much larger than entries_bytes, the size of all entries. */
+/* Returns the index of the slot's last entry in the oldest file, so that the caller can free that file by compacting
+ * or moving the slot's entries. Returns 0 if the slot has no entry there. Also returns 0 if there is little to gain:
+ * the files are not much larger than entries_bytes, the size of the entries of all slots. */
 uint64_t raftlog_oldest(struct raftlog *log, uint32_t slot, uint64_t entries_bytes);
 
 #endif

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Records of the log. README.md has the format. */
+/* Encodes and verifies the records and segment headers of the Raft log. README.md has the format. */
 #include <string.h>
 
 #include "base/crc.h"
 #include "raftlog/internal.h"
 
-enum { CHAIN_AT = RECORD_HEAD_BYTES + 8, KIND_AT = 8, TAG_AT = 12, ALIGN = 8 };
+enum { CHAIN_AT = RECORD_HEAD_BYTES + 8, ALIGN = 8 };
 
 static uint32_t align(size_t size)
 {
@@ -13,6 +13,7 @@ static uint32_t align(size_t size)
 }
 
 /* ---- writing -------------------------------------------------------------------------------- */
+/* Appends a record's header, and returns its offset. The length, checksum, tag and `cuts` are filled in later. */
 static size_t put_head(struct buf *records, uint8_t kind, uint8_t entry_kind, uint32_t slot)
 {
     size_t at = records->len;
@@ -26,6 +27,7 @@ static size_t put_head(struct buf *records, uint8_t kind, uint8_t entry_kind, ui
     return at;
 }
 
+/* Finishes the record at offset `at`: sets its length, and pads it to a multiple of ALIGN. */
 static void put_end(struct buf *records, size_t at)
 {
     static const uint8_t zeros[ALIGN];
@@ -34,6 +36,7 @@ static void put_end(struct buf *records, size_t at)
     buf_append(records, zeros, align(size) - size);
 }
 
+/* Begins a record in the batch, and returns its offset. An empty batch first gets its START record. */
 static size_t begin(struct raftlog_batch *batch, uint8_t kind, uint8_t entry_kind, uint32_t slot)
 {
     if (batch->records.len == 0) {
@@ -46,6 +49,7 @@ static size_t begin(struct raftlog_batch *batch, uint8_t kind, uint8_t entry_kin
     return put_head(&batch->records, kind, entry_kind, slot);
 }
 
+/* Appends a record whose body is `count` 64-bit numbers. */
 static void put_numbers(struct raftlog_batch *batch, uint8_t kind, uint32_t slot, const uint64_t *numbers,
                         unsigned count)
 {
@@ -124,8 +128,9 @@ void raftlog_batch_clear(struct raftlog_batch *batch)
 }
 
 /* ---- checksums ------------------------------------------------------------------------------ */
-/* A search for records also reads payloads, whose bytes a client has chosen. A valid record needs all 64 bits of the
- * secret: the low half is its tag, and the high half is a part of its checksum. */
+/* Computes the checksum of a record. Recovery scans damaged files for records, and so also reads payloads, in which
+ * a client could have forged a record. To prevent that, a valid record depends on the segment's random secret: the
+ * low half is the record's tag, and the high half goes into this checksum. */
 static uint32_t checksum(struct bytes record, uint64_t place, uint64_t secret)
 {
     uint8_t bytes[12];
@@ -151,12 +156,13 @@ uint32_t record_size(const uint8_t head[RECORD_HEAD_BYTES])
     return align((size_t)RECORD_HEAD_BYTES + length_at(head));
 }
 
+/* Whether a header has a known kind, and a body length that is possible for that kind. */
 static bool has_length(const uint8_t head[RECORD_HEAD_BYTES])
 {
     static const uint8_t lengths[RECORD_KINDS] = {
         [RECORD_START] = 12, [RECORD_STATE] = 24,  [RECORD_CUT] = 8, [RECORD_BASE] = 16,
         [RECORD_RESET] = 16, [RECORD_BOUNDS] = 24, [RECORD_END] = 4};
-    uint8_t kind = head[KIND_AT];
+    uint8_t kind = head[RECORD_KIND_AT];
     if (kind == RECORD_ENTRY || kind == RECORD_MOVED)
         return length_at(head) >= 16;
     return kind != 0 && kind < RECORD_KINDS && length_at(head) == lengths[kind];
@@ -177,10 +183,10 @@ uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t sec
     uint32_t crc = 0, all = 0;
     for (size_t at = 0; at < records->len;) {
         const uint8_t *head = records->data + at;
-        if (head[KIND_AT] == RECORD_END)
+        if (head[RECORD_KIND_AT] == RECORD_END)
             buf_set_le32(records, at + RECORD_HEAD_BYTES, all);
         struct bytes record = bytes_of(head, (size_t)RECORD_HEAD_BYTES + length_at(head));
-        buf_set_le32(records, at + TAG_AT, (uint32_t)secret);
+        buf_set_le32(records, at + RECORD_TAG_AT, (uint32_t)secret);
         crc = checksum(record, place + at, secret);
         buf_set_le32(records, at, crc);
         all = record_sum(all, crc);
@@ -193,16 +199,16 @@ bool record_parse(struct bytes bytes, uint64_t place, uint64_t secret, struct re
 {
     if (bytes.len < RECORD_HEAD_BYTES)
         return false;
-    uint8_t kind = bytes.data[KIND_AT];
+    uint8_t kind = bytes.data[RECORD_KIND_AT];
     uint32_t length = length_at(bytes.data);
-    if (le32_at(bytes.data + TAG_AT) != (uint32_t)secret || !has_length(bytes.data) ||
+    if (le32_at(bytes.data + RECORD_TAG_AT) != (uint32_t)secret || !has_length(bytes.data) ||
         length > bytes.len - RECORD_HEAD_BYTES)
         return false;
     struct bytes record = bytes_of(bytes.data, (size_t)RECORD_HEAD_BYTES + length);
     struct reader reader = reader_of(record);
     *ret = (struct record){.kind = kind,
-                           .entry_kind = bytes.data[KIND_AT + 1],
-                           .slot = (uint16_t)(bytes.data[10] | bytes.data[11] << 8),
+                           .entry_kind = bytes.data[RECORD_KIND_AT + 1],
+                           .slot = (uint16_t)(bytes.data[RECORD_SLOT_AT] | bytes.data[RECORD_SLOT_AT + 1] << 8),
                            .crc = reader_le32(&reader),
                            .size = align(record.len),
                            .body = bytes_of(bytes.data + RECORD_HEAD_BYTES, length)};
@@ -212,7 +218,7 @@ bool record_parse(struct bytes bytes, uint64_t place, uint64_t secret, struct re
 /* ---- the header of a segment ---------------------------------------------------------------- */
 #define MAGIC "LETHELOG"
 
-/* It has two copies, because no record can be verified without it. */
+/* A segment's header is stored twice, because no record of the segment can be verified without its secret. */
 enum { COPY_BYTES = SEGMENT_HEAD_BYTES / 2, COPY_CRC_AT = 24, COPY_OWNER_AT = 28 };
 
 void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret, uint32_t owner)
@@ -228,6 +234,7 @@ void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret, u
     }
 }
 
+/* Returns the generation in one copy of a segment's header, or 0 if the copy is invalid. */
 static uint32_t get_copy(const uint8_t *copy, uint64_t *ret_secret)
 {
     struct reader reader = reader_of(bytes_of(copy, COPY_BYTES));
@@ -265,7 +272,7 @@ uint32_t record_get_segment(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t *re
     uint32_t generation = get_copy(head, ret_secret);
     if (generation == 0)
         generation = get_copy(head + COPY_BYTES, ret_secret);
-    /* If one copy is zero, the header was being written or cleared. */
+    /* A copy that is all zeros is not damage: a crash interrupted the writing or clearing of the header. */
     *ret_is_damaged =
         generation == 0 && memcmp(head, unused, COPY_BYTES) != 0 && memcmp(head + COPY_BYTES, unused, COPY_BYTES) != 0;
     return generation;

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Opens the sources of a restore, and creates its data directory.
  *
- * The result is built in the folder STORE_UNFINISHED of the data directory, and then moved up. The directory itself is
- * never renamed, so it can be the root of a volume. No node starts in a directory that has this folder. */
+ * The result is built in the subdirectory STORE_UNFINISHED of the data directory, and then moved up. The data
+ * directory itself is never renamed, so it can be the root of a volume. A node refuses to start while that
+ * subdirectory exists. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -16,9 +17,9 @@
 #include "restore/restore.h"
 #include "sys/file.h"
 
-enum { WORK_ROOM_BYTES = 16 << 20 };
+enum { FREE_MIN_BYTES = 16 << 20 };
 
-/* The caller frees the result. */
+/* Returns "dir/name". The caller frees the result. */
 static char *path_in(const char *dir, const char *name)
 {
     struct buf buf = BUF_INIT;
@@ -35,7 +36,7 @@ static enum err system_error(const char *action, const char *path, struct why *w
 
 /* ---- sources --------------------------------------------------------------------------------------- */
 
-/* Checks a file, or a folder with its files. A path that does not exist passes. */
+/* Checks that this process may read a file, or a directory and its files. A path that does not exist passes. */
 static enum err check_readable(const char *path, struct why *why)
 {
     struct stat status;
@@ -55,7 +56,7 @@ static enum err check_readable(const char *path, struct why *why)
     return err;
 }
 
-/* RocksDB locks this file while the database is open for writing. */
+/* Fails if a node is using the data directory. RocksDB locks db/LOCK while the database is open for writing. */
 static enum err check_unused(const char *dir, struct why *why)
 {
     struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
@@ -68,7 +69,8 @@ static enum err check_unused(const char *dir, struct why *why)
     return is_used ? why_set(why, ERR_LOCKED, "a node is using '%s': stop it first", dir) : OK;
 }
 
-/* The store would take a file that it may not read for a missing or a damaged one, so the rights are checked first. */
+/* Opens a data directory read-only. Permissions are checked first, because the store would treat an unreadable file
+ * as missing or damaged. */
 static enum err open_directory(const char *dir, struct store **ret, struct why *why)
 {
     static const char *const parts[] = {"db", "log", "promise"};
@@ -113,13 +115,15 @@ void restore_close_source(struct restore_source *source)
 
 /* ---- the new data directory ------------------------------------------------------------------------ */
 
+/* The data directory that a restore is creating. */
 struct site {
     const struct restore_plan *plan;
     const struct restore_target *target;
     const char *dir;
-    char *unfinished, *scratch; /* owned paths */
-    char *created;              /* owned; the highest folder of `dir` that did not exist; NULL: `dir` existed */
-    struct stat owner;          /* of `dir`, or of the parent of `created` */
+    /* Owned paths: the subdirectory in which the result is built, and the scratch store inside it (replica.c). */
+    char *unfinished, *scratch;
+    char *created;     /* owned; the topmost directory of the path `dir` that was missing; NULL: none */
+    struct stat owner; /* of `dir`, or of the parent of `created` */
 };
 
 enum err restore_check_dir(const char *dir, struct why *why)
@@ -135,7 +139,7 @@ enum err restore_check_dir(const char *dir, struct why *why)
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-/* Sets `created` and `owner`. */
+/* Finds the nearest existing directory of the path site->dir, and sets site->created and site->owner. */
 static enum err find_parent(struct site *site, struct why *why)
 {
     char *path = alloc_string(site->dir);
@@ -150,6 +154,7 @@ static enum err find_parent(struct site *site, struct why *why)
     return err;
 }
 
+/* Creates an empty store for the new node in dir. */
 static enum err create_store(const struct site *site, const char *dir, struct store **ret, struct why *why)
 {
     struct store_options options;
@@ -162,7 +167,7 @@ static enum err create_store(const struct site *site, const char *dir, struct st
     options.node_id = site->target->node_id;
     options.new_incarnation = site->target->incarnation;
     enum err err = file_disk_of(site->dir, &disk, why);
-    if (err == OK && disk.free_bytes < WORK_ROOM_BYTES) /* RocksDB can abort if it cannot create its first files */
+    if (err == OK && disk.free_bytes < FREE_MIN_BYTES) /* RocksDB can abort if it cannot create its first files */
         return why_set(why, ERR_DISK_FULL, "the disk of '%s' is full", site->dir);
     if (err == OK)
         err = file_make_dirs(dir, 0700, why);
@@ -182,7 +187,8 @@ static enum err close_scratch(void *arg, struct store *store, struct why *why)
     return file_remove_tree(site->scratch, why);
 }
 
-/* Gives a file, or a folder with all its content, to the owner of the site. Does not follow symbolic links. */
+/* Changes the owner of a file, or of a directory and all its content, to site->owner. Does not follow symbolic
+ * links. */
 static enum err give_away(const struct site *site, const char *path, struct why *why)
 {
     struct stat status;
@@ -228,10 +234,11 @@ static enum err move_up(const struct site *site, struct why *why)
     return err;
 }
 
+/* Builds the new store in site->unfinished, and moves it into the data directory. Removes it after an error. */
 static enum err build(struct restore *restore, struct site *site, struct restore_report *ret, struct why *why)
 {
     struct restore_stores stores = {.open = open_scratch, .close = close_scratch, .arg = site};
-    enum err err = file_remove_tree(site->unfinished, why); /* of a restore that was killed */
+    enum err err = file_remove_tree(site->unfinished, why); /* left by a killed restore */
     if (err == OK)
         err = create_store(site, site->unfinished, &stores.result, why);
     if (err == OK)
@@ -246,7 +253,7 @@ static enum err build(struct restore *restore, struct site *site, struct restore
     return err;
 }
 
-/* Removes the empty folders from `dir` up to `created`. */
+/* Removes the empty directories from site->dir up to site->created. */
 static void remove_created(const struct site *site)
 {
     char *path = alloc_string(site->dir);

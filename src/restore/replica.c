@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the replica of a slot in the data directory of a stopped node, as if it were a backup.
  *
- * The rows on disk can be minutes older than the Raft log, and the directory must not change. So the rows are copied to a
- * scratch store, and the log is applied there. */
+ * The rows on disk can be minutes older than the Raft log, and the directory must not change. So the rows are copied to
+ * a scratch store, and the log is applied there. */
 #include "restore/replica.h"
 
 #include <inttypes.h>
@@ -11,19 +11,21 @@
 
 /* ---- what the replica has -------------------------------------------------------------------------- */
 
-/* Sets *ret if an install or a removal has left only a part of the rows, or if the node knew that they are wrong. */
-static enum err find_mark(struct store *store, uint32_t slot, struct store_value *value, bool *ret)
+/* Sets *ret to whether the slot's rows are unusable: they have an install marker (an install, or the removal of the
+ * replica, did not finish), or they are quarantined. */
+static enum err has_unusable_rows(struct store *store, uint32_t slot, struct store_value *value, bool *ret)
 {
-    static const enum store_slot_key marks[] = {STORE_SLOT_INSTALLING, STORE_SLOT_QUARANTINE};
+    static const enum store_slot_key keys[] = {STORE_SLOT_INSTALLING, STORE_SLOT_QUARANTINE};
     struct bytes bytes;
     enum err err = ERR_NOT_FOUND;
-    for (size_t i = 0; i < ARRAY_LEN(marks) && err == ERR_NOT_FOUND; i++)
-        err = store_get_slot_value(store, NULL, slot, marks[i], value, &bytes);
+    for (size_t i = 0; i < ARRAY_LEN(keys) && err == ERR_NOT_FOUND; i++)
+        err = store_get_slot_value(store, NULL, slot, keys[i], value, &bytes);
     *ret = err == OK;
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-/* Sets `committed` and `last`. The log counts up to its first unreadable entry. */
+/* Reads the log after the applied entry, and sets replica->committed and replica->last. Stops at the first
+ * unreadable entry. */
 static enum err walk_log(struct store *store, struct replica *replica, uint64_t end, uint64_t commit)
 {
     struct store_iter *iter = store_iter_entries(store, replica->slot, replica->applied.index + 1, end);
@@ -36,6 +38,8 @@ static enum err walk_log(struct store *store, struct replica *replica, uint64_t 
     return err == ERR_CORRUPT ? OK : err;
 }
 
+/* Fills in the log positions of *replica. Sets *ret_is_whole if the replica is usable, even if the end of its log is
+ * lost. */
 static enum err survey(struct store *store, struct replica *replica, struct store_value *value, bool *ret_is_whole)
 {
     uint32_t slot = replica->slot;
@@ -43,7 +47,7 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
     struct row_current current;
     struct raftlog_state hard = {0};
     uint64_t base, base_term, end;
-    bool is_marked = false;
+    bool is_unusable = false;
     enum err err = store_get_hard_state(store, slot, &hard);
     if (err == OK || err == ERR_NOT_FOUND)
         err = store_get_applied(store, NULL, slot, &applied);
@@ -52,15 +56,20 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
     if (err == OK)
         err = store_log_bounds(store, slot, &base, &base_term, &end);
     if (err == OK)
-        err = find_mark(store, slot, value, &is_marked);
-    if (err != OK || is_marked || applied.index < base)
+        err = has_unusable_rows(store, slot, value, &is_unusable);
+    /* If applied.index is below base, the log no longer has the entries that follow the rows: the replica is
+     * unusable. */
+    if (err != OK || is_unusable || applied.index < base)
         return err;
     replica->applied = (struct raft_pos){.term = applied.term, .index = applied.index};
     replica->committed = replica->last = replica->applied;
     if (end > applied.index)
         err = walk_log(store, replica, end, MAX(hard.commit, current.log_index));
-    if (replica->last.index >= current.log_index || MUTANT(restore_trusts_time))
+    /* The node has recorded that every write acknowledged before current.time_ms has an index up to
+     * current.log_index. That time holds for this replica only if its log can be read that far. */
+    if (replica->last.index >= current.log_index)
         replica->known_ms = current.time_ms;
+    /* Entries are lost if the readable log ends before the stored one, or before what the promise file records. */
     replica->has_lost_log = replica->last.index < store_log_end(store, slot) ||
                             (store_promise(store) != NULL && store_check_promise(store, slot, NULL) != OK);
     *ret_is_whole = replica->last.index > 0;
@@ -88,6 +97,7 @@ static struct msg *msg_of(struct store *store)
     return msg_new(&(struct msg_options){.store = store, .slot_count = store_identity(store)->slot_count});
 }
 
+/* Calls `take` with all rows of the slot, in the format of a backup. */
 static enum err pass_rows(struct msg *msg, uint32_t slot, rows_taker *take, void *arg, struct why *why)
 {
     struct msg_snapshot *snapshot = NULL;
@@ -102,7 +112,7 @@ static enum err pass_rows(struct msg *msg, uint32_t slot, rows_taker *take, void
     return err;
 }
 
-/* Sends all chunks of a full copy to a sink. */
+/* Copies all rows of a slot from source to sink, in the chunks that a full install sends between nodes. */
 static enum err pass_chunks(struct msg_source *source, struct msg_sink *sink, struct chunk_end *ret_end,
                             struct why *why)
 {
@@ -124,6 +134,7 @@ static enum err pass_chunks(struct msg_source *source, struct msg_sink *sink, st
     return err == OK ? msg_source_end(source, info.cursor, ret_end, why) : err;
 }
 
+/* Copies the replica's rows into the scratch store, as a full install would. `to` is the state machine of `store`. */
 static enum err copy_rows(const struct replica *replica, struct msg *from, struct msg *to, struct store *store,
                           struct why *why)
 {
@@ -152,6 +163,7 @@ static enum err copy_rows(const struct replica *replica, struct msg *from, struc
     return err;
 }
 
+/* Applies the replica's log entries after its applied position, up to index `through`, to the state machine msg. */
 static enum err apply_log(const struct replica *replica, uint64_t through, struct msg *msg, struct why *why)
 {
     uint32_t slot = replica->slot;
@@ -169,6 +181,8 @@ static enum err apply_log(const struct replica *replica, uint64_t through, struc
     return err == OK ? msg_apply_flush(msg, why) : err;
 }
 
+/* Copies the replica's rows from `own` to the scratch store, applies the log there up to `through`, and calls `take`
+ * with the resulting rows. */
 static enum err pass_applied(const struct replica *replica, struct msg *own, uint64_t through, struct store *scratch,
                              rows_taker *take, void *arg, struct why *why)
 {
@@ -188,7 +202,7 @@ enum err replica_read(const struct replica *replica, uint64_t through, const str
     struct msg *own = msg_of(replica->source->store);
     struct store *store = NULL;
     enum err err;
-    if (through == replica->applied.index || MUTANT(restore_no_log)) {
+    if (through == replica->applied.index) {
         err = pass_rows(own, replica->slot, take, arg, why);
     } else if ((err = scratch->open(scratch->arg, &store, why)) == OK) {
         err = pass_applied(replica, own, through, store, take, arg, why);

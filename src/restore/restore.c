@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Chooses the sources of each slot, and fills the new store.
+/* Chooses the sources of each slot, and fills the new store. A source is a stopped node's data directory or a
+ * snapshot file. A snapshot is a backup, which has the messages, or a journal, which only shows what was deleted or
+ * edited.
  *
- * All snapshots are read side by side, one slot at a time. Between two slots, the reader of each snapshot has just passed
- * the BEGIN frame of the next one, so the log positions of all sources are known before any of their rows are read. */
+ * All snapshots are read side by side, one slot at a time. Between two slots, the reader of each snapshot has just
+ * passed the BEGIN frame of the next slot, so the log positions of all sources are known before any of their rows
+ * are read. */
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -25,34 +28,36 @@ struct file {
 struct restore {
     struct restore_options options;
     struct restore_plan plan;
-    const char *first_name; /* of the source that the plan's cluster is from */
+    const char *first_name; /* name of the first source, which determines the plan's cluster */
     struct file files[RESTORE_SOURCES_MAX];
     uint32_t files_count;
     bool has_backup;
-    struct replica *replicas; /* owned; for each slot, the newest one in the directories */
+    struct replica *replicas; /* owned; for each slot, the newest usable replica in the data directories */
     enum restore_phase phase;
-    uint32_t slot;
+    uint32_t slot; /* the current slot: the one being read, written or checked */
 };
 
+/* Calls on_progress. Returns ERR_CLOSED if the callback asks to stop. */
 static enum err report_progress(const struct restore *restore, struct why *why)
 {
     const struct restore_options *options = &restore->options;
     bool continues = options->on_progress == NULL ||
                      options->on_progress(restore->phase, restore->slot, restore->plan.slot_count, options->arg);
-    return continues ? OK : why_set(why, ERR_CLOSED, "the restore was interrupted");
+    return continues ? OK : why_set(why, ERR_INTERRUPTED, "the restore was interrupted");
 }
 
 /* Adds the name of the source to errors that come from its data. */
 static enum err blame(const struct restore_source *source, enum err err, struct why *why)
 {
-    if (err != OK && err != ERR_CLOSED)
+    if (err != OK && err != ERR_INTERRUPTED)
         why_wrap(why, "'%s'", source->name);
     return err;
 }
 
 /* ---- the plan -------------------------------------------------------------------------------------- */
 
-/* Takes the cluster of the first source, and compares those of the others with it. */
+/* Checks that this build can read a source, and that the source is from the same cluster as the first one. The first
+ * source sets the cluster of the plan. */
 static enum err take_cluster(struct restore *restore, const struct restore_source *source,
                              const struct snapshot_head *head, struct why *why)
 {
@@ -66,7 +71,7 @@ static enum err take_cluster(struct restore *restore, const struct restore_sourc
         plan->cluster = head->cluster;
         plan->slot_count = head->slot_count;
     }
-    bool is_same = cluster_identity_is_same(&head->cluster, &plan->cluster) || MUTANT(restore_any_cluster);
+    bool is_same = cluster_identity_is_same(&head->cluster, &plan->cluster);
     if (is_same && head->slot_count == plan->slot_count)
         return OK;
     return why_set(why, ERR_WRONG_IDENTITY, "it is from another cluster (%s) than '%s' (%s)",
@@ -74,6 +79,7 @@ static enum err take_cluster(struct restore *restore, const struct restore_sourc
                    cluster_identity_text(&plan->cluster).text);
 }
 
+/* Adds a snapshot to the restore: reads its first BEGIN frame, and checks its cluster. */
 static enum err begin_file(struct restore *restore, const struct restore_source *source, struct why *why)
 {
     struct file *file = &restore->files[restore->files_count++];
@@ -104,6 +110,7 @@ static enum err read_feature_level(struct store *store, struct store_value *valu
     return err;
 }
 
+/* Checks the cluster and the feature level of a data directory. */
 static enum err begin_directory(struct restore *restore, const struct restore_source *source, struct why *why)
 {
     const struct store_identity *identity = store_identity(source->store);
@@ -127,6 +134,7 @@ static enum err begin_directory(struct restore *restore, const struct restore_so
     return err == OK ? take_cluster(restore, source, &head, why) : err;
 }
 
+/* Reports a warning about the current slot of a source: what follows for the slot, and why. */
 static void warn(const struct restore *restore, const struct restore_source *source, const char *effect,
                  const char *cause)
 {
@@ -137,6 +145,7 @@ static void warn(const struct restore *restore, const struct restore_source *sou
     buf_done(&text);
 }
 
+/* Orders replicas for qsort: the most up-to-date log first, then the latest known_ms. */
 static int newest_first(const void *a, const void *b)
 {
     const struct replica *x = a, *y = b;
@@ -144,14 +153,15 @@ static int newest_first(const void *a, const void *b)
     return order != 0 ? order : (y->known_ms > x->known_ms) - (y->known_ms < x->known_ms);
 }
 
+/* A callback for replica_read that drops the rows, which are read only to verify their digest. */
 static enum err ignore_rows(void *restore, struct bytes rows, struct why *why)
 {
     (void)rows;
     return report_progress(restore, why);
 }
 
-/* Chooses the newest replica of the current slot whose rows match their digest. A damaged replica is left out with a
- * warning, so that one bad row does not cost the other slots of its directory. */
+/* Chooses the newest replica of the current slot whose rows match their digest. A damaged replica is skipped with a
+ * warning, so that the other slots of its directory can still be used. */
 static enum err choose_replica(struct restore *restore, struct why *why)
 {
     struct replica found[RESTORE_SOURCES_MAX];
@@ -169,7 +179,7 @@ static enum err choose_replica(struct restore *restore, struct why *why)
     qsort(found, count, sizeof(*found), newest_first);
     for (const struct replica *replica = found; replica < found + count; replica++) {
         enum err err = replica_read(replica, replica->applied.index, NULL, ignore_rows, restore, &fault);
-        if (err == ERR_CLOSED)
+        if (err == ERR_INTERRUPTED)
             return why_set(why, err, "%s", fault.text);
         if (err != OK) {
             warn(restore, replica->source, "is not used", fault.text);
@@ -183,13 +193,14 @@ static enum err choose_replica(struct restore *restore, struct why *why)
     return OK;
 }
 
-/* A snapshot has all slots, and knows each of them at least up to its beginning. */
+/* Computes the times up to which the sources know all deletes and all messages. A snapshot covers every slot up to
+ * the time at which it began. The data directories cover only up to the time of their most outdated slot. */
 static struct restore_times find_times(const struct restore *restore)
 {
     uint64_t files_ms = restore->plan.cluster.began_ms, backups_ms = files_ms, replicas_ms = UINT64_MAX;
     for (const struct file *file = restore->files; file < restore->files + restore->files_count; file++) {
         files_ms = MAX(files_ms, file->state->began_ms);
-        if (!file->state->head.is_journal || MUTANT(restore_one_time))
+        if (!file->state->head.is_journal)
             backups_ms = MAX(backups_ms, file->state->began_ms);
     }
     for (uint32_t slot = 0; slot < restore->plan.slot_count; slot++)
@@ -199,6 +210,7 @@ static struct restore_times find_times(const struct restore *restore)
     return (struct restore_times){MAX(files_ms, replicas_ms), MAX(backups_ms, replicas_ms)};
 }
 
+/* Completes the plan: counts the slots whose messages no source has, and estimates the times. */
 static void plan_slots(struct restore *restore)
 {
     struct restore_plan *plan = &restore->plan;
@@ -248,24 +260,26 @@ void restore_free(struct restore *restore)
 
 /* ---- one slot -------------------------------------------------------------------------------------- */
 
-/* The state of a source in one slot. */
+/* How recent a source is for one slot: its last log entry, and the time before which it has every acknowledged
+ * write. */
 struct version {
     struct raft_pos pos;
     uint64_t known_ms;
 };
 
+/* The working state of restore_fill. */
 struct fill {
     struct restore *restore;
     const struct restore_stores *stores;
     const struct restore_target *target;
-    struct store_purge discarded; /* slots that were written and removed again */
+    struct store_purge discarded; /* slots whose rows were written and then discarded; purged at the end */
     /* The current slot: */
-    struct msg_journal *journal; /* owned; the newest one; NULL: none */
-    struct version journaled;
-    struct msg_merge *merge; /* owned; NULL: nothing is written yet */
-    struct version supplied; /* of the source with messages that `merge` has all rows of; zero: none */
-    struct raft_pos highest; /* term and index, of any source */
-    bool has_write_failed;   /* the last error is not the fault of a source */
+    struct msg_journal *journal; /* owned; the newest journal; NULL: none */
+    struct version journaled;    /* version of `journal` */
+    struct msg_merge *merge;     /* owned; writes the slot's rows to the new store. NULL: nothing is written yet */
+    struct version supplied;     /* version of the backup or replica that was written to `merge`; zero: none */
+    struct raft_pos highest;     /* the highest term and the highest index of all sources */
+    bool has_write_failed;       /* the last error is not the fault of a source */
 };
 
 static struct version version_of(const struct file *file)
@@ -280,8 +294,9 @@ static void note_highest(struct fill *fill, struct raft_pos pos)
     fill->highest.index = MAX(fill->highest.index, pos.index);
 }
 
-/* Reads the frames after a BEGIN frame, up to the next BEGIN frame or the end of the file. take may be NULL.
- * *ret_is_whole: the slot has ended. Otherwise its stream broke, and the file has it again. */
+/* Reads the frames after a BEGIN frame, up to the next BEGIN frame or the end of the file, and passes their rows to
+ * take, which may be NULL. *ret_is_whole is false if the slot broke off without an END frame; the file then repeats
+ * the slot. */
 static enum err read_frames(struct fill *fill, struct file *file, rows_taker *take, void *arg, bool *ret_is_whole,
                             struct why *why)
 {
@@ -300,7 +315,8 @@ static enum err read_frames(struct fill *fill, struct file *file, rows_taker *ta
     return fill->has_write_failed ? err : blame(file->source, err, why);
 }
 
-/* Returns the newest snapshot of one kind that has not passed the current slot, or NULL. */
+/* Returns the newest journal (or backup, if is_journal is false) whose frames of the current slot are still unread,
+ * or NULL. */
 static struct file *next_file(struct restore *restore, bool is_journal)
 {
     struct file *ret = NULL;
@@ -316,6 +332,7 @@ static enum err add_to_journal(void *journal, struct bytes rows, struct why *why
     return msg_journal_add(journal, rows, why);
 }
 
+/* Reads the current slot in all journals, and keeps the newest complete one in fill->journal. */
 static enum err read_journals(struct fill *fill, struct why *why)
 {
     enum err err = OK;
@@ -335,7 +352,8 @@ static enum err read_journals(struct fill *fill, struct why *why)
     return err;
 }
 
-/* Begins to write the slot for a source with messages at this position. Removes what an earlier attempt has written. */
+/* Begins to write the slot from a backup or replica whose last log entry is pos. Removes what an earlier attempt has
+ * written. */
 static enum err begin_merge(struct fill *fill, struct raft_pos pos, struct why *why)
 {
     struct store *store = fill->stores->result;
@@ -357,6 +375,7 @@ static enum err begin_merge(struct fill *fill, struct raft_pos pos, struct why *
     return msg_merge_begin(&options, &fill->merge, why);
 }
 
+/* A callback that writes the rows of a backup or replica to the new store. */
 static enum err add_to_merge(void *arg, struct bytes rows, struct why *why)
 {
     struct fill *fill = arg;
@@ -365,15 +384,18 @@ static enum err add_to_merge(void *arg, struct bytes rows, struct why *why)
     return err == OK ? report_progress(fill->restore, why) : err;
 }
 
-/* How far the log of a replica is applied. Its last entries may have been acknowledged without its knowledge, so they
- * count. But if a journal of a later term decides, they may also have been replaced, and that journal would know nothing
- * about their messages. Entries of the journal's own term are in its history (Raft's Log Matching Property). */
+/* Returns the entry up to which the restore applies a replica's log. Normally that is the last entry, because the
+ * leader may have committed entries without this replica learning of it. But if the journal is from a later term, a
+ * later leader may have replaced the uncommitted entries. Their messages then never existed in the cluster, and no
+ * delete in the journal would remove them. So only committed entries are used in that case. Entries of the journal's
+ * own term are safe (Raft's Log Matching Property). */
 static struct raft_pos end_of(const struct fill *fill, const struct replica *replica)
 {
     bool may_be_replaced = fill->journal != NULL && fill->journaled.pos.term > replica->last.term;
-    return may_be_replaced && !MUTANT(restore_trusts_log) ? replica->committed : replica->last;
+    return may_be_replaced ? replica->committed : replica->last;
 }
 
+/* Writes the current slot from a replica in a data directory. */
 static enum err merge_replica(struct fill *fill, const struct replica *replica, struct why *why)
 {
     struct raft_pos end = end_of(fill, replica);
@@ -410,7 +432,8 @@ static enum err merge_messages(struct fill *fill, struct why *why)
     return err == OK && fill->merge == NULL ? begin_merge(fill, (struct raft_pos){0}, why) : err;
 }
 
-/* *ret_known_ms: the time of the newest source. */
+/* Writes the current slot from its sources, and adds its counts to *sum. *ret_known_ms is the time up to which the
+ * newest source knows the slot. */
 static enum err fill_slot(struct fill *fill, struct msg_merge_counts *sum, uint64_t *ret_known_ms, struct why *why)
 {
     struct msg_merge_counts counts = {0};
@@ -443,7 +466,8 @@ static bool continues_check(uint64_t bytes_read, void *restore)
     return report_progress(restore, NULL) == OK;
 }
 
-/* Reads all rows again. Checksums show only that a source is as it was written, not that its rows fit together. */
+/* Verifies the consistency and the digest of every restored slot. The sources' checksums show only that they are
+ * undamaged, not that their rows fit together. */
 static enum err check_slots(struct restore *restore, struct store *store, struct why *why)
 {
     struct msg *msg = msg_new(&(struct msg_options){.store = store, .slot_count = restore->plan.slot_count});
@@ -452,8 +476,8 @@ static enum err check_slots(struct restore *restore, struct store *store, struct
     for (restore->slot = 0; err == OK && restore->slot < restore->plan.slot_count; restore->slot++) {
         struct msg_check found;
         err = msg_recompute_paced(msg, restore->slot, NULL, continues_check, restore, &found, why);
-        if (err == ERR_CONFLICT)
-            err = why_set(why, ERR_CLOSED, "the restore was interrupted");
+        if (err == ERR_INTERRUPTED)
+            why_set(why, err, "the restore was interrupted");
         if (err == OK && (!found.is_consistent || !hash128_is_equal(found.stored, found.recomputed)))
             err = why_set(why, ERR_CORRUPT, "the sources of slot %u do not fit together: %s", restore->slot,
                           found.is_consistent ? "the rows do not match their digest" : found.inconsistency);
@@ -462,19 +486,21 @@ static enum err check_slots(struct restore *restore, struct store *store, struct
     return err;
 }
 
+/* Removes the bytes of discarded rows from the store's files, and waits until they are gone. */
 static enum err purge(struct store *store, struct store_purge *slots, struct why *why)
 {
     const char *kept_by = NULL;
-    enum err err = slots->ranges_count == 0 || MUTANT(restore_no_purge) ? OK : store_purge(store, slots, &kept_by, why);
-    while (err == OK && kept_by != NULL) { /* RocksDB removes old files in the background */
+    enum err err = slots->ranges_count == 0 ? OK : store_purge(store, slots, &kept_by, why);
+    while (err == OK && kept_by != NULL) { /* RocksDB removes old files in the background: wait until they are gone */
         (void)usleep(PURGE_PAUSE_MS * 1000);
         err = store_purge(store, slots, &kept_by, why);
     }
     return err;
 }
 
-/* Makes the node the only voter of each slot, with an empty log after the applied position. It also stores the old
- * identity, so that a node of the old cluster does not make this one doubt its data (node/members/grow.c). */
+/* Makes the node the only voter of each slot, with an empty log after the applied position. Also stores the identity
+ * of the old cluster, so that this node, if a node of the old cluster connects, does not conclude that its own data
+ * directory is the wrong one (node/members/grow.c). */
 static enum err found_cluster(const struct restore *restore, struct store *store, const struct restore_target *target,
                               struct why *why)
 {

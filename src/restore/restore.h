@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds the data directory of a new cluster of one node from backups, journals and the data directories of stopped nodes.
- * For each slot, the newest source decides what exists, and the newest source with messages supplies them. README.md has
- * the rules. The sources are not changed, and files are read once from start to end, so they can be pipes.
+/* Builds the data directory of a new cluster of one node from sources: backups, journals (backups without messages)
+ * and the data directories of stopped nodes. For each slot, the newest source decides which messages still exist.
+ * Their content comes from the newest source that has messages. README.md has the rules. The sources are not
+ * changed, and files are read once from start to end, so they can be pipes.
  *
- *     restore_open_source for each source, restore_begin, show restore_plan, restore_into, restore_free
+ * Call restore_open_source for each source, then restore_begin, restore_plan (to show it to the user), restore_into
+ * and restore_free.
  *
- * The text of an error names the source. Thread: one. */
+ * The text of an error names the source. Not thread-safe. */
 #ifndef RESTORE_RESTORE_H
 #define RESTORE_RESTORE_H
 
@@ -14,15 +16,15 @@
 
 enum {
     RESTORE_SOURCES_MAX = 64,
-    RESTORE_SEQ_MARGIN = 1000000, /* the default */
+    RESTORE_SEQ_MARGIN = 1000000, /* default of restore_target.seq_margin */
     RESTORE_INDEX_GAP = 1 << 28   /* log indexes that are skipped, so that no message id is used twice */
 };
 
 /* ---- sources (files.c) ------------------------------------------------------------------------------ */
 struct restore_source {
-    const char *name;    /* borrowed; for messages */
-    struct store *store; /* a data directory; NULL: a snapshot */
-    int fd;              /* of a snapshot */
+    const char *name;    /* borrowed; for error messages and warnings */
+    struct store *store; /* the opened data directory; NULL if the source is a snapshot file */
+    int fd;              /* the snapshot file; -1 for a data directory */
 };
 
 /* Opens a snapshot, standard input ("-"), or the data directory of a stopped node. Call restore_close_source afterwards.
@@ -39,25 +41,26 @@ struct restore_options {
     const struct restore_source *sources; /* borrowed until restore_free; 1 to RESTORE_SOURCES_MAX */
     uint32_t sources_count;
     uint32_t feature_level; /* of this build */
-    /* Called at least once for each megabyte. Returns false to end the restore with ERR_CLOSED. May be NULL */
+    /* Called at least once for each megabyte. Returns false to end the restore with ERR_INTERRUPTED. May be NULL */
     bool (*on_progress)(enum restore_phase phase, uint32_t slot, uint32_t slot_count, void *arg);
     /* Called for each damaged slot of a data directory. May be NULL */
     void (*on_warning)(const char *text, void *arg);
     void *arg;
 };
 
-/* In each slot that has messages, the sources have all that was acknowledged before these times. */
+/* The restored slots reflect every delete that was acknowledged before deletes_ms, and every message that was
+ * acknowledged before messages_ms. Slots without a source are not counted. */
 struct restore_times {
     uint64_t deletes_ms;
-    uint64_t messages_ms; /* earlier if a journal decides, because it has no messages */
+    uint64_t messages_ms; /* earlier than deletes_ms if the newest source is a journal, which has no messages */
 };
 
 struct restore_plan {
     char cluster_id[65];
     struct cluster_identity cluster; /* of the sources */
     uint32_t slot_count;
-    struct restore_times known;            /* from the first slot of each snapshot */
-    uint32_t missing_count, first_missing; /* slots of which no source has the messages */
+    struct restore_times known;            /* an estimate, because only the first slot of each snapshot has been read */
+    uint32_t missing_count, first_missing; /* the slots whose messages no source has: their number, and the first */
 };
 
 /* Reads the beginning of each snapshot, and chooses and verifies a replica of each slot in the directories.
@@ -70,21 +73,22 @@ void restore_free(struct restore *restore); /* NULL is allowed */
 /* ---- the new cluster -------------------------------------------------------------------------------- */
 struct restore_target {
     uint64_t node_id, incarnation;
-    struct cluster_identity cluster; /* new; began_ms is the time of the restore */
-    uint64_t seq_margin;             /* 1 to 2^61 - 1 */
+    struct cluster_identity cluster; /* the new identity; began_ms is the time of the restore */
+    uint64_t seq_margin;             /* sequence numbers that each channel skips, to avoid reuse; 1 to 2^61 - 1 */
 };
 
 struct restore_report {
-    struct restore_times known; /* earlier than in the plan if the slots of a snapshot were taken in another order */
+    /* the actual times; earlier than in the plan if a snapshot's first slot is not its oldest */
+    struct restore_times known;
     struct msg_merge_counts counts;
     struct msg_spread_result spread;
 };
 
-/* Refuses a directory that is not empty. It may be missing, or have lost+found or what a killed restore has left.
- * Errors: ERR_BAD_PARAMETER, ERR_IO */
+/* Checks that dir is missing or empty. lost+found and the remains of a killed restore are allowed. Errors:
+ * ERR_BAD_PARAMETER, ERR_IO. */
 MUST_USE enum err restore_check_dir(const char *dir, struct why *why);
-/* Creates or fills the data directory. Slots without a source stay empty. After an error, the directory is as it was. With
- * root's rights, the files get the owner of the directory, or of its parent if it is new. Call it once.
+/* Creates or fills the data directory. Slots without a source stay empty. After an error, the directory is as it was.
+ * If the process runs as root, the files get the owner of the directory, or of its parent if it is new. Call it once.
  * Errors: those of restore_check_dir and restore_fill; ERR_LOCKED  another restore uses the directory */
 MUST_USE enum err restore_into(struct restore *restore, const char *dir, const struct restore_target *target,
                                struct restore_report *ret, struct why *why);
@@ -97,7 +101,8 @@ struct restore_stores {
     enum err (*close)(void *arg, struct store *store, struct why *why);
     void *arg;
 };
-/* The part of restore_into that needs no directory. Afterwards, the result is durable.
+/* Writes all slots to stores->result, durably, and verifies them. This is restore_into without the handling of
+ * directories.
  * Errors: those of snapshot_read and msg_merge_end; ERR_CORRUPT  the rows of a source are inconsistent */
 MUST_USE enum err restore_fill(struct restore *restore, const struct restore_stores *stores,
                                const struct restore_target *target, struct restore_report *ret, struct why *why);

@@ -25,6 +25,7 @@ enum {
 };
 #define TIME_MAX_MS UINT64_C(253402300799999) /* the end of the year 9999 */
 
+/* Encodes or decodes the body of a BEGIN frame, depending on the direction of the codec. */
 static void head_fields(struct codec *codec, struct snapshot_head *head)
 {
     codec_bool(codec, &head->is_journal);
@@ -44,10 +45,11 @@ static void counts_fields(struct codec *codec, struct snapshot_counts *counts)
     CODEC_NUMBERS(codec, &counts->messages, &counts->channels);
 }
 
-/* Only ROWS and END frames continue a slot. */
+/* Computes the checksum of a frame. ROWS and END frames are chained to the previous frame; other kinds start a new
+ * chain. */
 static uint64_t checksum_of(enum snapshot_frame_kind kind, struct bytes frame, uint64_t previous)
 {
-    bool continues = (kind == SNAPSHOT_ROWS || kind == SNAPSHOT_END) && !MUTANT(snapshot_frames_unchained);
+    bool continues = kind == SNAPSHOT_ROWS || kind == SNAPSHOT_END;
     return hash64_of(frame, continues ? previous : 0);
 }
 
@@ -84,6 +86,7 @@ static size_t begin_frame(enum snapshot_frame_kind kind, struct buf *out)
     return start;
 }
 
+/* Finishes the frame that begins at `start`: sets its length, and appends its checksum. */
 static void end_frame(struct snapshot_writer *writer, enum snapshot_frame_kind kind, size_t start, struct buf *out)
 {
     buf_set_le32(out, start + HEADER_BYTES - 4, (uint32_t)(out->len - start - HEADER_BYTES));
@@ -164,7 +167,8 @@ bool snapshot_is_complete(const struct snapshot_reader *reader)
     return reader->state.slots_done > 0 && reader->state.slots_done == reader->state.head.slot_count;
 }
 
-/* Drops the accepted bytes, and returns room for len more. */
+/* Drops the input that was already returned as frames, extends the input by len bytes, and returns a pointer to
+ * them. */
 static uint8_t *extend_input(struct snapshot_reader *reader, size_t len)
 {
     struct buf *input = &reader->input;
@@ -187,12 +191,14 @@ void snapshot_discard(struct snapshot_reader *reader)
     reader->input.len = reader->accepted;
 }
 
+/* Returns err, with a text that says where the snapshot is damaged. */
 static enum err refuse(const struct snapshot_reader *reader, enum err err, const char *what, struct why *why)
 {
     return why_set(why, err, "the snapshot is damaged at byte %" PRIu64 ", in slot %u: %s", reader->state.bytes,
                    reader->state.slots_done, what);
 }
 
+/* Checks that a BEGIN frame is for the expected slot and the same cluster, and starts that slot. */
 static enum err accept_begin(struct snapshot_reader *reader, struct bytes body, struct why *why)
 {
     struct snapshot_state *state = &reader->state;
@@ -214,6 +220,7 @@ static enum err accept_begin(struct snapshot_reader *reader, struct bytes body, 
     return OK;
 }
 
+/* Finishes the current slot, and adds its totals to the reader's state. */
 static enum err accept_end(struct snapshot_reader *reader, struct bytes body, struct why *why)
 {
     struct snapshot_counts counts = {0};
@@ -228,6 +235,7 @@ static enum err accept_end(struct snapshot_reader *reader, struct bytes body, st
     return OK;
 }
 
+/* Checks that a frame may come at this point, and updates the reader's state. A FAILURE frame becomes an error. */
 static enum err accept_frame(struct snapshot_reader *reader, uint8_t kind, struct bytes body, struct why *why)
 {
     if (kind == SNAPSHOT_BEGIN)
@@ -283,6 +291,7 @@ enum err snapshot_next(struct snapshot_reader *reader, struct snapshot_frame *re
     return OK;
 }
 
+/* Returns the error for a file that ends before its last slot does. */
 static enum err refuse_cut(const struct snapshot_reader *reader, struct why *why)
 {
     const struct snapshot_state *state = &reader->state;
@@ -312,7 +321,8 @@ enum err snapshot_rows(struct snapshot_reader *reader, const struct snapshot_fra
 {
     assert(frame->kind == SNAPSHOT_ROWS);
     struct bytes body = body_of(frame->encoded);
-    unsigned long long len = ZSTD_getFrameContentSize(body.data, body.len); /* its errors are huge values */
+    /* zstd reports errors as huge sizes, which are refused below */
+    unsigned long long len = ZSTD_getFrameContentSize(body.data, body.len);
     buf_clear(&reader->rows);
     if (len > SNAPSHOT_ROWS_MAX_BYTES ||
         ZSTD_decompressDCtx(reader->zstd, buf_extend(&reader->rows, len), len, body.data, body.len) != len)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Batches: adding and removing rows, and writing them. */
+/* Write batches. The store_put_* and store_remove_* functions encode rows (layout.c, record.c) into a batch, and the
+ * store_write* functions pass the batch to the engine and the Raft log. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -35,7 +36,7 @@ void store_batch_clear(struct store_batch *batch)
     batch->count = batch->tombstones = batch->applied_count = 0;
 }
 
-/* Size of an operation in RocksDB, besides key and value. */
+/* Bytes that RocksDB needs for an operation in addition to its key and value. */
 enum { OPERATION_BYTES = 8 };
 
 size_t store_batch_bytes(const struct store_batch *batch)
@@ -101,18 +102,18 @@ void store_put_applied(struct store_batch *batch, uint32_t slot, const struct ro
 }
 
 /* ---- writing ------------------------------------------------------------------------------------ */
-/* Counts range tombstones. Each new one makes the next reads of rows in memory slower, so the rows are written to a
- * table when there are about 1,000. */
+/* Counts the batch's range tombstones, and starts a flush when TOMBSTONES_MAX have accumulated. Each range tombstone
+ * in memory makes reads slower. */
 static void count_tombstones(struct store *store, const struct store_batch *batch)
 {
-    if (batch->tombstones == 0 || MUTANT(no_tombstone_count))
+    if (batch->tombstones == 0)
         return;
     uint_fast32_t before = atomic_fetch_add(&store->tombstones, batch->tombstones);
     if (before + batch->tombstones < TOMBSTONES_MAX)
         return;
     atomic_store(&store->tombstones, 0);
     enum err err = store->engine->ops->flush(store->engine, false, NULL);
-    if (err != OK && err != ERR_DISK_FULL) /* without space, reads are slower until the next flush */
+    if (err != OK && err != ERR_DISK_FULL) /* on a full disk, reads just stay slower until the next flush */
         atomic_store(&store->flush_failed, true);
 }
 
@@ -144,7 +145,7 @@ enum err store_write(struct store *store, struct store_batch *batch, bool sync, 
 {
     assert(batch->store == store && !store->read_only);
     bool has_log = batch->log.count > 0, has_rows = store_batch_has_rows(batch);
-    bool is_synced = sync || (has_log && !MUTANT(log_before_rows));
+    bool is_synced = sync || has_log;
     enum err err = OK;
     if (has_rows || sync)
         err = write_rows(store, batch, is_synced ? ENGINE_SYNCED : ENGINE_LOGGED, why);
@@ -268,26 +269,6 @@ void store_remove_deleted(struct store_batch *batch, uint32_t slot, struct chann
         key_channel_seq(&key, slot, channel, starts[i]);
         store_batch_remove(batch, STORE_DELETED, &key);
     }
-}
-
-void store_put_delete_record(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row)
-{
-    struct store_key key;
-    key_delete_record(&key, slot, row->log_index);
-    record_delete_record_encode(&batch->value, key_bytes(&key), row);
-    store_batch_put(batch, STORE_DELETE_LOG, &key);
-    key_delete_index(&key, slot, row->channel, row->log_index);
-    record_opaque_encode(&batch->value, STORE_DELETE_LOG, key_bytes(&key), BYTES_NONE);
-    store_batch_put(batch, STORE_DELETE_LOG, &key);
-}
-
-void store_remove_delete_record(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row)
-{
-    struct store_key key;
-    key_delete_record(&key, slot, row->log_index);
-    store_batch_remove(batch, STORE_DELETE_LOG, &key);
-    key_delete_index(&key, slot, row->channel, row->log_index);
-    store_batch_remove(batch, STORE_DELETE_LOG, &key);
 }
 
 void store_put_dedup(struct store_batch *batch, uint32_t slot, uint64_t generation, struct channel channel,

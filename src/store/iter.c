@@ -18,7 +18,8 @@ enum kind {
     KIND_DELETED,
     KIND_SLOT_DELETED,
     KIND_DELETE_LOG,
-    KIND_DELETE_INDEX, /* the index of one channel, which refers to records of the delete log */
+    KIND_DELETE_INDEX, /* delete records, found through the index by channel */
+    KIND_DELETE_BLOCKS,
     KIND_EDITS,
     KIND_DEDUP,
     KIND_USER_CHANNELS,
@@ -29,18 +30,18 @@ struct store_iter {
     struct store *store; /* borrowed */
     enum kind kind;
     bool descending, is_started, has_ended;
-    bool seeks; /* the next step seeks `at` */
+    bool seeks; /* the next move is a seek to `at` */
     enum err err;
-    struct engine_iter *rows;              /* owned */
-    uint64_t to;                           /* KIND_ENTRIES */
-    uint64_t at, from;                     /* KIND_DELETED, KIND_MESSAGES: where to continue, and the requested lower
-                        * end */
+    struct engine_iter *rows; /* owned */
+    uint64_t to;              /* KIND_ENTRIES: the last log index to return */
+    /* at: the seq or log index at which to continue. from: the lowest seq that the caller asked for. */
+    uint64_t at, from;
     const struct store_snapshot *snapshot; /* KIND_DELETE_INDEX: for reading the records */
     struct store_snapshot *own_snapshot;   /* owned; may be NULL */
-    bool expects_removed;                  /* store_iter_expect_removed; `first` is known */
+    struct range known;                    /* the deleted range from store_iter_expect_deleted_range; start 0: none */
+    uint64_t after_known;                  /* start of the deleted range after `known`; 0: not read yet */
     bool skips_damaged, has_skipped;       /* store_iter_skip_damaged */
-    bool all_types;                        /* KIND_CHANNELS with a prefix: searches every channel
-                                            * type */
+    bool all_types;                        /* KIND_CHANNELS: search for the prefix in every channel type */
 
     /* The current row. */
     uint32_t slot;
@@ -59,12 +60,11 @@ struct store_iter {
         struct row_user_channel user_channel;
         struct row_user_deletion user_deletion;
     } row;
-    struct buf raw, extra; /* owned; KIND_DELETE_INDEX, KIND_DELETE_LOG */
+    struct buf raw, extra; /* owned; memory for the current row, if it is a log entry or a delete record */
 
-    /* Not initialized with zeros. Bounds: [lower, upper). prefix: a channel key without its
-     * number, or the beginning of the requested ids. */
+    /* iter_new does not zero the members from here on. The keys are in [lower, upper). For KIND_CHANNELS, the ids
+     * must begin with `prefix`. */
     struct store_key lower, upper;
-    struct store_key first; /* with expects_removed: of the first row */
     struct bytes prefix;
     uint8_t prefix_data[CHANNEL_ID_MAX_BYTES];
 };
@@ -87,7 +87,7 @@ static struct store_iter *start(struct store_iter *iter, const struct store_snap
     struct engine *engine = iter->store->engine;
     bool is_scan = iter->kind == KIND_SLOT_MESSAGES || iter->kind == KIND_SLOT_DELETED || iter->kind == KIND_DEDUP;
     /* An empty range needs no iterator. */
-    if (bytes_compare(key_bytes(&iter->lower), key_bytes(&iter->upper)) >= 0)
+    if (iter->has_ended || bytes_compare(key_bytes(&iter->lower), key_bytes(&iter->upper)) >= 0)
         iter->has_ended = true;
     else
         iter->rows = engine->ops->iter_new(engine, store_engine_snapshot(snapshot), family, key_bytes(&iter->lower),
@@ -185,15 +185,13 @@ struct store_iter *store_iter_deleted(struct store *store, const struct store_sn
     iter->descending = descending;
     iter->from = from;
     iter->has_ended = from > to;
-    /* An interval that begins before `from` may reach it, so the lower bound is the beginning of
+    /* A deleted range that begins before `from` can extend into [from, to], so the lower bound is the beginning of
      * the channel. */
     key_channel_seq(&iter->lower, slot, channel, 0);
     key_channel_seq(&iter->upper, slot, channel, to);
     key_step(&iter->upper);
-    if (!descending) {
-        iter->seeks = true;
-        iter->at = from;
-    }
+    iter->seeks = true;
+    iter->at = descending ? to : from;
     return start(iter, snapshot, STORE_DELETED);
 }
 
@@ -232,6 +230,15 @@ struct store_iter *store_iter_delete_index(struct store *store, const struct sto
     key_delete_record(&iter->lower, slot, UINT64_MAX); /* the index follows the records */
     key_step(&iter->lower);
     key_edits(&iter->upper, slot);
+    return start(iter, snapshot, STORE_DELETE_LOG);
+}
+
+struct store_iter *store_iter_delete_blocks(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
+{
+    struct store_iter *iter = iter_new(store, KIND_DELETE_BLOCKS);
+    key_delete_blocks(&iter->lower, slot);
+    iter->upper = iter->lower;
+    key_end_of_prefix(&iter->upper);
     return start(iter, snapshot, STORE_DELETE_LOG);
 }
 
@@ -284,9 +291,9 @@ struct store_iter *store_iter_user_deletions(struct store *store, const struct s
     return start(iter, snapshot, STORE_USERS);
 }
 
-/* ---- steps -------------------------------------------------------------------------------------- */
-/* The channel's key with this number. It is derived from the upper bound, which contains the key
- * followed by the number and one more byte. */
+/* ---- moving ------------------------------------------------------------------------------------ */
+/* Builds the key of `seq` in the iterator's channel. The channel is parsed from the upper bound, which is such a key
+ * followed by one byte. */
 static void key_at(const struct store_iter *iter, uint64_t seq, struct store_key *ret)
 {
     struct channel channel;
@@ -297,79 +304,87 @@ static void key_at(const struct store_iter *iter, uint64_t seq, struct store_key
     key_channel_seq(ret, slot, channel, seq);
 }
 
-/* Ascending search of intervals: finds the one that contains `at`, or else the next one. */
-static void seek_interval(struct store_iter *iter, const struct store_key *key)
+static void seek_to(struct store_iter *iter, uint64_t seq)
 {
-    const struct engine_ops *ops = iter->store->engine->ops;
-    struct row_deleted row;
-    ops->iter_seek_before(iter->rows, key_bytes(key));
-    if (!iter->rows->valid) {
-        ops->iter_first(iter->rows);
-        return;
-    }
-    iter->err = record_deleted_decode(iter->rows->key, iter->rows->value, &row);
-    if (iter->err == OK && row.end < iter->at)
-        ops->iter_next(iter->rows);
-}
-
-void store_iter_expect_removed(struct store_iter *iter)
-{
-    assert(iter->descending && !iter->is_started);
-    if (iter->has_ended)
-        return;
-    iter->store->engine->ops->iter_first(iter->rows);
-    iter->has_ended = !iter->rows->valid;
-    iter->expects_removed = iter->rows->valid;
-    if (iter->rows->valid) {
-        memcpy(iter->first.data, iter->rows->key.data, iter->rows->key.len);
-        iter->first.len = (uint32_t)iter->rows->key.len;
-    }
-}
-
-static void seek(struct store_iter *iter)
-{
-    const struct engine_ops *ops = iter->store->engine->ops;
     struct store_key key;
-    key_at(iter, iter->at, &key);
-    if (iter->expects_removed && bytes_compare(key_bytes(&key), key_bytes(&iter->first)) < 0) {
-        iter->has_ended = true;
-        return;
-    }
-    if (iter->descending)
-        ops->iter_seek_before(iter->rows, key_bytes(&key));
-    else if (iter->kind == KIND_DELETED)
-        seek_interval(iter, &key);
-    else
-        ops->iter_seek(iter->rows, key_bytes(&key));
+    key_at(iter, seq, &key);
+    iter->store->engine->ops->iter_seek(iter->rows, key_bytes(&key));
 }
 
-/* Whether the rows after this one may be many removed ones, of intervals that became part of this one. */
-static bool is_long_interval(const struct store_iter *iter)
+void store_iter_expect_deleted_range(struct store_iter *iter, struct range deleted_range)
 {
-    return iter->kind == KIND_DELETED && !iter->descending &&
-           iter->row.deleted.end - iter->row.deleted.start >= POINT_DELETES_MAX;
+    assert(iter->kind == KIND_DELETED && !iter->is_started);
+    /* a short range replaces too few rows for the jump to pay off */
+    if (deleted_range.end - deleted_range.start >= POINT_DELETES_MAX)
+        iter->known = deleted_range;
+}
+
+/* Returns whether iter->known is the last deleted range that starts at or before seq. May move the engine's
+ * iterator. */
+static bool is_known_last(struct store_iter *iter, uint64_t seq)
+{
+    if (iter->known.start == 0 || seq < iter->known.start)
+        return false;
+    if (seq > iter->known.end && iter->after_known == 0) {
+        seek_to(iter, iter->known.end);
+        if (!iter->rows->valid ||
+            !key_channel_seq_parse(iter->rows->key, &iter->slot, &(struct channel){0}, &iter->after_known))
+            iter->after_known = UINT64_MAX;
+    }
+    return seq <= iter->known.end || seq < iter->after_known;
+}
+
+static void seek_before(struct store_iter *iter, uint64_t seq)
+{
+    struct store_key key;
+    if (is_known_last(iter, seq)) {
+        seek_to(iter, iter->known.start);
+        return;
+    }
+    key_at(iter, seq, &key);
+    iter->store->engine->ops->iter_seek_before(iter->rows, key_bytes(&key));
+}
+
+/* Moves to the deleted range that contains iter->at, or else to the next range. For ascending iteration. */
+static void seek_deleted_range(struct store_iter *iter)
+{
+    struct row_deleted row;
+    seek_before(iter, iter->at);
+    if (iter->rows->valid)
+        iter->err = record_deleted_decode(iter->rows->key, iter->rows->value, &row);
+    if (iter->err == OK && (!iter->rows->valid || row.end < iter->at))
+        seek_to(iter, iter->at);
+}
+
+/* Returns whether the current row is a long deleted range. Many removed rows can follow it, left by the ranges that
+ * were merged into it, so a seek to its end is faster than a step. */
+static bool is_long_deleted_range(const struct store_iter *iter)
+{
+    return iter->kind == KIND_DELETED && iter->row.deleted.end - iter->row.deleted.start >= POINT_DELETES_MAX;
 }
 
 static void move(struct store_iter *iter)
 {
     const struct engine_ops *ops = iter->store->engine->ops;
-    struct store_key key;
-    if (iter->seeks)
-        seek(iter);
+    if (iter->seeks && iter->descending)
+        seek_before(iter, iter->at);
+    else if (iter->seeks && iter->kind == KIND_DELETED)
+        seek_deleted_range(iter);
+    else if (iter->seeks)
+        seek_to(iter, iter->at);
     else if (!iter->is_started && iter->descending)
         ops->iter_last(iter->rows);
     else if (!iter->is_started)
         ops->iter_first(iter->rows);
     else if (!iter->rows->valid)
         return;
-    else if (iter->expects_removed && bytes_is_equal(iter->rows->key, key_bytes(&iter->first)))
-        iter->has_ended = true;
+    else if (iter->descending && iter->after_known != 0 && iter->seq == iter->after_known)
+        seek_to(iter, iter->known.start);
     else if (iter->descending)
         ops->iter_prev(iter->rows);
-    else if (is_long_interval(iter)) {
-        key_at(iter, iter->row.deleted.end, &key);
-        ops->iter_seek(iter->rows, key_bytes(&key));
-    } else
+    else if (is_long_deleted_range(iter))
+        seek_to(iter, iter->row.deleted.end);
+    else
         ops->iter_next(iter->rows);
     iter->is_started = true;
     iter->seeks = false;
@@ -389,7 +404,7 @@ static enum err decode_index(struct store_iter *iter, struct bytes key, struct b
     err = engine->ops->get(engine, store_engine_snapshot(iter->snapshot), STORE_DELETE_LOG, key_bytes(&record),
                            &iter->raw);
     if (err == ERR_NOT_FOUND)
-        return ERR_CORRUPT; /* both are written and removed in the same batch */
+        return ERR_CORRUPT; /* a record and its index row are written and removed in one batch */
     if (err != OK)
         return err;
     err =
@@ -404,7 +419,7 @@ static enum err decode(struct store_iter *iter)
     bool parsed = true;
     enum err err = OK;
     switch (iter->kind) {
-    case KIND_ENTRIES: /* next_entry */
+    case KIND_ENTRIES: /* read by next_entry, not from the engine */
         break;
     case KIND_CONFIGS:
         err = record_config_decode(key, value, &iter->term, &iter->opaque);
@@ -432,6 +447,9 @@ static enum err decode(struct store_iter *iter)
     case KIND_DELETE_INDEX:
         err = decode_index(iter, key, value);
         break;
+    case KIND_DELETE_BLOCKS:
+        err = record_opaque_decode(STORE_DELETE_LOG, key, value, &iter->opaque);
+        break;
     case KIND_EDITS:
         err = record_edit_decode(key, value, &iter->row.edit);
         parsed = key_edit_parse(key, &(struct channel){0}, &iter->seq);
@@ -453,8 +471,8 @@ static enum err decode(struct store_iter *iter)
     return err == OK && !parsed ? ERR_CORRUPT : err;
 }
 
-/* For a prefix in all types: returns whether the row matches, otherwise seeks the next possible
- * row. */
+/* Returns whether the current channel id has the requested prefix. If not, seeks to the next key that could have it.
+ * Only a search in all channel types needs this check. */
 static bool fits_prefix(struct store_iter *iter)
 {
     uint32_t slot, type;
@@ -479,7 +497,7 @@ static bool next_entry(struct store_iter *iter)
         return false;
     iter->seq = iter->at++;
     iter->err = raftlog_read(iter->store->log, iter->slot, iter->seq, &iter->raw, &iter->row.entry);
-    if (iter->err == ERR_NOT_FOUND) { /* it was removed meanwhile */
+    if (iter->err == ERR_NOT_FOUND) { /* the entry was removed after the iterator was opened */
         iter->err = OK;
         return false;
     }
@@ -499,11 +517,10 @@ static bool next_row(struct store_iter *iter)
     iter->err = decode(iter);
     if (iter->err != OK)
         return false;
-    if (iter->kind == KIND_DELETED && iter->descending && iter->row.deleted.end < iter->from) {
-        iter->has_ended = true;
-        return false;
-    }
-    return true;
+    if (iter->kind != KIND_DELETED || !iter->descending)
+        return true;
+    iter->has_ended = iter->row.deleted.start <= iter->from; /* a further step could leave the channel */
+    return iter->row.deleted.end >= iter->from;
 }
 
 void store_iter_skip_damaged(struct store_iter *iter)
@@ -620,7 +637,7 @@ enum err store_iter_done(struct store_iter *iter)
     enum err err = iter->err;
     if (iter->rows != NULL) {
         enum err status = iter->store->engine->ops->iter_close(iter->rows);
-        if (!MUTANT(blind_iterator) && err == OK)
+        if (err == OK)
             err = status;
     }
     if (err == OK && iter->has_skipped)

@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Builds and parses the keys of all families. layout.h has the rules that the keys follow, and README.md has a table
+ * of their formats. */
 #include "store/layout.h"
 
 #include <string.h>
 
 #include "base/buf.h"
 
-/* First byte of keys in `slots`, third byte of keys in `delete_log` and `users`. */
+/* The byte that distinguishes the kinds of rows in a family: the first byte of the key in `slots`, the third in
+ * `delete_log` and `users`. */
 enum { SLOTS_CONFIG = 1, SLOTS_VALUE = 2, SLOTS_APPLIED = KEY_APPLIED_FIRST };
-enum { DELETE_LOG_RECORD = 1, DELETE_LOG_INDEX = 2, DELETE_LOG_EDIT = 3, DELETE_LOG_TTL = 4 };
+enum { DELETE_LOG_RECORD = 1, DELETE_LOG_INDEX = 2, DELETE_LOG_EDIT = 3, DELETE_LOG_TTL = 4, DELETE_LOG_BLOCK = 5 };
 enum { USERS_DELETION = 1, USERS_CHANNEL = 2 };
 
 static void add_u8(struct store_key *key, uint8_t value)
@@ -187,6 +190,22 @@ bool key_delete_index_parse(struct bytes key, uint64_t *ret_log_index)
     return key.len >= 2 + 1 + 2 + 8 && parse_last_be64(key, key.len, ret_log_index);
 }
 
+void key_delete_blocks(struct store_key *ret, uint32_t slot)
+{
+    key_slot(ret, slot);
+    add_u8(ret, DELETE_LOG_BLOCK);
+}
+
+void key_delete_block(struct store_key *ret, uint32_t slot, struct channel channel, uint8_t level, uint64_t start,
+                      uint64_t log_index)
+{
+    key_delete_blocks(ret, slot);
+    add_channel(ret, channel);
+    add_u8(ret, level);
+    add_be64(ret, start);
+    add_be64(ret, log_index);
+}
+
 void key_edits(struct store_key *ret, uint32_t slot)
 {
     key_slot(ret, slot);
@@ -202,7 +221,8 @@ void key_edit(struct store_key *ret, uint32_t slot, struct channel channel, uint
 
 bool key_edit_parse(struct bytes key, struct channel *ret_channel, uint64_t *ret_seq)
 {
-    uint32_t prefix; /* after its first byte, the key has the form of the key of a message */
+    /* not used. Without its first byte, the key has the form of a message key, with other bytes in place of the slot */
+    uint32_t prefix;
     return key.len > 0 && key_channel_seq_parse(bytes_of(key.data + 1, key.len - 1), &prefix, ret_channel, ret_seq);
 }
 
@@ -225,6 +245,12 @@ bool key_ttl_parse(struct bytes key, uint64_t *ret_expires_ms, uint64_t *ret_seq
 {
     return key.len >= 2 + 1 + 2 + 8 + 8 && parse_last_be64(key, key.len, ret_seq) &&
            parse_last_be64(bytes_of(key.data, key.len - 8), key.len - 8, ret_expires_ms);
+}
+
+bool key_ttl_parse_channel(struct bytes key, struct channel *ret_channel)
+{
+    uint64_t expires_ms; /* without its seq, the key has the form of the key of an edit */
+    return key.len > 8 && key_edit_parse(bytes_of(key.data, key.len - 8), ret_channel, &expires_ms);
 }
 
 void key_dedup_generation(struct store_key *ret, uint32_t slot, uint64_t generation)

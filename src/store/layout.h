@@ -8,7 +8,7 @@
 #include "base/channel.h"
 #include "base/hash.h"
 
-enum { KEY_NAMES_MAX_BYTES = 1024 /* from_uid */ };
+enum { KEY_NAMES_MAX_BYTES = 1024 /* the longest from_uid in a key */ };
 enum { KEY_MAX_BYTES = 2 + 8 + 1 + CHANNEL_ID_MAX_BYTES + 1 + 2 + KEY_NAMES_MAX_BYTES + 1 };
 
 struct store_key {
@@ -21,15 +21,18 @@ static inline struct bytes key_bytes(const struct store_key *key)
     return bytes_of(key->data, key->len);
 }
 
-/* default */
+/* Each key_* function builds a key in *ret, and each key_*_parse function returns false for a malformed key.
+ *
+ * Keys of STORE_DEFAULT. */
 void key_identity(struct store_key *ret);
 void key_boot(struct store_key *ret);
 void key_peer(struct store_key *ret, uint64_t node_id);
 void key_purge_time(struct store_key *ret, uint32_t slot, uint64_t index);
 
-/* slots */
-/* The applied positions are the last rows of the family, next to the messages, because an install replaces both. So a
- * damaged block with both can be repaired. KEY_APPLIED_FIRST: first byte of their keys */
+/* Keys of STORE_SLOTS. */
+/* KEY_APPLIED_FIRST is the first byte of the keys of applied positions. It sorts them last in the family, so that they
+ * can share a block of a table only with other applied positions and with messages. An install replaces both kinds of
+ * rows, so it can repair such a block if it is damaged. */
 enum { KEY_APPLIED_FIRST = 3 };
 void key_applied(struct store_key *ret, uint32_t slot);
 void key_slot_value(struct store_key *ret, uint32_t slot, uint8_t which);
@@ -39,7 +42,7 @@ bool key_config_parse(struct bytes key, uint64_t *ret_index);
 /* Prefix of all keys of the slot in messages, channels, deleted, delete_log and dedup. */
 void key_slot(struct store_key *ret, uint32_t slot);
 
-/* channels, messages (seq), deleted (start) */
+/* Keys of STORE_CHANNELS; with a seq, of STORE_MESSAGES; with the first seq of a range, of STORE_DELETED. */
 void key_channel(struct store_key *ret, uint32_t slot, struct channel channel);
 void key_channel_seq(struct store_key *ret, uint32_t slot, struct channel channel, uint64_t seq);
 /* Prefix of the keys of all channels whose ids begin with prefix. */
@@ -47,34 +50,39 @@ void key_channel_prefix(struct store_key *ret, uint32_t slot, uint32_t type, str
 bool key_channel_parse(struct bytes key, uint32_t *ret_slot, struct channel *ret_channel);
 bool key_channel_seq_parse(struct bytes key, uint32_t *ret_slot, struct channel *ret_channel, uint64_t *ret_seq);
 
-/* delete_log */
+/* Keys of STORE_DELETE_LOG. */
 void key_delete_record(struct store_key *ret, uint32_t slot, uint64_t log_index);
 bool key_delete_record_parse(struct bytes key, uint64_t *ret_log_index);
 void key_delete_index(struct store_key *ret, uint32_t slot, struct channel channel, uint64_t log_index);
 bool key_delete_index_parse(struct bytes key, uint64_t *ret_log_index);
+void key_delete_blocks(struct store_key *ret, uint32_t slot); /* prefix of the index from seqs to delete records */
+/* Key in the index from seqs to records (delete_log.c). key_delete_index_parse extracts log_index from it. */
+void key_delete_block(struct store_key *ret, uint32_t slot, struct channel channel, uint8_t level, uint64_t start,
+                      uint64_t log_index);
 void key_edits(struct store_key *ret, uint32_t slot); /* prefix of the index of edited messages */
 void key_edit(struct store_key *ret, uint32_t slot, struct channel channel, uint64_t seq);
 bool key_edit_parse(struct bytes key, struct channel *ret_channel, uint64_t *ret_seq);
 void key_ttl(struct store_key *ret, uint32_t slot, struct channel channel, uint64_t expires_ms, uint64_t seq);
-/* Prefix of the keys of all ttls of the channel. channel NULL: of all channels. */
+/* Prefix of the channel's keys in the ttl index. If channel is NULL, the prefix of the slot's whole ttl index. */
 void key_ttls(struct store_key *ret, uint32_t slot, const struct channel *channel);
 bool key_ttl_parse(struct bytes key, uint64_t *ret_expires_ms, uint64_t *ret_seq);
+bool key_ttl_parse_channel(struct bytes key, struct channel *ret_channel);
 
-/* dedup */
+/* Keys of STORE_DEDUP. */
 void key_dedup(struct store_key *ret, uint32_t slot, uint64_t generation, struct channel channel, struct hash128 id);
 void key_dedup_channel(struct store_key *ret, uint32_t slot, uint64_t generation, struct channel channel);
 void key_dedup_generation(struct store_key *ret, uint32_t slot, uint64_t generation);
 bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel *ret_channel, struct hash128 *ret_id);
 
-/* users */
+/* Keys of STORE_USERS. */
 void key_user_deletion(struct store_key *ret, uint32_t slot, uint64_t log_index);
 bool key_user_deletion_parse(struct bytes key, uint64_t *ret_log_index);
 void key_user_channel(struct store_key *ret, uint32_t slot, struct bytes from_uid, struct channel channel);
-/* Prefix of the keys of all channels of the user. from_uid empty: of all users. */
+/* Prefix of the keys that list the user's channels. If from_uid is empty, the prefix for all users. */
 void key_user(struct store_key *ret, uint32_t slot, struct bytes from_uid);
 bool key_user_channel_parse(struct bytes key, struct bytes *ret_from_uid, struct channel *ret_channel);
 
-/* Replaces key by the next possible key. */
+/* Replaces key by the smallest key that sorts after it, for use as an exclusive bound. */
 void key_step(struct store_key *key);
 /* Replaces key by the smallest key above all keys with this prefix, which must not be all 0xff. */
 void key_end_of_prefix(struct store_key *key);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Removes the files of steps that did not end, without writing to the disk. RocksDB removes its unfinished tables only
- * after it has been opened, which needs free space. */
+/* Frees disk space before a start, by deleting the unfinished tables of interrupted flushes and compactions. It
+ * writes nothing, so it works on a full disk. RocksDB would delete these tables too, but only after opening the
+ * database for writing, which needs free space. */
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The Raft log as a part of the store. src/raftlog has entries and states, the database has the configurations.
+/* Connects the Raft log to the store. Entries and hard states are in src/raftlog; Raft configurations are rows of
+ * the database.
  *
- * After a crash the database may lack the last applies, which are repeated from the log. It may also be ahead of the
- * log: rows of an install are durable before the log is reset. So the applied position decides (fit_slot). */
+ * After a crash the database can be behind the log, and the missing entries are applied again. It can also be ahead,
+ * because the rows of an install become durable before the log is reset. So at startup, fit_slot adjusts each slot's
+ * log to the applied position. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -149,10 +151,12 @@ bool store_has_damaged_log(const struct store *store)
 }
 
 /* ---- opening -------------------------------------------------------------------------------------- */
+/* How a slot's log relates to its applied position. FITS: the log needs no change. BEGINS_AFTER: an applied entry is
+ * damaged, so the entries up to the applied position must be removed. IS_OTHER: the log ends before that position, or
+ * has a different entry there, so it must be reset. */
 enum fit { FITS, BEGINS_AFTER, IS_OTHER };
 
-/* Compares the log with the applied position, which is committed. IS_OTHER: the log ends before it, or has another
- * entry there. */
+/* Compares the slot's log with its applied position, which is known to be committed. */
 static enum err compare(struct store *store, uint32_t slot, const struct raftlog_bounds *bounds, enum fit *ret)
 {
     const struct row_applied *applied = &store->applied[slot];
@@ -186,7 +190,8 @@ static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss, 
         return why_set(why, ERR_LOG_TOO_SHORT, "slot %u: entry %llu of the Raft log is damaged; " STORE_RESYNC, slot,
                        (unsigned long long)lost);
     if (applied->index < bounds.base || applied->index == 0) {
-        /* The slot is empty, or a full install is in progress, or the base is lost. */
+        /* There is nothing to compare: the slot is empty, or a full install is in progress. Reset the log only if the
+         * record of its base (the position before its first entry) was lost, which leaves base_term 0. */
         fit = bounds.base > 0 && bounds.base_term == 0 ? IS_OTHER : FITS;
     } else {
         enum err err = compare(store, slot, &bounds, &fit);

@@ -1,26 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The promise file. RocksDB may lose the end of its newest log without noticing, because the
- * checksums of the log cannot tell a lost end from a normal one. A node that has lost
- * acknowledged entries or its vote would violate Raft. So this separate file stores the term,
- * the vote and the highest acknowledged position of each slot, and each start compares the log
- * with it.
+/* The promise file detects that the disk has lost acknowledged data. A log can lose its end unnoticed, because its
+ * checksums cannot distinguish a lost end from a normal one. A node that has lost acknowledged entries or its vote
+ * would violate Raft. So this separate file stores each slot's "promise": the term, the vote and the highest
+ * acknowledged position. Each start compares the log with the promises.
  *
- * The file has a header, and a page with three places for every 16 slots. A page is always
- * written to the place that is neither the newest nor the last synced one. A torn write
- * therefore damages neither of them: the last synced record always survives a power cut, and the
- * newest one survives a kill. Records with a correct CRC are valid, and the one with the highest
- * number is used.
+ * The file has a header, and one page for every 16 slots. A page has three places in the file. Each place holds one
+ * numbered version of the page, called a record. A write always goes to the place that has neither the newest nor
+ * the last synced record, so a torn write damages neither: the last synced record survives a power cut, and the
+ * newest survives a kill. At startup, the record with a correct CRC and the highest number is used.
  *
  *   header, 4096 bytes: "LETHEPRM", le32 version, le32 slot count, le64 incarnation,
  *                       le32 CRC32C of everything before it, zeros
- *   cover, at 3072: le64 boot id, le64 place in the log, u8 was behind, le32 CRC32C as below
+ *   cover, at 3072: le64 boot id, le64 log position, u8 was behind, le32 CRC32C as below (struct promise_cover)
  *   place, 1024 bytes, at 4096 + (page * 3 + place) * 1024:
  *                       le32 magic, le32 page, le64 number, 16 x (le64 term, vote, last index, last
  *                       term), le32 CRC32C of the incarnation and everything before it, zeros
  *
- * The caller syncs a batch first, then calls promise_write, then sends the promise. If a promise
- * is lower than the previous one, it is written and synced before the batch. So the file never
- * promises more than the log contains. */
+ * The caller first syncs a batch of log writes, then calls promise_write, and then sends its vote or
+ * acknowledgement. If a promise is lower than the previous one, it is written and synced before the batch. So the
+ * file never promises more than the log contains. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -37,7 +35,7 @@ enum { RECORD_USED_BYTES = 16 + PAGE_SLOTS * 32 + 4 };
 
 struct page {
     uint64_t numbers[PLACES]; /* of the record in each place; 0: no valid record */
-    uint8_t newest, synced;   /* places */
+    uint8_t newest, synced;   /* the places of the newest record and of the last synced record */
     bool is_dirty;            /* rows differ from the newest record */
 };
 
@@ -46,7 +44,7 @@ struct promise {
     struct engine *engine; /* borrowed */
     uint64_t incarnation;
     uint32_t slot_count, pages_count;
-    struct promise_row *rows; /* owned; by slot; the number is a multiple of 16 */
+    struct promise_row *rows; /* owned; indexed by slot, and padded to a multiple of PAGE_SLOTS */
     struct page *pages;       /* owned */
     bool is_dirty, is_unsynced;
     struct promise_cover cover;
@@ -88,7 +86,8 @@ static void encode_record(struct buf *buf, uint64_t incarnation, uint32_t page, 
     buf_put_le32(buf, record_crc(incarnation, covered));
 }
 
-/* Returns the number of the record, or 0 if it is invalid. Then rows is unchanged. */
+/* Decodes a record into `rows` (may be NULL), and returns its number. Returns 0 and leaves `rows` unchanged if the
+ * record is invalid. */
 static uint64_t decode_record(struct bytes place, uint64_t incarnation, uint32_t page, struct promise_row *rows)
 {
     struct reader reader = reader_of(place);
@@ -98,7 +97,7 @@ static uint64_t decode_record(struct bytes place, uint64_t incarnation, uint32_t
         reader_le32(&crc) != record_crc(incarnation, covered))
         return 0;
     uint64_t number = reader_le64(&reader);
-    if (number > RECORD_NUMBER_MAX) /* impossible */
+    if (number > RECORD_NUMBER_MAX) /* write_page never writes such a number */
         return 0;
     for (uint32_t i = 0; rows != NULL && i < PAGE_SLOTS; i++) {
         rows[i].term = reader_le64(&reader);
@@ -232,8 +231,8 @@ static void set_up(struct promise *promise, const struct head *head)
     promise->pages = alloc_array(promise->pages_count, sizeof(*promise->pages));
 }
 
-/* The data may only be in the system's cache, after a kill of the process. So it is synced
- * before a place is overwritten. */
+/* Reads the promise file, and then syncs it. After a kill of the process, the newest records may be only in the page
+ * cache, and they must be durable before an older place is overwritten. */
 static enum err load(struct promise *promise, const struct store_identity *identity, struct why *why)
 {
     enum { FILE_MAX_BYTES = HEAD_BYTES + SLOTS_MAX / PAGE_SLOTS * PLACES * PLACE_BYTES };
@@ -294,7 +293,7 @@ void promise_close(struct promise *promise)
 
 void promise_get(const struct promise *promise, uint32_t slot, struct promise_row *ret)
 {
-    /* Only the lock is changed. */
+    /* The cast removes const only to take the lock. */
     struct mutex *lock = &((struct promise *)(uintptr_t)promise)->lock;
     assert(slot < promise->slot_count);
     mutex_lock(lock);
@@ -333,7 +332,7 @@ static enum err write_page(struct promise *promise, uint32_t number, struct why 
         place++;
     assert(place < PLACES);
     uint64_t next = page->numbers[page->newest] + 1;
-    if (next > RECORD_NUMBER_MAX) /* an invalid record, when it is read again */
+    if (next > RECORD_NUMBER_MAX) /* decode_record would reject the record */
         return why_set(why, ERR_CORRUPT, "the promise file has an invalid number; " STORE_RESYNC);
     buf_clear(&promise->record);
     encode_record(&promise->record, promise->incarnation, number, next, &promise->rows[number * PAGE_SLOTS]);
@@ -362,8 +361,9 @@ enum err promise_write(struct promise *promise, struct why *why)
     return err;
 }
 
-/* Writes continue during the sync. A place that was overwritten meanwhile does not become the
- * synced one; the older one remains. */
+/* Syncs the file, and notes for each page which of its three places is now durable. Other threads can write during the
+ * sync. A place counts as synced only if it was not overwritten meanwhile; otherwise the page keeps its previous synced
+ * place. */
 enum err promise_sync(struct promise *promise, struct why *why)
 {
     mutex_lock(&promise->lock);

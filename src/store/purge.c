@@ -1,19 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What is to be purged: the marks of a slot, and the keys of a purge. Also what is purged, and since when. */
+/* The bookkeeping of purges: stores the markers that request a purge and the times of completed purges, and collects
+ * the key ranges of a struct store_purge. rocks_purge.c rewrites the files. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
 #include "store/internal.h"
 
-static struct bytes encode_mark(struct row_mark mark, struct buf *buf)
+static struct bytes encode_marker(struct row_purge_marker marker, struct buf *buf)
 {
-    buf_put_le64(buf, mark.log_index);
-    buf_put_le64(buf, mark.time_ms);
+    buf_put_le64(buf, marker.log_index);
+    buf_put_le64(buf, marker.time_ms);
     return buf_bytes(buf);
 }
 
-static enum err decode_mark(struct bytes bytes, struct row_mark *ret)
+static enum err decode_marker(struct bytes bytes, struct row_purge_marker *ret)
 {
     struct reader reader = reader_of(bytes);
     ret->log_index = reader_le64(&reader);
@@ -21,33 +22,35 @@ static enum err decode_mark(struct bytes bytes, struct row_mark *ret)
     return reader_is_done(&reader) ? OK : ERR_CORRUPT;
 }
 
-void store_put_mark(struct store_batch *batch, uint32_t slot, enum store_slot_key kind, struct row_mark mark)
+void store_put_purge_marker(struct store_batch *batch, uint32_t slot, enum store_slot_key kind,
+                            struct row_purge_marker marker)
 {
     struct buf buf = BUF_INIT;
-    store_put_slot_value(batch, slot, STORE_SLOT_REMAINS, encode_mark(mark, &buf));
+    store_put_slot_value(batch, slot, STORE_SLOT_REMAINS, encode_marker(marker, &buf));
     if (kind != STORE_SLOT_REMAINS)
         store_put_slot_value(batch, slot, kind, buf_bytes(&buf));
     buf_done(&buf);
 }
 
-enum err store_get_mark(struct store *store, uint32_t slot, enum store_slot_key kind, struct row_mark *ret)
+enum err store_get_purge_marker(struct store *store, uint32_t slot, enum store_slot_key kind,
+                                struct row_purge_marker *ret)
 {
     struct store_value value;
     struct bytes bytes;
-    *ret = (struct row_mark){0};
+    *ret = (struct row_purge_marker){0};
     store_value_init(&value);
     enum err err = store_get_slot_value(store, NULL, slot, kind, &value, &bytes);
     if (err == OK)
-        err = decode_mark(bytes, ret);
+        err = decode_marker(bytes, ret);
     store_value_done(&value);
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-void store_put_purged(struct store_batch *batch, uint32_t slot, struct row_mark purged)
+void store_put_purged(struct store_batch *batch, uint32_t slot, struct row_purge_marker purged)
 {
     struct buf buf = BUF_INIT;
     struct store_key key;
-    store_put_slot_value(batch, slot, STORE_SLOT_PURGED, encode_mark(purged, &buf));
+    store_put_slot_value(batch, slot, STORE_SLOT_PURGED, encode_marker(purged, &buf));
     if (purged.log_index != 0) {
         key_purge_time(&key, slot, purged.log_index);
         record_opaque_encode(&batch->value, STORE_DEFAULT, key_bytes(&key), buf_bytes(&buf));
@@ -65,7 +68,7 @@ void store_remove_purge_times(struct store_batch *batch, uint32_t slot, uint64_t
     store_batch_remove_range(batch, STORE_DEFAULT, &start, &end);
 }
 
-enum err store_find_purge_time(struct store *store, uint32_t slot, uint64_t index, struct row_mark *ret)
+enum err store_find_purge_time(struct store *store, uint32_t slot, uint64_t index, struct row_purge_marker *ret)
 {
     const struct engine_ops *ops = store->engine->ops;
     struct store_key start, end;
@@ -78,7 +81,7 @@ enum err store_find_purge_time(struct store *store, uint32_t slot, uint64_t inde
     ops->iter_first(iter);
     enum err err = iter->valid ? record_opaque_decode(STORE_DEFAULT, iter->key, iter->value, &bytes) : ERR_NOT_FOUND;
     if (err == OK)
-        err = decode_mark(bytes, ret);
+        err = decode_marker(bytes, ret);
     enum err closed = ops->iter_close(iter);
     return closed == OK ? err : closed;
 }

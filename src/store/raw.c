@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encoded rows: decoding, encoding, writing, and iterating in key order. */
+/* Implements raw.h: converts between encoded rows and struct store_row, and iterates over encoded rows in key order.
+ * Installs use these functions to copy a slot from one node to another. */
 #include "store/raw.h"
 
 #include <stdlib.h>
@@ -108,7 +109,7 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
 enum err store_edit_decode(uint32_t slot, struct bytes key, struct bytes value, struct store_row *ret)
 {
     *ret = (struct store_row){.family = STORE_MESSAGES, .slot = slot};
-    ret->message.body.edits = 1; /* a message without edits is encoded without the member `edit` */
+    ret->message.body.edits = 1; /* must be nonzero, or store_row_encode would omit `edit` */
     if (!key_edit_parse(key, &ret->channel, &ret->number))
         return ERR_CORRUPT;
     return record_edit_decode(key, value, &ret->message.edit);
@@ -222,8 +223,8 @@ static void set_bounds(struct store_raw *raw, const struct store_raw_range *rang
 {
     if (range->channel != NULL) {
         assert(range->family == STORE_DEDUP);
-        key_dedup_channel(&raw->lower, range->slot, range->generation, *range->channel);
-        raw->upper = raw->lower;
+        key_dedup(&raw->lower, range->slot, range->generation, *range->channel, range->from_id);
+        key_dedup_channel(&raw->upper, range->slot, range->generation, *range->channel);
         key_end_of_prefix(&raw->upper);
     } else if (range->of_edits) {
         assert(range->family == STORE_DELETE_LOG);
@@ -240,8 +241,7 @@ static void set_bounds(struct store_raw *raw, const struct store_raw_range *rang
         key_end_of_prefix(&raw->upper);
     }
     if (range->after.len > 0 && bytes_compare(range->after, key_bytes(&raw->lower)) >= 0) {
-        if (range->after.len >= KEY_MAX_BYTES) { /* longer than any key, because it comes from
-                                                  * outside */
+        if (range->after.len >= KEY_MAX_BYTES) { /* `after` comes from another node, so check its length */
             raw->err = ERR_BAD_FORMAT;
             return;
         }

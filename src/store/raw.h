@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encoded rows of the applied state, for installs, which copy them between nodes. Rows that are read have a
- * correct checksum. Check rows with store_row_decode before writing them. Supported are messages,
- * channels, deleted intervals, records of the delete log (not their index by channel, which
- * store_put_delete_record writes), dedup rows, users, and the replicated values of a slot.
+/* Access to rows in their encoded form. Installs use it to copy a slot's applied state between nodes. It covers
+ * messages, channels, deleted ranges, delete records, dedup rows, users, and the replicated values of a slot. It
+ * does not cover the indexes of delete records, which store_put_delete_record writes.
+ * Reads verify the checksum of each row. Validate a row with store_row_decode before writing it.
  * Thread: as store.h. */
 #ifndef STORE_RAW_H
 #define STORE_RAW_H
@@ -13,7 +13,7 @@
  * STORE_SLOT_STATE count towards the digest. */
 static const enum store_slot_key store_replicated_keys[] = {
     STORE_SLOT_FLOOR,    STORE_SLOT_GENERATIONS, STORE_SLOT_STATE,     STORE_SLOT_MEMBERS, STORE_SLOT_ERASE,
-    STORE_SLOT_SEQ_BASE, STORE_SLOT_FORGOTTEN,   STORE_SLOT_CONSUMERS, STORE_SLOT_RULES};
+    STORE_SLOT_SEQ_BASE, STORE_SLOT_FORGOTTEN,   STORE_SLOT_CONSUMERS, STORE_SLOT_RULES,   STORE_SLOT_NAME_KEY};
 bool store_is_replicated_key(uint64_t key);
 
 /* A decoded row. Its struct bytes members refer to the encoded key and value. */
@@ -21,9 +21,10 @@ struct store_row {
     enum store_family family;
     uint32_t slot;
     struct channel channel; /* not for slot values */
-    uint64_t number;        /* messages: seq, deleted: start, delete log: log index, dedup:
-                             * generation, slot values: enum store_slot_key */
-    struct bytes from_uid;  /* users; empty: a deletion */
+    /* Depends on the family. Messages: the seq. Deleted: the first seq of the range. Delete log: the log index.
+     * Dedup: the generation. Slots: an enum store_slot_key. */
+    uint64_t number;
+    struct bytes from_uid; /* STORE_USERS only; empty if the row describes a job */
     struct hash128 dedup_id;
     union {
         struct row_message message;
@@ -32,22 +33,23 @@ struct store_row {
         struct row_delete_record record;
         struct row_dedup dedup;
         struct row_user_channel user_channel;   /* STORE_USERS with from_uid */
-        struct row_user_deletion user_deletion; /* STORE_USERS without; number is its log index */
+        struct row_user_deletion user_deletion; /* STORE_USERS without from_uid: a job, whose log index is `number` */
         struct bytes small;                     /* STORE_SLOTS */
     };
 };
 
-/* extra: memory for the ranges of a delete record.
+/* Decodes and validates a row. `extra` provides the memory for the ranges of a delete record.
  * Errors: ERR_CORRUPT (checksum, fields or key), ERR_WRONG_FORMAT */
 MUST_USE enum err store_row_decode(enum store_family family, struct bytes key, struct bytes value, struct buf *extra,
                                    struct store_row *ret);
-/* Decodes a row of the index of edited messages, as a message that has only its edit. Errors: as store_row_decode */
+/* Decodes a row of the index of edited messages. The result is a message row with only its key and `edit` filled in.
+ * Errors: as store_row_decode */
 MUST_USE enum err store_edit_decode(uint32_t slot, struct bytes key, struct bytes value, struct store_row *ret);
-/* Replaces the contents of key and value. */
+/* Encodes a row into key and value, replacing their contents. */
 void store_row_encode(const struct store_row *row, struct buf *key, struct buf *value);
-/* The key of a message, which need not exist. Replaces the contents of ret. */
+/* Encodes the key of a message into ret, replacing its contents. The message need not exist. */
 void store_message_key(uint32_t slot, struct channel channel, uint64_t seq, struct buf *ret);
-/* Returns false if it is not the key of a message. ret_channel refers to key. */
+/* Parses the key of a message; returns false if `key` is malformed. *ret_channel points into `key`. */
 bool store_message_key_parse(struct bytes key, struct channel *ret_channel, uint64_t *ret_seq);
 void store_batch_put_raw(struct store_batch *batch, enum store_family family, struct bytes key, struct bytes value);
 
@@ -58,10 +60,11 @@ struct store_raw;
 struct store_raw_range {
     enum store_family family; /* messages, channels, deleted, delete log, dedup, users */
     uint32_t slot;
-    const struct channel *channel; /* for dedup rows, not NULL: only of this channel and generation */
+    const struct channel *channel; /* dedup only; if not NULL, selects the rows of this channel in `generation` */
     uint64_t generation;
-    bool of_edits;      /* for the delete log: the index of edited messages, instead of the records */
-    struct bytes after; /* exclusive; empty: from the beginning */
+    struct hash128 from_id; /* with `channel`: start at this dedup id; zero: at the first row */
+    bool of_edits;          /* for the delete log: the index of edited messages, instead of the records */
+    struct bytes after;     /* start after this key; empty: from the beginning */
 };
 
 struct store_raw *store_raw_open(struct store *store, const struct store_snapshot *snapshot,

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads of single rows. */
+/* Reads of single rows, and snapshots. This file also keeps each thread's state for store_forbid_waiting and
+ * store_count_reads. Scans are in iter.c. */
 #include <string.h>
 
 #include "store/internal.h"
@@ -27,7 +28,7 @@ void store_count_reads(atomic_uint *count)
 
 static void count_step(unsigned step)
 {
-    if (reads_count != NULL) /* only this thread writes it */
+    if (reads_count != NULL) /* only this thread writes the counter */
         atomic_store_explicit(reads_count, (atomic_load_explicit(reads_count, memory_order_relaxed) | 1) + step,
                               memory_order_relaxed);
 }
@@ -215,8 +216,8 @@ enum err store_get_user_deletion(struct store *store, const struct store_snapsho
     return err == OK ? record_user_deletion_decode(key_bytes(&key), buf_bytes(&value->raw), ret) : err;
 }
 
-/* Finds the row of the channel with the highest number at or below seq. Copies its value to raw
- * and its key to ret_key. */
+/* Finds the row of the channel with the highest seq in its key that is at most `seq`. Copies its value to raw and its
+ * key to ret_key. */
 static enum err find_before(struct store *store, const struct store_snapshot *snapshot, enum store_family family,
                             uint32_t slot, struct channel channel, uint64_t seq, struct store_key *ret_key,
                             struct buf *raw)
@@ -228,7 +229,8 @@ static enum err find_before(struct store *store, const struct store_snapshot *sn
     key_step(&upper);
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), family, key_bytes(&lower),
                                              key_bytes(&upper), false);
-    /* The same as store_iter_expect_removed: rows may have been removed. */
+    /* Check first that the range has a row. Otherwise RocksDB would search backwards through the removed rows of all
+     * earlier channels. */
     if (family == STORE_MESSAGES)
         ops->iter_first(iter);
     if (family != STORE_MESSAGES || iter->valid)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Each kind of row has one function that describes its fields for writing and reading. A value does not repeat
- * what its key contains, and optional fields of a message take one bit when they are absent. */
+/* Encodes and decodes the values of rows (record.h). Each kind of row has one *_fields function, which describes its
+ * fields for both directions. A value does not repeat what its key contains, and an absent optional field of a
+ * message takes one bit. */
 #include "store/record.h"
 
 #include <string.h>
@@ -12,8 +13,7 @@ static uint32_t row_crc(enum store_family family, struct bytes key, struct bytes
 {
     uint8_t first = (uint8_t)family;
     uint32_t crc = crc32c(bytes_of(&first, 1));
-    if (!MUTANT(crc_unbound))
-        crc = crc32c_more(crc, key);
+    crc = crc32c_more(crc, key);
     return crc32c_more(crc, value);
 }
 
@@ -23,7 +23,7 @@ enum err record_open(enum store_family family, struct bytes key, struct bytes va
         return ERR_CORRUPT;
     struct bytes covered = bytes_of(value.data, value.len - RECORD_CRC_BYTES);
     struct reader crc = reader_of(bytes_of(value.data + covered.len, RECORD_CRC_BYTES));
-    if (!MUTANT(crc_unchecked) && reader_le32(&crc) != row_crc(family, key, covered))
+    if (reader_le32(&crc) != row_crc(family, key, covered))
         return ERR_CORRUPT;
     if (covered.data[0] != RECORD_VERSION)
         return ERR_WRONG_FORMAT;
@@ -53,7 +53,7 @@ static void encode(struct buf *value, enum store_family family, struct bytes key
     record_seal(value, family, key);
 }
 
-/* All bytes must have been read. */
+/* Verifies a value and decodes its fields into ret. Bytes left over after the fields are ERR_CORRUPT. */
 static enum err decode(enum store_family family, struct bytes key, struct bytes value, record_fields *fields, void *ret)
 {
     struct codec codec = {0};
@@ -227,7 +227,7 @@ static void message_row_fields(struct codec *codec, void *row)
 void record_message_encode(struct buf *value, struct bytes key, uint32_t slot, const struct row_message *row)
 {
     struct row_message stored = *row;
-    stored.message_id ^= message_id_of(slot, 0, 0); /* the key has the slot */
+    stored.message_id ^= message_id_of(slot, 0, 0); /* clears the slot bits, which the key already has */
     encode(value, STORE_MESSAGES, key, message_row_fields, &stored);
 }
 
@@ -250,7 +250,10 @@ static void channel_fields(struct codec *codec, void *row)
     CODEC_NUMBERS(codec, &channel->log_index, &channel->created_ms, &channel->last_seq, &channel->last_timestamp_ms);
     totals_fields(codec, &channel->totals_at_last);
     CODEC_NUMBERS(codec, &channel->deleted_count, &channel->deleted_bytes, &channel->delete_version, &channel->number);
-    CODEC_NUMBERS(codec, &channel->edited_count, &channel->import_mark.time_ms, &channel->import_mark.count);
+    CODEC_NUMBERS(codec, &channel->edited_count, &channel->import_position.time_ms, &channel->import_position.count);
+    CODEC_NUMBERS(codec, &channel->first_deleted_end, &channel->longest_deleted.start, &channel->longest_deleted.end);
+    struct forget_progress *forgotten = &channel->forgotten;
+    CODEC_NUMBERS(codec, &forgotten->record_index, &forgotten->generation, &forgotten->id.low, &forgotten->id.high);
     codec_block(codec, &channel->skipped, SIZE_MAX);
     codec_rest(codec, &channel->retention);
 }
@@ -266,7 +269,7 @@ enum err record_channel_decode(struct bytes key, struct bytes value, struct row_
 }
 
 /* ---- deleted ---------------------------------------------------------------------------------- */
-/* The key has the start. */
+/* The value stores only the length of the range; its start is in the key. */
 static void deleted_fields(struct codec *codec, void *row)
 {
     struct row_deleted *deleted = row;
@@ -299,13 +302,14 @@ enum err record_deleted_decode(struct bytes key, struct bytes value, struct row_
 }
 
 /* ---- delete_log ------------------------------------------------------------------------------- */
-/* Reading: memory for the ranges. */
+/* The argument of delete_record_fields. When decoding, `ranges` provides the memory for row.ranges. */
 struct delete_record {
     struct row_delete_record row;
     struct buf *ranges;
 };
 
-/* Each range is its distance from the end of the one before, and its length less one. */
+/* Encodes or decodes a range as two numbers: its distance from `before`, the end of the previous range, and its
+ * length minus one. */
 static void range_fields(struct codec *codec, struct range *range, uint64_t before)
 {
     uint64_t gap = range->start - before, more = range->end - range->start;

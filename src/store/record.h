@@ -13,14 +13,16 @@
 
 enum { RECORD_VERSION = 1, RECORD_CRC_BYTES = 4 };
 
-/* ret: reads the fields between version and checksum. */
+/* Verifies the checksum and version of a value, and sets *ret to a reader of the fields between them. */
 MUST_USE enum err record_open(enum store_family family, struct bytes key, struct bytes value, struct reader *ret);
+/* Appends the checksum to an encoded value. */
 void record_seal(struct buf *value, enum store_family family, struct bytes key);
 
 void record_identity_encode(struct buf *value, struct bytes key, const struct store_identity *row);
-/* ERR_WRONG_FORMAT: written by another version; only ret->format is valid. */
+/* Errors: ERR_WRONG_FORMAT  the data has another STORE_FORMAT; only ret->format is valid */
 MUST_USE enum err record_identity_decode(struct bytes key, struct bytes value, struct store_identity *ret);
-/* The members boot and starts of the identity. */
+/* Encodes identity->boot (the start counter) and identity->starts, which change at every start and so have their own
+ * row. */
 void record_boot_encode(struct buf *value, struct bytes key, const struct store_identity *identity);
 MUST_USE enum err record_boot_decode(struct bytes key, struct bytes value, struct store_identity *ret);
 void record_peer_encode(struct buf *value, struct bytes key, const struct row_peer *row);
@@ -44,7 +46,7 @@ MUST_USE enum err record_channel_decode(struct bytes key, struct bytes value, st
 void record_deleted_encode(struct buf *value, struct bytes key, const struct row_deleted *row);
 MUST_USE enum err record_deleted_decode(struct bytes key, struct bytes value, struct row_deleted *ret);
 void record_delete_record_encode(struct buf *value, struct bytes key, const struct row_delete_record *row);
-/* ranges: memory for ret->ranges. */
+/* `ranges` provides the memory that ret->ranges points to. */
 MUST_USE enum err record_delete_record_decode(struct bytes key, struct bytes value, struct buf *ranges,
                                               struct row_delete_record *ret);
 void record_dedup_encode(struct buf *value, struct bytes key, const struct row_dedup *row);

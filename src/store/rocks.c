@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The storage engine on RocksDB 7.8 or later, through its C API. The API returns errors as text, which
- * only this file converts to codes. When opening, `Corruption` means that a log or table is
- * damaged (ERR_LOG_TOO_SHORT: the node must be synced again). In a read it is ERR_CORRUPT. After
- * any error of a write the result is unknown (ERR_DISK_FAILED), because the data may be there
- * after the next open.
+/* The storage engine (engine.h) on RocksDB 7.8 or later, through its C API. The API returns errors as text, which
+ * only this file converts to codes. When opening, `Corruption` means that a log or table is damaged
+ * (ERR_LOG_TOO_SHORT: the node needs a new copy of the data). In a read it is ERR_CORRUPT. After any error of a
+ * write the result is unknown (ERR_DISK_FAILED), because the data may be there after the next open.
  *
- * These features must not be used: DeleteFilesInRange (deleted keys can return),
- * WriteBatchWithIndex (ignores range deletes), merge, ingestion, insert hints. */
+ * These features must not be used: DeleteFilesInRange (deleted keys can return), WriteBatchWithIndex (ignores range
+ * deletes), merge, ingestion, insert hints. */
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,12 +24,13 @@ struct rocks_iter {
     struct rocks_key lower, upper;
     rocksdb_iterator_t *rows;
     rocksdb_readoptions_t *options;
-    /* Makes each move first, in the block cache; NULL: files may be read. Its rows are not used: before RocksDB 8.5.2,
-     * an iterator can lose the error of one table, and continue without the rows of that table. */
-    rocksdb_iterator_t *scout;
-    rocksdb_readoptions_t *scout_options;
-    enum err err;         /* kept, because a seek would reset it */
-    size_t untimed_bytes; /* see time_move */
+    /* A second iterator that reads only the block cache; NULL if this thread may read files. It makes each move
+     * first, to test whether `rows` can make the move without waiting. Its own rows are not used: before RocksDB
+     * 8.5.2, an iterator can lose the error of one table, and continue without the rows of that table. */
+    rocksdb_iterator_t *cache_probe;
+    rocksdb_readoptions_t *cache_probe_options;
+    enum err err;         /* the first error; saved here because a seek resets RocksDB's status */
+    size_t untimed_bytes; /* bytes stepped over since the last rocks_time_reads; see time_move */
 };
 
 static const char *text(struct bytes bytes)
@@ -40,9 +40,8 @@ static const char *text(struct bytes bytes)
 
 enum { PERF_LEVEL_DISABLE = 1, PERF_LEVEL_COUNT = 2, SAMPLE_EVERY = 61 };
 
-/* Disables counters that RocksDB keeps per thread and Lethe does not use. They cost an eighth to
- * a fifth of the time of adding a row. Each thread must do this, because there is no global
- * setting. */
+/* Disables RocksDB's performance counters for this thread; there is no global setting. The counters cost an eighth
+ * to a fifth of the time of adding a row. */
 static void count_nothing(void)
 {
     static _Thread_local bool is_set;
@@ -52,27 +51,41 @@ static void count_nothing(void)
     }
 }
 
-/* Enables the counters for one lookup in SAMPLE_EVERY. NULL: not for this one. */
-static rocksdb_perfcontext_t *sample_begin(void)
+struct sample {
+    rocksdb_perfcontext_t *counters; /* NULL: this read is not counted */
+    /* is_sampled: the read counts for the cache statistics. is_timed: rocks_wait.c times the read. */
+    bool is_sampled, is_timed;
+};
+
+/* Enables RocksDB's performance counters for the next read, if it is one lookup in SAMPLE_EVERY or if rocks_wait.c
+ * wants to time it. */
+static struct sample sample_begin(bool is_lookup)
 {
     static _Thread_local unsigned lookups;
-    if (lookups++ % SAMPLE_EVERY != 0)
-        return NULL;
-    rocksdb_perfcontext_t *sample = rocksdb_perfcontext_create();
-    rocksdb_perfcontext_reset(sample);
-    rocksdb_set_perf_level(PERF_LEVEL_COUNT);
+    struct sample sample = {.is_sampled = is_lookup && lookups++ % SAMPLE_EVERY == 0,
+                            .is_timed = rocks_begin_timed_read()};
+    if (sample.is_sampled || sample.is_timed) {
+        sample.counters = rocksdb_perfcontext_create();
+        rocksdb_perfcontext_reset(sample.counters);
+        rocksdb_set_perf_level(PERF_LEVEL_COUNT);
+    }
     return sample;
 }
 
-static void sample_end(struct rocks *rocks, rocksdb_perfcontext_t *sample)
+static void sample_end(struct rocks *rocks, struct sample sample)
 {
-    if (sample == NULL)
+    if (sample.counters == NULL)
         return;
     rocksdb_set_perf_level(PERF_LEVEL_DISABLE);
-    atomic_fetch_add(&rocks->block_hits,
-                     SAMPLE_EVERY * rocksdb_perfcontext_metric(sample, rocksdb_block_cache_hit_count));
-    atomic_fetch_add(&rocks->block_misses, SAMPLE_EVERY * rocksdb_perfcontext_metric(sample, rocksdb_block_read_count));
-    rocksdb_perfcontext_destroy(sample);
+    uint64_t misses = rocksdb_perfcontext_metric(sample.counters, rocksdb_block_read_count);
+    if (sample.is_timed)
+        rocks_end_timed_read(rocks, misses);
+    if (sample.is_sampled) {
+        atomic_fetch_add(&rocks->block_hits,
+                         SAMPLE_EVERY * rocksdb_perfcontext_metric(sample.counters, rocksdb_block_cache_hit_count));
+        atomic_fetch_add(&rocks->block_misses, SAMPLE_EVERY * misses);
+    }
+    rocksdb_perfcontext_destroy(sample.counters);
 }
 
 void rocks_key(struct rocks_key *ret, enum store_family family, struct bytes key)
@@ -95,7 +108,8 @@ static bool is_corruption(const char *error)
     return strncmp(error, "Corruption", strlen("Corruption")) == 0;
 }
 
-/* Notes that a table is damaged. Returns false if the next open may not know it. */
+/* Records that a table is damaged, in memory and in the file `damage`. Returns false if the file could not be
+ * written. */
 static bool mark_damaged(struct rocks *rocks, const char *error)
 {
     bool is_new = !atomic_exchange(&rocks->is_damaged, true);
@@ -116,7 +130,8 @@ static bool mark_damaged(struct rocks *rocks, const char *error)
 static enum err read_error(struct rocks *rocks, char *error)
 {
     if (strncmp(error, "Result incomplete", strlen("Result incomplete")) == 0 ||
-        strncmp(error, "Operation timed out", strlen("Operation timed out")) == 0) { /* see only_cached */
+        /* the read would need a file; see only_cached */
+        strncmp(error, "Operation timed out", strlen("Operation timed out")) == 0) {
         rocksdb_free(error);
         return engine_would_wait();
     }
@@ -127,8 +142,9 @@ static enum err read_error(struct rocks *rocks, char *error)
     return is_corrupt ? ERR_CORRUPT : ERR_DISK_FAILED;
 }
 
-/* After a compaction met a damaged table, each write returns the error of that compaction. The next open compacts
- * nothing. So another open helps only once. */
+/* Converts and frees the error of a write. After a compaction has met a damaged table, every write fails with that
+ * error. Reopening helps (ERR_REOPEN), because the file `damage` then disables compactions. If the database was
+ * already opened that way, reopening cannot help, and the result is ERR_DISK_FAILED. */
 static enum err write_error(struct rocks *rocks, char *error, struct why *why)
 {
     bool is_refused = is_corruption(error) && mark_damaged(rocks, error) && !rocks->was_damaged;
@@ -243,12 +259,13 @@ static rocksdb_readoptions_t *read_options_new(const struct engine_snapshot *sna
 static rocksdb_readoptions_t *scan_options_new(const struct engine_snapshot *snapshot)
 {
     rocksdb_readoptions_t *options = read_options_new(snapshot);
-    rocksdb_readoptions_set_total_order_seek(options, 1); /* the filters are only for single keys */
+    rocksdb_readoptions_set_total_order_seek(options, 1); /* the bloom filters work only for lookups of whole keys */
     return options;
 }
 
-/* Before version 9.4, RocksDB ignores the tier for the blocks of an index, and reads them from the file. It does obey the
- * deadline there, and begins no read after it. So the deadline is in the past. */
+/* Restricts reads with these options to the block cache. The read tier alone is not enough: before version 9.4,
+ * RocksDB ignores it for index blocks. RocksDB does obey the deadline for them, so a deadline in the past prevents
+ * those reads. */
 static rocksdb_readoptions_t *only_cached(rocksdb_readoptions_t *options)
 {
     enum { BLOCK_CACHE_TIER = 1, LONG_AGO_US = 1 };
@@ -268,13 +285,13 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
     char *error = NULL;
     count_nothing();
     rocks_key(&at, family, key);
-    rocksdb_perfcontext_t *sample = sample_begin();
+    struct sample sample = sample_begin(true);
     engine_begin_read();
     rocksdb_pinnableslice_t *found =
         rocksdb_get_pinned(rocks->db, own != NULL ? own : rocks->newest, chars(&at), at.len, &error);
     sample_end(rocks, sample);
     engine_note_read();
-    rocks_time_reads(rocks);
+    rocks_time_reads();
     if (own != NULL)
         rocksdb_readoptions_destroy(own);
     if (error != NULL)
@@ -319,10 +336,10 @@ static struct engine_iter *rocks_iter_new(struct engine *engine, const struct en
     rocks_key(&it->upper, family, upper);
     it->options = iter_options_new(it, snapshot, is_scan);
     it->rows = rocksdb_create_iterator(rocks->db, it->options);
-    it->scout = NULL;
+    it->cache_probe = NULL;
     if (rocks_avoids_files(rocks)) {
-        it->scout_options = only_cached(iter_options_new(it, snapshot, is_scan));
-        it->scout = rocksdb_create_iterator(rocks->db, it->scout_options);
+        it->cache_probe_options = only_cached(iter_options_new(it, snapshot, is_scan));
+        it->cache_probe = rocksdb_create_iterator(rocks->db, it->cache_probe_options);
     }
     return &it->iter;
 }
@@ -334,7 +351,8 @@ static enum err iter_error(const struct rocks_iter *it, rocksdb_iterator_t *rows
     return error == NULL ? OK : read_error(it->rocks, error);
 }
 
-/* An iterator also ends after an error, so the status is checked at each end. */
+/* Copies the position of RocksDB's iterator to it->iter. If there is no row, it fetches the status, because an error
+ * looks like the end of the rows. */
 static void settle(struct rocks_iter *it)
 {
     it->iter.valid = it->err == OK && rocksdb_iter_valid(it->rows);
@@ -362,36 +380,37 @@ static void move_rows(rocksdb_iterator_t *rows, enum move move, const struct roc
     else if (move == MOVE_LAST)
         rocksdb_iter_seek_to_last(rows);
     else if (!rocksdb_iter_valid(rows))
-        return; /* a scout may have other rows */
+        return; /* the cache-only iterator can end earlier than the real one */
     else if (move == MOVE_NEXT)
         rocksdb_iter_next(rows);
     else
         rocksdb_iter_prev(rows);
 }
 
-/* To read the clock after each row would add a tenth to the time of a page. Rows of half a block rarely need more than one
- * read of a file, so they are timed together. */
+/* Calls rocks_time_reads, which detects slow file reads (rocks_wait.c). It does so after every seek, but when stepping
+ * only after about half a block of rows, which rarely needs more than one file read. Reading the clock after every row
+ * would make the scan of a page of messages a tenth slower. */
 static void time_move(struct rocks_iter *it, enum move move)
 {
     enum { TIMED_BYTES = 4096, ROW_BYTES = 128 };
     it->untimed_bytes += move >= MOVE_NEXT && it->iter.valid ? it->iter.value.len + ROW_BYTES : TIMED_BYTES;
     if (it->untimed_bytes >= TIMED_BYTES) {
         it->untimed_bytes = 0;
-        rocks_time_reads(it->rocks);
+        rocks_time_reads();
     }
 }
 
 static void iter_move(struct engine_iter *iter, enum move move, const struct rocks_key *at)
 {
     struct rocks_iter *it = iter_of(iter);
-    if (it->err == OK && it->scout != NULL) {
-        move_rows(it->scout, move, at);
-        it->err = iter_error(it, it->scout);
+    if (it->err == OK && it->cache_probe != NULL) {
+        move_rows(it->cache_probe, move, at);
+        it->err = iter_error(it, it->cache_probe);
     } else if (it->err == OK && rocks_avoids_files(it->rocks)) {
-        it->err = engine_would_wait(); /* files have become slow since it was opened */
+        it->err = engine_would_wait(); /* file reads have become slow since the iterator was opened */
     }
     if (it->err == OK) {
-        rocksdb_perfcontext_t *sample = move < MOVE_NEXT ? sample_begin() : NULL;
+        struct sample sample = sample_begin(move < MOVE_NEXT);
         engine_begin_read();
         move_rows(it->rows, move, at);
         sample_end(it->rocks, sample);
@@ -441,10 +460,10 @@ static enum err rocks_iter_close(struct engine_iter *iter)
     settle(it);
     enum err err = it->err;
     if (it->untimed_bytes > 0)
-        rocks_time_reads(it->rocks);
-    if (it->scout != NULL) {
-        rocksdb_iter_destroy(it->scout);
-        rocksdb_readoptions_destroy(it->scout_options);
+        rocks_time_reads();
+    if (it->cache_probe != NULL) {
+        rocksdb_iter_destroy(it->cache_probe);
+        rocksdb_readoptions_destroy(it->cache_probe_options);
     }
     rocksdb_iter_destroy(it->rows);
     rocksdb_readoptions_destroy(it->options);
@@ -453,8 +472,8 @@ static enum err rocks_iter_close(struct engine_iter *iter)
 }
 
 /* ---- maintenance -------------------------------------------------------------------------------- */
-/* Open tables and the index of the Raft log need memory outside the cache, so the cache gets less. It keeps at least
- * half of its size. */
+/* Sets the capacity of the block cache: its configured size minus the memory of open tables and of the Raft log's
+ * index, but at least half of the configured size. */
 static void size_cache(struct rocks *rocks)
 {
     uint64_t outside =
@@ -466,8 +485,8 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
 {
     char *error = NULL;
     if (!rocks_may_flush(rocks_of(engine)))
-        return rocks_no_room(why);
-    rocks_switch_compactions(rocks_of(engine)); /* the new table can start one, and the disk may just have filled */
+        return rocks_no_space(why);
+    rocks_switch_compactions(rocks_of(engine)); /* the new table can trigger a compaction, so recheck the free space */
     size_cache(rocks_of(engine));
     rocksdb_flushoptions_t *options = rocksdb_flushoptions_create();
     rocksdb_flushoptions_set_wait(options, wait);
@@ -481,7 +500,7 @@ uint64_t rocks_property(struct rocks *rocks, const char *name)
 {
     uint64_t value = 0;
     if (rocksdb_property_int(rocks->db, name, &value) != 0)
-        return 0; /* unknown: the metric is missing, which is no error */
+        return 0; /* an unavailable property is not an error */
     return value;
 }
 
@@ -490,7 +509,7 @@ uint64_t rocks_background_errors(struct rocks *rocks)
     return rocks_property(rocks, "rocksdb.background-errors");
 }
 
-/* A property that is only available as text. */
+/* Returns the value of a numeric property that RocksDB provides only as text, or 0 if it is unavailable. */
 static uint64_t text_property_of(struct rocks *rocks, const char *name)
 {
     char *text = rocksdb_property_value(rocks->db, name);
@@ -499,13 +518,12 @@ static uint64_t text_property_of(struct rocks *rocks, const char *name)
     return value;
 }
 
-/* "/000123.sst" */
 uint64_t rocks_table_number(const char *name)
 {
     return strtoull(name + 1, NULL, 10);
 }
 
-/* The keys of a family: from its number to the next one. */
+/* Returns the bounds [start, end) of all keys of a family. */
 static void family_keys(enum store_family family, struct rocks_key *ret_start, struct rocks_key *ret_end)
 {
     rocks_key(ret_start, family, BYTES_NONE);
@@ -518,7 +536,7 @@ uint64_t rocks_bytes_between(struct rocks *rocks, struct bytes start, struct byt
     uint64_t bytes = 0;
     char *error = NULL;
     rocksdb_approximate_sizes(rocks->db, 1, &from, &start.len, &to, &end.len, &bytes, &error);
-    rocksdb_free(error); /* 0: unknown, which is no error */
+    rocksdb_free(error); /* after an error the estimate stays 0, meaning unknown */
     return bytes;
 }
 
@@ -553,7 +571,8 @@ uint64_t rocks_newest_table(struct engine *engine)
     return newest;
 }
 
-/* The C API does not report errors of a compaction. They are counted as background errors. */
+/* Implements store_compact. The C API does not return the error of a compaction, so this function checks whether the
+ * count of background errors has risen. */
 static enum err rocks_compact(struct engine *engine, enum store_family family, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
@@ -561,7 +580,7 @@ static enum err rocks_compact(struct engine *engine, enum store_family family, s
     uint64_t before = rocks_background_errors(rocks);
     enum err err = rocks_check_damage(rocks, why);
     if (err == OK)
-        err = rocks_flush_if_room(rocks, why);
+        err = rocks_flush_if_space(rocks, why);
     if (err != OK)
         return err;
     family_keys(family, &start, &end);
@@ -680,7 +699,7 @@ static enum err rocks_sync_promise(struct engine *engine, struct why *why)
 }
 
 /* ---- open and close ----------------------------------------------------------------------------- */
-/* CURRENT is the last file that is written when a database is created. */
+/* Tests for the file CURRENT, which RocksDB writes last when it creates a database. */
 static bool rocks_has_database(struct engine *engine)
 {
     char *current = store_path_in(rocks_of(engine)->path, "CURRENT");
@@ -708,7 +727,7 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
 
     enum err err = create ? file_make_dirs(rocks->dir, 0700, why) : file_check_dir(rocks->path, why);
     char *mark = store_path_in(rocks->dir, "damage");
-    rocks->has_damage_file = rocks->was_damaged = file_is_there(mark) && !MUTANT(damage_is_forgotten);
+    rocks->has_damage_file = rocks->was_damaged = file_is_there(mark);
     atomic_store(&rocks->is_damaged, rocks->was_damaged);
     free(mark);
     if (err == OK)
@@ -771,13 +790,12 @@ static const struct engine_ops rocks_ops = {
     .iter_prev = rocks_iter_prev,
     .iter_close = rocks_iter_close,
     .flush = rocks_flush,
-    .has_room = rocks_has_room_for_rows,
+    .has_space = rocks_has_space_for_rows,
     .family_bytes = rocks_family_bytes,
     .compact = rocks_compact,
     .stop_compacting = rocks_stop_compacting,
     .purge = rocks_purge,
     .has_damage = rocks_has_damage,
-    .newest_table = rocks_newest_table,
     .forget_cached = rocks_forget_cached,
     .stats = rocks_stats,
     .log_files = rocks_log_files,

@@ -1,21 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The storage engine on RocksDB: what its files share. */
+/* Private declarations of the RocksDB engine, shared by rocks*.c and leftovers.c. The rest of the store uses the
+ * engine through engine.h. */
 #ifndef STORE_ROCKS_H
 #define STORE_ROCKS_H
 
 #include "store/engine.h"
 #include "store/layout.h"
-#include "sys/thread.h"
 #include "store/rocks_options.h"
 #include "sys/thread.h"
 
+/* State of the thread that keeps compactions from filling the disk (rocks_space.c). */
 struct rocks_space {
-    struct thread thread; /* looks at the free space */
+    struct thread thread; /* checks the free disk space periodically */
     struct mutex lock;
     struct cond changed;
-    bool must_end, is_watching, has_stopped; /* under lock */
-    struct mutex switching;                  /* after lock */
-    bool compacts;                           /* under switching: RocksDB starts compactions */
+    /* Guarded by `lock`. must_end: the thread must exit. is_watching: a manual compaction is running, which the thread
+     * aborts if space runs out. has_stopped: the thread has aborted that compaction. */
+    bool must_end, is_watching, has_stopped;
+    struct mutex switching; /* if both mutexes are needed, take `lock` first */
+    bool compacts;          /* automatic compactions are on; guarded by `switching` */
 };
 
 struct rocks {
@@ -30,14 +33,16 @@ struct rocks {
     char *promise;    /* owned; path of the promise file */
     int promise_fd;   /* owned; -1 until open_promise, or if read-only */
     bool is_read_only;
-    /* A table is damaged, so nothing is compacted. The file `damage` keeps this over restarts. */
+    /* A table is damaged, so nothing is compacted. The file `damage` preserves this flag across restarts. */
     atomic_bool is_damaged;
-    bool was_damaged; /* when the database was opened */
+    bool was_damaged; /* the value of is_damaged when the database was opened */
     struct mutex damage_lock;
-    bool has_damage_file; /* under damage_lock */
+    bool has_damage_file; /* guarded by damage_lock */
     struct rocks_space space;
-    atomic_bool damage_failed;              /* the file `damage` or an option could not be written */
-    _Atomic uint64_t avoids_files_until_us; /* rocks_wait.c; 0: files are fast */
+    atomic_bool damage_failed; /* writing the file `damage`, or changing a RocksDB option, has failed */
+    /* The disk was found to be slow. Until this monotonic time, threads that must not wait (store_forbid_waiting) read
+     * only the block cache; 0: they may read files. See rocks_wait.c. */
+    _Atomic uint64_t avoids_files_until_us;
 };
 
 static inline struct rocks *rocks_of(struct engine *engine)
@@ -45,22 +50,23 @@ static inline struct rocks *rocks_of(struct engine *engine)
     return CONTAINER_OF(engine, struct rocks, engine);
 }
 
-/* All families are in one column family of RocksDB, because only then a crash keeps a batch as a whole that is not in the
- * write-ahead log. The first byte of a key is its family. */
+/* A key as RocksDB stores it: one byte for the enum store_family, then the key. All families share one RocksDB
+ * column family. With several, a crash could leave half of a batch that was written without the write-ahead log. */
 struct rocks_key {
     size_t len;
     uint8_t data[1 + KEY_MAX_BYTES];
 };
 void rocks_key(struct rocks_key *ret, enum store_family family, struct bytes key);
 
-/* The value of a property; 0: it is unknown. */
+/* Returns the value of an integer property of RocksDB, or 0 if the property is unavailable. */
 uint64_t rocks_property(struct rocks *rocks, const char *name);
-uint64_t rocks_background_errors(struct rocks *rocks); /* also those of compactions */
-uint64_t rocks_table_number(const char *name);         /* of a name like "/000123.sst" */
+uint64_t rocks_background_errors(struct rocks *rocks); /* counts failed flushes and compactions */
+uint64_t rocks_table_number(const char *name);         /* returns 123 for "/000123.sst" */
+/* Returns the number of the newest table. Tables written later have higher numbers. */
 uint64_t rocks_newest_table(struct engine *engine);
-/* Estimates the size of [start, end) in tables. */
+/* Estimates how many bytes the keys in [start, end) occupy in tables. */
 uint64_t rocks_bytes_between(struct rocks *rocks, struct bytes start, struct bytes end);
-/* Errors: ERR_CORRUPT  a table has a damaged block, so nothing is compacted */
+/* Returns ERR_CORRUPT if a table is known to be damaged. Call it before a compaction, which must not run then. */
 MUST_USE enum err rocks_check_damage(struct rocks *rocks, struct why *why);
 MUST_USE enum err rocks_flush(struct engine *engine, bool wait, struct why *why);
 
@@ -68,26 +74,34 @@ MUST_USE enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
 void rocks_space_init(struct rocks_space *space);
 MUST_USE enum err rocks_space_start(struct rocks *rocks, struct why *why);
 void rocks_space_stop(struct rocks_space *space); /* before the database is closed */
-/* Lets RocksDB start compactions if no block is damaged and the disk has room; otherwise forbids it. */
+/* Switches automatic compactions on if no table is damaged and the disk has enough space, and off otherwise. */
 void rocks_switch_compactions(struct rocks *rocks);
-bool rocks_has_room(struct rocks *rocks, uint64_t bytes); /* besides the reserve */
-enum err rocks_no_room(struct why *why);                  /* returns ERR_DISK_FULL */
-bool rocks_has_room_for_rows(struct engine *engine, uint64_t bytes);
-/* A flush may use a part of the reserve, because the Raft log can shrink after it. */
+/* Returns whether `bytes` are free in addition to the reserve: the disk space that store_keep_free protects. */
+bool rocks_has_space(struct rocks *rocks, uint64_t bytes);
+enum err rocks_no_space(struct why *why); /* sets why, and returns ERR_DISK_FULL */
+/* Like rocks_has_space, for new rows of this size. Also counts their second copy (log and table), and a flush. */
+bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes);
+/* Returns whether the disk has space for a flush. A flush may use the reserve, because it lets the Raft log shrink. */
 bool rocks_may_flush(struct rocks *rocks);
-uint64_t rocks_flush_bytes(struct rocks *rocks); /* that a flush writes at most */
-/* Errors: ERR_DISK_FULL, and as rocks_flush */
-MUST_USE enum err rocks_flush_if_room(struct rocks *rocks, struct why *why);
+uint64_t rocks_flush_bytes(struct rocks *rocks); /* returns the most bytes that a flush would write now */
+/* Flushes and waits, but only if the reserve stays free. Errors: ERR_DISK_FULL, and as rocks_flush */
+MUST_USE enum err rocks_flush_if_space(struct rocks *rocks, struct why *why);
 /* Rewrites all tables with keys in [start, end) into the last level. Thread: one at a time.
- * Errors: ERR_DISK_FULL  it was stopped, because the free space reached the reserve */
+ * Errors: ERR_DISK_FULL  the compaction was aborted, because the free space fell to the reserve */
 MUST_USE enum err rocks_compact_keys(struct rocks *rocks, struct bytes start, struct bytes end, struct why *why);
 
-/* rocks_wait.c. Whether the next read of this thread may use only the block cache. If not, call rocks_time_reads after
- * it, or after a few. */
+/* rocks_wait.c. Returns true if this thread's next read must use only the block cache. Otherwise a timer runs: call
+ * rocks_time_reads after one or a few reads, to detect a slow disk. */
 bool rocks_avoids_files(struct rocks *rocks);
-void rocks_time_reads(struct rocks *rocks);
+void rocks_time_reads(void);
+/* Once rocks_time_reads has seen slow reads, single reads are timed, to tell whether files are the cause. Call
+ * rocks_begin_timed_read just before each read. If it returns true, count the blocks that the read takes from files,
+ * and pass the count to rocks_end_timed_read. */
+bool rocks_begin_timed_read(void);
+void rocks_end_timed_read(struct rocks *rocks, uint64_t file_blocks);
 
-/* rocks_purge.c: as store_purge */
+/* rocks_purge.c. Implements the function store_purge (store.h), which erases the bytes of removed rows from the
+ * files. *ret_kept names the reason why old files still exist, or is NULL when none does. */
 MUST_USE enum err rocks_purge(struct engine *engine, struct store_purge *purge, const char **ret_kept, struct why *why);
 
 #endif

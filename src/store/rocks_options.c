@@ -1,26 +1,29 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Settings of RocksDB. Settings that reliability depends on are in an option string, including those without a setter
- * in the C API. A test compares the OPTIONS file of an open store with it. Sizes and objects (cache, filter) use
- * setters.
+/* The settings of RocksDB. Settings that reliability depends on are in an option string, because some have no setter
+ * in the C API. A test compares that string with the OPTIONS file of an open store. Sizes and objects (cache,
+ * filter) use setters. The reasons for the less obvious settings:
  *
- * When RocksDB finds a damaged record in its log, it drops this record and all later ones
- * (point-in-time recovery). track_and_verify_wals_in_manifest must be off: before version 7.9, a new MANIFEST can list
- * a log that was removed, and then the database cannot be opened. It would only check a log that is being flushed.
- * README.md says why the loss of a log is safe.
+ * wal_recovery_mode: when RocksDB finds a damaged record in its write-ahead log, it drops this record and all later
+ * ones. README.md says why the loss of that log is safe.
  *
- * With allow_fallocate, each new file would take up to 35 MiB at once, also the last free ones. With the default of
- * delete_obsolete_files_period_micros, the tables of a stopped compaction would stay for six hours.
+ * track_and_verify_wals_in_manifest is off: before version 7.9, a new MANIFEST can list a log that was removed, and
+ * then the database cannot be opened. The option would only protect a log that is being flushed.
  *
- * The MANIFEST has the first and last key of each table that it has ever listed, and keys have names. With
- * max_manifest_file_size=1, each flush and compaction begins a new one. It takes about 150 bytes per table.
+ * allow_fallocate is off, or each new file would take up to 35 MiB at once, even on a nearly full disk.
  *
- * With paranoid_file_checks, RocksDB would read each new table through the block cache, which replaces everything else in
- * it. That read comes from memory, so it finds no error of the disk. Rows have checksums of their own.
+ * delete_obsolete_files_period_micros is 0, or the tables of an aborted compaction would stay for six hours.
  *
- * With bytes_per_sync and wal_bytes_per_sync, files are written to the disk while they grow. Otherwise the sync of a new
- * table writes all of it at once, and syncs of the Raft log wait for that.
+ * max_manifest_file_size is 1, so that each flush and compaction begins a new MANIFEST (about 150 bytes per table).
+ * A MANIFEST keeps the first and last key of every table that it has ever listed, and keys contain names that a
+ * purge must erase.
  *
- * Without an empty db_host_id, each table has the name of the machine. */
+ * paranoid_file_checks is off, or RocksDB would read each new table through the block cache and evict everything
+ * else. That read is served from memory, so it could not find a disk error. Rows have their own checksums.
+ *
+ * bytes_per_sync and wal_bytes_per_sync write files to the disk while they grow. Otherwise the sync of a new table
+ * would write all of it at once, and syncs of the Raft log would have to wait.
+ *
+ * db_host_id is empty, or each table would contain the host name. */
 #include "store/rocks_options.h"
 
 /* clang-format off */
@@ -64,25 +67,26 @@ enum { XXH3_CHECKSUM = 4, TABLE_FORMAT = 5, BLOOM_BITS = 16, BLOCK_BYTES = 8192 
 
 /* LEVEL0_FILES: number of flushed memtables that are merged into the next level together. Every slot writes to
  * all families, so each merge reads and writes nearly the whole next level. With RocksDB's default of 4 this
- * used more CPU time than the commands (docs/performance.md). Each file slows reads. Level 0 is not
+ * used more CPU time than the commands (docs/performance.md). But each file in level 0 slows reads. Level 0 is not
  * compressed, because its files are soon read and written again.
  *
- * SLOW_FILES, STOP_FILES: number of additional files at which writes are slowed and stopped. */
+ * LEVEL0_SLOW_FILES, LEVEL0_STOP_FILES: number of additional files at which writes are slowed and stopped. */
 enum { LEVEL0_FILES = 8, LEVEL0_SLOW_FILES = 16, LEVEL0_STOP_FILES = 32, LEVELS = 7 };
 
-/* RocksDB also merges level 0 when it is larger than the limit of the next level, even with few
- * files. So this limit must be larger than a level 0 of full memtables. */
+/* The lowest size limit for the level below level 0. RocksDB also merges level 0 when it is larger than that limit,
+ * even with few files. So the limit must be larger than a level 0 of full memtables. */
 enum { LEVEL_BASE_LEAST_BYTES = 256 << 20 };
 
-/* A purge moves a table down from each level, and each move rewrites about ten times its size. So the tables of the first
- * two levels below level 0 are small. Those of each further level are larger by TABLE_FACTOR, which limits their number. */
+/* Target sizes of tables. A purge compacts a table down from each level, and each such compaction rewrites about ten
+ * times the table's size. So the tables of the first two levels below level 0 are small. Each further level has
+ * tables TABLE_FACTOR times larger, which limits their number. */
 enum { TABLE_LEAST_BYTES = 2 << 20, TABLE_FACTOR = 4 };
 
 /* ---- filters -------------------------------------------------------------------------------------- */
-/* Families with many lookups of missing keys have a bloom filter: `dedup` for each send, `channels`
- * and `users` when they are first used. `default` and `slots` have one, so that a lookup does not
- * read old tables. RocksDB can filter by a prefix of some keys only. Here the prefix is the whole
- * key, for these families. Memtables have such a filter, too. */
+/* Returns whether the bloom filters of tables and memtables include this key. They include the families with many
+ * lookups of missing keys: `dedup` (at each send), `channels` and `users` (at first use). They also include
+ * `default` and `slots`, so that a lookup does not read old tables. RocksDB can exclude keys from a filter only
+ * through a prefix extractor, so the store defines one whose prefix is the whole key. */
 static unsigned char is_filtered(void *state, const char *key, size_t len)
 {
     (void)state;
@@ -107,9 +111,10 @@ static void free_nothing(void *state)
     (void)state;
 }
 
-/* Indexes and filters are in the cache, so they do not grow with the data. They are divided into blocks, so that a miss
- * reads some kilobytes and not the whole index of a table. The cache drops blocks of rows first. It never drops the list
- * of these blocks, nor those of level 0, which every lookup needs. */
+/* Keeps indexes and filters in the block cache, so that their memory does not grow with the data. They are
+ * partitioned, so that a cache miss reads a few kilobytes instead of a table's whole index. The cache evicts data
+ * blocks first. It never evicts the top-level indexes, nor the indexes and filters of level 0, which every lookup
+ * needs. */
 static void set_indexes(rocksdb_block_based_table_options_t *table)
 {
     rocksdb_block_based_options_set_index_type(table, rocksdb_block_based_table_index_type_two_level_index_search);
@@ -131,14 +136,14 @@ static void set_table(rocksdb_options_t *options, rocksdb_cache_t *cache)
     rocksdb_block_based_options_set_whole_key_filtering(table, 0);
     rocksdb_block_based_options_set_filter_policy(
         table, rocksdb_filterpolicy_create_bloom_full(BLOOM_BITS)); /* owned by the table */
-    /* The options own it. */
+    /* `options` takes ownership of the prefix extractor. */
     rocksdb_options_set_prefix_extractor(
         options, rocksdb_slicetransform_create(NULL, free_nothing, whole_key, is_filtered, is_filtered, filter_name));
     rocksdb_options_set_block_based_table_factory(options, table);
     rocksdb_block_based_options_destroy(table);
 }
 
-/* Adds the options in the string to *ret, which an error leaves unchanged. */
+/* Applies the options in `string` to *ret. On failure, *ret is unchanged. */
 static enum err add_options(const char *string, rocksdb_options_t **ret, struct why *why)
 {
     rocksdb_options_t *options = rocksdb_options_create();
@@ -163,8 +168,8 @@ static void set_levels(rocksdb_options_t *options, uint64_t write_buffer_bytes)
         levels[i] = i > 0 ? rocksdb_lz4_compression : rocksdb_no_compression;
     rocksdb_options_set_num_levels(options, LEVELS);
     rocksdb_options_set_compression_per_level(options, levels, LEVELS);
-    /* For levels without a setting, which do not exist. RocksDB shows this value as the
-     * compression of the database. */
+    /* This default applies to no level, because each has its own setting. It is set because RocksDB reports it as
+     * the compression of the database. */
     rocksdb_options_set_compression(options, levels[LEVELS - 1]);
     rocksdb_options_set_max_bytes_for_level_base(options, MAX(level0_bytes, LEVEL_BASE_LEAST_BYTES));
     rocksdb_options_set_level0_file_num_compaction_trigger(options, LEVEL0_FILES);

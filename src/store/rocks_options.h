@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The settings of RocksDB. Only the files of the engine include this. */
+/* Builds the options with which rocks.c opens RocksDB. Only the files of the RocksDB engine include this header. */
 #ifndef STORE_ROCKS_OPTIONS_H
 #define STORE_ROCKS_OPTIONS_H
 
@@ -12,7 +12,7 @@ struct rocks_options {
     rocksdb_options_t *db;  /* owned */
 };
 
-/* Automatic compactions are off; rocks_space.c switches them on.
+/* Creates the block cache and the options. Automatic compactions are off until rocks_space.c switches them on.
  * Errors: ERR_DISK_FAILED  RocksDB refuses an option */
 MUST_USE enum err rocks_options_init(struct rocks_options *ret, const struct store_options *options, struct why *why);
 void rocks_options_done(struct rocks_options *options); /* options may be all zero */

@@ -1,17 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Removes the bytes of deleted messages from the files of RocksDB.
+/* Removes the bytes of deleted messages from the files of RocksDB (store_purge).
  *
  * A deleted row stays in its table until a compaction rewrites the table together with the delete. Nothing limits
- * the time until that happens, so the tables are rewritten here:
+ * the time until that happens, so a purge forces it:
  *
- *   1. No snapshot may be older than the deletes, because a compaction keeps what a snapshot can see.
- *   2. All memtables are written to tables, so that the write-ahead log can be removed.
- *   3. All tables that may have keys of the ranges are compacted into the last level, one range after the other. The
- *      compaction of a range can also write rows of the next one to a new table. So each range has its own newest table
- *      from before its compaction.
- *   4. RocksDB begins a new MANIFEST, because the old one has the first and last keys of the old tables.
- *   5. Then no old table with such keys, no old MANIFEST and no old write-ahead log may exist, as a part of the database
- *      or as a file that an iterator still reads. Files are numbered in the order in which they are created. */
+ *   1. Wait until no snapshot is older than the deletes, because a compaction keeps the rows that a snapshot can
+ * see.
+ *   2. Flush all memtables, so that the write-ahead log can be removed.
+ *   3. Compact all tables that may have keys of the ranges into the last level, one range after the other.
+ *      Compacting one range can copy rows of the next range to a new table. So the file number that separates old
+ *      tables
+ *      from new ones is taken for each range just before its compaction.
+ *   4. Make RocksDB begin a new MANIFEST, because the old one has the first and last keys of the old tables.
+ *   5. Check that no old table with such keys, old MANIFEST or old write-ahead log exists, either in the database or
+ *      as a file that an iterator still reads. Files are numbered in the order in which they are created. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -21,7 +23,8 @@
 
 static const char kept_by_log[] = "write_ahead_log", kept_by_iterator[] = "iterator";
 
-/* A compaction rewrites whole tables. So the rows between two ranges cost nothing if they are fewer than a table has. */
+/* Two ranges are merged if at most this many bytes lie between them. A compaction rewrites whole tables, so a gap
+ * smaller than a table costs nothing extra. */
 enum { GAP_MAX_BYTES = 16 << 20 };
 
 static int compare_starts(const void *a, const void *b)
@@ -30,7 +33,7 @@ static int compare_starts(const void *a, const void *b)
     return bytes_compare(left->start, right->start);
 }
 
-/* Sorts the ranges, and joins those that are close together. Many deletes become whole slots in this way. */
+/* Sorts the ranges, and merges those that are close together. With many deletes, a range can grow to a whole slot. */
 static void merge_ranges(struct rocks *rocks, struct store_purge *purge)
 {
     uint32_t count = 1;
@@ -50,7 +53,7 @@ static void merge_ranges(struct rocks *rocks, struct store_purge *purge)
     purge->ranges_count = count;
 }
 
-/* Is the name that of a file with this prefix and suffix, up to this number? */
+/* Returns whether `name` consists of prefix, a number <= newest, and suffix. Stores the number in *ret_number. */
 static bool is_old(const char *name, const char *prefix, const char *suffix, uint64_t newest, uint64_t *ret_number)
 {
     char *end;
@@ -74,7 +77,7 @@ static enum err find_newest(struct rocks *rocks, const char *prefix, const char 
     return err;
 }
 
-/* Is this table a part of the database that should have been rewritten? */
+/* Returns whether live table i overlaps the range and is older than the range's compaction. */
 static bool is_unpurged(const rocksdb_livefiles_t *files, int i, const struct store_purge_range *range)
 {
     size_t first_len, last_len;
@@ -85,10 +88,11 @@ static bool is_unpurged(const rocksdb_livefiles_t *files, int i, const struct st
            bytes_compare(bytes_of(first, first_len), range->end) < 0;
 }
 
-/* RocksDB does not compact a table that has no key of the range, even if its first and last keys are around it. The keys
- * of a table do not tell this, so these tables are rewritten, too: each with its first key, in the order of their
- * numbers. While such a table is in the last level, the tables above it keep the keys of removed rows, so they are
- * compacted into it. */
+/* Rewrites the old tables whose first and last keys enclose the range, but that have no key in it, oldest first.
+ * RocksDB skips them when it compacts the range, but the purge sees only their first and last keys, and so cannot prove
+ * that they are clean. Compacting a table's first key forces its rewrite. For a table in the last level, the compaction
+ * extends to the end of the range, because the tables above it keep the keys of removed rows until they are compacted
+ * into it. */
 static enum err rewrite_others(struct rocks *rocks, const struct store_purge_range *range, struct why *why)
 {
     enum err err = OK;
@@ -119,7 +123,7 @@ static enum err rewrite_others(struct rocks *rocks, const struct store_purge_ran
     return err;
 }
 
-/* Flushes the delete of a key that no row has. */
+/* Forces a flush even if the memtables are empty, by first deleting a key that no row has. */
 static enum err flush_anyway(struct rocks *rocks, struct why *why)
 {
     const struct engine_ops *ops = rocks->engine.ops;
@@ -127,21 +131,23 @@ static enum err flush_anyway(struct rocks *rocks, struct why *why)
     ops->batch_delete(&rocks->engine, batch, STORE_DEFAULT, BYTES_NONE);
     enum err err = ops->write(&rocks->engine, batch, ENGINE_UNLOGGED, why);
     ops->batch_free(batch);
-    return err == OK ? rocks_flush_if_room(rocks, why) : err;
+    return err == OK ? rocks_flush_if_space(rocks, why) : err;
 }
 
-/* A new MANIFEST begins with the tables from before the change that it was made for. So one more change is needed. */
+/* Makes RocksDB begin a MANIFEST that lists none of the old tables. A new MANIFEST starts with the tables from
+ * before the flush or compaction that created it, so one more flush is needed after the last compaction. */
 static enum err renew_manifest(struct rocks *rocks, struct store_purge *purge, struct why *why)
 {
     enum err err = find_newest(rocks, "MANIFEST-", "", &purge->manifest, why);
     return err == OK ? flush_anyway(rocks, why) : err;
 }
 
-/* If the last reader of an old table was a lookup and not an iterator, RocksDB removes the file only after its next flush
- * or compaction. An idle node has none. The attempts become rarer. */
+/* Makes RocksDB delete old table files that nothing reads any more. If a table's last reader was a lookup, not an
+ * iterator, RocksDB deletes the file only after the next flush or compaction, and an idle node has none. So this
+ * function forces a flush, at the 1st, 2nd, 4th, 8th, ... call. */
 static enum err remove_unused(struct rocks *rocks, struct store_purge *purge, struct why *why)
 {
-    if (rocks_property(rocks, "rocksdb.num-live-versions") > 1 || MUTANT(unused_table_stays))
+    if (rocks_property(rocks, "rocksdb.num-live-versions") > 1)
         return OK;
     uint64_t seen = ++purge->unused_seen;
     return (seen & (seen - 1)) == 0 ? flush_anyway(rocks, why) : OK;
@@ -152,7 +158,7 @@ static enum err rewrite(struct rocks *rocks, struct store_purge *purge, struct w
     uint64_t errors = rocks_background_errors(rocks);
     enum err err = find_newest(rocks, "", ".log", &purge->log, why);
     if (err == OK)
-        err = rocks_flush_if_room(rocks, why);
+        err = rocks_flush_if_space(rocks, why);
     if (err != OK)
         return err;
     merge_ranges(rocks, purge);
@@ -163,7 +169,7 @@ static enum err rewrite(struct rocks *rocks, struct store_purge *purge, struct w
         if (err == OK)
             err = rewrite_others(rocks, range, why);
     }
-    if (err == OK && !MUTANT(purge_keeps_manifest))
+    if (err == OK)
         err = renew_manifest(rocks, purge, why);
     purge->is_rewritten = err == OK;
     return rocks_background_errors(rocks) == errors ? err : why_set(why, ERR_DISK_FAILED, "a compaction failed");
@@ -177,17 +183,18 @@ static bool is_live(const rocksdb_livefiles_t *files, uint64_t number)
     return false;
 }
 
-/* The newest log has no bytes while nothing is written to it. */
+/* Returns whether a file of the database is not empty. The newest write-ahead log stays empty until the next logged
+ * write. */
 static bool has_bytes(const struct rocks *rocks, const char *name)
 {
     uint64_t bytes = 0;
     char *path = store_path_in(rocks->path, name);
-    bool ret = file_size(path, &bytes, NULL) == OK && bytes > 0; /* it may have been removed meanwhile */
+    bool ret = file_size(path, &bytes, NULL) == OK && bytes > 0; /* the file may be gone by now */
     free(path);
     return ret;
 }
 
-/* Returns what keeps old files, or NULL. */
+/* Returns the reason why files with purged rows still exist (see store_purge), or NULL if there are none. */
 static const char *find_old_files(const struct rocks *rocks, struct store_purge *purge, const struct file_names *names)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
@@ -198,7 +205,7 @@ static const char *find_old_files(const struct rocks *rocks, struct store_purge 
     for (int i = 0; i < rocksdb_livefiles_count(files) && kept == NULL; i++) {
         for (uint32_t r = 0; r < purge->ranges_count; r++) {
             if (is_unpurged(files, i, &purge->ranges[r])) {
-                purge->is_rewritten = false; /* a stopped compaction: again */
+                purge->is_rewritten = false; /* the compaction was aborted, so the next call repeats it */
                 kept = "compaction";
             }
         }
@@ -241,9 +248,9 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
     /* RocksDB does not sync its removals, and a power cut must not bring back the old files. */
     if (err == OK && *ret_kept == NULL)
         err = file_sync_dir(rocks->path, why);
-    /* Rows that were written since the flush may still need the log. */
+    /* Rows written since the flush may keep the old write-ahead log alive, so flush again. */
     if (err == OK && *ret_kept == kept_by_log)
-        err = rocks_flush_if_room(rocks, why);
+        err = rocks_flush_if_space(rocks, why);
     if (err == OK && *ret_kept == kept_by_iterator)
         err = remove_unused(rocks, purge, why);
     return err;

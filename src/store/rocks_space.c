@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Keeps compactions and flushes from filling the disk. RocksDB refuses all writes after one of them has failed.
  *
- * A compaction writes its new tables before it removes the old ones. The size of the
- * new tables is unknown: they are empty if all rows were deleted. So a compaction that Lethe asks for is watched, and
- * stopped when the free space reaches the reserve (store_keep_free). RocksDB then removes the unfinished tables.
+ * A compaction writes its new tables before it removes the old ones, and their size is not known in advance: they
+ * are empty if all rows were deleted. So a thread watches the free space during a manual compaction, and aborts it
+ * when only the reserve that store_keep_free has set is left. RocksDB then removes the unfinished tables.
  *
- * The compactions that RocksDB starts itself cannot be stopped. They are switched off while the free space may be too small
- * for one. */
+ * Automatic compactions cannot be aborted. They are switched off while the free space may be too small for one. */
 #include <stdio.h>
 #include <string.h>
 
@@ -15,11 +14,11 @@
 #include "sys/file.h"
 
 enum {
-    WATCH_MS = 5,  /* between looks at the free space during a compaction */
-    IDLE_MS = 500, /* and otherwise */
+    WATCH_MS = 5,  /* interval between checks of the free space during a manual compaction */
+    IDLE_MS = 500, /* interval between checks at other times */
     RESERVE_LEAST_BYTES = 8 << 20,
     FLUSH_SPARE_BYTES = 2 << 20,
-    SWITCH_BYTES = 1 << 20 /* RocksDB writes to two files when an option changes */
+    SWITCH_BYTES = 1 << 20 /* free space needed to change an option, because RocksDB then writes to two files */
 };
 
 static uint64_t free_bytes(const struct rocks *rocks)
@@ -29,11 +28,11 @@ static uint64_t free_bytes(const struct rocks *rocks)
     return is_known ? disk.free_bytes : UINT64_MAX;
 }
 
-bool rocks_has_room(struct rocks *rocks, uint64_t bytes)
+bool rocks_has_space(struct rocks *rocks, uint64_t bytes)
 {
     uint64_t reserve = atomic_load(&rocks->engine.reserve_bytes);
     reserve = MAX(reserve, RESERVE_LEAST_BYTES);
-    return free_bytes(rocks) >= reserve + bytes || MUTANT(compaction_fills_disk);
+    return free_bytes(rocks) >= reserve + bytes;
 }
 
 uint64_t rocks_flush_bytes(struct rocks *rocks)
@@ -41,20 +40,20 @@ uint64_t rocks_flush_bytes(struct rocks *rocks)
     return rocks_property(rocks, "rocksdb.cur-size-all-mem-tables");
 }
 
-bool rocks_has_room_for_rows(struct engine *engine, uint64_t bytes)
+bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes)
 {
     struct rocks *rocks = rocks_of(engine);
-    return rocks_has_room(rocks, rocks_flush_bytes(rocks) + 2 * bytes); /* in the log and in a table */
+    return rocks_has_space(rocks, rocks_flush_bytes(rocks) + 2 * bytes); /* rows are written to a log and a table */
 }
 
 bool rocks_may_flush(struct rocks *rocks)
 {
-    return free_bytes(rocks) >= rocks_flush_bytes(rocks) + FLUSH_SPARE_BYTES || MUTANT(flush_fills_disk);
+    return free_bytes(rocks) >= rocks_flush_bytes(rocks) + FLUSH_SPARE_BYTES;
 }
 
 /* ---- compactions that RocksDB starts ---------------------------------------------------------- */
 
-/* The size of level 0 and of the next level that has tables; UINT64_MAX: unknown. */
+/* Returns the size of level 0 plus that of the next level that has tables, or UINT64_MAX if it is unknown. */
 static uint64_t top_levels_bytes(struct rocks *rocks)
 {
     char *table = rocksdb_property_value(rocks->db, "rocksdb.levelstats");
@@ -71,15 +70,16 @@ static uint64_t top_levels_bytes(struct rocks *rocks)
     return bytes;
 }
 
-/* The largest one merges level 0, which grows while they are off, with the next level. Smaller ones may run beside it.
- * A compaction that meets a damaged block stops all writes. */
+/* Returns whether automatic compactions are safe. No table may be damaged, because a compaction that meets a damaged
+ * block stops all writes. And the disk must have space for the largest compaction, which merges level 0 with the
+ * next level, and for smaller ones that run beside it. Level 0 grows while compactions are off. */
 static bool may_compact(struct rocks *rocks)
 {
     uint64_t tables_bytes = rocks_property(rocks, "rocksdb.live-sst-files-size");
     uint64_t most = 2 * rocksdb_options_get_max_bytes_for_level_base(rocks->options.db);
-    uint64_t top_bytes = MUTANT(level0_is_small) ? 0 : top_levels_bytes(rocks);
+    uint64_t top_bytes = top_levels_bytes(rocks);
     most = MAX(top_bytes, most);
-    return !atomic_load(&rocks->is_damaged) && rocks_has_room(rocks, MIN(tables_bytes, most));
+    return !atomic_load(&rocks->is_damaged) && rocks_has_space(rocks, MIN(tables_bytes, most));
 }
 
 void rocks_switch_compactions(struct rocks *rocks)
@@ -92,7 +92,7 @@ void rocks_switch_compactions(struct rocks *rocks)
         char *error = NULL;
         rocksdb_set_options(rocks->db, 1, &name, &value, &error);
         space->compacts = is_on;
-        if (error != NULL) { /* the next write fails as well */
+        if (error != NULL) { /* the next write to the database will fail too, and report the cause */
             atomic_store(&rocks->damage_failed, true);
             rocksdb_free(error);
         }
@@ -102,25 +102,28 @@ void rocks_switch_compactions(struct rocks *rocks)
 
 /* ---- compactions that Lethe asks for ---------------------------------------------------------- */
 
-/* The thread has the normal priority. The one that waits for the compaction may have a low one. */
+/* The thread that checks the free space. It aborts a manual compaction at the reserve, and switches automatic
+ * compactions on and off. It runs at normal priority, whereas the thread that requested the compaction may have a
+ * low one. */
 static void watch(void *arg)
 {
     struct rocks *rocks = arg;
     struct rocks_space *space = &rocks->space;
     mutex_lock(&space->lock);
-    for (unsigned looks = 1; !space->must_end; looks++) {
-        if (space->is_watching && !space->has_stopped && !rocks_has_room(rocks, 0)) {
+    for (unsigned checks = 1; !space->must_end; checks++) {
+        if (space->is_watching && !space->has_stopped && !rocks_has_space(rocks, 0)) {
             space->has_stopped = true;
-            rocksdb_disable_manual_compaction(rocks->db); /* waits until it has ended */
+            rocksdb_disable_manual_compaction(rocks->db); /* waits until the compaction has ended */
         }
-        if (!space->is_watching || looks % (IDLE_MS / WATCH_MS) == 0)
+        if (!space->is_watching || checks % (IDLE_MS / WATCH_MS) == 0)
             rocks_switch_compactions(rocks);
         cond_wait_for(&space->changed, &space->lock, space->is_watching ? WATCH_MS : IDLE_MS);
     }
     mutex_unlock(&space->lock);
 }
 
-/* Compacts all tables of the last level, except those written by this compaction. */
+/* A value of RocksDB's bottommost_level_compaction: also compact the tables of the last level, except those that
+ * this compaction wrote. */
 enum { BOTTOMMOST_FORCE_OPTIMIZED = 3 };
 
 static void compact(struct rocks *rocks, struct bytes start, struct bytes end)
@@ -132,7 +135,7 @@ static void compact(struct rocks *rocks, struct bytes start, struct bytes end)
     rocksdb_compactoptions_destroy(options);
 }
 
-enum err rocks_no_room(struct why *why)
+enum err rocks_no_space(struct why *why)
 {
     return why_set(why, ERR_DISK_FULL, "the disk has too little free space: free some");
 }
@@ -140,8 +143,8 @@ enum err rocks_no_room(struct why *why)
 enum err rocks_compact_keys(struct rocks *rocks, struct bytes start, struct bytes end, struct why *why)
 {
     struct rocks_space *space = &rocks->space;
-    if (!rocks_has_room(rocks, 0))
-        return rocks_no_room(why);
+    if (!rocks_has_space(rocks, 0))
+        return rocks_no_space(why);
     mutex_lock(&space->lock);
     space->is_watching = true;
     cond_signal(&space->changed);
@@ -149,17 +152,17 @@ enum err rocks_compact_keys(struct rocks *rocks, struct bytes start, struct byte
     compact(rocks, start, end);
     mutex_lock(&space->lock);
     bool was_stopped = space->has_stopped;
-    if (was_stopped) /* the calls are counted, so store_stop_compacting stays in force */
+    if (was_stopped) /* RocksDB counts disables and enables, so this does not undo store_stop_compacting */
         rocksdb_enable_manual_compaction(rocks->db);
     space->is_watching = space->has_stopped = false;
     mutex_unlock(&space->lock);
-    return was_stopped ? rocks_no_room(why) : OK;
+    return was_stopped ? rocks_no_space(why) : OK;
 }
 
-enum err rocks_flush_if_room(struct rocks *rocks, struct why *why)
+enum err rocks_flush_if_space(struct rocks *rocks, struct why *why)
 {
-    return rocks_has_room(rocks, rocks_flush_bytes(rocks)) ? rocks_flush(&rocks->engine, true, why)
-                                                           : rocks_no_room(why);
+    return rocks_has_space(rocks, rocks_flush_bytes(rocks)) ? rocks_flush(&rocks->engine, true, why)
+                                                            : rocks_no_space(why);
 }
 
 /* ---- open and close --------------------------------------------------------------------------- */

@@ -1,22 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides whether a thread that must not wait may read files (store_forbid_waiting).
  *
- * RocksDB can only tell whether a block is in its own cache. Most other blocks are often in the cache of the operating
- * system, and reading one costs less than passing the read to another thread. So these threads read files until one of
- * them has slept in a read. Then all of them use only the block cache, for a multiple of the time that was lost. */
+ * RocksDB can only tell whether a block is in its own cache. Other blocks are often in the page cache, and reading
+ * them from there costs less than passing the read to another thread. So such threads read files until one of them
+ * has slept in a file read. Then all of them use only the block cache, for a multiple of the time that was lost.
+ *
+ * A thread also sleeps when it waits for a lock. Telling that apart from a file read costs time. So a thread does it
+ * only for a while after any long sleep: it then times each read individually, and has RocksDB count the blocks read
+ * from files. */
 #include "store/rocks.h"
 #include "sys/clock.h"
 
 enum {
-    SLOW_US = 50,           /* a read from the cache of the operating system takes less */
-    AVOID_FACTOR = 200,     /* so a thread loses at most 0.5 % of its time */
-    AVOID_MAX_US = 10000000 /* also after a very long wait */
+    SLOW_US = 50, /* a read from the page cache takes less than this */
+    /* after a slow read, files are avoided for this many times its duration, so a thread loses at most 0.5 % of its
+     * time */
+    AVOID_FACTOR = 200,
+    AVOID_MAX_US = 10000000, /* upper limit for that period */
+    TIMED_READS = 1000       /* number of reads that are timed individually after a long sleep */
 };
 
 static _Thread_local struct {
-    uint64_t section; /* engine_no_wait_section of the values below */
-    uint64_t read_us; /* when the last read ended */
-    uint64_t sleeps;  /* thread_sleeps after the last read that took long */
+    uint64_t section;     /* the value of engine_no_wait_section when the fields below were set */
+    uint64_t read_us;     /* when the last read ended */
+    uint64_t sleeps;      /* the value of thread_block_count after the last slow read */
+    uint32_t timed_reads; /* reads that remain to be timed individually */
 } watch;
 
 bool rocks_avoids_files(struct rocks *rocks)
@@ -33,13 +41,13 @@ bool rocks_avoids_files(struct rocks *rocks)
         atomic_compare_exchange_strong(&rocks->avoids_files_until_us, &until_us, 0);
     if (watch.section != section) {
         watch.section = section;
-        watch.sleeps = thread_sleeps();
+        watch.sleeps = thread_block_count();
         watch.read_us = clock_mono_us();
     }
     return false;
 }
 
-void rocks_time_reads(struct rocks *rocks)
+void rocks_time_reads(void)
 {
     if (watch.section == 0 || watch.section != engine_no_wait_section())
         return;
@@ -47,8 +55,25 @@ void rocks_time_reads(struct rocks *rocks)
     watch.read_us = now_us;
     if (took_us < SLOW_US)
         return;
-    uint64_t sleeps = thread_sleeps(); /* it does not count when the thread was only preempted */
+    uint64_t sleeps = thread_block_count(); /* preemption does not count as a sleep */
     if (sleeps != watch.sleeps)
-        atomic_store(&rocks->avoids_files_until_us, now_us + MIN(took_us * AVOID_FACTOR, AVOID_MAX_US));
+        watch.timed_reads = TIMED_READS;
     watch.sleeps = sleeps;
+}
+
+bool rocks_begin_timed_read(void)
+{
+    if (watch.timed_reads == 0 || watch.section == 0 || watch.section != engine_no_wait_section())
+        return false;
+    watch.timed_reads--;
+    watch.sleeps = thread_block_count();
+    watch.read_us = clock_mono_us();
+    return true;
+}
+
+void rocks_end_timed_read(struct rocks *rocks, uint64_t file_blocks)
+{
+    uint64_t now_us = clock_mono_us(), took_us = now_us - watch.read_us;
+    if (file_blocks > 0 && took_us >= SLOW_US && thread_block_count() != watch.sleeps)
+        atomic_store(&rocks->avoids_files_until_us, now_us + MIN(took_us * AVOID_FACTOR, AVOID_MAX_US));
 }

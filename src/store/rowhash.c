@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Hashes of logical rows. Replicas compare them, so they are a format like rows on disk, and do
- * not depend on how rows are stored. A row is converted to a sequence of little-endian numbers,
- * in which every string is replaced by its length and hash. So the sequence has a limited size,
- * needs no allocation, and is different for different rows. The kind of row is the key of the
- * hash. The hash of a message includes its salt, so the totals reveal nothing about the text of
- * deleted messages. */
+/* Hashes of rows, from which the digest of a slot is computed. Replicas compare them, so they are a stable format,
+ * independent of how rows are stored. A row is converted to a sequence of little-endian numbers, in which every
+ * string is replaced by its length and hash. This sequence has a limited size, needs no allocation, and differs for
+ * different rows. Each kind of row is hashed with its own KEY_* constant. The hash of a message includes its salt,
+ * so the totals reveal nothing about the text of deleted messages. */
 #define OPENSSL_API_COMPAT 10101 /* SHA256_Init allocates nothing and takes no lock, unlike its successor */
 #include <openssl/sha.h>
 
@@ -21,9 +20,10 @@
 #define KEY_USER_CHANNEL 0x4c65746865557343ull
 #define KEY_USER_DELETION 0x4c65746865557344ull
 
+/* The bytes to be hashed for one row. */
 struct run {
     size_t len;
-    uint8_t data[256 + 2 * FIELDS_MAX * 24]; /* some numbers, and two records of slices */
+    uint8_t data[256 + 2 * FIELDS_MAX * 24]; /* the fixed numbers, plus two lists of fields at 24 bytes each */
 };
 
 static void add_number(struct run *run, uint64_t value)
@@ -81,8 +81,6 @@ struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t 
 {
     struct run run;
     begin(&run, slot, channel);
-    if (MUTANT(shape_compare))
-        return end(&run, KEY_MESSAGE);
     add_number(&run, seq);
     add_number(&run, row->message_id);
     add_number(&run, row->timestamp_ms);
@@ -108,8 +106,15 @@ struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const str
     add_slice(&run, row->retention);
     add_slice(&run, row->skipped);
     add_number(&run, row->edited_count);
-    add_number(&run, row->import_mark.time_ms);
-    add_number(&run, row->import_mark.count);
+    add_number(&run, row->import_position.time_ms);
+    add_number(&run, row->import_position.count);
+    add_number(&run, row->first_deleted_end);
+    add_number(&run, row->longest_deleted.start);
+    add_number(&run, row->longest_deleted.end);
+    add_number(&run, row->forgotten.record_index);
+    add_number(&run, row->forgotten.generation);
+    add_number(&run, row->forgotten.id.low);
+    add_number(&run, row->forgotten.id.high);
     return end(&run, KEY_CHANNEL);
 }
 
@@ -117,10 +122,6 @@ struct hash128 row_deleted_hash(uint32_t slot, struct channel channel, const str
 {
     struct run run;
     begin(&run, slot, channel);
-    if (MUTANT(shape_compare)) {
-        add_number(&run, row->end - row->start);
-        return end(&run, KEY_DELETED);
-    }
     add_number(&run, row->start);
     add_number(&run, row->end);
     add_totals(&run, &row->before_start);
@@ -140,7 +141,7 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
     add_number(&run, row->ranges_count);
     if (row->channel.id.len == 0) {
         add_number(&run, row->trace.number);
-        add_number(&run, (uint64_t)row->trace.hash << 1 | row->trace.is_last);
+        add_number(&run, row->trace.is_last);
     }
     /* Chains the hashes of the ranges, because their number varies. */
     struct hash128 chain = {0, 0};
@@ -148,16 +149,16 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
         struct run link;
         link.len = 0;
         add_hash(&link, chain);
-        bool is_left_out = MUTANT(shape_compare) && i > 0 && i < row->ranges_count - 1;
-        add_number(&link, is_left_out ? 0 : row->ranges[i].start);
-        add_number(&link, is_left_out ? 0 : row->ranges[i].end);
+        add_number(&link, row->ranges[i].start);
+        add_number(&link, row->ranges[i].end);
         chain = end(&link, KEY_DELETE_RECORD);
     }
     add_hash(&run, chain);
     return end(&run, KEY_DELETE_RECORD);
 }
 
-/* SHA-256, because XXH3 of a short text can be inverted, and a sender could make it collide with that of another. */
+/* Uses SHA-256, because XXH3 of a short text can be inverted, and because a sender could craft an XXH3 collision
+ * with another sender's id. */
 struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struct bytes client_msg_no)
 {
     struct run run = {0};
@@ -174,6 +175,13 @@ struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struc
     struct reader reader = reader_of(bytes_of(digest, sizeof(digest)));
     uint64_t high = reader_be64(&reader);
     return (struct hash128){.low = reader_be64(&reader), .high = high};
+}
+
+uint32_t row_short_hash(struct channel channel, uint64_t key)
+{
+    struct run run = {0};
+    add_number(&run, key);
+    return (uint32_t)(row_dedup_id(channel, BYTES_NONE, bytes_of(run.data, run.len)).low & UINT16_MAX);
 }
 
 struct hash128 row_dedup_hash(uint32_t slot, uint64_t generation, struct channel channel, struct hash128 id,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The rows of the store as structs. Their struct bytes members refer to memory of the caller, or, in rows
- * that were read, of the store_value or iterator. */
+/* The rows of the store as structs, and the hashes by which replicas compare them. record.c encodes these structs. A
+ * struct bytes member does not own its memory: it points into the caller's memory or, in a row that was read, into
+ * the store_value or the iterator. */
 #ifndef STORE_ROWS_H
 #define STORE_ROWS_H
 
@@ -11,17 +12,20 @@
 #include "base/ranges.h"
 #include "base/selection.h"
 
-/* Totals of all messages of a channel up to a seq, including deleted ones. The totals of a range are the
- * difference of two rows. They count each message as it was first stored, so an edit does not change them. */
+/* Totals of all messages of a channel up to a seq, including deleted ones. Each message row stores them, so the totals
+ * of a range of seqs are the difference of two rows. They count each message as it was first stored, so an edit does
+ * not change them. */
 struct totals {
     uint64_t bytes;        /* payload bytes */
     struct hash128 digest; /* sum of row_message_hash */
 };
 
-/* The last edit of a message. It is a part of the message's row, and has a copy in the index of edited messages. */
+/* The last edit of a message. It is stored in the message's row, and again in the index of edited messages. */
 struct row_edit {
-    uint64_t log_index;   /* 0: the message is as it was first stored, also if it came with a higher version */
-    struct totals excess; /* its bytes and its hash now, less those that the totals have for it; modulo 2^64, 2^128 */
+    uint64_t log_index; /* 0: not edited since it was stored, even if it was imported with a higher version */
+    /* The message's current size and hash minus those before its first edit; modulo 2^64 and 2^128. struct totals
+     * counts only the latter. */
+    struct totals excess;
 };
 
 struct row_message {
@@ -32,28 +36,60 @@ struct row_message {
     struct row_edit edit;
 };
 
-/* Written when a channel is created, at each delete, edit and import, and when its settings change, but not at sends. */
+/* Forgetting a channel removes its name from other rows, and can take several FORGET commands. This struct says how far
+ * these commands have got. A new delete in the channel resets it. All zero: they have not started. */
+struct forget_progress {
+    uint64_t record_index; /* done for the channel's delete records up to this log index */
+    uint64_t generation;   /* done for its dedup rows in generations before this one */
+    struct hash128 id;     /* done for its dedup rows in `generation` up to this id */
+};
+
+/* The metadata of a channel. The row is written when the channel is created, at each delete, edit and import, and
+ * when its settings change. Sends do not write it. */
 struct row_channel {
-    uint64_t log_index;                   /* of the last write of this row */
-    uint64_t created_ms;                  /* under max_idle, an import raises it (msg/apply/append.c) */
-    uint64_t last_seq, last_timestamp_ms; /* at that time */
+    uint64_t log_index; /* of the last write of this row */
+    /* an import can raise it, so that the retention limit max_idle does not delete the channel meanwhile
+     * (msg/apply/append.c) */
+    uint64_t created_ms;
+    uint64_t last_seq, last_timestamp_ms; /* of the last message when this row was written */
     struct totals totals_at_last;         /* at last_seq */
     uint64_t deleted_count;
-    uint64_t deleted_bytes;  /* the totals less the bytes of the messages; modulo 2^64, because an edit can add some */
+    /* Total bytes minus the bytes of existing messages; modulo 2^64, because an edit can make a message longer. */
+    uint64_t deleted_bytes;
     uint64_t edited_count;   /* rows in the index of edited messages */
     uint64_t delete_version; /* number of deletes and edits applied */
     struct bytes retention;  /* encoded settings; empty: none */
-    struct bytes skipped;    /* encoded ranges of seqs that were never used; empty: none. They are in deleted
-                              * intervals, and deleted_count includes them */
-    uint64_t number;         /* unique in the slot, like a message id of the entry that created the channel */
-    struct import_mark import_mark;
+    /* Encoded ranges of seqs that were never used; empty: none. These seqs are stored as deleted ranges, and
+     * deleted_count includes them. */
+    struct bytes skipped;
+    /* identifies the channel within the slot without its name; made from the log index of the entry that created the
+     * channel */
+    uint64_t number;
+    struct import_position import_position;
+    /* Copies of two deleted ranges; row_channel_note_deleted_range updates them. They save the most expensive searches:
+     * RocksDB would have to step over all the removed rows of these ranges. */
+    uint64_t first_deleted_end;   /* end of the deleted range that starts at seq 1; 0: there is none */
+    struct range longest_deleted; /* the longest deleted range (the first, in a tie); start 0: there is none */
+    struct forget_progress forgotten;
 };
 
-/* An interval of deleted seqs. Adjacent intervals are merged. */
+/* A range of deleted seqs. Adjacent ranges are merged. */
 struct row_deleted {
     uint64_t start, end;                /* inclusive */
     struct totals before_start, at_end; /* totals at start - 1 and at end */
 };
+
+/* Updates the channel's cached deleted ranges. Call it for each deleted range that is written. Ranges only grow, so
+ * the order of the calls does not matter. */
+static inline void row_channel_note_deleted_range(struct row_channel *row, const struct row_deleted *deleted_range)
+{
+    struct range *longest = &row->longest_deleted;
+    uint64_t more = deleted_range->end - deleted_range->start, most = longest->end - longest->start;
+    if (deleted_range->start == 1)
+        row->first_deleted_end = MAX(row->first_deleted_end, deleted_range->end);
+    if (longest->start == 0 || more > most || (more == most && deleted_range->start < longest->start))
+        *longest = (struct range){deleted_range->start, deleted_range->end};
+}
 
 struct row_delete_record {
     uint64_t log_index, deleted_at_ms;
@@ -62,17 +98,18 @@ struct row_delete_record {
     uint32_t ranges_count;
     uint64_t deleted_count, already_deleted;
     struct delete_origin origin;
-    struct channel_trace trace; /* if the channel was forgotten; its id is then empty */
+    struct channel_trace trace; /* set if the channel was forgotten; channel.id is then empty */
 };
 
-/* Recognizes a retry. It outlives its message, so it has nothing of the payload, and its key has only a hash of the
- * sender and the client_msg_no (row_dedup_id). */
+/* A dedup row lets a slot recognize a retried send. The row outlives its message, so it contains nothing of the
+ * payload, and its key has only a hash of the sender and the client_msg_no (row_dedup_id). */
 struct row_dedup {
     uint64_t seq, log_index, timestamp_ms;
-    uint32_t position; /* in its entry, for message_id */
+    uint32_t position; /* of the message within its log entry; needed to compute the message id */
 };
 
-/* A user has written in a channel. Deletes leave this row, so the user may have no messages there now. */
+/* Records that a user has written in a channel. Deletes do not remove this row, so the user may have no messages
+ * left in the channel. */
 struct row_user_channel {
     uint64_t log_index; /* of the last write of this row */
     uint64_t first_seq; /* the user has no earlier message in the channel */
@@ -80,28 +117,34 @@ struct row_user_channel {
 
 enum user_deletion_state { USER_DELETION_RUNNING, USER_DELETION_DONE, USER_DELETION_CANCELLED };
 
-/* A job that deletes the messages of a selection, as one slot knows it. It covers the messages of earlier log entries. */
+/* One slot's record of a job that deletes the messages matching a selection. The job covers the messages of all log
+ * entries before log_index. */
 struct row_user_deletion {
-    uint64_t log_index;         /* of the command that began it */
-    uint64_t changed_index;     /* of the last write of this row */
-    uint64_t ended_index;       /* of the command that ended it; 0: it runs */
-    uint8_t state;              /* enum user_deletion_state */
-    struct bytes job;           /* the job's id, the same in all slots */
-    struct selection selection; /* when it has ended: after selection_withhold, but with a blocked user */
-    bool blocks;                /* messages of its only user are refused */
-    bool has_blocked;           /* it began with a block, which may have ended */
-    bool erases;                /* every node purges its files of the messages now */
+    uint64_t log_index;     /* of the command that began the job */
+    uint64_t changed_index; /* of the last write of this row */
+    uint64_t ended_index;   /* of the command that ended the job; 0: still running */
+    uint8_t state;          /* enum user_deletion_state */
+    struct bytes job;       /* the job's id, the same in all slots */
+    /* When the job ends, selection_withhold removes the names, except that of a user who is still blocked. */
+    struct selection selection;
+    bool blocks;      /* new messages from the job's single user are refused */
+    bool has_blocked; /* `blocks` was set when the job began; it may have been cleared since */
+    bool erases;      /* every node must purge the deleted messages from its files at once */
     struct delete_origin origin;
     uint64_t began_ms, ended_ms;
-    uint64_t deletes, messages, last_index; /* what it deleted, and the last delete; see user_deletion_counted */
+    /* Number of deletes, number of deleted messages, and log index of the last delete. While the job runs they can
+     * lag behind the delete log; see user_deletion_counted. */
+    uint64_t deletes, messages, last_index;
 };
 
-/* See store_put_mark. */
-struct row_mark {
+/* A log index and a time. In a purge marker (store_put_purge_marker), the slot must be purged up to this index. In the
+ * record of a purge (store_put_purged), it has been. */
+struct row_purge_marker {
     uint64_t log_index, time_ms;
 };
 
-/* Every write to a slot that was acknowledged before time_ms has a log index up to log_index. */
+/* Says how current a replica is known to be: every write to the slot that was acknowledged before time_ms has a log
+ * index of at most log_index. */
 struct row_current {
     uint64_t log_index, time_ms;
 };
@@ -116,16 +159,19 @@ enum { PEER_NONCE_BYTES = 16 };
 
 /* The last start of another node that this node has seen. */
 struct row_peer {
-    uint64_t incarnation, boot;      /* of its data directory; its highest number of starts */
-    uint8_t nonce[PEER_NONCE_BYTES]; /* of that start; it differs if a copy of the data directory was started */
+    uint64_t incarnation, boot; /* of that node's data directory: its incarnation, and the highest start counter seen */
+    uint8_t nonce[PEER_NONCE_BYTES]; /* random for each start; reveals that a copy of the data directory was started */
 };
 
-/* Names the dedup row of a message. */
+/* Returns the id in the key of a message's dedup row: a hash of the three arguments. */
 struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struct bytes client_msg_no);
+/* Returns 16 bits of a keyed hash of the channel's name, which stand for a forgotten channel (msg/apply/forget.c). They
+ * are too few to reveal the name. Without the key, a client cannot choose a name that has the same bits as another. */
+uint32_t row_short_hash(struct channel channel, uint64_t key);
 
-/* Hash of slot, channel, seq and all fields except totals and the excess. */
+/* Returns the hash of a message: slot, channel, seq and all fields except `totals` and `edit.excess`. */
 struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t seq, const struct row_message *row);
-/* Likewise for the other rows that replicas compare. */
+/* These functions hash the other kinds of rows that replicas compare. */
 struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const struct row_channel *row);
 struct hash128 row_deleted_hash(uint32_t slot, struct channel channel, const struct row_deleted *row);
 struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_record *row);

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Opens a store and checks its identity; statistics and maintenance. A data directory has a
- * database, the identity in it, and the promise file. They are created in this order: an empty
- * database, the promise file, and then, synced, the identity and the first boot number. So a
- * database without an identity was not completely created, and is created again unless the
- * promise file has promises. In all other cases a missing part means that data was lost or mixed
- * up. The store is then refused with an error that says what to do. */
+/* Opens and closes the store, checks its identity and promises, and implements statistics and maintenance.
+ *
+ * A new data directory is created in this order: an empty database, the promise file, and then the identity and the
+ * start counter in one synced write. So a database without an identity was not completely created, and is created
+ * again unless the promise file has promises. In all other cases a missing part means that data was lost or mixed
+ * up, and store_open fails with an error that says what to do. */
 #include "store/store.h"
 
 #include <fcntl.h>
@@ -24,13 +24,11 @@ const char *const engine_family_names[STORE_FAMILIES] = {
     [STORE_CHANNELS] = "channels", [STORE_DELETED] = "deleted", [STORE_DELETE_LOG] = "delete_log",
     [STORE_DEDUP] = "dedup",       [STORE_USERS] = "users"};
 
-enum { BACKGROUND_JOBS = 2 };
-
 void store_options_init(struct store_options *options)
 {
     *options = (struct store_options){.block_cache_bytes = STORE_BLOCK_CACHE_BYTES,
                                       .memtable_bytes = STORE_MEMTABLE_BYTES,
-                                      .max_background_jobs = BACKGROUND_JOBS,
+                                      .max_background_jobs = STORE_THREADS,
                                       .boot_id = clock_boot_id()};
 }
 
@@ -55,8 +53,8 @@ static enum err read_row(struct store *store, enum store_family family, const st
     return store->engine->ops->get(store->engine, NULL, family, key_bytes(key), raw);
 }
 
-/* Converts the error of a row that is needed for opening. If its CRC is wrong, the database
- * cannot be trusted. */
+/* Sets `why` for a failed read of a row that store_open needs, and returns the error to report. A wrong checksum
+ * becomes ERR_LOG_TOO_SHORT, because the database cannot be trusted. */
 static enum err damaged(struct why *why, enum err err, const char *what)
 {
     if (err == ERR_CORRUPT)
@@ -119,7 +117,7 @@ static enum err read_boot(struct store *store, struct why *why)
     if (err == OK)
         err = record_boot_decode(key_bytes(&key), buf_bytes(&raw), &store->identity);
     buf_done(&raw);
-    if (err == ERR_NOT_FOUND) /* written together with the identity */
+    if (err == ERR_NOT_FOUND) /* the start counter is written with the identity, so it must exist */
         err = ERR_CORRUPT;
     return err == OK ? OK : damaged(why, err, "the boot number");
 }
@@ -136,7 +134,7 @@ static void begin_start(struct store_identity *identity, const uint8_t nonce[STO
     identity->boot++;
 }
 
-/* Writes the next boot number with the nonce of this start. The first time, also writes the
+/* Increments the start counter, and writes it with the nonce of this start. The first time, also writes the
  * identity. */
 static enum err write_boot(struct store *store, const uint8_t nonce[STORE_NONCE_BYTES], struct why *why)
 {
@@ -172,8 +170,8 @@ static bool is_zero(const struct promise_row *row)
     return row->term == 0 && row->vote == 0 && row->last_index == 0 && row->last_term == 0;
 }
 
-/* Compares like Raft: first the term of the last entry, then its index. Term and vote must not
- * be lost, because the node could vote twice. */
+/* Returns whether the stored state is behind the promise. Logs are compared as in Raft: by the term of the last
+ * entry, then by its index. A lost term or vote also counts, because the node could vote twice. */
 static bool is_behind(const struct promise_row *promised, const struct raftlog_state *state, uint64_t last_index,
                       uint64_t last_term)
 {
@@ -199,7 +197,7 @@ enum err store_check_promise(struct store *store, uint32_t slot, struct why *why
         err = store_log_last(store, slot, &last_index, &last_term);
     if (err != OK)
         return damaged(why, err, "the Raft log");
-    if (!MUTANT(no_amnesia) && is_behind(&promised, &state, last_index, last_term))
+    if (is_behind(&promised, &state, last_index, last_term))
         return why_set(why, ERR_LOG_TOO_SHORT,
                        "slot %u: term %llu, log end (%llu, %llu); promised: term %llu, (%llu, "
                        "%llu). Writes were lost; " STORE_RESYNC,
@@ -217,7 +215,7 @@ static enum err check_promises(struct store *store, struct why *why)
     return err;
 }
 
-/* Whether the log of a slot is behind its promise. A failed read says nothing about that. */
+/* Sets *ret to whether the log of any slot is behind its promise, or damaged. Fails only if the disk cannot be read. */
 static enum err find_behind(struct store *store, bool *ret, struct why *why)
 {
     struct why own = {0};
@@ -226,8 +224,9 @@ static enum err find_behind(struct store *store, bool *ret, struct why *why)
     return err == ERR_DISK_FAILED ? why_set(why, err, "%s", own.text) : OK;
 }
 
-/* The promise file shows which slots have lost something, but only if it has all promises of the lost part. A power cut
- * can remove its last second. */
+/* Sets *ret to whether the log may have lost acknowledged data without the promise file showing it. That is possible if
+ * the log or the promise file is missing. It is also possible if the log has lost data, and a power cut may also have
+ * removed the last second of writes to the promise file. */
 static enum err find_suspect(struct store *store, uint64_t boot_id, bool *ret, struct why *why)
 {
     struct raftlog_places places = {0};
@@ -235,7 +234,7 @@ static enum err find_suspect(struct store *store, uint64_t boot_id, bool *ret, s
     if (*ret)
         return OK;
     struct promise_cover cover = promise_get_cover(store->promise);
-    if ((boot_id != 0 && cover.boot_id == boot_id) || cover.place == UINT64_MAX || MUTANT(trusts_old_promises))
+    if ((boot_id != 0 && cover.boot_id == boot_id) || cover.place == UINT64_MAX)
         return OK;
     raftlog_get_places(store->log, &places);
     *ret = places.damaged_to > cover.place || places.end < cover.place;
@@ -278,7 +277,7 @@ static enum err write_suspect(struct store *store, struct why *why)
     return err == OK ? store_secure(store, why) : err;
 }
 
-/* Adds what the log has to the promise, including its entries after a lost one. */
+/* Raises the slot's promise to the term, vote and last entry in its log, even if that entry follows a lost one. */
 static enum err raise_promise(struct store *store, uint32_t slot, struct why *why)
 {
     struct promise_row row;
@@ -302,7 +301,8 @@ static enum err raise_promise(struct store *store, uint32_t slot, struct why *wh
     return err == ERR_DISK_FAILED ? why_set(why, err, "cannot read the Raft log of slot %u", slot) : OK;
 }
 
-/* Makes the promise file cover the whole log, which is synced. */
+/* Brings the promise file up to date with the whole log, and records in the file that it is (struct promise_cover). The
+ * log must already be synced. */
 static enum err cover_log(struct store *store, const struct store_options *options, struct why *why)
 {
     struct raftlog_places places;
@@ -369,8 +369,8 @@ static bool has_any_row(struct store *store)
     return ops->iter_close(iter) != OK || has;
 }
 
-/* If the database is empty, a promise file without promises is left from an interrupted
- * creation. One with promises means that data was lost. */
+/* Checks that a database without an identity may be created again. A promise file without promises is left from an
+ * interrupted creation, and is harmless. A promise file with promises means that data was lost. */
 static enum err check_nothing_promised(struct engine *engine, struct why *why)
 {
     struct promise *promise;
@@ -410,7 +410,7 @@ static enum err make(struct store *store, const struct store_options *options, s
     return err;
 }
 
-static enum err check_whose(struct store *store, struct store_options *options, struct why *why)
+static enum err open_identity(struct store *store, struct store_options *options, struct why *why)
 {
     struct engine *engine = store->engine;
     enum err err = read_identity(store, why);
@@ -427,7 +427,7 @@ static enum err check_whose(struct store *store, struct store_options *options, 
     if (!options->accept_short_log)
         return why_set(why, ERR_LOG_TOO_SHORT, "the promise file of '%s' is missing: restore it, or " STORE_RESYNC,
                        engine->name);
-    return OK; /* open_all creates it when the loss is stored */
+    return OK; /* open_all creates a new promise file, after it has set STORE_SLOT_SUSPECT in all slots */
 }
 
 static enum err open_engine(struct engine *engine, const struct store_options *options, struct why *why)
@@ -448,7 +448,7 @@ static enum err open_all(struct store *store, const struct store_options *given,
     if (err == OK)
         err = open_engine(store->engine, options, why);
     if (err == OK)
-        err = check_whose(store, options, why);
+        err = open_identity(store, options, why);
     if (err == OK && store->engine->ops->has_promise(store->engine)) {
         err = promise_open(store->engine, &store->identity, &store->promise, why);
         if (err == ERR_LOG_TOO_SHORT && options->read_only && options->accept_short_log)
@@ -488,7 +488,7 @@ enum err store_open(const struct store_options *options, struct store **ret_stor
     char *path = store_path_in(options->dir, STORE_UNFINISHED);
     bool is_unfinished = file_is_there(path);
     free(path);
-    if (is_unfinished && !MUTANT(unfinished_opens))
+    if (is_unfinished)
         return why_set(why, ERR_BAD_CONFIG,
                        "a restore into '%s' has not ended. If it was interrupted, "
                        "empty the directory and run it again",
@@ -504,7 +504,7 @@ enum err store_open_on(struct engine *engine, const struct store_options *option
     store->engine = engine;
     enum err err = open_all(store, options, why);
     store->read_only = options->read_only;
-    /* RocksDB writes the rows to a table itself when they need a quarter of this memory. */
+    /* A flush is due at 3/16 of the memtable budget, shortly before RocksDB would start its own at 1/4. */
     store->flush_bytes = options->memtable_bytes / 16 * 3;
     if (err != OK) {
         store_close(store);
@@ -620,9 +620,9 @@ enum err store_secure(struct store *store, struct why *why)
     return err == ERR_DISK_FULL ? OK : err;
 }
 
-bool store_has_room(struct store *store, uint64_t bytes)
+bool store_has_space(struct store *store, uint64_t bytes)
 {
-    return store->engine->ops->has_room(store->engine, bytes);
+    return store->engine->ops->has_space(store->engine, bytes);
 }
 
 bool store_is_flush_due(const struct store *store)
@@ -641,10 +641,12 @@ enum err store_poll(struct store *store, struct why *why)
     struct store_stats stats = {0};
     struct engine *engine = store->engine;
     engine->ops->stats(engine, &stats);
-    /* Counts errors since the store was opened. The first one stops the process. */
+    /* background_errors counts since the store was opened. It need not be reset, because the first error stops the
+     * process. */
     if (!atomic_load(&store->flush_failed) && stats.background_errors == 0)
         return OK;
-    struct engine_batch *nothing = engine->ops->batch_new(engine); /* its error says what failed */
+    /* after a background error, any write fails with the text of that error */
+    struct engine_batch *nothing = engine->ops->batch_new(engine);
     enum err err = engine->ops->write(engine, nothing, ENGINE_LOGGED, why);
     engine->ops->batch_free(nothing);
     if (err != OK)

@@ -20,12 +20,12 @@ struct store_snapshot;
 struct store_iter;
 
 enum store_family {
-    STORE_DEFAULT, /* identity, number of starts, starts of other nodes, times of purges */
+    STORE_DEFAULT, /* the node's identity and start counter, the starts of other nodes, times of purges */
     STORE_SLOTS,   /* applied positions, Raft configurations, values of enum store_slot_key */
     STORE_MESSAGES,
     STORE_CHANNELS,
     STORE_DELETED,
-    STORE_DELETE_LOG, /* records of deletes by log index; indexes of them by channel, of edits, and of ttls (ttl.h) */
+    STORE_DELETE_LOG, /* delete records by log index; their indexes; the indexes of edits and of ttls (ttl.h) */
     STORE_DEDUP,
     STORE_USERS, /* the channels in which each user has written, and jobs that delete a user's messages */
     STORE_FAMILIES
@@ -37,25 +37,28 @@ enum { STORE_FORMAT = 1 };         /* version of keys and rows; store_open refus
 enum { STORE_STARTS_MAX = 64, STORE_NONCE_BYTES = 16 };
 
 /* The defaults of store_options_init. */
-enum { STORE_BLOCK_CACHE_BYTES = 32 << 20, STORE_MEMTABLE_BYTES = 128 << 20 };
+enum { STORE_BLOCK_CACHE_BYTES = 32 << 20, STORE_MEMTABLE_BYTES = 128 << 20, STORE_THREADS = 2 };
 
 struct store_options {
     const char *dir;        /* the data directory; RocksDB uses dir/db, the Raft log dir/log */
     bool create;            /* create a database if there is none */
-    bool read_only;         /* for tools: changes nothing, not even the number of starts */
-    const char *cluster_id; /* 1-64 bytes; NULL with read_only: any */
-    uint64_t node_id;       /* of a new data directory, 1..65535 */
+    bool read_only;         /* for tools: writes nothing, not even the start count */
+    const char *cluster_id; /* 1-64 bytes; with read_only, NULL accepts any cluster */
+    uint64_t node_id;       /* stored if the data directory is new; 1..65535 */
     uint32_t slot_count;
-    uint64_t new_incarnation;                   /* random number of a new data directory */
-    uint8_t start_nonce[STORE_NONCE_BYTES];     /* of this start; all zero: random */
-    uint64_t block_cache_bytes, memtable_bytes; /* total; the first includes all indexes, filters, open tables */
+    uint64_t new_incarnation;               /* random id, stored if the data directory is new */
+    uint8_t start_nonce[STORE_NONCE_BYTES]; /* identifies this start; all zero: store_open chooses one */
+    /* Total sizes; the block cache includes all indexes, filters and open tables. */
+    uint64_t block_cache_bytes, memtable_bytes;
     uint32_t max_background_jobs;
-    /* Other nodes have the data, too: open even if the log has lost entries, and set STORE_SLOT_SUSPECT if needed.
-     * With read_only, a damaged promise file counts as a missing one. */
+    /* Open the store even if the Raft log has lost entries, and set STORE_SLOT_SUSPECT where needed. Use this option
+     * only if other nodes have the data too. With read_only, a damaged promise file is treated as missing. */
     bool accept_short_log;
-    /* If set, its result replaces accept_short_log, which it gets as `otherwise`. It may read only values of slots. */
+    /* Optional callback that decides accept_short_log once the database is open: it returns whether other nodes have
+     * the data too. `otherwise` is the value of accept_short_log above, for use as a default. The callback may use the
+     * store only to read slot values. */
     bool (*has_peers)(struct store *store, bool otherwise);
-    uint64_t boot_id; /* of this start of the machine; 0: unknown */
+    uint64_t boot_id; /* identifies the current boot of the machine; 0: unknown */
 };
 
 struct store_identity {
@@ -64,13 +67,13 @@ struct store_identity {
     uint64_t node_id, incarnation;
     uint64_t boot; /* number of starts */
     uint32_t slot_count;
-    bool created; /* by this open */
-    /* Nonces of the last starts, newest first. They differ if a copy of the data directory was started. */
+    bool created; /* this store_open has created the database */
+    /* Random nonces of the last starts, newest first. Two copies of a data directory get different nonces. */
     uint8_t starts[STORE_STARTS_MAX][STORE_NONCE_BYTES];
     uint32_t starts_count;
 };
 
-/* A restore builds in this folder of the data directory, moves the files up, and removes it. */
+/* A restore builds the new files in this subdirectory of the data directory, then moves them up and removes it. */
 #define STORE_UNFINISHED "unfinished-lethe-restore"
 
 void store_options_init(struct store_options *options);
@@ -94,16 +97,16 @@ void store_batch_free(struct store_batch *batch);
 void store_batch_clear(struct store_batch *batch);
 size_t store_batch_bytes(const struct store_batch *batch);   /* approximate size on disk */
 uint32_t store_batch_count(const struct store_batch *batch); /* number of operations */
-/* Writes the batch, and empties it, also on failure. With sync, this write and all earlier calls of store_write are
- * durable when it returns. To sync only earlier writes, pass an empty batch with sync.
- * Rows are one atomic write, and what belongs to the Raft log is another one. If the batch has both, the rows are
- * durable before the log is written (README.md).
+/* Writes the batch, and empties it even on failure. With sync, this write and all earlier calls of store_write are
+ * durable when the call returns. To sync only earlier writes, pass an empty batch with sync.
+ * The rows are one atomic write, and the changes to the Raft log are another. If the batch has both, the rows are
+ * made durable before the log is written (README.md).
  * Errors: ERR_DISK_FAILED  the result is unknown: the process must stop and not write again
  *         ERR_REOPEN       a compaction met a damaged table: all writes fail until the store is opened again */
 MUST_USE enum err store_write(struct store *store, struct store_batch *batch, bool sync, struct why *why);
-/* Writes rows that entries of the Raft log have changed. This is faster than store_write, because the rows are not
- * written to a log of their own: a crash removes them, unless a later store_flush has ended. So the entries must stay
- * in the Raft log until then, and the caller applies them again. Errors: as store_write */
+/* Writes the rows that result from applying log entries. It is faster than store_write, because it bypasses
+ * RocksDB's write-ahead log. A crash can lose these rows until a later store_flush has ended, so the caller must
+ * keep the entries in the Raft log until then, and apply them again after a crash. Errors: as store_write */
 MUST_USE enum err store_write_applied(struct store *store, struct store_batch *batch, struct why *why);
 /* Writes a batch that has no rows, and syncs the Raft log. Does not sync rows that were written earlier. */
 MUST_USE enum err store_write_log(struct store *store, struct store_batch *batch, struct why *why);
@@ -112,96 +115,111 @@ bool store_batch_has_rows(const struct store_batch *batch);
 /* ---- the Raft log ------------------------------------------------------------------------- */
 void store_put_hard_state(struct store_batch *batch, uint32_t slot, const struct raftlog_state *row);
 void store_put_entry(struct store_batch *batch, uint32_t slot, const struct raftlog_entry *row);
-/* Removes the entries from this one on, which conflict with those of a newer leader. */
+/* Removes the entries from index `from` on, because they conflict with those of a newer leader. */
 void store_truncate_suffix(struct store_batch *batch, uint32_t slot, uint64_t from);
-/* Removes the entries up to this one, which becomes the base of the log. */
+/* Removes the entries up to and including index `through`, which becomes the base of the log. */
 void store_compact_prefix(struct store_batch *batch, uint32_t slot, uint64_t through, uint64_t through_term);
-/* Removes all entries. The log continues after this position. */
+/* Removes all entries. (index, term) becomes the base of the log. */
 void store_reset_log(struct store_batch *batch, uint32_t slot, uint64_t index, uint64_t term);
-/* Returns the last entry that must be removed before the log can delete its oldest file; see raftlog_oldest. */
+/* Returns the log index up to which the slot's entries must be removed before the Raft log can delete its oldest file.
+ * See raftlog_oldest for entries_bytes. */
 uint64_t store_log_oldest(struct store *store, uint32_t slot, uint64_t entries_bytes);
-/* As raftlog_move, for a slot whose entries cannot be removed yet. */
+/* Calls raftlog_move, which copies a slot's entries out of the oldest file. Use it if the entries cannot be removed
+ * yet. */
 MUST_USE enum err store_move_log(struct store *store, uint32_t slot, struct why *why);
-/* As raftlog_renew if `begins`, else as raftlog_continue_renewal. ret_has_more: the renewal has paused. */
+/* Rewrites the files of the Raft log without their removed entries: calls raftlog_renew if `begins` is set,
+ * otherwise raftlog_continue_renewal. *ret_has_more is true if the work has paused and needs another call. */
 MUST_USE enum err store_renew_log(struct store *store, bool begins, bool *ret_has_more, struct why *why);
 /* As raftlog_get_files. */
 void store_get_log_files(struct store *store, uint32_t *ret_oldest, uint32_t *ret_newest);
-/* Returns the last entry of the log, also if store_log_bounds ends before it. store_get_entry reads such entries. */
+/* Returns the index of the last stored entry. Unlike store_log_bounds, it does not stop at a lost entry.
+ * store_get_entry can read the entries after such a gap. */
 uint64_t store_log_end(struct store *store, uint32_t slot);
 /* Whether store_open found a damaged part of the log. */
 bool store_has_damaged_log(const struct store *store);
-/* A Raft configuration, encoded by src/wire, and the index of its entry. Truncation and compaction do not
- * remove these rows: call store_remove_config. */
+/* Stores a Raft configuration, encoded by src/wire, under the index of its log entry. Truncating or compacting the
+ * log does not remove these rows: call store_remove_config. */
 void store_put_config(struct store_batch *batch, uint32_t slot, uint64_t index, uint64_t term, struct bytes config);
 void store_remove_config(struct store_batch *batch, uint32_t slot, uint64_t index);
 /* Small values of a slot, which the store does not interpret. Putting an empty value removes it. */
 enum store_slot_key {
-    STORE_SLOT_FLOOR = 1, /* records of deletes up to this index were removed */
-    /* An install is not complete. If STORE_SLOT_SINK is missing, the slot's data was removed from this node */
+    STORE_SLOT_FLOOR = 1, /* which records the delete log has: struct floor of src/msg */
+    /* The install marker: an install is unfinished. Without STORE_SLOT_SINK, it means that the slot's data was removed
+     * from this node */
     STORE_SLOT_INSTALLING,
-    /* Slot 0: why this node may not take part: it was removed, or its data directory is an old copy */
+    /* Slot 0: why this node is barred from the cluster: it was removed, or its data directory is an old copy */
     STORE_SLOT_TOMBSTONE,
     /* Dedup generations: groups of client_msg_no records that expire together */
     STORE_SLOT_GENERATIONS,
-    STORE_SLOT_STATE,         /* of src/msg */
+    STORE_SLOT_STATE,         /* the slot's counters; see msg/apply/slot.c */
     STORE_SLOT_SINK,          /* progress of an unfinished install */
     STORE_SLOT_QUARANTINE,    /* this replica has wrong rows, and serves no reads */
     STORE_SLOT_MEMBERS,       /* slot 0: the member table */
     STORE_SLOT_KNOWN_MEMBERS, /* slot 0: the newest member table that this node received */
-    STORE_SLOT_TIME,          /* slot 0: the trusted time, as le64; see node/engine/cluster_time.c */
+    STORE_SLOT_TIME,          /* slot 0: the last trusted cluster time, le64; see node/engine/cluster_time.c */
     STORE_SLOT_CLUSTER,       /* slot 0: the cluster that the data directory belongs to */
     STORE_SLOT_ERASE,         /* deletes up to this log index are to be purged now */
     STORE_SLOT_SEQ_BASE,      /* the first message of a channel gets the seq after this one */
     STORE_SLOT_FORGOTTEN,     /* log index of the last command that removed the name of a channel from rows */
-    STORE_SLOT_REMAINS,       /* the last mark; see store_put_mark */
-    STORE_SLOT_EXPIRED,       /* mark: dedup rows were removed */
-    STORE_SLOT_REPLACED,      /* mark: rows of any family were removed */
+    STORE_SLOT_REMAINS,       /* the latest purge marker of any kind; see store_put_purge_marker */
+    STORE_SLOT_EXPIRED,       /* purge marker: dedup rows were removed */
+    STORE_SLOT_REPLACED,      /* purge marker: rows of any family were removed */
     STORE_SLOT_PURGED,        /* see store_put_purged */
-    STORE_SLOT_SUSPECT,       /* the log may have lost promises that the promise file lacks, too */
-    STORE_SLOT_PREDECESSOR,   /* slot 0: the cluster that a restore has replaced, as STORE_SLOT_CLUSTER */
-    STORE_SLOT_CONSUMERS,     /* slot 0: the named readers of the feed; see msg/apply/consumers.c */
-    STORE_SLOT_RULES,         /* the retention rules; see msg/apply/expiry.c */
-    STORE_SLOT_CURRENT,       /* when this replica was last known to be up to date: struct row_current */
-    STORE_SLOT_RESTORED,      /* this restored replica has not yet deleted what is due, and serves no reads */
+    /* the log may have lost acknowledged data, and the promise file cannot tell; see STORE_SUSPECT_END */
+    STORE_SLOT_SUSPECT,
+    STORE_SLOT_PREDECESSOR, /* slot 0: the cluster that a restore has replaced; format of STORE_SLOT_CLUSTER */
+    STORE_SLOT_CONSUMERS,   /* slot 0: the named readers of the feed; see msg/apply/consumers.c */
+    STORE_SLOT_RULES,       /* the retention rules; see msg/apply/expiry.c */
+    STORE_SLOT_CURRENT,     /* when this replica was last known to be up to date: struct row_current */
+    STORE_SLOT_RESTORED,    /* this restored replica serves no reads until it has deleted overdue messages */
+    STORE_SLOT_NAME_KEY,    /* the secret key of row_short_hash, set by the first FORGET command */
 };
 void store_put_current(struct store_batch *batch, uint32_t slot, struct row_current row);
 void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key key, struct bytes value);
-/* A mark says that files of this node have bytes that must be purged, and that no delete record leads to. They are gone
- * when the slot is purged up to the log index. Marks are not replicated. kind is STORE_SLOT_REMAINS for bytes in the
- * Raft log. STORE_SLOT_EXPIRED and STORE_SLOT_REPLACED are for bytes in tables, and write STORE_SLOT_REMAINS as well. */
-void store_put_mark(struct store_batch *batch, uint32_t slot, enum store_slot_key kind, struct row_mark mark);
-/* Stores that this node had purged the slot up to a log index at a time. store_get_mark reads the last one with
- * STORE_SLOT_PURGED. Each one with an index also stays until store_remove_purge_times. Not replicated. */
-void store_put_purged(struct store_batch *batch, uint32_t slot, struct row_mark purged);
+/* Stores a purge marker. A marker says that this node's files contain bytes that must be purged, but that no delete
+ * record refers to. The bytes are gone once the slot is purged up to marker.log_index. Markers are not replicated.
+ * `kind` is STORE_SLOT_REMAINS for bytes in the Raft log, and STORE_SLOT_EXPIRED or STORE_SLOT_REPLACED for bytes in
+ * tables. Every kind also updates STORE_SLOT_REMAINS. */
+void store_put_purge_marker(struct store_batch *batch, uint32_t slot, enum store_slot_key kind,
+                            struct row_purge_marker marker);
+/* Records that this node had purged the slot up to purged.log_index at purged.time_ms. store_get_purge_marker with
+ * STORE_SLOT_PURGED reads the latest record. A record with a nonzero index is also kept for store_find_purge_time,
+ * until store_remove_purge_times removes it. Not replicated. */
+void store_put_purged(struct store_batch *batch, uint32_t slot, struct row_purge_marker purged);
 void store_remove_purge_times(struct store_batch *batch, uint32_t slot, uint64_t through_index);
-/* Finds the first purge that has reached the log index. Errors: ERR_NOT_FOUND, ERR_CORRUPT, ERR_DISK_FAILED */
-MUST_USE enum err store_find_purge_time(struct store *store, uint32_t slot, uint64_t index, struct row_mark *ret);
+/* Finds the first recorded purge that covers the log index `index`.
+ * Errors: ERR_NOT_FOUND, ERR_CORRUPT, ERR_DISK_FAILED */
+MUST_USE enum err store_find_purge_time(struct store *store, uint32_t slot, uint64_t index,
+                                        struct row_purge_marker *ret);
 
 /* ---- other nodes ---------------------------------------------------------------------------- */
-/* Changes the id of this data directory, in store_identity at once. Only before it has voted or stored an entry. */
+/* Changes the node id of this data directory. store_identity shows the new id at once, before the batch is written.
+ * Allowed only before the node has voted or stored an entry. */
 void store_put_node_id(struct store_batch *batch, struct store *store, uint64_t node_id);
-/* One row per node. node_id: 1..65535. */
+/* Stores the last known start of another node, replacing the previous row. node_id: 1..65535. */
 void store_put_peer(struct store_batch *batch, uint64_t node_id, const struct row_peer *row);
 
 /* ---- the applied state -------------------------------------------------------------------- */
 void store_put_applied(struct store_batch *batch, uint32_t slot, const struct row_applied *row);
 void store_put_message(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t seq,
                        const struct row_message *row);
-/* Removes rows [start, end]. */
+/* Removes the messages with seqs in [start, end]. */
 void store_remove_messages(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t start,
                            uint64_t end);
-/* The index of edited messages. Whoever writes or removes a message with an edit does the same here, in that batch. */
+/* Updates the index of edited messages. A caller that writes or removes an edited message must call store_put_edit
+ * or store_remove_edit in the same batch. */
 void store_put_edit(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t seq,
                     const struct row_edit *row);
 void store_remove_edit(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t seq);
 void store_put_channel(struct store_batch *batch, uint32_t slot, struct channel channel, const struct row_channel *row);
-void store_remove_channel(struct store_batch *batch, uint32_t slot, struct channel channel); /* only this row */
+void store_remove_channel(struct store_batch *batch, uint32_t slot, struct channel channel); /* the metadata row only */
 void store_put_deleted(struct store_batch *batch, uint32_t slot, struct channel channel, const struct row_deleted *row);
-/* Removes the intervals with these starts, which ascend. There must be no others between them. */
+/* Removes the deleted ranges that begin at `starts`. The array must be ascending, and must include every stored
+ * range between its first and last element. */
 void store_remove_deleted(struct store_batch *batch, uint32_t slot, struct channel channel, const uint64_t *starts,
                           size_t count);
 void store_put_delete_record(struct store_batch *batch, uint32_t slot,
-                             const struct row_delete_record *row); /* and its index by channel */
+                             const struct row_delete_record *row); /* also writes its indexes */
 void store_remove_delete_record(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row);
 void store_put_dedup(struct store_batch *batch, uint32_t slot, uint64_t generation, struct channel channel,
                      struct hash128 id, const struct row_dedup *row);
@@ -213,26 +231,29 @@ void store_put_user_channel(struct store_batch *batch, uint32_t slot, struct byt
 void store_remove_user_channel(struct store_batch *batch, uint32_t slot, struct bytes from_uid, struct channel channel);
 void store_put_user_deletion(struct store_batch *batch, uint32_t slot, const struct row_user_deletion *row);
 void store_remove_user_deletion(struct store_batch *batch, uint32_t slot, uint64_t log_index);
-/* Removes the applied state of a slot before a full install: messages, channels, deleted intervals,
- * delete log, dedup, users, and the slot values FLOOR, GENERATIONS, STATE, MEMBERS and ERASE. It keeps the Raft log, the
- * configurations, the other values and the applied position, which the caller sets in the same batch. */
+/* Removes the applied state of a slot before a full install: messages, channels, deleted ranges, delete log, dedup
+ * rows, users, and the slot values in store_replicated_keys (raw.h). It keeps the Raft log, the configurations, the
+ * other slot values and the applied position. The caller sets the position in the same batch. */
 void store_remove_slot_state(struct store_batch *batch, uint32_t slot);
 
 /* ---- reads: snapshot NULL reads the newest state ------------------------------------------- */
 struct store_snapshot *store_snapshot_new(struct store *store);
 void store_snapshot_free(struct store *store, struct store_snapshot *snapshot); /* NULL is allowed */
 
-/* For threads that others depend on. While it is set, a read of this thread that would wait for a table fails with
- * ERR_WOULD_WAIT, and an iterator ends with it. Repeat the read on a thread that may wait: that brings its blocks into
- * the cache, except for scans of a whole slot. They can leave it again at any time. One read in a while still waits, to
- * find out whether files are slow (rocks_wait.c). Reads of the Raft log are not affected. Returns the earlier setting;
- * restore it before the thread does other work, and close iterators before. */
+/* Forbids or allows this thread's reads to wait for the disk, and returns the previous setting. Forbid it on threads
+ * whose waiting would delay other work. Close all iterators and restore the setting before the thread does other work.
+ *
+ * While waiting is forbidden, a read that would wait for a table fails with ERR_WOULD_WAIT, and an iterator ends
+ * with that error. Repeat the read on a thread that may wait. This loads the blocks into the cache (except in scans
+ * of a whole slot), though they can be evicted again at any time. An occasional read still waits, to measure whether
+ * the disk is slow (rocks_wait.c). Reads of the Raft log are not affected. */
 bool store_forbid_waiting(bool is_forbidden);
-/* Whether a read has failed so since this thread's last store_forbid_waiting. If so, discard what was concluded from all
- * these reads, also another error: rows that an iterator did not return can seem to be lost. */
+/* Returns whether a read has failed with ERR_WOULD_WAIT since this thread's last store_forbid_waiting. If so,
+ * discard every result and error derived from those reads: rows that an iterator did not return can appear to be
+ * lost. */
 bool store_would_have_waited(void);
-/* Each lookup and each step of an iterator that this thread makes changes *count, which is odd during it. So another
- * thread can tell slow work from a read that hangs. NULL ends that. */
+/* Makes this thread increment *count before and after each lookup and iterator move, so the count is odd during a
+ * read. Another thread can then distinguish slow work from a read that hangs. NULL stops the counting. */
 void store_count_reads(atomic_uint *count);
 
 /* Memory that the pointers in a returned row refer to. Valid until the next read with the same value. */
@@ -248,18 +269,19 @@ MUST_USE enum err store_get_peer(struct store *store, uint64_t node_id, struct r
 MUST_USE enum err store_get_hard_state(struct store *store, uint32_t slot, struct raftlog_state *ret);
 MUST_USE enum err store_get_entry(struct store *store, uint32_t slot, uint64_t index, struct store_value *value,
                                   struct raftlog_entry *ret);
-/* The base is the position before the first entry, (0,0) if the log was never compacted. If the log is empty,
- * last equals base. If an entry is lost that is not applied, the log ends before it. */
+/* Returns the bounds of a slot's log. The base is the position before the first entry, or (0, 0) if the log was
+ * never compacted. If the log is empty, *ret_last is the base. If an unapplied entry is lost, *ret_last is the index
+ * before that entry. */
 MUST_USE enum err store_log_bounds(struct store *store, uint32_t slot, uint64_t *ret_base_index,
                                    uint64_t *ret_base_term, uint64_t *ret_last);
 MUST_USE enum err store_get_slot_value(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                        enum store_slot_key key, struct store_value *value, struct bytes *ret);
-MUST_USE enum err store_get_mark(struct store *store, uint32_t slot, enum store_slot_key kind,
-                                 struct row_mark *ret);                                           /* zeros if none */
+MUST_USE enum err store_get_purge_marker(struct store *store, uint32_t slot, enum store_slot_key kind,
+                                         struct row_purge_marker *ret);                           /* zeros if none */
 MUST_USE enum err store_get_current(struct store *store, uint32_t slot, struct row_current *ret); /* zeros if none */
 MUST_USE enum err store_get_applied(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                     struct row_applied *ret); /* zeros if none */
-/* The applied position after the last write, from memory. */
+/* Returns the applied position as of the last write, without reading the database. */
 void store_last_applied(struct store *store, uint32_t slot, struct row_applied *ret);
 MUST_USE enum err store_get_message(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                     struct channel channel, uint64_t seq, struct store_value *value,
@@ -275,11 +297,18 @@ MUST_USE enum err store_get_user_channel(struct store *store, const struct store
                                          struct bytes from_uid, struct channel channel, struct row_user_channel *ret);
 MUST_USE enum err store_get_user_deletion(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                           uint64_t log_index, struct store_value *value, struct row_user_deletion *ret);
-/* The message row with the highest seq <= seq. */
+/* Finds the log index of the first delete record that deletes `seq`. Records of edits do not count. `deleted_range` is
+ * the deleted range that contains `seq`. */
+MUST_USE enum err store_find_delete_of(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                       struct channel channel, uint64_t seq, struct range deleted_range,
+                                       uint64_t *ret_log_index);
+/* The next two functions can be slow, because RocksDB steps over every removed row on the way. If the channel's row
+ * is valid, prefer the functions of msg/inner.h.
+ * Finds the message with the highest seq <= `seq`. */
 MUST_USE enum err store_find_message_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                             struct channel channel, uint64_t seq, struct store_value *value,
                                             uint64_t *ret_seq, struct row_message *ret);
-/* The deleted interval with the highest start <= seq. */
+/* Finds the deleted range with the highest start <= `seq`. */
 MUST_USE enum err store_find_deleted_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                             struct channel channel, uint64_t seq, struct row_deleted *ret);
 
@@ -292,46 +321,50 @@ struct store_iter *store_iter_messages(struct store *store, const struct store_s
                                        struct channel channel, uint64_t from, uint64_t to, bool descending);
 /* All message rows of a slot, or of all slots (STORE_ALL_SLOTS). */
 struct store_iter *store_iter_slot_messages(struct store *store, const struct store_snapshot *snapshot, uint32_t slot);
-/* Channels whose ids begin with prefix, ordered by type and id, starting after the channel after (empty id:
- * from the beginning). type -1: all types. */
+/* Channels whose ids begin with `prefix`, ordered by type and id. The iteration starts after the channel `after`, or
+ * at the beginning if its id is empty. A `type` of -1 selects all types. */
 struct store_iter *store_iter_channels(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                        int type, struct bytes prefix, struct channel after);
-/* Deleted intervals that overlap [from, to]. */
+/* Deleted ranges that overlap [from, to]. */
 struct store_iter *store_iter_deleted(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                       struct channel channel, uint64_t from, uint64_t to, bool descending);
-/* All deleted intervals of a slot, or of all slots (STORE_ALL_SLOTS). */
+/* All deleted ranges of a slot, or of all slots (STORE_ALL_SLOTS). */
 struct store_iter *store_iter_slot_deleted(struct store *store, const struct store_snapshot *snapshot, uint32_t slot);
-/* Delete records with log index in [from, to]. channel NULL: of all channels. */
+/* Delete records with a log index in [from, to]. If channel is NULL, those of all channels. */
 struct store_iter *store_iter_delete_log(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                          const struct channel *channel, uint64_t from, uint64_t to);
-/* All delete records of the slot, through the index by channel. snapshot must not be NULL. */
+/* All delete records of the slot, found through the index by channel. snapshot must not be NULL. */
 struct store_iter *store_iter_delete_index(struct store *store, const struct store_snapshot *snapshot, uint32_t slot);
+/* The index from seqs to delete records (delete_log.c). The iterator has no accessors: it only counts and verifies
+ * rows. */
+struct store_iter *store_iter_delete_blocks(struct store *store, const struct store_snapshot *snapshot, uint32_t slot);
+uint64_t store_count_delete_blocks(const struct row_delete_record *row); /* rows that the record has in that index */
 /* The index of edited messages, for the seqs in [from, to]. */
 struct store_iter *store_iter_edits(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                     struct channel channel, uint64_t from, uint64_t to);
-/* Likewise for all channels of the slot. It does not tell the channels. */
+/* The index of edited messages, for all channels of the slot. store_iter_channel is not available. */
 struct store_iter *store_iter_slot_edits(struct store *store, const struct store_snapshot *snapshot, uint32_t slot);
 struct store_iter *store_iter_dedup(struct store *store, const struct store_snapshot *snapshot,
                                     uint32_t slot); /* all generations */
-/* The channels in which a user has written, after the channel after (empty id: from the beginning). from_uid empty: of all
- * users, and after must be empty. */
+/* The channels in which a user has written. The iteration starts after the channel `after`, or at the beginning if
+ * its id is empty. An empty from_uid selects all users; `after` must then be empty too. */
 struct store_iter *store_iter_user_channels(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                             struct bytes from_uid, struct channel after);
-/* In the order in which they began. */
+/* The slot's deletion jobs, oldest first. */
 struct store_iter *store_iter_user_deletions(struct store *store, const struct store_snapshot *snapshot, uint32_t slot);
-void store_iter_newest_first(struct store_iter *iter); /* reverses that order; before the first step */
+void store_iter_newest_first(struct store_iter *iter); /* reverses the order of the jobs; call before store_iter_next */
 
 bool store_iter_next(struct store_iter *iter);
-/* The next call of store_iter_next continues at seq. Only for messages and deleted intervals of a channel. */
+/* The next call of store_iter_next continues at seq. Only for messages and deleted ranges of a channel. */
 void store_iter_seek(struct store_iter *iter, uint64_t seq);
-/* Call it before the first store_iter_next of a descending iterator if rows of the channel may have been removed. It
- * looks whether any are left. Without it, RocksDB searches for the next row through the removed rows of all channels
- * before this one, which can take seconds. */
-void store_iter_expect_removed(struct store_iter *iter);
+/* Speeds up an iterator of deleted ranges. `deleted_range` is a deleted range that is known to exist. The iterator can
+ * then jump over the rows of the smaller ranges that were merged into it, which RocksDB keeps as tombstones. Call it
+ * before the first store_iter_next. */
+void store_iter_expect_deleted_range(struct store_iter *iter, struct range deleted_range);
 /* Makes an iterator of messages, channels or a user's channels continue after a row with a wrong checksum.
- * store_iter_done still returns ERR_CORRUPT. A damaged block of a table ends the iteration all the same. */
+ * store_iter_done still returns ERR_CORRUPT. A damaged block of a table still ends the iteration. */
 void store_iter_skip_damaged(struct store_iter *iter);
-uint64_t store_iter_seq(const struct store_iter *iter); /* seq, start, log or entry index */
+uint64_t store_iter_seq(const struct store_iter *iter); /* the row's seq, first deleted seq, or log index */
 struct channel store_iter_channel(const struct store_iter *iter);
 const struct row_message *store_iter_message(struct store_iter *iter);
 const struct row_edit *store_iter_edit(struct store_iter *iter);
@@ -339,7 +372,7 @@ const struct row_channel *store_iter_channel_row(struct store_iter *iter);
 const struct row_deleted *store_iter_deleted_row(struct store_iter *iter);
 const struct row_delete_record *store_iter_delete_record(struct store_iter *iter);
 const struct raftlog_entry *store_iter_entry(struct store_iter *iter);
-/* A Raft configuration. store_iter_seq returns its index. */
+/* Returns the current Raft configuration of the iterator. store_iter_seq returns its log index. */
 struct bytes store_iter_config(struct store_iter *iter, uint64_t *ret_term);
 const struct row_dedup *store_iter_dedup_row(struct store_iter *iter, uint64_t *ret_generation, struct hash128 *ret_id);
 const struct row_user_channel *store_iter_user_channel_row(struct store_iter *iter, struct bytes *ret_from_uid);
@@ -349,20 +382,22 @@ const struct row_user_deletion *store_iter_user_deletion(struct store_iter *iter
 MUST_USE enum err store_iter_done(struct store_iter *iter);
 
 /* ---- the promise file (promise.c) ----------------------------------------------------------- */
+/* A slot's promise: the term, vote and log position that this node has confirmed to others, and so must not lose. */
 struct promise_row {
     uint64_t term, vote;
     uint64_t last_index, last_term; /* highest log position acknowledged to another node */
 };
 struct promise;
-/* Opened by store_open, owned by the store. */
+/* Returns the store's promise file. The store owns it. */
 struct promise *store_promise(struct store *store);
 /* Compares the log and hard state of the slot with its promise, as store_open does for all slots.
- * Errors: ERR_LOG_TOO_SHORT  they are behind the promise
- *         as the reads */
+ * Errors: ERR_LOG_TOO_SHORT  the log or the hard state is behind the promise
+ *         and the errors of reads */
 MUST_USE enum err store_check_promise(struct store *store, uint32_t slot, struct why *why);
-/* The value of STORE_SLOT_SUSPECT, one byte: the promise file may have lacked its last second, or it was missing. */
+/* The one-byte value of STORE_SLOT_SUSPECT. STORE_SUSPECT_END: the promise file may have lost its last second of
+ * writes. STORE_SUSPECT_ALL: the promise file was missing. */
 enum { STORE_SUSPECT_END = 1, STORE_SUSPECT_ALL = 2 };
-/* Whether the slot has STORE_SUSPECT_ALL. Errors: as the reads */
+/* Sets *ret to whether the slot's STORE_SLOT_SUSPECT is STORE_SUSPECT_ALL. Errors: as the reads */
 MUST_USE enum err store_get_promises_lost(struct store *store, uint32_t slot, bool *ret);
 /* Whether the slot has STORE_SLOT_SUSPECT, or would get it if the store were not read-only. Errors: as the reads */
 MUST_USE enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret);
@@ -371,8 +406,9 @@ void promise_set(struct promise *promise, uint32_t slot, const struct promise_ro
 bool promise_is_dirty(const struct promise *promise);
 /* Writes changed rows without a sync. Call it before an acknowledgement is sent. */
 MUST_USE enum err promise_write(struct promise *promise, struct why *why);
-/* As promise_sync, and records how much of the log the file covers (README.md). Call it when the promises of all writes
- * are written. is_last: nothing more is written before store_close. */
+/* Syncs the promise file, and records in it up to which log position it is complete (the "cover" in README.md). Call
+ * it only when promise_write has been called for all log writes. Set is_last if nothing more will be written before
+ * store_close. */
 MUST_USE enum err store_sync_promises(struct store *store, bool is_last, struct why *why);
 MUST_USE enum err promise_sync(struct promise *promise, struct why *why); /* fdatasync */
 
@@ -380,66 +416,72 @@ MUST_USE enum err promise_sync(struct promise *promise, struct why *why); /* fda
 struct store_stats {
     uint64_t memtable_bytes, block_cache_bytes, table_readers_bytes, live_sst_bytes, wal_bytes;
     uint64_t block_cache_limit_bytes;
-    uint64_t block_hits, block_misses; /* of gets and seeks; estimated from a sample */
-    uint64_t raft_log_bytes;           /* of its files */
+    uint64_t block_hits, block_misses; /* of the block cache, in gets and seeks; estimated from a sample */
+    uint64_t raft_log_bytes;           /* size of the files of the Raft log */
     uint64_t pending_compaction_bytes, running_compactions, background_errors;
     uint64_t snapshots, estimated_keys, disk_free_bytes, disk_total_bytes;
     uint64_t writes, synced_writes, written_bytes, range_tombstones_in_memtables;
-    uint64_t live_versions, oldest_snapshot_s; /* Unix time; 0: none is open */
+    uint64_t live_versions, oldest_snapshot_s; /* oldest_snapshot_s is a Unix time; 0: no snapshot is open */
     uint64_t immutable_memtables, level0_files;
     uint64_t writes_stopped, delayed_writes_bytes_per_s; /* writes_stopped 1: all writes wait; rate 0: no delay */
 };
 void store_stats(struct store *store, struct store_stats *ret);
-/* Compactions and purges leave this many bytes of the disk free, and at least 8 MiB. */
+/* Sets the reserve: the disk space that compactions and purges must leave free. Values below 8 MiB count as 8 MiB. */
 void store_keep_free(struct store *store, uint64_t bytes);
-/* Whether that much stays free if rows of this size are written, and all rows in memory go to a table. */
-bool store_has_room(struct store *store, uint64_t bytes);
-/* Removes unfinished tables of a store that is not open. It needs no free space. Errors: as store_open */
+/* Returns whether the reserve (store_keep_free) would stay free after writing `bytes` of rows and flushing all rows
+ * in memory to a table. */
+bool store_has_space(struct store *store, uint64_t bytes);
+/* Removes the unfinished tables of a store that is not open. Works on a full disk. Errors: as store_open */
 MUST_USE enum err store_remove_leftovers(const char *dir, struct why *why);
 /* Empties the block cache, so that the next reads use the files. */
 void store_forget_cached(struct store *store);
-/* Writes all rows in memory to files. Rows that were written before it began are durable when it returns. It can take
- * a second; other threads can write meanwhile.
- * Errors: ERR_DISK_FULL  the table may not fit, and nothing was written; otherwise as store_write */
+/* Writes all rows in memory to a table. Rows written before the call are durable when it returns. It can take a
+ * second; other threads can write meanwhile.
+ * Errors: ERR_DISK_FULL  the table might not fit on the disk, so nothing was written; otherwise as store_write */
 MUST_USE enum err store_flush(struct store *store, struct why *why);
-/* For rows that nothing could rebuild: as store_flush, because the loss of RocksDB's write-ahead log is not noticed, unlike
- * that of a table. On a full disk they stay in that log, and this returns OK. */
+/* Flushes rows that could not be rebuilt if they were lost. They are safer in a table, because the store would notice a
+ * lost table, but not a lost write-ahead log. Unlike store_flush, it returns OK on a full disk; the rows then stay in
+ * the write-ahead log. */
 MUST_USE enum err store_secure(struct store *store, struct why *why);
-/* Whether the rows in memory are enough for a table of their own. */
+/* Returns whether enough rows were written since the last flush to justify another. */
 bool store_is_flush_due(const struct store *store);
 const char *store_family_name(enum store_family family); /* static string */
-/* Size of the rows of a family in tables, estimated. */
+/* Estimates how many bytes the rows of a family occupy in tables. */
 uint64_t store_family_bytes(struct store *store, enum store_family family);
-/* Rewrites all files with rows of a family, without removed rows. It can take minutes. Reads and writes continue
- * meanwhile. *ret_is_cut_short: store_stop_compacting stopped it. Thread: one at a time.
+/* Rewrites all tables with rows of a family, dropping removed rows. It can take minutes. Reads and writes continue
+ * meanwhile. *ret_is_cut_short is set if store_stop_compacting was called. Thread: one at a time.
  * Errors: ERR_CORRUPT    a table has a damaged block; nothing was done
- *         ERR_DISK_FULL  it was stopped, see store_keep_free
+ *         ERR_DISK_FULL  aborted to preserve the reserve; see store_keep_free
  *         as store_write */
 MUST_USE enum err store_compact(struct store *store, enum store_family family, bool *ret_is_cut_short, struct why *why);
-/* The keys that a purge covers. Zero it, add keys in any order, call store_purge, and free it with store_purge_done. */
+/* A range of keys to purge. */
 struct store_purge_range {
     struct bytes start, end; /* owned; [start, end). The first byte is the family */
-    uint64_t table;          /* set by store_purge: the newest table before the range was rewritten */
+    uint64_t table;          /* set by store_purge: the number of the newest table before it rewrote this range */
 };
+/* The keys and the progress of a purge. Zero the struct, add keys in any order, call store_purge, and free it with
+ * store_purge_done. */
 struct store_purge {
     struct store_purge_range *ranges; /* owned */
     uint32_t ranges_count, ranges_capacity;
     bool is_rewritten;
-    uint64_t change, log; /* the newest ones when it began */
-    uint64_t manifest;    /* the newest one that may name keys of the old tables */
-    uint64_t unused_seen; /* calls that found an old table that nothing reads */
+    /* change: RocksDB's sequence number at the first call of store_purge. log: the number of RocksDB's newest
+     * write-ahead log before the tables were rewritten. */
+    uint64_t change, log;
+    uint64_t manifest;    /* number of the newest MANIFEST that may contain keys of the old tables */
+    uint64_t unused_seen; /* how often store_purge found an old table file that nothing reads any more */
 };
 void store_purge_add_messages(struct store_purge *purge, uint32_t slot, struct channel channel, struct range seqs);
-/* All rows of the slot in one family, from STORE_MESSAGES on. */
+/* Adds all rows of the slot in one family, which must be STORE_MESSAGES or a later one. */
 void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store_family family);
-void store_purge_add_slot(struct store_purge *purge, uint32_t slot); /* in all these families */
-void store_purge_done(struct store_purge *purge);                    /* it is zero again */
-/* Removes rows with these keys from the files of the database for good: those that were removed or replaced before the
- * first call with this struct. Tables with such keys are rewritten, which can take minutes. Call it again until
- * *ret_kept is NULL. Until then it names what keeps old files: "snapshot", "iterator", "compaction", "manifest" or
- * "write_ahead_log". Thread: one at a time.
+void store_purge_add_slot(struct store_purge *purge, uint32_t slot); /* adds every family from STORE_MESSAGES on */
+void store_purge_done(struct store_purge *purge);                    /* frees the ranges and zeroes the struct */
+/* Erases old rows with the keys in `purge` from the database files: all rows that were removed or replaced before
+ * the first call with this struct. It rewrites tables, which can take minutes. Call it again until *ret_kept is
+ * NULL. Until then, *ret_kept names the reason why old files still exist: "snapshot", "iterator", "compaction",
+ * "manifest" or "write_ahead_log". Thread: one at a time.
  * Errors: ERR_CORRUPT    a table has a damaged block
- *         ERR_DISK_FULL  it was stopped, see store_keep_free
+ *         ERR_DISK_FULL  aborted to preserve the reserve; see store_keep_free
  *         as store_write */
 MUST_USE enum err store_purge(struct store *store, struct store_purge *purge, const char **ret_kept, struct why *why);
 /* Ends a running store_compact or store_purge, and prevents further ones. Call it before store_close. */
@@ -449,8 +491,9 @@ void store_stop_compacting(struct store *store);
  *         ERR_REOPEN  as store_write */
 MUST_USE enum err store_poll(struct store *store, struct why *why);
 
-/* Whether a read or a compaction has met a damaged table, also before a restart. Reads that need its damaged part return
- * ERR_CORRUPT, even after an install has replaced the slot. The database is never compacted or purged again. */
+/* Returns whether a read or a compaction has ever found a damaged table, even before a restart. Reads that need the
+ * damaged block return ERR_CORRUPT, even after an install has replaced the slot. The database is never compacted or
+ * purged again. */
 bool store_has_damage(struct store *store);
 
 #endif

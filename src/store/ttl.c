@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Writes and reads the ttl index (ttl.h). Its rows are in the family STORE_DELETE_LOG. The key has the channel, the
+ * time of expiry and the seq; the value has the ttl in seconds. */
 #include "store/ttl.h"
 
 #include "store/internal.h"
@@ -73,6 +75,26 @@ enum err store_visit_ttls(struct store *store, const struct store_snapshot *snap
     if (channel != NULL)
         key_ttl(&start, slot, *channel, from_ms, 0);
     return visit_range(store, snapshot, &start, &end, channel == NULL, visit, arg);
+}
+
+enum err store_next_ttl_channel(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                struct channel after, struct arena *arena, struct channel *ret)
+{
+    const struct engine_ops *ops = store->engine->ops;
+    struct store_key start, end;
+    key_ttls(&start, slot, after.id.len > 0 ? &after : NULL);
+    if (after.id.len > 0)
+        key_end_of_prefix(&start);
+    key_ttls(&end, slot, NULL);
+    key_end_of_prefix(&end);
+    struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_DELETE_LOG,
+                                             key_bytes(&start), key_bytes(&end), false);
+    ops->iter_first(iter);
+    enum err err = !iter->valid ? ERR_NOT_FOUND : key_ttl_parse_channel(iter->key, ret) ? OK : ERR_CORRUPT;
+    if (err == OK)
+        ret->id = arena_copy(arena, ret->id);
+    enum err closed = ops->iter_close(iter);
+    return closed == OK ? err : closed;
 }
 
 static bool set_found(void *arg, const struct row_ttl *row)

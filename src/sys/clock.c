@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Reads the clocks of Linux, and formats times as RFC 3339. */
 #include "sys/clock.h"
 
 #include "base/check.h"

@@ -14,7 +14,7 @@ uint64_t clock_mono_ms(void);
 /* Time since the machine started, also while it was suspended. Never goes back. */
 uint64_t clock_boot_ms(void);
 
-/* A number for the last start of the machine, different for each; 0: unknown. */
+/* Returns a number that identifies the current boot of the machine; 0: unknown. */
 uint64_t clock_boot_id(void);
 
 /* Time since 1970-01-01 UTC. May jump forward and back. */

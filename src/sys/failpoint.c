@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Empty in builds without failpoints. Each FAILPOINT puts a pointer into the section lethe_failpoints, so the
- * linker collects the list of all. After failpoint_start the selected actions are read-only. */
+/* Implements failpoints, the places where a test build can crash, wait or fail (failpoint.h). The file is empty in
+ * other builds. Each FAILPOINT puts a pointer into the section lethe_failpoints, so the linker collects the list of
+ * all. After failpoint_start the selected actions are read-only. */
 #include "sys/failpoint.h"
 
 #ifdef LETHE_FAILPOINTS
@@ -75,7 +76,7 @@ static void failpoint_action_of(const char *text, const char *word, struct selec
     }
 }
 
-/* text: name:action[:n] */
+/* Parses one item of LETHE_FAIL, name:action[:n], and adds it to `selected`. */
 static void failpoint_select(const char *text)
 {
     char copy[128];
@@ -118,7 +119,7 @@ static void failpoint_report(const struct selected *item, const char *action)
     char line[128];
     int len = snprintf(line, sizeof(line), "failpoint name=%s action=%s\n", item->name, action);
     if (write(STDERR_FILENO, line, (size_t)len) != len)
-        abort(); /* a test must know why the process fails */
+        abort(); /* without that line, a test could not tell why the process fails */
 }
 
 static bool failpoint_act(const struct selected *item, unsigned passed)
@@ -132,7 +133,7 @@ static bool failpoint_act(const struct selected *item, unsigned passed)
         return false;
     if (item->action == FAIL_ABORT) {
         failpoint_report(item, "abort");
-        (void)raise(SIGKILL); /* without handlers, core dump and buffered output */
+        (void)raise(SIGKILL); /* like a crash: no handlers run, no core is dumped, and no output is flushed */
     }
     failpoint_report(item, "sleep");
     struct timespec wait = {item->sleep_ms / 1000, (long)(item->sleep_ms % 1000) * 1000000};

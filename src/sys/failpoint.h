@@ -28,7 +28,7 @@ struct failpoint {
 
 /* Reads LETHE_FAIL. Exits with status 78 if it is invalid. */
 void failpoint_start(void);
-/* Returns whether to fail now. */
+/* Carries out the failpoint's action, if one is due. Returns whether the caller must fail. */
 bool failpoint_pass(struct failpoint *point);
 
 #define FAILPOINT_MADE(text, fallible)                                                                                 \

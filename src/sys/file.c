@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Wrappers of the system calls for files and directories. They translate errno to enum err and a text, and include
+ * the atomic replacement of a file. */
 #include "sys/file.h"
 
 #include <dirent.h>
@@ -46,7 +48,7 @@ enum err file_open(const char *path, int flags, mode_t mode, int *ret_fd, struct
 {
     int fd;
     struct stat status;
-    do /* O_NONBLOCK: a FIFO would wait for its other end */
+    do /* without O_NONBLOCK, opening a FIFO would wait for its other end */
         fd = open(path, flags | O_CLOEXEC | O_NONBLOCK, mode);
     while (fd < 0 && errno == EINTR);
     if (fd < 0)
@@ -111,7 +113,7 @@ enum err file_read(const char *path, size_t max_bytes, struct buf *buf, struct w
     return err;
 }
 
-/* Returns 0 or an errno. */
+/* Writes all bytes at offset. Returns 0 or an errno. */
 static int write_all(int fd, struct bytes bytes, uint64_t offset)
 {
     while (bytes.len > 0) {
@@ -151,7 +153,7 @@ static enum err sync_parent(const char *path, struct why *why)
 
 #define ACL_ATTRIBUTE "system.posix_acl_access"
 
-/* Gives the new content the rights of the file that it replaces. */
+/* Gives the temporary file the owner, group, ACL and mode of the file that it will replace. */
 static enum err copy_rights(const struct file_output *output, const struct stat *old, struct why *why)
 {
     char acl[4096];
@@ -160,22 +162,24 @@ static enum err copy_rights(const struct file_output *output, const struct stat 
     if (!has_owner && fchown(output->fd, old->st_uid, old->st_gid) != 0)
         return fail(why, errno, "keep the owner and group of", output->path);
     ssize_t len = getxattr(output->path, ACL_ATTRIBUTE, acl, sizeof(acl));
-    int result = len >= 0           ? fsetxattr(output->fd, ACL_ATTRIBUTE, acl, (size_t)len, 0)
-                 : errno == ENODATA ? fremovexattr(output->fd, ACL_ATTRIBUTE) /* inherited from the directory */
+    int result = len >= 0 ? fsetxattr(output->fd, ACL_ATTRIBUTE, acl, (size_t)len, 0)
+                 /* the old file has no ACL: drop one inherited from the directory */
+                 : errno == ENODATA ? fremovexattr(output->fd, ACL_ATTRIBUTE)
                                     : -1;
     if ((result != 0 && errno != ENODATA && errno != ENOTSUP) || fchmod(output->fd, old->st_mode & 07777) != 0)
         return fail(why, errno, "keep the mode of", output->path);
     return OK;
 }
 
-/* Prefers a file without a name, which disappears if the process is killed. Naming it needs /proc. */
+/* Opens the temporary file for the new content. Prefers an unnamed file (O_TMPFILE), which disappears if the process
+ * is killed. That needs /proc, through which the file gets its name later. */
 static enum err open_temporary(struct file_output *output, mode_t mode, struct why *why)
 {
     struct buf name = BUF_INIT;
     buf_printf(&name, "%s.%ld.tmp", output->path, (long)getpid());
     output->temporary = alloc_string(buf_string(&name));
     buf_done(&name);
-    (void)unlink(output->temporary); /* of an earlier process; if it stays, the name is refused below */
+    (void)unlink(output->temporary); /* left by an earlier process; if this fails, creating the name fails later */
     char *parent = parent_of(output->path);
     if (access("/proc/self/fd", X_OK) == 0)
         output->fd = open(parent, O_WRONLY | O_TMPFILE | O_CLOEXEC, mode);
@@ -300,7 +304,7 @@ enum err file_make_dirs(const char *path, mode_t mode, struct why *why)
     enum err err = OK;
     if (strcmp(parent, path) != 0)
         err = file_make_dirs(parent, mode, why);
-    /* Another process may have created it meanwhile. */
+    /* EEXIST is no error: another process may have created the directory meanwhile. */
     if (err == OK && mkdir(path, mode) != 0 && errno != EEXIST)
         err = fail(why, errno, "create the directory", path);
     if (err == OK)
@@ -420,7 +424,7 @@ enum err file_extend(int fd, uint64_t bytes, struct why *why)
     int number = fstat(fd, &before) != 0 ? errno : posix_fallocate(fd, 0, (off_t)bytes);
     if (number == 0)
         return OK;
-    if (number == ENOSPC && ftruncate(fd, before.st_size) != 0) /* frees what it got */
+    if (number == ENOSPC && ftruncate(fd, before.st_size) != 0) /* releases the partly allocated space */
         number = errno;
     return why_set(why, number == ENOSPC || number == EDQUOT ? ERR_DISK_FULL : ERR_IO, "cannot allocate %llu bytes: %s",
                    (unsigned long long)bytes, strerror(number));

@@ -20,17 +20,18 @@
  * Errors: ERR_TOO_LARGE  the file has more than max_bytes */
 MUST_USE enum err file_read(const char *path, size_t max_bytes, struct buf *buf, struct why *why);
 
-/* A file that is being created or replaced. Its path has the old content, also after a crash, until file_output_commit has
- * put the complete new one there. A replaced file keeps its owner, group, mode and ACL. A symbolic link stays, and its
- * target is replaced. A device or a pipe, such as /dev/stdout, is written directly. */
+/* A file that is being created or replaced atomically. Its path has the old content, also after a crash, until
+ * file_output_commit has put the complete new content there. A replaced file keeps its owner, group, mode and ACL.
+ * If the path is a symbolic link, the link's target is replaced. A device or a pipe, such as /dev/stdout, is written
+ * directly. */
 struct file_output {
     int fd;          /* for the new content; -1: closed */
-    char *path;      /* owned; NULL: fd is written directly */
+    char *path;      /* owned; NULL for a device or a pipe, which is written directly */
     char *temporary; /* owned; the name of the new content until it is complete */
-    bool has_name;   /* it has that name already, because the file system has no unnamed files */
+    bool has_name;   /* the file `temporary` exists; otherwise fd is an unnamed file */
 };
-/* mode: of a file that did not exist, less the umask. Fails if this process may not give the new file the owner of the old
- * one. After a failure, *ret is closed. */
+/* Begins to create or replace the file at path. mode, less the umask, applies only to a new file. Fails if this
+ * process may not give the new content the owner of the old file. After a failure, *ret is closed. */
 MUST_USE enum err file_output_open(const char *path, mode_t mode, struct file_output *ret, struct why *why);
 MUST_USE enum err file_output_write(struct file_output *output, struct bytes bytes, struct why *why); /* appends */
 /* Syncs the content, puts it in place, and closes output. After ERR_DISK_FAILED the path may have the old or the new
@@ -57,7 +58,7 @@ MUST_USE enum err file_remove_tree(const char *path, struct why *why);
 MUST_USE enum err file_open(const char *path, int flags, mode_t mode, int *ret_fd, struct why *why);
 /* Reads len bytes, or fewer at the end of the file; *ret_len is the number read. */
 MUST_USE enum err file_pread(int fd, void *ret_data, size_t len, uint64_t offset, size_t *ret_len, struct why *why);
-/* Errors: ERR_DISK_FAILED  some of the bytes may be written */
+/* Writes all bytes at offset. Errors: ERR_DISK_FAILED; some of the bytes may be written. */
 MUST_USE enum err file_pwrite(int fd, struct bytes bytes, uint64_t offset, struct why *why);
 /* fdatasync(2). Errors: ERR_DISK_FAILED  do not retry: the kernel drops data that it could not write */
 MUST_USE enum err file_sync_data(int fd, struct why *why);
@@ -71,8 +72,8 @@ struct file_disk {
 };
 MUST_USE enum err file_disk_of(const char *path, struct file_disk *ret_disk, struct why *why);
 
-/* Refuses a directory with a FIFO, a socket or a device, which a library might open and wait for.
- * Errors: ERR_IO */
+/* Fails if the directory contains a FIFO, a socket or a device, because a library that opens one could block
+ * forever. Errors: ERR_IO. */
 MUST_USE enum err file_check_dir(const char *path, struct why *why);
 
 struct file_names {

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Each line is built on the stack and written with one write(2), so lines of several threads do not mix.
+/* Formats and writes the lines of the program's log. Each line is built on the stack and written with one write(2),
+ * so lines of several threads do not mix.
  *
- * Callers pass the fields as a string `key=value key=value`. Quoted values already have the escapes of JSON, so
- * the JSON format copies them. It writes whole numbers, true and false as they are and other values as strings.
- * From the first part that does not have the form key=value, the rest becomes the member "text". */
+ * Callers pass the fields as a string `key=value key=value`. Quoted values already have the escapes of JSON, so the
+ * JSON format copies them. It writes whole numbers, true and false as they are and other values as strings. From the
+ * first part that does not have the form key=value, the rest becomes the member "text". */
 #include "sys/log.h"
 
 #include <errno.h>
@@ -28,7 +29,8 @@ static atomic_int chosen_format = LOG_FORMAT_TEXT;
 static atomic_int out_fd = STDERR_FILENO;
 static atomic_uint_fast64_t dropped, dropped_reported;
 
-/* A name does not change after modules_count has included it. */
+/* The modules that have their own log level. Readers take no lock, so a name never changes once modules_count
+ * includes it. */
 static struct {
     char name[MODULE_SIZE];
     atomic_int level;
@@ -115,7 +117,7 @@ bool log_is_on(enum log_level level, const char *module)
     return level <= LOG_LEVEL_INFO && (strcmp(module, "audit") == 0 || strcmp(module, "access") == 0);
 }
 
-static _Atomic(struct log_gate *) gates; /* those that left out lines, newest first */
+static _Atomic(struct log_gate *) gates; /* the log_every call sites that have suppressed lines, newest first */
 
 void log_gate_list(struct log_gate *gate, enum log_level level, const char *module, const char *sentence)
 {
@@ -142,15 +144,15 @@ void log_report_repeats(bool at_exit)
     }
 }
 
-enum { LOG_BACKOFF_MAX = 60 }; /* times the first interval */
+enum { LOG_BACKOFF_MAX = 60 }; /* the longest interval of log_every, as a multiple of its argument `ms` */
 
 bool log_gate_pass(struct log_gate *gate, uint64_t every_ms, uint64_t *ret_suppressed)
 {
-    /* + 1: next_ms is 0 in a new gate, and the first line must pass. */
+    /* Add 1 so that the time is never 0: next_ms == 0 means that the gate has not let a line through yet. */
     uint64_t now_ms = clock_mono_ms() + 1;
     uint64_t next_ms = atomic_load(&gate->next_ms), max_ms = LOG_BACKOFF_MAX * every_ms;
     uint64_t interval_ms = every_ms;
-    if (next_ms != 0 && now_ms < next_ms + max_ms) { /* the lines keep coming */
+    if (next_ms != 0 && now_ms < next_ms + max_ms) { /* the last line was recent: double the interval */
         interval_ms = 2 * atomic_load(&gate->interval_ms);
         interval_ms = MIN(interval_ms, max_ms);
     }
@@ -202,7 +204,7 @@ static size_t escape(unsigned char byte, bool is_utf8, char ret_text[8])
 /* Appends text as the inside of a JSON string. If it does not fit, appends "..." and returns false. */
 static bool line_escaped(struct line *line, const char *text, size_t len)
 {
-    const size_t mark = 3;
+    const size_t ellipsis_len = 3;
     bool is_utf8 = utf8_is_valid(bytes_of(text, len));
     for (size_t i = 0; i < len;) {
         char piece[8];
@@ -215,7 +217,7 @@ static bool line_escaped(struct line *line, const char *text, size_t len)
             size = (size_t)snprintf(piece, sizeof(piece), "\\u%04x", (unsigned)unsafe & 0xffff);
         else
             memcpy(piece, text + i, step);
-        if ((size_t)(line->end - line->at) < size + mark) {
+        if ((size_t)(line->end - line->at) < size + ellipsis_len) {
             line_text(line, "...");
             return false;
         }
@@ -284,7 +286,7 @@ static bool is_word(const char *text, size_t len, const char *word)
     return strlen(word) == len && memcmp(text, word, len) == 0;
 }
 
-/* Names that the object already contains. */
+/* Whether key is the name of a fixed member of the JSON line. Such a field gets the prefix "field_". */
 static bool is_reserved(const char *key, size_t len)
 {
     return is_word(key, len, "time") || is_word(key, len, "level") || is_word(key, len, "module") ||
@@ -377,7 +379,7 @@ static void clean(char *text)
 }
 
 /* Ends a cut text with "...", without splitting a code point. */
-static void mark_cut(char *text, size_t size)
+static void end_with_ellipsis(char *text, size_t size)
 {
     size_t len = size - 4;
     while (len > 0 && ((unsigned char)text[len] & 0xc0) == 0x80)
@@ -396,18 +398,19 @@ static void write_line(const char *text, size_t len)
     do
         put = write(fd, text, len);
     while (put < 0 && errno == EINTR);
-    /* The next line reports it. */
+    /* Count the lost line; report_dropped reports it before the next one. */
     if (put != (ssize_t)len)
         atomic_fetch_add(&dropped, 1);
 }
 
-/* A write to a full pipe or a hung disk cannot be interrupted. So this thread makes it, and its caller can stop waiting. */
+/* The writer thread and the one line that it is writing. A write to a full pipe or a hung disk cannot be
+ * interrupted. So this thread makes the write, and the thread that logs can stop waiting for it. */
 static struct {
     struct mutex lock;
     struct cond has_work, has_written;
     struct thread thread;
     bool is_running;
-    bool is_stuck; /* a caller has given up on the present line */
+    bool is_stuck; /* a caller has timed out waiting for the current line */
     char text[LOG_LINE_MAX];
     size_t len; /* 0: no line waits */
     uint64_t written;
@@ -433,7 +436,8 @@ static void writer_run(void *arg)
     mutex_unlock(&writer.lock);
 }
 
-/* Waits for the present line. It counts its waits, so that a pause of the process is not taken for a blocked stderr. */
+/* Waits up to LOG_PATIENCE_MS for the current line to be written, and sets is_stuck if it is not. Uses several short
+ * waits, so that a pause of the whole process is not mistaken for a blocked stderr. */
 static void wait_written(void)
 {
     enum { WAITS = 10 };
@@ -501,7 +505,7 @@ static void write_event(const struct event *event)
 static void report_dropped(const char *time)
 {
     mutex_lock(&writer.lock);
-    bool is_stuck = writer.is_stuck; /* the report would be dropped too */
+    bool is_stuck = writer.is_stuck; /* if stderr is blocked, the report would be dropped too */
     mutex_unlock(&writer.lock);
     uint64_t now = atomic_load(&dropped);
     uint64_t reported = atomic_load(&dropped_reported);
@@ -524,7 +528,7 @@ void log_write(enum log_level level, const char *module, uint64_t suppressed, co
     va_end(args);
     assert(len >= 0);
     if (len >= FIELDS_MAX)
-        mark_cut(fields, FIELDS_MAX);
+        end_with_ellipsis(fields, FIELDS_MAX);
     if (fields[0] == ' ' && fields[1] == '\0')
         fields[0] = '\0';
     clean(fields);

@@ -24,15 +24,15 @@ enum log_level { LOG_LEVEL_ERROR, LOG_LEVEL_WARN, LOG_LEVEL_INFO, LOG_LEVEL_DEBU
 enum log_format { LOG_FORMAT_TEXT, LOG_FORMAT_JSON };
 enum { LOG_LINE_MAX = 4096, LOG_QUOTE_SIZE = 512, LOG_PATIENCE_MS = 2000 };
 
-/* After the sentence: optional fields, as a printf format (a literal) and its values. */
+/* The arguments after `sentence` are optional: the fields, as a printf format (a literal) and its values. */
 #define log_error(module, sentence, ...) LOG_AT(LOG_LEVEL_ERROR, module, sentence, __VA_ARGS__)
 #define log_warn(module, sentence, ...) LOG_AT(LOG_LEVEL_WARN, module, sentence, __VA_ARGS__)
 #define log_info(module, sentence, ...) LOG_AT(LOG_LEVEL_INFO, module, sentence, __VA_ARGS__)
 #define log_debug(module, sentence, ...) LOG_AT(LOG_LEVEL_DEBUG, module, sentence, __VA_ARGS__)
 
-/* Writes at most one line per `ms` milliseconds and place in the code. While lines keep coming, the interval
- * doubles, up to 60 times `ms`. The next line has the field suppressed=N if N lines were left out;
- * log_report_repeats reports the rest. level, module and sentence must be constants. */
+/* Like log_warn and the others, but writes at most one line per `ms` milliseconds from each call site. While lines
+ * keep coming, the interval doubles, up to 60 times `ms`. If N lines were left out, the next line has the field
+ * suppressed=N; if no line follows, log_report_repeats reports them. level, module and sentence must be constants. */
 #define log_every(ms, level, module, sentence, ...)                                                                    \
     do {                                                                                                               \
         static struct log_gate log_gate_;                                                                              \
@@ -55,14 +55,15 @@ void log_set(enum log_level level, enum log_format format);
 void log_set_module(const char *module, enum log_level level);
 /* Makes the general level apply to all modules again. */
 void log_reset_modules(void);
-/* From now on, a line waits at most LOG_PATIENCE_MS for a stderr that blocks. Later ones are dropped until it has been
- * written. Call it once, after signal_open. Errors: ERR_IO  the thread cannot be started */
+/* Starts a thread that writes the lines, so that a blocked stderr delays a caller by at most LOG_PATIENCE_MS. Later
+ * lines are dropped until the blocked one is written. Call it once, after signal_open.
+ * Errors: ERR_IO if the thread cannot be started. */
 MUST_USE enum err log_start_writer(void);
 void log_stop_writer(void); /* does not wait for a stderr that blocks */
 /* For tests: writes lines to fd instead of stderr; -1: nowhere. */
 void log_set_fd(int fd);
-/* Writes "a line was repeated" for each log_every that left out lines and whose interval has ended; at_exit: for
- * all of them. Call it once per second. */
+/* Writes "a line was repeated" for each log_every call site that has left out lines and whose interval has ended.
+ * With at_exit, does not wait for the intervals to end. Call it once per second. */
 void log_report_repeats(bool at_exit);
 /* Number of lines dropped since the program started. */
 uint64_t log_dropped(void);
@@ -79,9 +80,10 @@ bool log_format_parse(const char *text, enum log_format *ret_format);
             log_write((level), (module), 0, (sentence), " " __VA_ARGS__);                                              \
     } while (0)
 
+/* The rate limit of one log_every call site. */
 struct log_gate {
     atomic_uint_fast64_t next_ms, interval_ms, suppressed;
-    /* For log_report_repeats. Gates stay in its list until the program ends. */
+    /* Whether the gate is in the list that log_report_repeats goes through. Gates never leave that list. */
     atomic_bool is_listed;
     enum log_level level;
     const char *module, *sentence;

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The sd_notify(3) protocol of systemd: one datagram to the Unix socket that NOTIFY_SOCKET names. */
 #include "sys/notify.h"
 
 #include <errno.h>

@@ -1,9 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Reads the metrics and limits of this process from /proc, the cgroup files and getrusage(2). */
 #include "sys/process.h"
 
 #include <dirent.h>
 #include <fcntl.h>
+#include <limits.h>
+#include <sched.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -36,7 +40,8 @@ static void read_memory(struct process_metrics *ret)
     ret->resident_bytes = strtoull(at, &at, 10) * (uint64_t)page_bytes;
 }
 
-/* Fields 20 and 22 of /proc/self/stat. The second field, a name in parentheses, may contain anything. */
+/* Reads the number of threads and the start time, fields 20 and 22 of /proc/self/stat. The second field is a name in
+ * parentheses that may contain anything, so counting starts after the last ')'. */
 static void read_stat(struct process_metrics *ret)
 {
     char text[1024];
@@ -59,7 +64,8 @@ static void read_stat(struct process_metrics *ret)
     struct timespec since_boot;
     if (start_ticks == 0 || clock_gettime(CLOCK_BOOTTIME, &since_boot) != 0)
         return;
-    /* Computed once: rounding and changes of the clock would give other results later. */
+    /* The start time is computed once, because rounding and jumps of the wall clock would change it from call to
+     * call. */
     static atomic_uint_fast64_t first_ms;
     uint64_t boot_ms = (uint64_t)since_boot.tv_sec * 1000 + (uint64_t)since_boot.tv_nsec / 1000000;
     uint64_t start_ms = start_ticks * 1000 / (uint64_t)ticks_per_s;
@@ -83,7 +89,7 @@ static void read_fds(struct process_metrics *ret)
     for (const struct dirent *entry = readdir(dir); entry != NULL; entry = readdir(dir))
         count += entry->d_name[0] != '.';
     closedir(dir);
-    ret->open_fds = count > 0 ? count - 1 : 0; /* without the one for reading the directory */
+    ret->open_fds = count > 0 ? count - 1 : 0; /* without the descriptor that reads the directory */
 }
 
 void process_get_metrics(struct process_metrics *ret)
@@ -98,50 +104,89 @@ void process_get_metrics(struct process_metrics *ret)
                       (uint64_t)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec);
 }
 
-/* A file that is missing or says "max" sets no limit. */
-static void lower_to_file(const char *path, uint64_t *limit)
+/* Returns the number in a file of a control group, after skipping `skipped` words. Returns UINT64_MAX (no limit) if
+ * the file is missing, or says "max" or -1. */
+static uint64_t read_limit(const char *dir, const char *file, int skipped)
 {
-    char text[32], *end;
-    if (read_text(path, text, sizeof(text)) == 0)
-        return;
-    uint64_t bytes = strtoull(text, &end, 10);
-    if (end != text && bytes < *limit)
-        *limit = bytes;
+    char path[PATH_MAX], text[64], *end;
+    if (snprintf(path, sizeof(path), "%s/%s", dir, file) >= (int)sizeof(path) ||
+        read_text(path, text, sizeof(text)) == 0)
+        return UINT64_MAX;
+    const char *at = text;
+    for (; skipped > 0; skipped--)
+        at += strcspn(at, " ");
+    uint64_t number = strtoull(at, &end, 10);
+    return end == at ? UINT64_MAX : number;
 }
 
-/* Reads the file of the group and of all groups above it. A container may see only the top one, which is its own. */
-static void lower_to_groups(const char *root, const char *mount, const char *group, const char *file, uint64_t *limit)
+static uint64_t memory_of(const char *dir)
 {
-    struct buf path = BUF_INIT;
-    for (size_t len = 0; len <= strlen(group); len++) {
-        if (group[len] != '/' && group[len] != '\0')
-            continue;
-        buf_clear(&path);
-        buf_printf(&path, "%s%s%.*s/%s", root, mount, (int)len, group, file);
-        lower_to_file(buf_string(&path), limit);
-    }
-    buf_done(&path);
+    uint64_t max = read_limit(dir, "memory.max", 0), high = read_limit(dir, "memory.high", 0);
+    uint64_t v1 = read_limit(dir, "memory.limit_in_bytes", 0);
+    return MIN(MIN(max, high), v1);
 }
 
-uint64_t process_memory_limit(const char *root)
+static uint64_t processors_in(uint64_t quota_us, uint64_t period_us)
 {
-    long pages = sysconf(_SC_PHYS_PAGES), page_bytes = sysconf(_SC_PAGESIZE);
-    uint64_t limit = pages > 0 && page_bytes > 0 ? (uint64_t)pages * (uint64_t)page_bytes : 0;
+    return quota_us == UINT64_MAX || period_us == 0 ? UINT64_MAX : quota_us / period_us + (quota_us % period_us != 0);
+}
+
+static uint64_t processors_of(const char *dir)
+{
+    uint64_t v2 = processors_in(read_limit(dir, "cpu.max", 0), read_limit(dir, "cpu.max", 1));
+    uint64_t v1 = processors_in(read_limit(dir, "cpu.cfs_quota_us", 0), read_limit(dir, "cpu.cfs_period_us", 0));
+    return MIN(v2, v1);
+}
+
+static bool is_listed(char *list, const char *word)
+{
+    char *rest;
+    for (const char *item = strtok_r(list, ",", &rest); item != NULL; item = strtok_r(NULL, ",", &rest))
+        if (strcmp(item, word) == 0)
+            return true;
+    return false;
+}
+
+/* Returns the lowest limit among the control group of this process and all groups above it. In a container, only the
+ * container's own group may be visible, as the root. A line of /proc/self/cgroup is ID:CONTROLLERS:GROUP; for cgroup
+ * v2, CONTROLLERS is empty. */
+static uint64_t lowest_limit(const char *root, const char *controller, uint64_t (*limit_of)(const char *dir))
+{
+    uint64_t lowest = UINT64_MAX;
     char text[8192] = "", *rest;
     struct buf path = BUF_INIT;
     buf_printf(&path, "%s/proc/self/cgroup", root);
     (void)read_text(buf_string(&path), text, sizeof(text));
-    buf_done(&path);
-    for (char *line = strtok_r(text, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest)) {
-        const char *v1 = strstr(line, ":memory:");
-        if (strncmp(line, "0::", 3) == 0) {
-            lower_to_groups(root, "/sys/fs/cgroup", line + 3, "memory.max", &limit);
-            lower_to_groups(root, "/sys/fs/cgroup", line + 3, "memory.high", &limit);
-        } else if (v1 != NULL) {
-            lower_to_groups(root, "/sys/fs/cgroup/memory", v1 + strlen(":memory:"), "memory.limit_in_bytes", &limit);
+    for (char *group = strtok_r(text, "\n", &rest); group != NULL; group = strtok_r(NULL, "\n", &rest)) {
+        (void)strsep(&group, ":");
+        char *controllers = strsep(&group, ":");
+        if (group == NULL)
+            continue;
+        bool is_v2 = controllers[0] == '\0';
+        if (!is_v2 && !is_listed(controllers, controller))
+            continue;
+        for (size_t len = 0; len <= strlen(group); len++) {
+            if (group[len] != '/' && group[len] != '\0')
+                continue;
+            buf_clear(&path);
+            buf_printf(&path, "%s/sys/fs/cgroup/%s%.*s", root, is_v2 ? "" : controller, (int)len, group);
+            uint64_t limit = limit_of(buf_string(&path));
+            lowest = MIN(lowest, limit);
         }
     }
-    return limit;
+    buf_done(&path);
+    return lowest;
+}
+
+struct process_limits process_get_limits(const char *root)
+{
+    cpu_set_t allowed;
+    long pages = sysconf(_SC_PHYS_PAGES), page_bytes = sysconf(_SC_PAGESIZE);
+    uint64_t installed = pages > 0 && page_bytes > 0 ? (uint64_t)pages * (uint64_t)page_bytes : 0;
+    /* The call fails if the machine has more processors than fit into the set. */
+    uint64_t usable = sched_getaffinity(0, sizeof(allowed), &allowed) == 0 ? CPU_COUNT(&allowed) : CPU_SETSIZE;
+    uint64_t memory = lowest_limit(root, "memory", memory_of), quota = lowest_limit(root, "cpu", processors_of);
+    return (struct process_limits){MIN(installed, memory), (uint32_t)MIN(usable, quota)};
 }
 
 uint64_t process_raise_file_limit(void)

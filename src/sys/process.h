@@ -16,9 +16,15 @@ struct process_metrics {
 /* Values that cannot be read are 0, and so is max_fds without a limit. */
 void process_get_metrics(struct process_metrics *ret);
 
-/* The bytes of memory that this process may use: those of the machine, or the lowest limit of its control group and of
- * the groups above it (cgroup v1 and v2). root: the directory that has proc and sys; "" except in tests. */
-uint64_t process_memory_limit(const char *root);
+struct process_limits {
+    uint64_t memory_bytes;
+    uint32_t processors; /* a CPU quota counts as its number of processors, rounded up */
+};
+
+/* Returns the memory and the processors that this process may use: those of the machine and of its CPU affinity, or
+ * the limits of its control groups (cgroup v1 and v2) if they are lower. root is the directory that contains proc
+ * and sys; "" except in tests. */
+struct process_limits process_get_limits(const char *root);
 /* Raises the limit of open files as far as the system allows. Returns the limit. */
 uint64_t process_raise_file_limit(void);
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* There are two arrays: queue_push fills the one of the queue, and queue_pop_all swaps it with the one of the
- * caller. So the lock is held for a few instructions only. */
+/* A bounded queue between threads. queue_push appends to the queue's array, and queue_pop_all swaps that array with
+ * the caller's. So the lock is held only briefly. */
 #include "sys/queue.h"
 
 #include <stdlib.h>
@@ -13,7 +13,7 @@ struct queue {
     struct mutex mutex;
     /* The mutex protects all members below. */
     struct queue_batch inside;
-    size_t bytes; /* sum of the weights of all items */
+    size_t bytes; /* sum of the sizes given to queue_push */
     bool is_closed;
 };
 
@@ -65,7 +65,7 @@ enum err queue_push(struct queue *queue, void *item, size_t bytes)
     bool was_empty = queue->inside.count == 0;
     if (err == OK)
         add(queue, item, bytes);
-    /* Copied with the lock held: the other thread may free the queue once it has the item. */
+    /* Copy the callback while the lock is held: once the other thread has taken the item, it may free the queue. */
     void (*on_wake)(void *arg) = queue->options.on_wake;
     void *arg = queue->options.arg;
     mutex_unlock(&queue->mutex);

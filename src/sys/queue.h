@@ -15,7 +15,7 @@ struct queue;
 
 struct queue_options {
     size_t max_items; /* at least 1 */
-    size_t max_bytes; /* an empty queue accepts a larger item */
+    size_t max_bytes; /* limit of the items' total size; an empty queue accepts one item of any size */
     /* Called by queue_push if the queue was empty, and by queue_close, without a lock held, to wake the thread
      * that takes the items. Must not block. May be NULL. */
     void (*on_wake)(void *arg);
@@ -33,9 +33,8 @@ struct queue *queue_new(const struct queue_options *options);
 /* The queue must be empty (asserts), and no thread may use it. queue may be NULL. */
 void queue_free(struct queue *queue);
 
-/* On failure item still belongs to the caller. Thread: any.
- * Errors: ERR_QUEUE_FULL  max_items or max_bytes is reached
- *         ERR_CLOSED      after queue_close */
+/* Appends an item, whose size `bytes` counts towards max_bytes. On failure the item still belongs to the caller.
+ * Thread: any. Errors: ERR_QUEUE_FULL if max_items or max_bytes is reached; ERR_CLOSED after queue_close. */
 MUST_USE enum err queue_push(struct queue *queue, void *item, size_t bytes);
 
 /* Moves all items to batch, which forgets its old items. Returns whether there were any.
@@ -43,7 +42,7 @@ MUST_USE enum err queue_push(struct queue *queue, void *item, size_t bytes);
 bool queue_pop_all(struct queue *queue, struct queue_batch *batch);
 void queue_batch_done(struct queue_batch *batch); /* frees the array, not the items */
 
-/* Does not affect items in the queue. Thread: any */
+/* Changes the limit for later pushes. Items in the queue stay. Thread: any. */
 void queue_set_max_bytes(struct queue *queue, size_t max_bytes);
 
 /* Makes all later pushes fail. Thread: any */

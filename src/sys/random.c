@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Random bytes from getentropy(3), with a pool per thread for small requests. */
 #include "sys/random.h"
 
 #include <stdlib.h>
@@ -48,7 +49,8 @@ void random_salt(void *ret, size_t len)
     uint8_t *from = pool.bytes + sizeof(pool.bytes) - pool.left;
     if (len > 0)
         memcpy(ret, from, len);
-    /* Keep no copy: a salt protects the digests of deleted messages. */
+    /* Wipe the used bytes. They may become the salt of a message, and no copy of that salt may remain once the
+     * message is deleted. */
     memset(from, 0, len);
     pool.left -= len;
 }

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Turns SIGTERM, SIGINT and SIGHUP into events with signalfd(2), so that the program needs no signal handlers. */
 #include "sys/signal.h"
 
 #include <errno.h>

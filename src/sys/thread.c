@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Wrappers of POSIX threads that assert on failure, and the scheduling settings of a thread. */
 #include "sys/thread.h"
 
 #include <errno.h>
@@ -36,7 +37,7 @@ void thread_join(struct thread *thread)
     thread->is_started = false;
 }
 
-/* On Linux, both calls are about the calling thread, not about its process. */
+/* On Linux, getpriority and setpriority apply to the calling thread, not to the whole process. */
 void thread_lower_priority(int nice)
 {
     errno = 0;
@@ -51,14 +52,6 @@ void thread_never_preempt(void)
         (void)sched_setscheduler(0, SCHED_BATCH, &(struct sched_param){0});
 }
 
-unsigned thread_count_processors(void)
-{
-    cpu_set_t allowed;
-    if (sched_getaffinity(0, sizeof(allowed), &allowed) != 0)
-        return CPU_SETSIZE; /* the machine has more than fit into the set */
-    return (unsigned)CPU_COUNT(&allowed);
-}
-
 /* The address of a thread-local variable identifies the running thread. */
 static uintptr_t self(void)
 {
@@ -66,7 +59,7 @@ static uintptr_t self(void)
     return (uintptr_t)&here;
 }
 
-uint64_t thread_sleeps(void)
+uint64_t thread_block_count(void)
 {
     struct rusage usage;
     return getrusage(RUSAGE_THREAD, &usage) == 0 ? (uint64_t)usage.ru_nvcsw : 0;

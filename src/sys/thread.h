@@ -27,17 +27,16 @@ struct thread {
 MUST_USE enum err thread_start(struct thread *thread, const char *name, void (*run)(void *arg), void *arg);
 /* Waits until run has returned. Does nothing if the thread was never started, or was joined before. */
 void thread_join(struct thread *thread);
-/* Lowers the priority of the calling thread to this nice value, unless it is as low already: in a process with a low
- * priority of its own, the thread would hardly run. If the system refuses, the priority stays. */
+/* Raises the calling thread's nice value to `nice`; never lowers it. `nice` is an absolute value, because an
+ * increment could starve the thread in a process that already has a low priority. A failure is ignored. */
 void thread_lower_priority(int nice);
 /* From now on, the calling thread does not interrupt a running thread when it wakes up (SCHED_BATCH, see sched(7)). Its
  * share of the processors stays the same. Does nothing if the process has another policy than the default, or if the
  * system refuses. */
 void thread_never_preempt(void);
-/* The number of processors on which the calling thread may run, at most 1,024. */
-unsigned thread_count_processors(void);
-/* How often the calling thread has slept, for example for the disk. Being preempted does not count. A system call. */
-uint64_t thread_sleeps(void);
+/* Returns how often the calling thread has blocked, for example on the disk. Preemption does not count. Costs a
+ * system call. */
+uint64_t thread_block_count(void);
 
 /* The thread that owns something. Zeroed: no owner, any thread may use it. */
 struct thread_owner {
@@ -46,6 +45,7 @@ struct thread_owner {
 
 void thread_claim(struct thread_owner *owner);   /* makes the calling thread the owner */
 void thread_release(struct thread_owner *owner); /* removes the owner */
+/* Whether the calling thread is the owner, or there is no owner. */
 bool thread_is(const struct thread_owner *owner);
 /* Asserts that the calling thread is the owner, or that there is none. */
 #define ASSERT_THREAD(owner) assert(thread_is(owner))
@@ -68,7 +68,7 @@ void cond_init(struct cond *cond);
 void cond_done(struct cond *cond);
 /* May return without a signal: call it in a loop that checks the condition. */
 void cond_wait(struct cond *cond, struct mutex *mutex);
-void cond_wait_for(struct cond *cond, struct mutex *mutex, uint32_t ms); /* or until a signal */
+void cond_wait_for(struct cond *cond, struct mutex *mutex, uint32_t ms); /* as cond_wait, but for at most ms */
 void cond_signal(struct cond *cond);
 void cond_broadcast(struct cond *cond);
 

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* A table-driven base64 encoder and a strict decoder, for message payloads and cursors. */
 #include "text/base64.h"
 
 #include <pthread.h>
@@ -9,7 +10,8 @@ static const char url_digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrst
 
 enum { NOT_A_DIGIT = 0x80 };
 
-/* Filled once: the value of each character, and for encoding the two characters of each 12 bits. */
+/* Lookup tables, filled once. For decoding: the value of each character. For encoding: the two characters for each
+ * value of 12 bits. */
 static struct {
     uint8_t standard_values[256], url_values[256];
     uint8_t pairs[4096][2];

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Strict base64 (RFC 4648): padded, without white space or unused bits, so that each payload has
- * exactly one encoding. Thread: any. */
+/* Strict base64 (RFC 4648): it is padded, has no white space, and its unused bits must be zero, so that each payload
+ * has exactly one encoding. Thread: any. */
 #ifndef TEXT_BASE64_H
 #define TEXT_BASE64_H
 

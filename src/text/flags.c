@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Parses a command line according to a table of flags, and formats the help text from the same table. */
 #include "text/flags.h"
 
 #include "base/alloc.h"
@@ -111,7 +112,8 @@ const struct flag *flags_find(const struct flag *flags, size_t count, struct byt
     return NULL;
 }
 
-/* Suggests the flag whose last words were written (--listen for --http-listen), or else one with a similar name. */
+/* Reports an unknown flag. Suggests a flag whose name ends with the given one (--http-listen for --listen), or else
+ * one with a similar name. */
 static enum err unknown_flag(const struct flag *flags, size_t count, const char *word, struct why *why)
 {
     const char *start = word + strspn(word, "-");
@@ -126,7 +128,7 @@ static enum err unknown_flag(const struct flag *flags, size_t count, const char 
     }
     if (meant.len == 0)
         meant = words_nearest(buf_string(&names), wrong);
-    int shown = (int)strcspn(word, "="); /* the value may be a secret */
+    int shown = (int)strcspn(word, "="); /* leave the value out of the error: it may be a secret */
     if (meant.len == 0)
         why_set(why, ERR_BAD_PARAMETER, "unknown flag '%.*s'; see --help", shown, word);
     else
@@ -184,7 +186,7 @@ void flags_help(const struct flag *flags, size_t count, struct buf *out)
         if (flag->kind != FLAG_SWITCH)
             buf_printf(out, flag->kind == FLAG_MAY_TIME ? "[=%s]" : " %s", flag->value);
         size_t column = out->len - start;
-        /* scripts/tools/help-to-man needs two spaces */
+        /* scripts/tools/help-to-man finds the description by the two spaces before it. */
         buf_printf(out, "%*s  %s\n", column < HELP_COLUMN ? (int)(HELP_COLUMN - column) : 0, "", flag->help);
     }
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses the command lines of all programs from a table of flags, which also gives the help text. Forms:
- * --name value, --name=value, --switch, --switch=false, -o value. In a name, _ stands for -. Thread: main. */
+/* Parses the command lines of all programs from a table of flags, which also gives the help text. Forms: --name
+ * value, --name=value, --switch, --switch=false, -o value. A user may type '_' for '-' in a name. Thread: main. */
 #ifndef TEXT_FLAGS_H
 #define TEXT_FLAGS_H
 
@@ -30,13 +30,14 @@ struct flag {
     void *target;
     const char *value; /* name of the value in the help; NULL for a switch */
     const char *help;
-    uint64_t min, max; /* NUMBER and times; max 0: no limit but 2^63-1 */
+    uint64_t min, max; /* limits of a number or a time; max 0: no upper limit */
     bool *is_given;    /* may be NULL */
-    /* If set, it stores each value of a TEXT or SWITCH in place of the parser. text is borrowed from argv. */
+    /* Optional, for FLAG_TEXT and FLAG_SWITCH: called with each value instead of storing it in target. text is
+     * borrowed from argv. */
     enum err (*set)(const struct flag *flag, const char *text, struct why *why);
 };
 
-/* A row of a table. Further members may follow by name: .min = 1 */
+/* Initializes a struct flag. The help text follows value_; other members may follow by name: .min = 1 */
 #define FLAG(name_, letter_, kind_, target_, value_, ...)                                                              \
     {.name = (name_),                                                                                                  \
      .letter = (letter_),                                                                                              \
@@ -51,9 +52,10 @@ struct flag_words {
     size_t max, count;
 };
 
-/* Sets the targets of flags from left to right, and adds all other words to `words` (NULL: none are allowed). argv
- * does not include the name of the program. "--" ends the flags.
- * Errors: ERR_BAD_PARAMETER, and those of `set`; why names the flag, or a similar one if it is unknown */
+/* Sets the targets of flags from left to right, and adds all other arguments to `words` (NULL: none are allowed).
+ * argv does not include the name of the program. "--" ends the flags.
+ * Errors: ERR_BAD_PARAMETER, and those of `set`. The message in `why` names the flag; for an unknown flag, it
+ * suggests a similar one. */
 MUST_USE enum err flags_parse(const struct flag *flags, size_t count, int argc, char *const *argv,
                               struct flag_words *words, struct why *why);
 /* Returns the flag that is written as `word`, such as --output or -o, or NULL. */

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Helpers around the jansson library that build, write and read JSON trees. jtree.h says when to use them. */
 #include "text/jtree.h"
 
 #include <math.h>
@@ -80,7 +81,7 @@ static int append_part(const char *part, size_t len, void *buf)
 
 void jtree_append(struct buf *buf, const json_t *tree)
 {
-    /* With the default of 17 digits, 0.1 would become 0.10000000000000001. */
+    /* Print reals with 15 digits. With the default of 17, 0.1 would become 0.10000000000000001. */
     size_t flags = JSON_COMPACT | JSON_ENCODE_ANY | JSON_REAL_PRECISION(15);
     int result = json_dump_callback(tree, append_part, buf, flags);
     assert(result == 0);

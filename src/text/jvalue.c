@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A recursive descent parser. JVALUE_MAX_DEPTH limits the recursion and JVALUE_MAX_VALUES the
- * nodes. To find duplicate keys, all open objects share one stack with at most JVALUE_MAX_MEMBERS
- * keys. */
+/* Implements jvalue.h with a recursive descent parser. JVALUE_MAX_DEPTH limits the recursion and JVALUE_MAX_VALUES
+ * the nodes. To find duplicate keys, all open objects share one stack with at most JVALUE_MAX_MEMBERS keys. */
 #include "text/jvalue.h"
 
 #include <stdlib.h>
@@ -22,8 +21,8 @@ struct parser {
 
 enum { KEYS_COMPARED_IN_PAIRS = 12 };
 
-/* If ret is NULL, the value is only checked, which takes less than half of the time. This also applies to the functions
- * below. */
+/* Parses one JSON value. In this and the other parse functions, a NULL ret means that the value is only validated,
+ * which takes less than half the time. */
 static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret);
 
 static enum err fault(struct parser *p, const uint8_t *where, const char *what)
@@ -151,7 +150,7 @@ static void skip_plain(struct parser *p)
         p->at++;
 }
 
-/* p->at is at the opening quote. If ret is NULL, the string is only checked. */
+/* Parses the string whose opening quote is at p->at. If ret is NULL, the string is only checked. */
 static enum err parse_string(struct parser *p, struct bytes *ret)
 {
     const uint8_t *first = ++p->at;
@@ -269,7 +268,7 @@ static enum err parse_word(struct parser *p, struct jvalue *ret)
     return fault(p, p->at, "an unexpected character");
 }
 
-/* Parses one child of a container. The child becomes a node if the container has nodes. */
+/* Parses one element or member of a container. Creates a node for it unless it is deeper than p->node_depth. */
 static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, struct jvalue *parent,
                             struct jvalue **last)
 {

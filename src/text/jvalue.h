@@ -15,9 +15,9 @@
 
 enum {
     JVALUE_MAX_DEPTH = 64,
-    JVALUE_REPLY_DEPTH = 80,               /* a reply has a payload deeper than its request had */
-    JVALUE_MAX_VALUES = 65536,             /* nodes per document */
-    JVALUE_MAX_MEMBERS = 65536,            /* keys of all open objects together */
+    JVALUE_REPLY_DEPTH = 80,    /* depth limit for replies, in which a payload is nested deeper than in its request */
+    JVALUE_MAX_VALUES = 65536,  /* nodes per document */
+    JVALUE_MAX_MEMBERS = 65536, /* keys of all open objects together */
     JVALUE_PRETTY_MAX_BYTES = 1024 * 1024, /* see jvalue_append_pretty */
 };
 
@@ -30,25 +30,28 @@ struct jvalue {
     struct bytes key;    /* decoded key, if this is a member of an object */
     struct bytes string; /* STRING: decoded value */
     struct bytes raw;    /* source text of the value, borrowed */
-    uint32_t count;      /* ARRAY, OBJECT: number of children, with or without nodes */
+    uint32_t count;      /* ARRAY, OBJECT: number of children, also if they are too deep to get nodes */
     struct jvalue *first, *next;
 };
 
-/* Parses text, which must be a single value. Containers below node_depth (0: the outermost value)
- * are checked but get no child nodes; use their raw text. Nodes are in arena. Strings are in arena
- * or borrowed from text. With JVALUE_MAX_DEPTH all values have nodes and JVALUE_MAX_VALUES does not
- * apply; use that only for text from a trusted source. JVALUE_REPLY_DEPTH also allows that depth,
- * and twice JVALUE_MAX_MEMBERS.
- * Errors: ERR_BAD_JSON   invalid JSON; why has the line and column
- *         ERR_TOO_LARGE  nested too deeply, or too many values */
+/* Parses text, which must be a single value. Nodes are allocated in arena. Strings are in arena or borrowed from
+ * text.
+ *
+ * Only values down to node_depth get nodes (0: only the outermost value). Deeper values are just validated; use the
+ * raw text of their container. If node_depth is JVALUE_MAX_DEPTH, all values get nodes, and JVALUE_MAX_VALUES does
+ * not apply: use that only for text from a trusted source. JVALUE_REPLY_DEPTH does the same, but also allows nesting
+ * of that depth, and twice JVALUE_MAX_MEMBERS.
+ *
+ * Errors: ERR_BAD_JSON (invalid JSON; `why` has the line and column); ERR_TOO_LARGE (nested too deeply, or too many
+ * values) */
 MUST_USE enum err jvalue_parse(struct bytes text, uint32_t node_depth, struct arena *arena, const struct jvalue **ret,
                                struct why *why);
 /* Returns a member of an object, or NULL. */
 const struct jvalue *jvalue_find(const struct jvalue *object, const char *key);
 /* Returns raw without white space between tokens, in arena. */
 struct bytes jvalue_compact(struct bytes raw, struct arena *arena);
-/* Appends valid JSON with an indentation of two spaces and a newline at the end. Indentation can make nested values 60
- * times as long, so it ends after JVALUE_PRETTY_MAX_BYTES. */
+/* Appends raw, which must be valid JSON, indented by two spaces and with a final newline. Indentation can make
+ * nested values 60 times as long, so once buf has JVALUE_PRETTY_MAX_BYTES, the rest is appended without line breaks. */
 void jvalue_append_pretty(struct buf *buf, struct bytes raw);
 
 #endif

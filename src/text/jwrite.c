@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Appends JSON strings, numbers and object members directly to a buffer, without building a tree. */
 #include "text/jwrite.h"
 
 #include <string.h>
@@ -72,7 +73,7 @@ void jwrite_string(struct buf *buf, struct bytes text)
     buf_put_u8(buf, '"');
 }
 
-/* Two digits per division. */
+/* The numbers 00 to 99, so that digits_of needs one division for two digits. */
 static const char pairs[] = "00010203040506070809101112131415161718192021222324"
                             "25262728293031323334353637383940414243444546474849"
                             "50515253545556575859606162636465666768697071727374"
@@ -137,7 +138,7 @@ void jwrite_member_string(struct buf *buf, const char *name, struct bytes text)
     jwrite_string(buf, text);
 }
 
-/* Error messages may quote a request cut in the middle of a character. */
+/* Repairs invalid UTF-8, because an error message may quote a request that is cut in the middle of a character. */
 void jwrite_member_text(struct buf *buf, const char *name, const char *text)
 {
     size_t start = buf->len;

@@ -14,10 +14,9 @@ enum { DIGITS_SIZE = 21 };
 /* Writes value as decimal digits with a terminating NUL. Returns the first digit, which is inside
  * buffer. */
 const char *digits_of(uint64_t value, char buffer[DIGITS_SIZE]);
-/* Writes digits without a NUL and returns the position after them. to must have room for
- * DIGITS_SIZE bytes. */
+/* Writes digits without a NUL and returns the position after them. `to` must have space for DIGITS_SIZE bytes. */
 uint8_t *digits_put(uint8_t *to, uint64_t value);
-/* Copies a literal to a place with enough room and returns the position after it. */
+/* Copies a string literal without its NUL to `to`, which must have enough space. Returns the position after it. */
 #define LITERAL_PUT(to, literal) ((uint8_t *)memcpy((to), (literal), sizeof(literal) - 1) + sizeof(literal) - 1)
 
 void jwrite_string(struct buf *buf, struct bytes text); /* including quotes */
@@ -26,15 +25,15 @@ void jwrite_u64(struct buf *buf, uint64_t value);
 void jwrite_key(struct buf *buf, const char *name);
 void jwrite_member_string(struct buf *buf, const char *name, struct bytes text);
 void jwrite_member_text(struct buf *buf, const char *name, const char *text);
-/* Any bytes, as the code points 0 to 255. The result is ASCII. */
+/* Appends a member whose string holds arbitrary bytes, each as the code point 0 to 255. The output is ASCII. */
 void jwrite_member_bytes(struct buf *buf, const char *name, struct bytes bytes);
 void jwrite_member_u64(struct buf *buf, const char *name, uint64_t value);
 void jwrite_member_bool(struct buf *buf, const char *name, bool value);
 void jwrite_member_null(struct buf *buf, const char *name);
-/* null if the value is not known */
+/* Appends a member with the value, or with null if is_known is false. */
 void jwrite_member_known(struct buf *buf, const char *name, bool is_known, uint64_t value);
 void jwrite_member_digits(struct buf *buf, const char *name, uint64_t value); /* as a string */
-/* Appends a member for each field of a record that has only texts. */
+/* Appends one JSON member for each field. All fields must be FIELD_BYTES. */
 void jwrite_texts(struct buf *buf, struct fields fields);
 /* Appends a comma, unless the buffer is empty or ends with an opening brace or bracket, a colon or
  * a newline. */

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* A strict parser of decimal numbers, for text from outside the process. */
 #include "text/number.h"
 
 bool number_parse(struct bytes text, uint64_t max, uint64_t *ret)

@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Parses RFC 3339 timestamps, epoch milliseconds and durations. times.h lists the accepted forms. */
 #include "text/times.h"
 
 #include "text/number.h"
 
 /* 9999-12-31T23:59:59.999Z */
 #define LAST_MS 253402300799999ull
-/* 1973-03-03. Smaller numbers are probably seconds; microseconds of any time since 1978 are above LAST_MS. */
+/* The smallest accepted number of epoch milliseconds (1973-03-03). A smaller number is probably in seconds. A number
+ * in microseconds is above LAST_MS for any time since 1978. */
 #define FIRST_MS 100000000000ull
 
 static bool digits(struct bytes text, size_t at, size_t count, uint32_t *ret)
@@ -58,8 +60,8 @@ static bool fraction(struct bytes text, size_t *at, uint32_t *ret_ms)
     return *at > first;
 }
 
-/* Reads "Z" or "+hh:mm", which must end the text. A space counts as '+', because queries decode it
- * so. */
+/* Reads the time zone, "Z" or "+hh:mm" or "-hh:mm", which must end the text. A space counts as '+', because URL
+ * decoding turns '+' into a space. */
 static bool offset(struct bytes text, size_t at, int64_t *ret_ms)
 {
     if (at + 1 == text.len && (text.data[at] | 0x20) == 'z') {
@@ -109,7 +111,7 @@ static bool is_digit(uint8_t c)
     return c >= '0' && c <= '9';
 }
 
-/* Takes the digits, or the other characters, from the start of *text. */
+/* Removes and returns the leading digits of *text or, if of_digits is false, its leading non-digits. */
 static struct bytes take_run(struct bytes *text, bool of_digits)
 {
     size_t len = 0;
@@ -120,7 +122,8 @@ static struct bytes take_run(struct bytes *text, bool of_digits)
     return ret;
 }
 
-/* Takes a number and its unit from the start of *text. The unit must be below *unit_ms, which it replaces. */
+/* Consumes one term of a duration, such as "30m", from the start of *text. Units must descend: the unit must be
+ * smaller than *unit_ms, and is stored there for the next term. */
 static bool take_term(struct bytes *text, uint64_t *unit_ms, uint64_t *ret_ms)
 {
     static const struct {

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Searches lists of names, and suggests a name for a misspelt one by edit distance. */
 #include "text/words.h"
 
 #include <string.h>

@@ -8,7 +8,8 @@
 enum { WORDS_MAX_BYTES = 64 }; /* longest name that can be compared */
 
 bool words_has(const char *words, struct bytes word);
-/* Returns the name that a misspelt one was probably meant to be, borrowed from words, or BYTES_NONE. */
+/* Returns the name in words that is most like the misspelt name `wrong`, or BYTES_NONE if none is close. The result
+ * borrows from words. */
 struct bytes words_nearest(const char *words, struct bytes wrong);
 /* Returns the number of bytes to insert, remove or change to get b from a (Levenshtein distance). b has at most
  * WORDS_MAX_BYTES. */

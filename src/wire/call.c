@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Encodes and decodes REQUEST and RESPONSE frames (call.h), which carry the calls that one node forwards to another.
+ * request_fields and response_fields define the formats. */
 #include "wire/call.h"
 
 #include "base/codec.h"
@@ -6,7 +8,7 @@
 #include "wire/frame.h"
 #include "wire/limits.h"
 
-/* What a request or response adds to its body or result, at most. */
+/* The most bytes that the other fields add to the body of a request or the result of a response. */
 enum { HEAD_MAX_BYTES = 1024 };
 
 size_t call_max_body_bytes(void)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests that a node forwards to another node, and the responses. src/node and src/msg define the bodies.
- * Errors are encoded as slugs, which stay the same between versions. Thread: any. */
+/* Calls between nodes: requests that a node forwards to another node, and the responses. src/node and src/msg define
+ * the bodies. Errors are encoded by name (their "slug"), because names stay the same between versions.
+ * Thread: any. */
 #ifndef WIRE_CALL_H
 #define WIRE_CALL_H
 
@@ -19,9 +20,9 @@ enum call_kind {
 struct call_request {
     uint64_t id;          /* chosen by the caller, unique among its open calls */
     uint8_t kind;         /* enum call_kind; never 0 */
-    uint8_t hops;         /* number of times it was forwarded; at most WIRE_HOPS_MAX */
+    uint8_t hops;         /* number of times the request was forwarded; at most WIRE_HOPS_MAX */
     slot_id slot;         /* 0 if the kind needs none */
-    uint32_t deadline_ms; /* time until the caller stops waiting */
+    uint32_t deadline_ms; /* time left until the caller stops waiting */
     struct bytes body;    /* borrowed */
     /* For the receiver's log (base/origin.h); borrowed, empty if unknown. */
     struct bytes request_id, trace_id;
@@ -31,22 +32,22 @@ struct call_response {
     uint64_t id;    /* of the request */
     enum err err;   /* OK if the call succeeded */
     node_id leader; /* the node to call instead; 0: unknown */
-    /* OK: the node that carried the call out, and the applied index of the slot there */
+    /* Set if err is OK: the node that executed the call, and that node's applied index of the slot. */
     node_id served_by;
     raft_index applied_index;
     struct bytes text;   /* describes the error; at most WIRE_WHY_MAX_BYTES; borrowed */
     struct bytes result; /* borrowed */
 };
 
-/* Append a REQUEST or RESPONSE frame to buf. Assert that the fields are within their limits. A longer text is
- * truncated. */
+/* These functions append a REQUEST or RESPONSE frame to buf. They assert that the fields are within their limits,
+ * except response->text, which they truncate. */
 void call_encode_request(struct buf *buf, const struct call_request *request);
 void call_encode_response(struct buf *buf, const struct call_response *response);
-/* The maximum size of a body or result. */
+/* Returns the maximum size of a request's body or a response's result. */
 size_t call_max_body_bytes(void);
 
-/* Decode the body of a frame. *ret refers to body, and does not change on failure. An unknown slug becomes
- * ERR_OUTCOME_UNKNOWN, because the call may have taken effect.
+/* These functions decode the body of a frame. *ret points into body, and does not change on failure. An unknown
+ * error name becomes ERR_OUTCOME_UNKNOWN, because the call may have taken effect.
  * Errors: ERR_BAD_FORMAT  the caller must close the connection */
 MUST_USE enum err call_decode_request(struct bytes body, struct call_request *ret, struct why *why);
 MUST_USE enum err call_decode_response(struct bytes body, struct call_response *ret, struct why *why);

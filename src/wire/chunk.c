@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Body of an INSTALL frame: u8 kind, varints slot, session and term, then the fields of the kind.
+/* Encodes and decodes the chunks of an install (chunk.h). The body of an INSTALL frame is a u8 kind, the varints
+ * slot, session and term, and then the fields of that kind.
  *
- * A chunk's checksum is the CRC32C of session, term, number, row count, slot (le64, le64, le64, le32,
- * le32), cursor and encoded rows. So the receiver writes exactly the rows that the sender read at this
- * cursor. It refuses a chunk of another session, and one with a wrong cursor. */
+ * A chunk's checksum is the CRC32C of session, term, number, row count, slot (le64, le64, le64, le32, le32), cursor
+ * and encoded rows. So the receiver writes exactly the rows that the sender read at this cursor. It refuses a chunk
+ * of another session or with a wrong cursor. */
 #include "wire/chunk.h"
 
 #include "base/channel.h"
@@ -55,7 +56,8 @@ static void fetch_fields(struct codec *codec, struct chunk_fetch *fetch)
     codec_block(codec, &fetch->cursor, WIRE_CURSOR_MAX_BYTES);
 }
 
-/* The rows are all that is left, and must be valid. */
+/* Encodes or decodes a ROWS chunk. The rows fill the rest of the frame. Decoding validates each row, but leaves it
+ * encoded. */
 static void rows_fields(struct codec *codec, struct chunk_rows *rows)
 {
     CODEC_NUMBERS(codec, &rows->number);

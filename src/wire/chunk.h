@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The rows of an install (delta or full), in INSTALL frames on a connection of their own. Raft packets offer and
- * accept the install. Then the receiver sends FETCH, and the sender replies with ROWS, at most one per credit, and
- * finally END, or STOP if it cannot continue.
+/* The chunks that carry the rows of an install (a delta or full copy of a slot). They travel in INSTALL frames on a
+ * separate connection. Raft packets offer and accept the install. Then the receiver sends FETCH, which grants
+ * credits. The sender replies with at most one ROWS chunk per credit, and finally with END, or with STOP if it
+ * cannot continue.
  *
  * Each ROWS chunk has its own CRC32C, which also covers slot, session, term, number and cursor. It protects the rows
- * from the snapshot of the sender to the batch of the receiver. Thread: any. */
+ * all the way from the sender's snapshot to the receiver's batch. Thread: any. */
 #ifndef WIRE_CHUNK_H
 #define WIRE_CHUNK_H
 
@@ -16,7 +17,7 @@
 
 enum chunk_kind { CHUNK_FETCH = 1, CHUNK_ROWS = 2, CHUNK_END = 3, CHUNK_STOP = 4 };
 
-/* Receiver to sender: continue after cursor, with up to `credits` chunks at once. */
+/* The receiver's request for the chunks after `cursor`. The sender may send up to `credits` chunks without waiting. */
 struct chunk_fetch {
     uint64_t number;     /* of the next chunk; 0: the first */
     struct bytes cursor; /* end of the last chunk that was written; empty: the beginning */
@@ -30,13 +31,13 @@ struct chunk_row {
 
 struct chunk_rows {
     uint64_t number;     /* 0, 1, ... within the session */
-    struct bytes cursor; /* end of this chunk */
+    struct bytes cursor; /* position after the last row of this chunk */
     uint32_t count;
     uint32_t crc32c;
     struct bytes rows; /* encoded; read them with chunk_row_next */
 };
 
-/* The last chunk. The install is complete only if target, counts and digest match. */
+/* The last chunk. The install is complete only if the receiver arrives at the same target, counts and digest. */
 struct chunk_end {
     uint64_t number; /* number of ROWS chunks */
     struct raft_pos target, config_pos;
@@ -55,12 +56,12 @@ struct chunk {
         struct chunk_fetch fetch;
         struct chunk_rows rows;
         struct chunk_end end;
-        enum err stop; /* the reason */
+        enum err stop; /* CHUNK_STOP: why the sender cannot continue */
     };
 };
 
-/* Appends a frame of any kind to buf. To send rows, use chunk_out: here count and crc32c must already match the
- * encoded rows. Asserts the limits. */
+/* Appends a chunk of any kind to buf, as a frame. Asserts the limits. For CHUNK_ROWS, count and crc32c must already
+ * match the encoded rows; use chunk_out instead, which computes them. */
 void chunk_encode(struct buf *buf, const struct chunk *chunk);
 /* Decodes the body of an INSTALL frame, and checks rows and CRC32C. *ret borrows from body.
  * Errors: ERR_BAD_FORMAT    invalid data: close the connection
@@ -78,8 +79,9 @@ struct chunk_out {
 };
 
 void chunk_out_init(struct chunk_out *out, slot_id slot, uint64_t session, raft_term term, uint64_t number);
-/* Returns false if the chunk is full (WIRE_CHUNK_SOFT_BYTES, WIRE_CHUNK_ROWS_MAX): end it, then add the row to the
- * next one. The first row always fits. Asserts WIRE_ROW_KEY_MAX_BYTES and chunk_max_value_bytes(). */
+/* Adds a row to the chunk. Returns false if the chunk is full (WIRE_CHUNK_SOFT_BYTES, WIRE_CHUNK_ROWS_MAX): call
+ * chunk_out_end, then add the row again. The first row always fits. Asserts WIRE_ROW_KEY_MAX_BYTES and
+ * chunk_max_value_bytes(). */
 MUST_USE bool chunk_out_add(struct chunk_out *out, const struct chunk_row *row);
 bool chunk_out_is_empty(const struct chunk_out *out);
 /* Appends the frame to buf, and prepares out for the next chunk. cursor: where the next chunk begins */

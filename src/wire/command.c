@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The body of a command consists of varints and blocks.
+/* Validates, encodes and decodes the commands of the Raft log (command.h). body_fields defines the format of each
+ * kind.
  *
- * The checksum covers the body first, then the rest of the header. A CRC is linear, so command_set_time can update it
- * from the old and the new header, without reading the body.
- */
+ * The checksum covers the body first, then the rest of the header. A CRC is linear, so command_set_time can update
+ * it from the old and the new header, without reading the body. */
 #include "wire/command.h"
 
 #include <string.h>
@@ -37,8 +37,8 @@ static uint32_t checksum_of(struct bytes encoded)
     return crc32c_more(crc, bytes_of(header.bytes, sizeof(header.bytes)));
 }
 
-/* How a CRC changes (xor) if the last bytes change by `difference` (xor): the CRC of the difference, without the part
- * that comes from the initial and final values. */
+/* Returns the value to XOR into a checksum when the header is XORed with `difference`. This is the CRC of the
+ * difference, with the effect of the CRC's initial and final values cancelled out. */
 static uint32_t crc_change(struct header difference)
 {
     static const struct header zeros;
@@ -64,11 +64,12 @@ static uint64_t get_number(const uint8_t *at, size_t len)
 
 static uint16_t flags_of_kind(uint8_t kind)
 {
-    return kind == COMMAND_APPEND   ? COMMAND_ATOMIC
-           : kind == COMMAND_DELETE ? COMMAND_CLAMP | COMMAND_PLANNED | COMMAND_ERASE
-           : kind == COMMAND_FORGET ? COMMAND_ERASE
-           : kind == COMMAND_EDIT   ? COMMAND_ERASE
-                                    : 0;
+    return kind == COMMAND_APPEND                                      ? COMMAND_ATOMIC
+           : kind == COMMAND_DELETE                                    ? COMMAND_CLAMP | COMMAND_PLANNED | COMMAND_ERASE
+           : kind == COMMAND_FORGET                                    ? COMMAND_ERASE
+           : kind == COMMAND_EDIT                                      ? COMMAND_ERASE
+           : kind == COMMAND_USER_DELETION || kind == COMMAND_CONSUMER ? COMMAND_LIMITED
+                                                                       : 0;
 }
 
 FIELDS_INLINE struct fields original_fields(const struct command_original *original)
@@ -78,8 +79,8 @@ FIELDS_INLINE struct fields original_fields(const struct command_original *origi
         {"message_seq", FIELD_NUMBER, FIELD_AT(command_original, seq), ORIGINAL_SEQ_MAX},
         {"end_seq", FIELD_NUMBER, FIELD_AT(command_original, end_seq), ORIGINAL_SEQ_MAX},
         {"skipped", FIELD_NUMBER, FIELD_AT(command_original, is_skipped), 1},
-        {"mark_time", FIELD_NUMBER, FIELD_AT(command_original, mark.time_ms), INT64_MAX},
-        {"mark_count", FIELD_NUMBER, FIELD_AT(command_original, mark.count), ORIGINAL_SEQ_MAX},
+        {"import_position_time", FIELD_NUMBER, FIELD_AT(command_original, import_position.time_ms), INT64_MAX},
+        {"import_position_count", FIELD_NUMBER, FIELD_AT(command_original, import_position.count), ORIGINAL_SEQ_MAX},
     };
     return (struct fields){table, ARRAY_LEN(table), (void *)original};
 }
@@ -87,7 +88,7 @@ FIELDS_INLINE struct fields original_fields(const struct command_original *origi
 static enum err check_original(const struct command *command, const struct command_original *original, struct why *why)
 {
     if (command_original_is_import(original) && (command->flags & COMMAND_ATOMIC))
-        return why_set(why, ERR_BAD_PARAMETER, "a message of an atomic append has a seq or a mark");
+        return why_set(why, ERR_BAD_PARAMETER, "a message of an atomic append has a seq or an import position");
     if (original->end_seq != 0 && (original->seq == 0 || original->seq > original->end_seq))
         return why_set(why, ERR_BAD_PARAMETER, "invalid hole %llu-%llu", (unsigned long long)original->seq,
                        (unsigned long long)original->end_seq);
@@ -137,7 +138,8 @@ static enum err check_ranges(const struct range *ranges, uint32_t count, struct 
     return OK;
 }
 
-/* Only the state machine says that a delete was an edit. */
+/* Validates the origin (operator, reason, ...) that a command has for its delete record. replaced_version must be 0:
+ * only the state machine sets it, when it applies an edit. */
 static enum err check_origin(const struct delete_origin *origin, struct why *why)
 {
     return delete_is_edit(origin) ? why_set(why, ERR_BAD_PARAMETER, "a command has a 'replaced_version'")
@@ -276,7 +278,8 @@ static void part_fields(struct codec *codec, struct command_part *part, uint32_t
         fields_codec(codec, original_fields(&part->originals[i]));
 }
 
-/* The limit of messages is for all parts together, so that a short command cannot take much memory. */
+/* ENTRY_MESSAGES_MAX limits all parts together, so that a short command cannot make the decoder allocate much
+ * memory. */
 static void append_fields(struct codec *codec, struct command_append *append)
 {
     uint32_t left = ENTRY_MESSAGES_MAX;
@@ -319,7 +322,7 @@ static void forgotten_user(struct codec *codec, struct bytes *from_uid)
 static void forget_fields(struct codec *codec, struct command_forget *forget)
 {
     codec_channel(codec, &forget->channel, false);
-    CODEC_NUMBERS(codec, &forget->planned_at);
+    CODEC_NUMBERS(codec, &forget->planned_at, &forget->name_key);
     CODEC_ARRAY(codec, forget->users, forget->users_count, FORGET_USERS_MAX, forgotten_user);
     codec_bool(codec, &forget->has_more_users);
     fields_codec(codec, delete_origin_fields(&forget->origin));
@@ -329,6 +332,17 @@ static void ttl_fields(struct codec *codec, struct command_ttl *row)
 {
     codec_channel(codec, &row->channel, false);
     CODEC_NUMBERS(codec, &row->expires_ms, &row->seq);
+}
+
+/* The format has no field for the action: it follows from a flag for REMOVE and from since_index. */
+static void consumer_command_fields(struct codec *codec, struct command_consumer *command)
+{
+    bool removes = command->action == CONSUMER_REMOVE;
+    consumer_fields(codec, &command->stated);
+    CODEC_NUMBERS(codec, &command->since_index);
+    codec_bool(codec, &removes);
+    if (codec_is_reading(codec))
+        command->action = removes ? CONSUMER_REMOVE : command->since_index != 0 ? CONSUMER_CONFIRM : CONSUMER_CREATE;
 }
 
 static void edit_fields(struct codec *codec, struct command_edit *edit)
@@ -355,8 +369,7 @@ static void body_fields(struct codec *codec, struct command *command)
         CODEC_NUMBERS(codec, &command->dedup_generation.window_ms);
         break;
     case COMMAND_RAISE_FLOOR:
-        CODEC_NUMBERS(codec, &command->raise_floor.floor);
-        codec_bool(codec, &command->raise_floor.forced);
+        CODEC_NUMBERS(codec, &command->raise_floor.floor, &command->raise_floor.keeps_from);
         break;
     case COMMAND_CHECK:
         CODEC_NUMBERS(codec, &command->check.id);
@@ -376,9 +389,7 @@ static void body_fields(struct codec *codec, struct command *command)
         forget_fields(codec, &command->forget);
         break;
     case COMMAND_CONSUMER:
-        consumer_fields(codec, &command->consumer.stated);
-        CODEC_NUMBERS(codec, &command->consumer.since_index);
-        codec_bool(codec, &command->consumer.removes);
+        consumer_command_fields(codec, &command->consumer);
         break;
     case COMMAND_EDIT:
         edit_fields(codec, &command->edit);
@@ -459,7 +470,7 @@ static enum err check_header(struct bytes encoded, struct why *why)
     if (encoded.len < COMMAND_HEADER_BYTES || encoded.len > COMMAND_MAX_BYTES)
         return why_set(why, ERR_BAD_FORMAT, "a command has %zu bytes: must be %d to %d", encoded.len,
                        COMMAND_HEADER_BYTES, COMMAND_MAX_BYTES);
-    /* The version first: other versions may have another checksum. */
+    /* Check the version before the checksum, because another version may compute it differently. */
     uint8_t version = encoded.data[OFFSET_VERSION];
     if (version != COMMAND_VERSION)
         return why_set(why, ERR_WRONG_FORMAT, "a command has version %u, this build knows %d: upgrade this node",

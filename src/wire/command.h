@@ -34,7 +34,7 @@ enum command_kind {
     COMMAND_CHECK = 5,            /* every replica computes the digest of its rows at this index */
     COMMAND_SET_RETENTION = 6,
     COMMAND_MEMBERS = 7,       /* replaces the member table (members.h); only in slot 0 */
-    COMMAND_USER_DELETION = 8, /* a step of a job that deletes the messages of one user */
+    COMMAND_USER_DELETION = 8, /* begins, ends or cancels a job that deletes selected messages */
     COMMAND_FORGET = 9,        /* removes a channel that has no messages, and its name */
     COMMAND_CONSUMER = 10,     /* creates a consumer, moves its cursor, or removes it */
     COMMAND_EDIT = 11,         /* replaces the payload of a message */
@@ -46,34 +46,47 @@ enum command_kind {
 enum command_flag {
     COMMAND_ATOMIC = 1,  /* APPEND: all messages or none; one part only */
     COMMAND_CLAMP = 2,   /* DELETE: cut ranges at last_seq instead of refusing them */
-    COMMAND_PLANNED = 4, /* DELETE: does nothing if the channel or its limits are no longer as planned */
-    COMMAND_ERASE = 8    /* DELETE, FORGET, EDIT: every node purges its files of the messages now */
+    COMMAND_PLANNED = 4, /* DELETE: does nothing unless the channel still matches `planned_for` */
+    COMMAND_ERASE = 8,   /* DELETE, FORGET, EDIT: every node purges its files of the messages now */
+    /* USER_DELETION, CONSUMER: the client's access token is restricted to some channels, so the LIMITED_* limits below
+     * apply */
+    COMMAND_LIMITED = 16
 };
 
-/* Leaves a channel as many seqs again below 2^53, up to which JavaScript counts exactly. */
+/* The numbers of consumers and of running jobs that one restricted token may have. All replicas must use the same
+ * values. A job begins in slot 0, which enforces LIMITED_JOBS_MAX, and then in the other slots. These have the higher
+ * limit LIMITED_JOBS_ELSEWHERE_MAX, because earlier jobs may still run there, and a refusal would leave the new job
+ * incomplete. */
+enum { LIMITED_CONSUMERS_MAX = 8, LIMITED_JOBS_MAX = 8, LIMITED_JOBS_ELSEWHERE_MAX = 32 };
+
+/* The highest seq that an import may set. It is half of 2^53, the limit of exact integers in JavaScript, so that the
+ * channel can still grow. */
 #define ORIGINAL_SEQ_MAX ((uint64_t)1 << 52)
 
-/* What an imported message keeps. All zero: nothing. */
+/* The properties that an imported message keeps from its source. All zero: an ordinary message. */
 struct command_original {
-    uint64_t timestamp_ms;   /* 0: the time of the command */
-    uint64_t seq;            /* 0: the next one. Must be 0 with COMMAND_ATOMIC */
-    uint64_t end_seq;        /* not 0: a hole from seq to end_seq. Its message is ignored */
-    bool is_skipped;         /* the seqs of the hole were never used; otherwise they are deleted */
-    struct import_mark mark; /* without a seq, it decides whether the message is new. None with COMMAND_ATOMIC */
+    uint64_t timestamp_ms; /* 0: the time of the command */
+    uint64_t seq;          /* 0: the channel's next seq. Must be 0 with COMMAND_ATOMIC */
+    uint64_t end_seq;      /* if not 0, this item is a hole from seq to end_seq, and its message is ignored */
+    bool is_skipped;       /* the seqs of the hole were never used; otherwise they count as deleted */
+    /* The import position of the message. If seq is 0, it serves to detect a repeated import. Must be zero with
+     * COMMAND_ATOMIC. */
+    struct import_position import_position;
 };
 
 static inline bool command_original_is_import(const struct command_original *original)
 {
-    return original->seq != 0 || original->mark.count != 0;
+    return original->seq != 0 || original->import_position.count != 0;
 }
 
 /* Messages of one channel, in order. */
 struct command_part {
     struct channel channel;
-    /* The messages are stored only if the channel has this last seq, and had this number of deletes. */
+    /* Optional preconditions: the messages are stored only if the channel has this last seq, and this delete_version
+     * (its number of deletes and edits). */
     bool has_expected_last_seq, has_expected_delete_version;
     uint64_t expected_last_seq, expected_delete_version;
-    bool expects_message; /* and only if it has a message that is not deleted */
+    bool expects_message; /* precondition: the channel has a message that is not deleted */
     const struct message_body *messages;
     const struct command_original *originals; /* one per message; NULL: all are zero */
     uint32_t messages_count;
@@ -84,11 +97,12 @@ struct command_append {
     uint32_t parts_count;
 };
 
-/* What a delete by the limits of a channel was planned for. */
+/* The state of a channel when retention planned a delete. The delete applies only if that state still holds. */
 struct command_limits {
-    uint64_t messages, bytes;                                  /* the channel must still have at least as many */
-    uint64_t max_age_ms, max_messages, max_bytes, max_idle_ms; /* in force, by rules or by its own limits */
-    uint64_t last_seq;                                         /* not 0: the channel must have had no later message */
+    uint64_t messages, bytes; /* the channel must still have at least this many messages and payload bytes */
+    /* The limits in force, from retention rules or from the channel's own settings. */
+    uint64_t max_age_ms, max_messages, max_bytes, max_idle_ms;
+    uint64_t last_seq; /* if not 0, the channel must have had no later message */
 };
 
 struct command_delete {
@@ -105,7 +119,9 @@ struct command_dedup_generation {
 
 struct command_raise_floor {
     uint64_t floor;
-    bool forced;
+    /* records of deletes that clients requested are kept from this log index on, even below the floor; 0: none is
+     * kept */
+    uint64_t keeps_from;
 };
 
 struct command_check {
@@ -124,41 +140,50 @@ struct command_members {
 };
 
 enum user_deletion_step {
-    USER_DELETION_BEGIN = 1, /* covers the messages of all earlier entries of the slot */
-    USER_DELETION_END,       /* none of them is left, on any replica */
-    USER_DELETION_CANCEL,    /* also ends the block of this job where it is done */
-    USER_DELETION_UNBLOCK,   /* ends all blocks of from_uid */
+    USER_DELETION_BEGIN = 1, /* starts the job, for the messages of all earlier entries of the slot */
+    USER_DELETION_END,       /* no selected message is left on any replica */
+    USER_DELETION_CANCEL,    /* stops the job; also lifts its block on the user, even if the job is done */
+    USER_DELETION_UNBLOCK,   /* lifts all blocks on the user in from_uid */
     USER_DELETION_STEP_LAST = USER_DELETION_UNBLOCK
 };
 
 struct command_user_deletion {
     uint8_t step;                           /* enum user_deletion_step */
-    struct bytes job;                       /* names the job in all slots; UNBLOCK: empty */
-    struct selection selection;             /* BEGIN; UNBLOCK: only from_uid */
+    struct bytes job;                       /* the job's id, the same in all slots; empty for UNBLOCK */
+    struct selection selection;             /* for BEGIN; UNBLOCK uses only from_uid */
     struct delete_origin origin;            /* BEGIN */
     bool blocks, erases;                    /* BEGIN: as in struct row_user_deletion (store/rows.h) */
-    uint64_t deletes, messages, last_index; /* END: likewise */
+    uint64_t deletes, messages, last_index; /* END: as in struct row_user_deletion */
 };
 
 enum { FORGET_USERS_MAX = 1000 };
 
-/* Changes nothing if the channel has messages, or if it had a delete or new limits after planned_at. */
+/* Removes an empty channel and its name. Changes nothing if the channel has messages, or if it had a delete or new
+ * retention limits after planned_at. */
 struct command_forget {
     struct channel channel;
     uint64_t planned_at;       /* log index at which `users` were read */
-    const struct bytes *users; /* those who have a row for the channel; no one twice */
+    const struct bytes *users; /* the users who have written in the channel (row_user_channel); no duplicates */
     uint32_t users_count;      /* at most FORGET_USERS_MAX */
     bool has_more_users;       /* the list is not complete, so the channel stays */
     struct delete_origin origin;
+    uint64_t name_key; /* random; the first FORGET of a slot stores it as STORE_SLOT_NAME_KEY */
 };
 
-/* For slot 0. Changes nothing if the consumer exists and fails consumer_check_same. */
+enum consumer_action {
+    CONSUMER_CREATE,  /* the consumer begins at the stated cursor, unless it already has a cursor of the same cluster */
+    CONSUMER_CONFIRM, /* its cursor moves ahead to the stated cursor */
+    CONSUMER_REMOVE,
+};
+
+/* Creates, advances or removes a consumer, in slot 0. Changes nothing if the consumer exists and fails
+ * consumer_check_same. */
 struct command_consumer {
+    enum consumer_action action;
     struct consumer stated;
-    /* 0: the consumer begins at the stated cursor, unless it has one of the same cluster.
-     * Otherwise its cursor moves ahead, if it has this since_index and a cursor of the same cluster. */
+    /* CONFIRM: consumer_state.since_index, which is never 0. A consumer that was created again under the same name has
+     * another since_index, and ignores the command. Other actions: 0 */
     uint64_t since_index;
-    bool removes;
 };
 
 /* Changes nothing unless the message has the expected version. */
@@ -167,12 +192,13 @@ struct command_edit {
     uint64_t seq, expected_version; /* the version is below MESSAGE_VERSION_MAX */
     struct bytes payload;
     uint8_t payload_encoding, salt[MESSAGE_SALT_BYTES]; /* as in struct message_body */
-    struct delete_origin origin;                        /* only its texts count */
+    struct delete_origin origin;                        /* only its text fields are used */
 };
 
 struct command_rules {
     struct retention_rules rules; /* revision is not 0 */
-    /* A change takes effect only in slot 0, and only as the next revision. A copy replaces any earlier revision. */
+    /* If false, the command changes the rules: it takes effect only in slot 0, and only if its revision is the next
+     * one. If true, it copies slot 0's rules to a slot, where they replace any earlier revision. */
     bool is_copy;
 };
 
@@ -207,16 +233,17 @@ struct command {
     };
 };
 
-/* Size of the encoded command. At most COMMAND_MAX_BYTES are allowed. */
+/* Returns the size of the encoded command. At most COMMAND_MAX_BYTES are allowed. */
 size_t command_size(const struct command *command);
 /* Checks all limits, and the order of ranges.
  * Errors: ERR_BAD_PARAMETER, ERR_BAD_CHANNEL, ERR_TOO_LARGE */
 MUST_USE enum err command_check(const struct command *command, struct why *why);
-/* Returns a new blob with one reference. The command must be valid (asserts command_check). */
+/* Encodes a command into a new blob with one reference. Asserts that the command passes command_check. */
 struct blob *command_encode(const struct command *command);
 /* Changes the time of an encoded command, and updates its checksum. The blob must not be shared yet. */
 void command_set_time(struct blob *encoded, uint64_t time_ms);
-/* Arrays are allocated in arena, strings borrow from encoded. The result passes command_check.
+/* Decodes a command. Arrays are allocated in arena, and strings point into `encoded`. The result passes
+ * command_check.
  * Errors: ERR_BAD_FORMAT    damaged or invalid data
  *         ERR_WRONG_FORMAT  unknown version, kind or flags: written by a newer build */
 MUST_USE enum err command_decode(struct bytes encoded, struct arena *arena, struct command *ret, struct why *why);

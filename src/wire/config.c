@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Encodes and decodes Raft configurations, for CONFIG entries and for installs. config.h describes the format. */
 #include "wire/config.h"
 
 #include "base/codec.h"

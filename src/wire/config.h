@@ -18,9 +18,9 @@
 
 enum { WIRE_CONFIG_VERSION = 1, WIRE_CONFIG_MAX_BYTES = 5 + 4 * (1 + 3 * RAFT_MEMBERS_MAX) };
 
-/* Asserts wire_config_is_valid. */
+/* Appends the encoded configuration to buf. Asserts wire_config_is_valid. */
 void wire_config_encode(struct buf *buf, const struct raft_config *config);
-/* Likewise, as a new blob with one reference. */
+/* Returns the encoded configuration as a new blob with one reference. */
 struct blob *wire_config_blob(const struct raft_config *config);
 /* Errors: ERR_BAD_FORMAT    damaged or invalid data
  *         ERR_WRONG_FORMAT  unknown version */
@@ -29,9 +29,9 @@ MUST_USE enum err wire_config_decode(struct bytes bytes, struct raft_config *ret
 /* Whether each list is ascending, with at most 7 ids from 1 to 65535. */
 bool wire_config_is_valid(const struct raft_config *config);
 
-/* Whether id is in a list, such as one of a configuration. */
+/* Whether `id` is among the first `count` elements of `ids`. */
 bool wire_ids_have(const node_id *ids, uint8_t count, node_id id);
-/* Writes or reads such a list, as base/codec.h describes. */
+/* Encodes or decodes a list of at most RAFT_MEMBERS_MAX node ids (see base/codec.h). */
 void wire_ids_fields(struct codec *codec, node_id *ids, uint8_t *count);
 
 #endif

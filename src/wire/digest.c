@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Encodes and decodes DIGESTS frames (digest.h), with which the replicas of a slot compare their state. */
 #include "wire/digest.h"
 
 #include "base/channel.h"

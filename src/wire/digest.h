@@ -11,7 +11,7 @@
 #include "raft/types.h"
 
 enum digest_verdict {
-    DIGEST_TOLD = 0, /* from the leader */
+    DIGEST_FROM_LEADER = 0, /* no verdict: this is the leader's digest, to be compared */
     DIGEST_EQUAL = 1,
     DIGEST_DIFFERENT = 2,
     DIGEST_UNKNOWN = 3, /* the replica has no digest of this index */
@@ -25,7 +25,7 @@ struct wire_digest {
     struct hash128 digest; /* of the sender, at index */
 };
 
-/* One digest and one reply for each slot. */
+/* Digests per frame: enough for one digest and one reply for each slot. */
 enum { DIGESTS_MAX = 8192 };
 
 /* Appends a frame. count: at most DIGESTS_MAX (asserts) */

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The length of a frame is used before its checksum can be checked, as the checksum covers the body. So the length is
- * limited by the kind, and memory grows with the received data, not with the announced length. A wrong length only
- * delays the next frame until the timeout of the connection. */
+/* Builds frames, and splits a received byte stream into frames (frame.h).
+ *
+ * The length of a frame must be used before the checksum can be verified, because the checksum covers the body. So
+ * each kind has a maximum length, and the buffer grows with the received data, not with the announced length. At
+ * worst, a wrong length stalls the connection until it times out. */
 #include "wire/frame.h"
 
 #include <string.h>
@@ -28,6 +30,8 @@ uint32_t frame_max_bytes(uint8_t kind)
         return WIRE_BODY_MAX_BYTES;
     case FRAME_DIGESTS:
         return WIRE_DIGESTS_MAX_BYTES;
+    case FRAME_NOTIFICATION:
+        return WIRE_NOTIFICATION_MAX_BYTES;
     case FRAME_PING:
     case FRAME_PONG:
     case FRAME_CLOCK:
@@ -47,7 +51,7 @@ size_t frame_begin(struct buf *buf, enum frame_kind kind)
 {
     size_t begin = buf->len;
     buf_put_le32(buf, FRAME_MAGIC);
-    /* All supported versions must be able to read a HELLO. */
+    /* A HELLO gets the oldest version, so that every supported peer can read it. */
     bool is_hello = kind == FRAME_HELLO || kind == FRAME_HELLO_REPLY;
     buf_put_u8(buf, is_hello ? WIRE_VERSION_MIN : WIRE_VERSION_MAX);
     buf_put_u8(buf, (uint8_t)kind);
@@ -189,8 +193,6 @@ enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool 
         *ret_has = false;
         return OK;
     }
-    if (MUTANT(no_limits))
-        crc = checksum_of(left.data, len);
     if (checksum_of(left.data, len) != crc) {
         reader->failed = true;
         return why_set(why, ERR_BAD_FORMAT, "a frame of kind %u fails its checksum", frame.kind);

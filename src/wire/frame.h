@@ -19,18 +19,19 @@
 enum { FRAME_HEADER_BYTES = 16 };
 
 enum frame_kind {
-    FRAME_HELLO = 1,       /* hello.h: the first frame, from the connecting side */
-    FRAME_HELLO_REPLY = 2, /* hello.h: the reply; the last frame if it refuses */
-    FRAME_PACKETS = 3,     /* packet.h */
-    FRAME_HEARTBEATS = 4,  /* packet.h: heartbeats and votes, which are sent first */
-    FRAME_REQUEST = 5,     /* call.h */
-    FRAME_RESPONSE = 6,    /* call.h */
-    FRAME_INSTALL = 7,     /* chunk.h */
-    FRAME_DIGESTS = 8,     /* digest.h */
-    FRAME_PING = 9,        /* le64, chosen by the sender */
-    FRAME_PONG = 10,       /* the same le64 */
-    FRAME_CLOCK = 11,      /* struct frame_clock */
-    FRAME_KINDS            /* one more than the last */
+    FRAME_HELLO = 1,         /* hello.h: the first frame, from the connecting side */
+    FRAME_HELLO_REPLY = 2,   /* hello.h: the reply; the last frame if it refuses */
+    FRAME_PACKETS = 3,       /* packet.h */
+    FRAME_HEARTBEATS = 4,    /* packet.h: heartbeats and votes, which are sent first */
+    FRAME_REQUEST = 5,       /* call.h */
+    FRAME_RESPONSE = 6,      /* call.h */
+    FRAME_INSTALL = 7,       /* chunk.h */
+    FRAME_DIGESTS = 8,       /* digest.h */
+    FRAME_PING = 9,          /* le64, chosen by the sender */
+    FRAME_PONG = 10,         /* the same le64 */
+    FRAME_CLOCK = 11,        /* struct frame_clock */
+    FRAME_NOTIFICATION = 12, /* notification.h */
+    FRAME_KINDS              /* one more than the last */
 };
 
 struct frame {
@@ -44,8 +45,8 @@ uint32_t frame_max_bytes(uint8_t kind);
 
 /* Appends a frame to buf. Asserts frame_max_bytes. */
 void frame_encode(struct buf *buf, enum frame_kind kind, struct bytes body);
-/* Likewise, without a copy of the body: call frame_begin, append the body to buf, and pass the result of frame_begin to
- * frame_end. */
+/* Build a frame without copying its body: call frame_begin, append the body to buf, and pass the result of
+ * frame_begin to frame_end. */
 size_t frame_begin(struct buf *buf, enum frame_kind kind);
 void frame_end(struct buf *buf, size_t begin);
 
@@ -53,23 +54,25 @@ void frame_encode_ping(struct buf *buf, bool is_pong, uint64_t number);
 /* Errors: ERR_BAD_FORMAT */
 MUST_USE enum err frame_decode_ping(struct bytes body, uint64_t *ret_number, struct why *why);
 
-/* The clocks of a node. Both sides of a link learn the other's with three frames: a question, an answer that is a
- * question too, and an answer. The round trip limits the error. */
+/* The body of a CLOCK frame. Two nodes learn each other's clock with three frames: a request, a reply that is also a
+ * request, and a reply. The round-trip time bounds the error. */
 struct frame_clock {
-    uint64_t asked_ms;    /* chosen by the sender, which wants an answer; 0: it wants none */
-    uint64_t answered_ms; /* asked_ms of the question that this frame answers; 0: none */
-    uint64_t wall_ms;     /* of the sender */
-    uint64_t trusted_ms;  /* the last time at which things could expire, as far as the sender knows; 0: none */
+    uint64_t asked_ms;    /* if not 0, the sender wants a reply that echoes this value */
+    uint64_t answered_ms; /* asked_ms of the request that this frame answers; 0: not a reply */
+    uint64_t wall_ms;     /* the sender's wall clock */
+    /* The sender's trusted time: the latest cluster time at which, as far as the sender knows, a node was allowed to
+     * expire data; 0: none. See node/engine/cluster_time.c. */
+    uint64_t trusted_ms;
 };
 /* Appends the body of a CLOCK frame. */
 void frame_put_clock(struct buf *body, const struct frame_clock *clock);
 /* Errors: ERR_BAD_FORMAT */
 MUST_USE enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct why *why);
 
-/* Splits received data into frames. Until frame_reader_trust it accepts only HELLO frames, which limits the memory for
- * unknown peers. May be zeroed instead of frame_reader_init. */
+/* Splits received data into frames. Until frame_reader_trust is called, it accepts only HELLO frames, which limits
+ * the memory that an unknown peer can occupy. Zeroing the struct is equivalent to frame_reader_init. */
 struct frame_reader {
-    struct buf buf; /* owned; [at, len) is not read yet */
+    struct buf buf; /* owned; the bytes from `at` on are not parsed yet */
     size_t at;
     bool trusted, failed;
 };

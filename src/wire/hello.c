@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Encodes and decodes the HELLO and HELLO_REPLY frames of the handshake (hello.h). This file checks only their form;
+ * net/greet.c decides whether to accept the peer. */
 #include "wire/hello.h"
 
 #include "base/channel.h"
@@ -6,7 +8,8 @@
 #include "wire/frame.h"
 #include "wire/limits.h"
 
-/* These texts end up in log lines and tables: nothing in them may move a cursor. */
+/* Returns whether the text is safe to print in logs and tables: valid UTF-8 without control characters, at most
+ * `max` bytes. */
 static bool is_printable(struct bytes text, size_t max)
 {
     return text.len <= max && utf8_is_valid(text) && !utf8_has_control(text);
@@ -77,7 +80,7 @@ void hello_encode_reply(struct buf *buf, const struct hello_reply *reply)
     frame_end(buf, begin);
 }
 
-/* Bytes after the known fields belong to a later version. */
+/* Ignores bytes after the known fields, because a later version may append fields. */
 enum err hello_decode(struct bytes body, struct hello *ret, struct why *why)
 {
     struct codec codec = codec_reader(body, NULL);

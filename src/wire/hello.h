@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The handshake. The connecting node sends a HELLO, the other one replies with its own HELLO or refuses. Later versions
- * of the protocol may only append fields, which older ones skip. src/net checks the values. Thread: any. */
+/* The handshake between two nodes. The connecting node sends a HELLO, and the accepting node replies with its own
+ * HELLO or refuses. Later versions of the protocol may only append fields, which older versions skip. src/net checks
+ * the values. Thread: any. */
 #ifndef WIRE_HELLO_H
 #define WIRE_HELLO_H
 
@@ -14,15 +15,17 @@ enum { HELLO_NONCE_BYTES = 16, HELLO_START_BYTES = 8, HELLO_STARTS_MAX = 63 };
 
 enum hello_lane {
     HELLO_LANE_MAIN = 1,    /* packets, calls and digests */
-    HELLO_LANE_INSTALL = 2, /* installs have their own connection, to not delay heartbeats */
+    HELLO_LANE_INSTALL = 2, /* installs have their own connection, so they do not delay heartbeats */
     HELLO_LANES             /* one more than the last */
 };
 
 struct hello {
     uint16_t version_min, version_max; /* lowest and highest protocol version of the sender */
     uint8_t lane;                      /* enum hello_lane */
-    node_id node, to;                  /* sender; expected receiver, 0 if unknown. Provisional without an identity */
-    char name[NAME_SIZE], to_name[NAME_SIZE]; /* likewise; to_name may be empty */
+    /* Ids of the sender (`node`) and of the expected receiver (`to`; 0: unknown). If the sender is blank, both ids are
+     * provisional. */
+    node_id node, to;
+    char name[NAME_SIZE], to_name[NAME_SIZE]; /* their names; to_name may be empty */
     uint64_t incarnation;                     /* random number of the data directory */
     uint64_t boot;                            /* start counter */
     uint8_t nonce[HELLO_NONCE_BYTES];         /* random number of this start */
@@ -32,7 +35,8 @@ struct hello {
     struct bytes cluster_id;                 /* borrowed; 1-128 bytes, printable UTF-8 */
     struct bytes peer_address, http_address; /* borrowed; may be empty; printable UTF-8 */
     struct bytes software, zone;             /* borrowed: version of the build, zone of the node; may be empty */
-    /* Borrowed: the first HELLO_START_BYTES of the nonce of each earlier start, newest first. */
+    /* Borrowed: the sender's earlier starts, newest first. Each is given by the first HELLO_START_BYTES of its
+     * nonce. */
     struct bytes starts;
 };
 
@@ -43,14 +47,14 @@ struct hello_reply {
     struct hello hello; /* of the replying node */
 };
 
-/* Append a frame to buf. Assert the limits; cut a longer text. */
+/* These functions append a frame to buf. They assert the limits, except for reply->text, which they truncate. */
 void hello_encode(struct buf *buf, const struct hello *hello);
 void hello_encode_reply(struct buf *buf, const struct hello_reply *reply);
-/* Decode the body of a HELLO or HELLO_REPLY frame. *ret borrows from body.
+/* These functions decode the body of a HELLO or HELLO_REPLY frame. *ret points into body.
  * Errors: ERR_BAD_FORMAT  invalid data: close the connection */
 MUST_USE enum err hello_decode(struct bytes body, struct hello *ret, struct why *why);
 MUST_USE enum err hello_decode_reply(struct bytes body, struct hello_reply *ret, struct why *why);
-/* Highest protocol version that this build and the peer have in common; 0: none. */
+/* Returns the highest protocol version that this build and the peer have in common, or 0 if there is none. */
 uint16_t hello_common_version(const struct hello *peer);
 
 #endif

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Compares, formats and encodes the identity of a cluster (identity.h), for handshakes and for the data directory. */
 #include "wire/identity.h"
 
 #include <stdio.h>
@@ -26,7 +27,7 @@ struct date {
     unsigned year, month, day;
 };
 
-/* The Gregorian date of a day since 1970. Counts from 1 March of the year 0, so that leap days come last. */
+/* Converts days since 1970 to a Gregorian date. It counts from 1 March of the year 0, so that leap days come last. */
 static struct date date_of(uint64_t days)
 {
     enum { DAYS_BEFORE_1970 = 719468, ERA_DAYS = 146097 };

@@ -17,11 +17,12 @@ enum {
     COMMAND_MAX_BYTES = 8 * 1024 * 1024, /* header and body */
 
     /* ---- frames ---- */
-    /* The largest entry, and the other fields of an APPEND. */
+    /* Enough for the largest entry plus the other fields of an APPEND packet. */
     WIRE_BODY_MAX_BYTES = COMMAND_MAX_BYTES + 1024 * 1024,
     WIRE_HELLO_MAX_BYTES = 4096, /* the largest frame accepted before the handshake */
     WIRE_HEARTBEATS_MAX_BYTES = 1024 * 1024,
     WIRE_DIGESTS_MAX_BYTES = 256 * 1024,
+    WIRE_NOTIFICATION_MAX_BYTES = 1024 * 1024,
     WIRE_PING_MAX_BYTES = 64,
 
     /* ---- packets ---- */
@@ -42,7 +43,7 @@ enum {
     /* ---- installs ---- */
     WIRE_CURSOR_MAX_BYTES = 4096,
     WIRE_ROW_KEY_MAX_BYTES = 4096,
-    WIRE_CHUNK_SOFT_BYTES = 256 * 1024, /* a chunk takes no more rows from here on */
+    WIRE_CHUNK_SOFT_BYTES = 256 * 1024, /* no more rows are added to a chunk of this size */
     WIRE_CHUNK_ROWS_MAX = 65536,
     WIRE_CREDITS_MAX = 64,
     WIRE_COUNTS_MAX = 32 /* row counts in an END, one per family */

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Searches, copies, validates and encodes the member table (members.h). src/node/members decides how the table
+ * changes. */
 #include "wire/members.h"
 
 #include <stdlib.h>
@@ -138,7 +140,7 @@ static void moved_fields(struct codec *codec, struct members_moved *moved)
     place_fields(codec, &moved->from);
 }
 
-static void order_fields(struct codec *codec, struct members_operation *operation)
+static void operation_fields(struct codec *codec, struct members_operation *operation)
 {
     codec_u8(codec, &operation->state, MEMBERS_OPERATION_CANCELLED);
     if (operation->state == MEMBERS_OPERATION_NONE)
@@ -148,6 +150,7 @@ static void order_fields(struct codec *codec, struct members_operation *operatio
     codec_u64(codec, &operation->node, WIRE_NODE_ID_MAX);
     codec_u64(codec, &operation->replaced, WIRE_NODE_ID_MAX);
     CODEC_NUMBERS(codec, &operation->started_ms, &operation->ended_ms);
+    codec_u8(codec, &operation->replica_count, RAFT_MEMBERS_MAX);
     CODEC_ARRAY(codec, operation->rows, operation->rows_count, MEMBERS_ROWS_MAX, was_fields);
     CODEC_ARRAY(codec, operation->moves, operation->moves_count, SLOTS_MAX, moved_fields);
 }
@@ -158,10 +161,10 @@ static void members_fields(struct codec *codec, struct members *members)
     codec_u32(codec, &members->feature_level, UINT32_MAX);
     CODEC_ARRAY(codec, members->rows, members->rows_count, MEMBERS_ROWS_MAX, row_fields);
     CODEC_ARRAY(codec, members->places, members->places_count, SLOTS_MAX, place_fields);
-    order_fields(codec, &members->operation);
+    operation_fields(codec, &members->operation);
     codec_u32(codec, &members->earlier_count, MEMBERS_EARLIER_MAX);
     for (uint32_t i = 0; i < members->earlier_count; i++)
-        order_fields(codec, &members->earlier[i]);
+        operation_fields(codec, &members->earlier[i]);
 }
 
 /* ---- checks ---------------------------------------------------------------------------------- */
@@ -186,7 +189,7 @@ static bool is_place_valid(const struct members *members, const struct members_p
     return place->count > 0;
 }
 
-static bool is_order_valid(const struct members *members, const struct members_operation *operation)
+static bool is_operation_valid(const struct members *members, const struct members_operation *operation)
 {
     for (uint32_t i = 0; i < operation->rows_count; i++) {
         node_id id = operation->rows[i].id;
@@ -204,7 +207,7 @@ static bool is_order_valid(const struct members *members, const struct members_o
 
 static bool is_valid(const struct members *members)
 {
-    if (members->replica_count == 0 || !are_rows_valid(members) || !is_order_valid(members, &members->operation))
+    if (members->replica_count == 0 || !are_rows_valid(members) || !is_operation_valid(members, &members->operation))
         return false;
     for (uint32_t i = 0; i < members->places_count; i++)
         if (!is_place_valid(members, &members->places[i]))
@@ -240,7 +243,7 @@ enum err members_decode(struct bytes bytes, struct members *ret, struct why *why
     members_fields(&codec, &members);
     bool is_done = codec_is_done(&codec) && is_valid(&members);
     for (uint32_t i = 0; i < members.earlier_count; i++) {
-        members.earlier[i].rows = NULL; /* empty arrays in the arena */
+        members.earlier[i].rows = NULL; /* these empty arrays point into the arena, which is freed below */
         members.earlier[i].moves = NULL;
     }
     if (is_done)

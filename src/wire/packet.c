@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A packet has a fixed part (slot, kind, a mask of 16 bits, from, to, from_boot, term), then the fields in the mask, in
- * the order of its bits. The mask does not depend on the kind, so src/raft can use more fields without a change here.
+/* Encodes and decodes Raft packets (packet.h). A packet has a fixed part (slot, kind, a mask of 16 bits, from, to,
+ * from_boot, term), then the optional fields whose bits are set in the mask, in the order of these bits. The mask
+ * does not depend on the kind, so src/raft can use more fields without a change here.
  *
- * Entries have the difference to the previous term, which cannot be negative, and no index. */
+ * An entry stores its term as the difference from the previous term, which cannot be negative. Its index is implied. */
 #include "wire/packet.h"
 
 #include "base/blob.h"
@@ -19,8 +20,8 @@ enum packet_field {
     FIELD_APPLIED = 32,
     FIELD_NUMBER = 64,
     FIELD_DISK_FREE = 128,
-    FIELD_SESSION = 256, /* session of the install */
-    FIELD_INSTALL = 512, /* its other fields */
+    FIELD_SESSION = 256, /* install.session */
+    FIELD_INSTALL = 512, /* the other members of `install` */
     FIELD_ENTRIES = 1024,
     FIELD_TICK = 2048,
     FIELD_ALL = 4095
@@ -29,7 +30,7 @@ enum packet_field {
 enum {
     PACKET_BYTES_MIN = 7, /* slot, kind, mask, from, to, from_boot, term */
     VARINT_MAX = 10,
-    /* Everything except entries. */
+    /* The most bytes of a packet without its entries. */
     PACKET_BYTES_MAX = 3 + 21 * VARINT_MAX + 2 + 3 + WIRE_CONFIG_MAX_BYTES,
     ENTRY_HEAD_MAX = 1 + VARINT_MAX + 5
 };
@@ -75,7 +76,7 @@ static uint16_t fields_of(const struct raft_packet *packet)
 
 struct packet_codec {
     struct codec codec;
-    uint32_t entries_left; /* of WIRE_FRAME_ENTRIES_MAX */
+    uint32_t entries_left; /* entries that the frame may still contain */
     enum err config_err;   /* of the last configuration that was read */
 };
 

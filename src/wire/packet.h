@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encoding of Raft packets. A PACKETS or HEARTBEATS frame has many packets, of different slots.
  *
- * Only fields other than 0 are encoded: a heartbeat takes 16 to 32 bytes. wait_seq and bytes_max are not encoded.
- * After decoding, first and last are the range of the entries, which begins after pos (first > last: no entries).
- * Thread: any, one at a time per struct. */
+ * Only fields other than 0 are encoded: a heartbeat takes 16 to 32 bytes. The fields wait_seq and bytes_max of
+ * struct raft_packet are never encoded. After decoding, first and last are the range of the entries, which begins
+ * after pos (first > last: no entries). Thread: any, one at a time per struct. */
 #ifndef WIRE_PACKET_H
 #define WIRE_PACKET_H
 
@@ -31,7 +31,7 @@ MUST_USE bool packet_out_add(struct packet_out *out, const struct raft_packet *p
 /* Completes the frame, which may be empty. */
 void packet_out_end(struct packet_out *out);
 
-/* Upper limit of the encoded size. */
+/* Returns an upper bound for the encoded size of the packet. */
 size_t packet_max_bytes(const struct raft_packet *packet);
 
 /* ---- decoding ------------------------------------------------------------------------------- */
@@ -48,7 +48,7 @@ struct packet_in {
  * Errors: ERR_BAD_FORMAT    invalid data: close the connection
  *         ERR_WRONG_FORMAT  a CONFIG entry has an unknown version */
 MUST_USE enum err packet_in_decode(struct bytes body, struct packet_in *ret, struct why *why);
-/* in may be zeroed. */
+/* Frees the decoded packets. `in` may be all zero. */
 void packet_in_done(struct packet_in *in);
 
 #endif

@@ -11,7 +11,7 @@ import subprocess
 import tempfile
 import time
 
-from ..cluster.lib import LETHECTL, LETHED, LETHE_BENCH, Daemon, check, equal, wait_job, wait_until
+from ..cluster.lib import LETHECTL, LETHED, LETHE_BENCH, Daemon, background, check, equal, wait_job, wait_until
 from .lib import MAKE_CERTS, Client, raw
 
 ROLES = {"ops": "admin,metrics", "app": "read,write", "part": "read@2/room-,delete@2/room-"}
@@ -110,7 +110,7 @@ def test_operator_of_edits(_daemon):
         it.ask("app", "POST", messages, {"payload": "x"}, expect=201)
         for version, more in enumerate(({}, {"operator": "somebody"}), 1):
             it.ask("editor", "PUT", f"{messages}/1", {"payload": "y", "expected_version": version, **more}, expect=200)
-        listed = it.ask("part", "GET", "/v1/channels/2/room-1/deletes", expect=200).json["deletes"]
+        listed = it.ask("part", "GET", "/v1/channels/2/room-1/deletes?all=true", expect=200).json["deletes"]
         equal([row["operator"] for row in listed], ["editor"] * 2)
 
 
@@ -403,6 +403,15 @@ def test_load_over_tls(_daemon):
             anonymous = bench(target, "single", "-n", "1", "--cacert", authority)
             equal(anonymous.returncode, 1, anonymous.stderr)
             check("unauthorized" in anonymous.stderr, anonymous.stderr)
+            with background([LETHE_BENCH, "raw", "-s", "200000", "-d", "1h", "--channels", "1", "--prefix", "last-",
+                             "--target", target],
+                            LETHE_TOKEN=token, LETHE_CACERT=authority) as load:
+                wait_until(lambda: "last-" in ctl(daemon, "channels", LETHE_TOKEN=token, LETHE_CACERT=authority).stdout,
+                           60, "the load runs")
+                daemon.kill()
+                load.send_signal(signal.SIGINT)
+                check(load.wait(60) in (0, 1), f"exit code {load.returncode} after the server has died")
+            daemon.start().wait_ready(daemon.timeout, daemon.probe)
 
 
 def test_own_name(_daemon):

@@ -72,6 +72,34 @@ def test_many_ranges(daemon):
     equal(client.page(channel)["messages"], [])
 
 
+def test_a_repeated_delete_leaves_no_record(daemon):
+    client = Client(daemon)
+    _, path = filled(client, "delete-repeated", 2100)
+    odd = list(range(1, 2100, 2))
+    first = client.post(f"{path}/deletes", {"seqs": odd}, expect=200).json
+    again = client.post(f"{path}/deletes", {"seqs": odd}, expect=200).json
+    equal((again["delete_id"], again["deleted_count"], again["already_deleted"]), (None, 0, len(odd)))
+    more = client.post(f"{path}/deletes", {"seqs": odd + [2100]}, expect=200).json  # its first part changes nothing
+    equal((more["deleted_count"], more["already_deleted"], len(more["delete_ids"])), (1, len(odd), 1))
+    equal([one["delete_id"] for one in client.get(f"{path}/deletes?all=true", expect=200).json["deletes"]],
+          first["delete_ids"] + more["delete_ids"])
+
+
+def test_no_record_displaces_a_requested_delete(_daemon):
+    with Daemon("--delete-log-max-records", "2", "--cluster-slot-count", "1") as daemon:
+        client = Client(daemon)
+        (_, quiet), (_, busy) = filled(client, "quiet"), filled(client, "busy")
+        erased = client.delete(f"{quiet}/messages/1?erase=true", expect=200).json
+        for seq in range(1, 6):
+            client.delete(f"{busy}/messages/{seq}", expect=200)
+            client.ask("PUT", f"{busy}/messages/{seq + 10}", {"payload": "new", "expected_version": 1}, expect=200)
+        client.post("/v1/admin/delete-log:collect", {}, expect=200)
+        everything, requested = (client.get(f"/v1/deletes?slot=0&all={which}", expect=200).json for which in ("true", "false"))
+        check(everything["floor"] > erased["log_index"], "the limit has not moved the floor")
+        equal((len(everything["deletes"]), len(requested["deletes"]), requested["floor"]), (7, 6, 0))
+        client.get(f"/v1/deletes/{erased['delete_id']}/certificate?wait=10s", expect=200)
+
+
 def test_nothing_to_delete(daemon):
     client = Client(daemon)
     channel, path = filled(client, "delete-nothing")

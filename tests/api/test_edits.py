@@ -102,5 +102,5 @@ def test_edit_needs_write_and_delete(_daemon):
 def test_lethectl_edit(daemon):
     client, room = Client(daemon), (2, "edit-ctl")
     client.fill(room, 1)
-    code, out, *err = lethectl(daemon, "lethectl edit 2/edit-ctl 1 new && lethectl get 2/edit-ctl && lethectl deletes 2/edit-ctl")
+    code, out, *err = lethectl(daemon, "lethectl edit 2/edit-ctl 1 new && lethectl get 2/edit-ctl && lethectl deletes --all 2/edit-ctl")
     check(code == 0 and "new (edited)" in out, out, err)

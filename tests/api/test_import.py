@@ -112,7 +112,7 @@ def test_failed_lines_are_named(daemon):
     equal([one["payload"] for one in Client(daemon).page((2, "named-1"))["messages"]], ["1", "3", "5", "7", "9", "11"])
 
 
-def test_the_mark_passes_no_bad_line(daemon):
+def test_the_import_position_passes_no_bad_line(daemon):
     """Otherwise the corrected line could not be stored."""
     for name, bad in {"cut": {"payload": "cut \ud83d"}, "type": {"channel_type": "2"}, "member": {"rule": 1}}.items():
         lines = [line_of(name, text, timestamp=OLD + at) for at, text in enumerate("abcd")]
@@ -212,7 +212,7 @@ def test_settings_and_ages(_daemon):
                          line_of("ttl", "old", timestamp=OLD, ttl="24h"), line_of("ttl", "new", timestamp=now, ttl="24h"),
                          line_of("idle", "old", timestamp=OLD)])
         counts, failed, errors = load(daemon, lines, expect=1)
-        check(failed == [1] and "would delete 1 messages" in errors, counts, errors)
+        check(failed == [1] and "would delete 1 message now" in errors, counts, errors)
         limits = {"channel_type": 2, "channel_id": "busy", "retention": {"max_messages": 1}}
         equal(load(daemon, text_of([limits]), expect=1)[1], [1])
         equal(load(daemon, text_of([{"rule": rule}, limits]), "--yes")[0], {"holes_and_settings": 2})

@@ -13,13 +13,17 @@ def test_placement(daemon):
     equal(client.post("/v1/admin/placement", {"dry_run": True}, expect=200).json["moves"], [], "moves of a plan")
 
 
-def test_the_number_of_replicas_stays(_daemon):
+def test_only_a_request_changes_the_number_of_replicas(_daemon):
     with Daemon() as daemon:
         check("cluster.replica_count" not in daemon.log_text())
         daemon.arguments += ["--cluster-replica-count", "5"]
         daemon.restart()
         equal(Client(daemon).get("/v1/cluster", expect=200).json["replica_count"], 3)
-        equal(daemon.log_text().count("'cluster.replica_count' has no effect"), 1)
+        equal(daemon.log_text().count("'cluster.replica_count' differs"), 1)
+        Client(daemon).post("/v1/admin/placement", {"replica_count": 8}, expect=400)
+        equal(Client(daemon).post("/v1/admin/placement", {"replica_count": 2}, expect=202).json["replica_count"], 2)
+        daemon.restart()
+        wait_until(lambda: Client(daemon).get("/v1/cluster", expect=200).json["replica_count"] == 2, 30, "the number stays")
 
 
 def test_changes_are_refused(daemon):

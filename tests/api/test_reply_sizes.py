@@ -68,7 +68,7 @@ def test_deletes(daemon):
     client.fill(room, 20000)
     for first in range(8):
         odd = list(range(1 + first % 2, 20000, 2))
-        client.post(f"{path_of(room)}/deletes", {"seqs": odd, "reason": f"r{first}"}, expect=200)
+        client.post(f"{path_of(room)}/deletes", {"seqs": odd, "reason": f"r{first}", "erase": True}, expect=200)
     for target in (f"{path_of(room)}/deletes?limit=1000", "/v1/deletes?limit=10000"):
         reasons = []
         for page in pages(client, target):

@@ -60,10 +60,10 @@ def test_old_messages_are_deleted(daemon):
     client.ask("PUT", path_of(by_bytes) + "/retention", {"max_bytes": 20}, expect=200)
     until(lambda: seqs(client.page(by_count)), list(range(21, 31)))
     until(lambda: seqs(client.page(by_bytes)), list(range(21, 31)))  # two digits each
-    deletes = client.get(path_of(by_count) + "/deletes", expect=200).json["deletes"]
+    deletes = client.get(path_of(by_count) + "/deletes?all=true", expect=200).json["deletes"]
     equal([(d["operator"], d["reason"], d["start_seq"], d["end_seq"]) for d in deletes],
           [("retention", "max_messages", 1, 20)])
-    equal(client.get(path_of(by_bytes) + "/deletes", expect=200).json["deletes"][0]["reason"], "max_bytes")
+    equal(client.get(path_of(by_bytes) + "/deletes?all=true", expect=200).json["deletes"][0]["reason"], "max_bytes")
     equal(len(seqs(client.page(free))), 30)
     client.delete(path_of(by_count) + "/retention", expect=200)
 
@@ -81,7 +81,7 @@ def test_a_message_has_a_ttl(daemon):
     until(lambda: seqs(client.page(channel)), [1, 3, 4])
     equal([one.get("expires_at", one["timestamp"]) - one["timestamp"] for one in client.page(channel)["messages"]],
           [7 * 86400000, 0, (2 ** 32 - 1) * 1000])
-    equal({(d["operator"], d["reason"]) for d in client.get(path_of(channel) + "/deletes", expect=200).json["deletes"]},
+    equal({(d["operator"], d["reason"]) for d in client.get(path_of(channel) + "/deletes?all=true", expect=200).json["deletes"]},
           {("retention", "ttl")})
 
 
@@ -121,7 +121,7 @@ def test_rules(_daemon):
         client.delete("/v1/retention/a", expect=404)
 
         code, out, _ = lethectl(daemon, "lethectl retention set b --channel-prefix b- --max-messages 1 --dry-run")
-        equal((code, out), (0, "would delete 3 messages in 1 channels now\n"))
+        equal((code, out), (0, "would delete 3 messages in 1 channel now\n"))
         check(lethectl(daemon, "lethectl retention set b --channel-prefix b- --max-messages 1 </dev/null")[0] != 0, "it asks")
         check("b" not in [one["name"] for one in client.get("/v1/retention", expect=200).json["rules"]])
         equal(lethectl(daemon, "lethectl retention set b --channel-prefix b- --max-age 9d </dev/null")[0], 0)

@@ -66,6 +66,21 @@ def test_count_export_and_delete_agree(_daemon):
             equal(sorted(map(key, export(client, {"all": True}))), sorted(left), selector)
 
 
+def test_a_cursor_belongs_to_its_channels(daemon):
+    client = Client(daemon)
+    for name in "scope-1", "scope-2":
+        client.post(f"/v1/channels/9/{name}/messages", {"payload": "a"}, expect=201)
+    one = {"channel_type": 9, "channel_id": "scope-1"}
+    for selector, other in (one, {"channel_type": 9, "channel_prefix": "scope-1"}), ({"channel_type": 9}, {"channel_type": 8}):
+        client.post(ROUTES[1] + "?cursor=" + export(client, selector)[0]["cursor"], other, expect=400)
+    job = client.post(ROUTES[2], {"channel_type": 9, "channel_prefix": "scope-"}, expect=202)
+    wait_job(client, job.headers["location"], 60)
+    listing = "/v1/deletes?limit=1&channel_type=9&channel_prefix="
+    cursor = client.get(listing + "scope-", expect=200).json["next_cursor"]
+    client.get(listing + "scope-&cursor=" + cursor, expect=200)
+    client.get(listing + "other-&cursor=" + cursor, expect=400)
+
+
 def test_mistakes_are_refused(daemon):
     client = Client(daemon)
     for route, selector in itertools.product(ROUTES, [
@@ -134,8 +149,8 @@ def test_lethectl(_daemon):
         with open(users, "w", encoding="ascii") as file:
             file.write("bob\nann\n")
         flags = ["--from-uids", users, "--channel-type", "2", "--channel-id", "room-1"]
-        equal(ctl("count", *flags), "2 messages in 1 channels, 6 B: 2/room-1\n")
-        equal(ctl("delete", *flags, "--dry-run"), "would delete 2 messages in 1 channels, 6 B: 2/room-1\n")
+        equal(ctl("count", *flags), "2 messages in 1 channel, 6 B: 2/room-1\n")
+        equal(ctl("delete", *flags, "--dry-run"), "would delete 2 messages in 1 channel, 6 B: 2/room-1\n")
         equal([json.loads(line)["from_uid"] for line in ctl("export", *flags).splitlines()], ["ann", "bob"])
         check(ctl("delete", *flags, "--yes").startswith("deleted 2 messages on all nodes"), "the job")
         check(ctl("count", "--all").startswith("13 messages"), "what is left")

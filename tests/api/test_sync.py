@@ -133,7 +133,7 @@ def test_collected_and_forgotten(_daemon):
 
         def is_collected():
             client.post("/v1/admin/delete-log:collect", {}, expect=200)
-            return client.get("/v1/channels/2/old/deletes", expect=200).json["deletes"] == []
+            return (log := client.get("/v1/channels/2/old/deletes?all=true", expect=200).json)["floor"] >= log["deletes"][-1]["log_index"]
         wait_until(is_collected, 60, "the delete log is collected", 0.1)
         _, got = sync(client, items)
         equal({name: one["deleted"] for name, one in got.items()}, {"old": spans([2, 2], [4, 4]), "gone": spans([1, 5])})

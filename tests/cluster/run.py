@@ -108,7 +108,7 @@ def run_beside(runner, tests_chosen, options):
     ends."""
     common = ["--seed", options.seed, "--tail", str(options.tail)] + (["--ci"] if options.ci else []) + \
         (["--seconds", str(options.seconds)] if options.seconds else [])
-    left = sorted(tests_chosen, key=lambda test: test.CI_SECONDS)  # the longest first
+    left = sorted(tests_chosen, key=lambda test: test.CI_SECONDS if options.ci else test.SECONDS)  # the longest starts first
     running = {}
     try:
         while left or running:

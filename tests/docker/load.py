@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""lethe-bench in a container, and what the tests of compose and of the pods do under its load. `one` is their cluster."""
+"""The load of lethe-bench, and what the tests of compose and of the pods do under it. `one` is their cluster."""
+import contextlib
 import json
 import re
+import signal
+import tempfile
 
-from ..cluster.lib import check, equal, retry
-from .engine import docker
+from ..cluster.lib import LETHE_BENCH, background, check, equal, retry
 
 NODES = (1, 2, 3)
 PATIENCE = 300
@@ -15,22 +17,24 @@ class Load:
     nothing that was deleted."""
 
     def __init__(self, one):
-        self.one, self.name, self.note = one, f"{one.project}-load", None
+        self.one, self.note = one, None
+        self.stack, self.log, self.process = contextlib.ExitStack(), None, None
 
     def __enter__(self):
-        docker("run", "-d", "--name", self.name, "--network", "host", "--no-healthcheck", "--entrypoint", "lethe-bench",
-               self.one.image, "mixed", *self.one.bench_flags(), "--clients", "9", "--rate", "150", "--patience", "1s",
-               "--duration", "3600s", "--channels", "24", "--preload", "20", "--numbers", "--verify", "--verify-local",
-               "--quiet")
-        self.wait_for_writes()
+        with contextlib.ExitStack() as stack:
+            self.log = stack.enter_context(tempfile.NamedTemporaryFile("r", encoding="utf-8"))
+            self.process = stack.enter_context(background(
+                [LETHE_BENCH, "mixed", *self.one.bench_flags(), "--clients", "9", "--rate", "150", "--patience", "1s",
+                 "--duration", "3600s", "--channels", "24", "--preload", "20", "--numbers", "--verify", "--verify-local",
+                 "--quiet"], self.log.name))
+            self.wait_for_writes()
+            self.stack = stack.pop_all()
         return self
 
     def __exit__(self, _kind, fault, _trace):
-        try:
+        with self.stack:
             if fault is None:
                 self.finish()
-        finally:
-            docker("rm", "-f", "-v", self.name)
 
     def applied(self, node):
         status, reply = self.one.call(node, "GET", "/v1/slots")
@@ -43,11 +47,11 @@ class Load:
 
     def pause(self):
         """Returns when all nodes have all that was acknowledged."""
-        docker("pause", self.name)
+        self.process.send_signal(signal.SIGSTOP)
         retry(self.are_equal, PATIENCE, "all replicas are equal")
 
     def resume(self):
-        docker("unpause", self.name)
+        self.process.send_signal(signal.SIGCONT)
 
     def are_equal(self):
         for slot in range(64):
@@ -58,9 +62,9 @@ class Load:
 
     def finish(self):
         self.wait_for_writes()
-        docker("kill", "--signal", "INT", self.name)
-        docker("wait", self.name, seconds=PATIENCE)  # 1 also if a request has failed
-        text = docker("logs", self.name)
+        self.process.send_signal(signal.SIGINT)
+        self.process.wait(PATIENCE)  # exits with 1 also if a request has failed
+        text = self.log.read()
         verdicts = re.findall(r"^verified.*: ([1-9].* acknowledged messages, .*, [1-9].* deleted);.*; no errors$", text, re.M)
         equal(len(verdicts), 2, text[-3000:])  # through the leaders, and on each replica
         retry(self.are_equal, PATIENCE, "all replicas are equal")

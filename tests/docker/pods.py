@@ -65,7 +65,6 @@ class Pods(Kube):
         self.servers.close()
         for container in docker("ps", "-aq", "--filter", f"label=lethe.project={self.project}").split():
             docker("rm", "-f", "-v", container)
-        docker("rm", "-f", "-v", f"{self.project}-load", may_fail=True)
         docker("network", "rm", self.project, may_fail=True)
         if self.has_begun:
             shutil.rmtree(self.folder)
@@ -90,7 +89,7 @@ def pods_start_in_any_order(one):
     text = one.sh(apply + rest)
     check("3: 3 ready" in text, text)
     log = docker("logs", one.container("lethe-0"))
-    check("suspicious" not in log and "other users" not in log and "limit_mib=2048" in log, log)
+    check("suspicious" not in log and "other users" not in log and "total_mib=512" in log, log)
 
 
 def pods_are_updated(one):

@@ -184,7 +184,7 @@ class Set:
         return found[0]
 
     def down(self):
-        docker("rm", "-f", "-v", f"{self.project}-alone", f"{self.project}-load", may_fail=True)
+        docker("rm", "-f", "-v", f"{self.project}-alone", may_fail=True)
         docker("volume", "rm", "-f", f"{self.project}_old")
         self.compose("--profile", "watch", "down", "--volumes", "--remove-orphans", "--timeout", "3", may_fail=True)
 

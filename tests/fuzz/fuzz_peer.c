@@ -55,7 +55,9 @@ static void send_response(struct node *node, node_id from, struct reader *in)
 /* Returns false if the link is closed. */
 static bool send_frame(struct node *node, node_id from, struct reader *in, uint64_t id)
 {
-    uint8_t kind = (uint8_t)(FRAME_REQUEST + reader_u8(in) % 4);
+    uint8_t choice = reader_u8(in), kind = (uint8_t)(FRAME_REQUEST + choice % 4);
+    if (kind == FRAME_DIGESTS && choice >= 128)
+        kind = FRAME_NOTIFICATION;
     if (kind == FRAME_REQUEST) {
         send_request(node, from, in, id);
     } else if (kind == FRAME_RESPONSE) {

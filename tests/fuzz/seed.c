@@ -99,6 +99,12 @@ static void make_chunk(struct rng *rng, struct arena *arena, uint32_t number, st
 {
     struct wire_digest digests[3];
     struct buf frame = BUF_INIT;
+    if (number % 8 == 7) {
+        struct wire_slot_notification slot = {0, number, number + 1, true, &(struct wire_change){1, number + 1}, 1};
+        buf_put_u8(buf, 3);
+        notification_encode(buf, &(struct wire_notification){.slots = &slot, .slots_count = 1});
+        return;
+    }
     buf_put_u8(buf, number % 4 == 1);
     if (number % 4 == 1) {
         for (int i = 0; i < 3; i++)
@@ -166,7 +172,7 @@ static struct msg_query query_of(struct rng *rng, struct arena *arena, uint8_t k
     if (kind == MSG_QUERY_CHANNELS)
         query.channels = (struct msg_channels_query){.type = -1, .after = channel, .limit = 5};
     if (kind == MSG_QUERY_FEED)
-        query.feed = (struct feed_query){.place = {.scan.phase = FEED_CHANNELS, .at = channel}, .max_bytes = 5};
+        query.feed = (struct feed_query){.position = {.scan.phase = FEED_CHANNELS, .at = channel}, .max_bytes = 5};
     if (kind == MSG_QUERY_PREVIEW)
         query.preview = (struct msg_delete_request){.channel = channel, .keep = gen_number(rng)};
     return query;
@@ -285,8 +291,10 @@ static void encode_row(struct buf *value, uint32_t kind, struct rng *rng, struct
                                   {8, totals}});
         break;
     case 6:
-        record_channel_encode(value, key,
-                              &(struct row_channel){7, 1, 300, 2, totals, 4, 400, 1, 2, text, BYTES_NONE, 9, {250, 3}});
+        record_channel_encode(
+            value, key,
+            &(struct row_channel){
+                7, 1, 300, 2, totals, 4, 400, 1, 2, text, BYTES_NONE, 9, {250, 3}, 4, {1, 4}, {5, 6, {7, 8}}});
         break;
     case 8:
         record_delete_record_encode(
@@ -490,7 +498,7 @@ static struct blob *asked_of(enum node_call_kind kind, uint32_t number)
         return node_member_encode(&change);
     if (kind == NODE_CALL_JOB)
         return node_job_ask_encode((enum node_job_ask)(number % NODE_JOB_ASKS), BYTES_NONE);
-    if (kind == NODE_CALL_TELL) /* revision, leaders, no table */
+    if (kind == NODE_CALL_ANNOUNCE) /* revision, leaders, no table */
         return blob_copy(bytes_of("\1\0\0\0\0\0\0\0\0\0", 10));
     return NULL;
 }

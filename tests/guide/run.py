@@ -1,12 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Runs the commands of documentation pages. The arguments name pages. Each section is a test.
+"""Runs the commands of documentation pages. Each section is a test. The arguments name pages; the default is every
+page that shows expected output. tests/package/guides.py runs the guides for operators.
 
 All blocks of a page that begin with ```sh form one bash script, so variables are kept. Expected output
 follows a command in lines that begin with `#>`. The output must contain these texts in this order; `...`
 matches anything. `#> exit 22` is the expected exit code, if not 0. A comment `<!-- nodes: 3 -->` before a
 section starts a new script with this number of nodes. They replace `localhost:5001` to `:5003`.
+A script begins in a temporary folder with links to the files of the repository.
 `/tmp/lethe`, and `build` before the name of a file, are replaced by a folder that is removed afterwards.
 """
+import glob
 import os
 import re
 import subprocess
@@ -16,7 +19,6 @@ import tempfile
 from ..cluster.lib import BIN, ROOT, STEADY, Failure, Runner, check, equal
 from ..ops.script_cluster import ScriptCluster
 
-PAGES = ["README.md", "docs/api-guide.md", "docs/erasure.md", "docs/import.md"]
 SECONDS = 240
 
 
@@ -76,9 +78,13 @@ def run_script(steps, folder, environment, replace):
     with open(path, "w", encoding="utf-8") as file:
         # Background processes of the script are stopped at its end.
         file.write("trap 'kill $(jobs -p) 2>/dev/null; wait' EXIT\n" + "\n".join(lines) + "\n")
+    start = os.path.join(folder, "start")
+    os.mkdir(start)
+    for name in os.listdir(ROOT):
+        os.symlink(os.path.join(ROOT, name), os.path.join(start, name))
     fault = ""
     try:
-        done = subprocess.run(["bash", path], cwd=ROOT, env=environment, timeout=SECONDS, check=False,
+        done = subprocess.run(["bash", path], cwd=start, env=environment, timeout=SECONDS, check=False,
                               stdin=subprocess.DEVNULL, capture_output=True, text=True)
         fault = done.stderr
     except subprocess.TimeoutExpired:
@@ -118,7 +124,8 @@ def run_page(runner, page, text):
             def replace(commands, cluster=cluster, folder=folder):
                 commands = re.sub(r"/tmp/lethe|\bbuild(?=/\w+\.)", os.path.join(folder, "tmp"), commands)
                 return re.sub(r"localhost:500([123])", lambda m: f"localhost:{cluster.port(int(m[1]))}", commands)
-            environment = dict(os.environ, **cluster.environment, PATH=BIN + ":" + os.environ["PATH"])
+            environment = dict(os.environ, **cluster.environment, PATH=BIN + ":" + os.environ["PATH"],
+                               LETHE_SERVER=f"http://{cluster.server(1)}")
             results = run_script(steps, folder, environment, replace)
         for section, faults in faults_by_section(page, results).items():
             runner.run(f"{page}: {section}", check, not faults, "\n".join(faults))
@@ -161,9 +168,11 @@ def check_self():
 def main():
     runner = Runner()
     check_self()
-    for page in sys.argv[1:] or PAGES:
+    for page in sys.argv[1:] or ["README.md", "docs/tutorial.md", *sorted(glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True))]:
         with open(os.path.join(ROOT, page), encoding="utf-8") as file:
-            run_page(runner, page, file.read())
+            text = file.read()
+        if page in sys.argv or re.search("^#>", text, re.M):
+            run_page(runner, page, text)
     return runner.finish()
 
 

@@ -410,6 +410,11 @@ static struct memtable_node *row_at(const struct memdisk *disk, enum store_famil
     return NULL;
 }
 
+uint64_t memdisk_steps(struct memdisk *disk)
+{
+    return disk->steps;
+}
+
 uint64_t memdisk_rows(struct memdisk *disk, enum store_family family)
 {
     mutex_lock(&disk->lock);

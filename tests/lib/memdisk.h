@@ -87,6 +87,9 @@ typedef void memdisk_on_leftover(struct bytes key, uint64_t version, void *arg);
 void memdisk_visit_leftovers(struct memdisk *disk, memdisk_on_leftover *visit, void *arg);
 
 /* ---- damage ---------------------------------------------------------------------------------- */
+/* Rows that iterators have visited, with the one beyond their bounds. As in RocksDB, this includes removed rows, while an
+ * older snapshot is open. */
+uint64_t memdisk_steps(struct memdisk *disk);
 uint64_t memdisk_rows(struct memdisk *disk, enum store_family family); /* rows that can be read */
 /* Flips one bit in the value of row number `row % rows` of the family (in key order), at bit
  * `bit % bits`. Returns false if the family is empty. */

@@ -95,6 +95,7 @@ struct memdisk {
     uint32_t evicts_every; /* memdisk_set_cache */
     uint64_t cached;       /* a bit for each block */
     uint64_t reads, waits, bypassed;
+    _Atomic uint64_t steps; /* memdisk_steps */
     bool bypasses_cache;
     bool is_stopped; /* a compaction met the bad block: writes fail until the next open */
 };

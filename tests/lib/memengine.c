@@ -420,6 +420,7 @@ static void settle_on(struct memory_iter *it, struct bytes from, struct memtable
         node = NULL;
     for (; node != NULL; node = forward ? node->next[0] : node->previous) {
         struct bytes key = memtable_key(node);
+        it->disk->steps++;
         if (forward ? bytes_compare(key, it->upper) >= 0 : bytes_compare(key, it->lower) < 0) {
             node = NULL;
             break;
@@ -595,11 +596,6 @@ static bool memory_has_damage(struct engine *engine)
     return is_known;
 }
 
-static uint64_t memory_newest_table(struct engine *engine)
-{
-    return disk_of(engine)->seq;
-}
-
 static void memory_stop_compacting(struct engine *engine)
 {
     (void)engine;
@@ -628,7 +624,7 @@ static void memory_stats(struct engine *engine, struct store_stats *ret)
     mutex_unlock(&disk->lock);
 }
 
-static bool memory_has_room(struct engine *engine, uint64_t bytes)
+static bool memory_has_space(struct engine *engine, uint64_t bytes)
 {
     struct store_stats stats = {0};
     memory_stats(engine, &stats);
@@ -779,12 +775,11 @@ static const struct engine_ops memory_ops = {
     .family_bytes = memory_family_bytes,
     .compact = memory_compact,
     .has_damage = memory_has_damage,
-    .newest_table = memory_newest_table,
     .stop_compacting = memory_stop_compacting,
     .purge = memory_purge,
     .forget_cached = memory_forget_cached,
     .stats = memory_stats,
-    .has_room = memory_has_room,
+    .has_space = memory_has_space,
     .log_files = memory_log_files,
     .has_promise = memory_has_promise,
     .replace_promise = memory_replace_promise,

@@ -229,7 +229,7 @@ uint64_t memlog_secret(uint32_t n)
     return n * UINT64_C(0x9e3779b97f4a7c15);
 }
 
-static bool memory_has_room(struct log_files *files, uint64_t bytes)
+static bool memory_has_space(struct log_files *files, uint64_t bytes)
 {
     (void)files, (void)bytes;
     return true; /* it shares its space with no other files */
@@ -257,7 +257,7 @@ static const struct log_files_ops memory_ops = {
     .read = memory_read,
     .write = memory_write,
     .extend = memory_extend,
-    .has_room = memory_has_room,
+    .has_space = memory_has_space,
     .new_secret = memory_new_secret,
     .free = memory_free,
 };

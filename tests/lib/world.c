@@ -250,13 +250,13 @@ enum err world_start(struct world *world, node_id id, struct why *why)
         return err;
     }
     world_note(world, "node %llu is up", LLU(id));
-    world_tell_gone(world, id); /* links to the old process break */
+    world_report_gone(world, id); /* links to the old process break */
     if (world->observer != NULL)
         world->observer->started(machine);
     return OK;
 }
 
-void world_tell_gone(struct world *world, node_id id)
+void world_report_gone(struct world *world, node_id id)
 {
     for (node_id other = 1; other <= world->nodes; other++) {
         struct machine *peer = &world->machines[other];
@@ -340,7 +340,7 @@ void machine_turn(struct machine *machine)
     machine->is_woken = machine->is_moved = false;
     machine_meet(machine);
     node_turn(machine->node);
-    node_report_news(machine->node);
+    node_notify_listener(machine->node);
     if (world->observer != NULL)
         world->observer->turned(machine);
 }

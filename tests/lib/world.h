@@ -19,7 +19,7 @@
 enum { WORLD_NODES_MAX = 7, WORLD_LINK_MAX = 400 /* parcels in one queue */ };
 
 /* Kinds of parcels: those of Raft packets, and these frames. */
-enum { PARCEL_REQUEST = 100, PARCEL_RESPONSE, PARCEL_INSTALL, PARCEL_DIGESTS, PARCEL_CLOCK };
+enum { PARCEL_REQUEST = 100, PARCEL_RESPONSE, PARCEL_INSTALL, PARCEL_DIGESTS, PARCEL_CLOCK, PARCEL_NOTIFICATION };
 
 struct parcel {
     struct list link;
@@ -176,7 +176,7 @@ void world_rename(struct world *world, node_id id, node_id name);
 /* The machine at the address of this name; NULL: there is none. */
 struct machine *world_at(struct world *world, node_id name);
 /* The peers of this node notice that its process has ended, as by closed connections. */
-void world_tell_gone(struct world *world, node_id id);
+void world_report_gone(struct world *world, node_id id);
 static inline struct node *world_node(struct world *world, node_id id) /* NULL: down */
 {
     return world->machines[id].node;
@@ -231,7 +231,7 @@ void world_drop_calls(struct world *world, node_id to); /* its links broke */
 struct parcel *parcel_copy(const struct parcel *parcel);
 void parcel_free(struct parcel *parcel);
 bool parcel_is_call(const struct parcel *parcel); /* its link neither doubles nor reorders it */
-/* The body of an INSTALL, DIGESTS or CLOCK frame. */
+/* The body of an INSTALL, DIGESTS, CLOCK or NOTIFICATION frame. */
 struct bytes parcel_body(const struct parcel *parcel);
 const char *parcel_name(int kind);
 int parcel_kind_of_name(const char *name); /* -1: no such kind */

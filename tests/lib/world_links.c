@@ -41,7 +41,7 @@ static enum err admit_blank(const struct machine *machine, struct greeting peer,
     if (row == NULL)
         return why_set(why, ERR_WRONG_IDENTITY, "no member has its name");
     uint64_t known = row->incarnation != 0 ? row->incarnation : machine->known[row->id];
-    if (known != 0 && known != peer.incarnation && !MUTANT(any_incarnation)) {
+    if (known != 0 && known != peer.incarnation) {
         if (why != NULL)
             node_explain_blank(machine->node, row->id, why);
         return ERR_NEW_DIRECTORY;
@@ -225,7 +225,8 @@ const struct members *world_table(struct world *world)
     return ret;
 }
 
-/* Lists live members, without self. Returns their number. */
+/* Lists live members, without self. Returns their number. A machine that is away lists all others: no operator adapts its
+ * configuration, and if that named no other node, a blank machine would rightly begin a new cluster. */
 static uint32_t list_members(struct world *world, node_id self, struct node_member members[WORLD_NODES_MAX])
 {
     const struct members *table = world_table(world);
@@ -234,6 +235,7 @@ static uint32_t list_members(struct world *world, node_id self, struct node_memb
         const struct members_row *row = table == NULL ? NULL : members_find(table, id);
         bool is_listed =
             table == NULL || table->revision == 0 ? id <= world->founders : row != NULL && members_is_live(row);
+        is_listed |= world->machines[self].is_away;
         bool is_named = world->machines[id].name == world->machines[self].name;
         for (uint32_t i = 0; i < ret; i++) /* of two members with one name, the one at its address */
             is_named |= strcmp(members[i].name, world->members[id - 1].name) == 0;

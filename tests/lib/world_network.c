@@ -32,7 +32,7 @@ static const char *const packet_names[RAFT_PACKET_KINDS] = {
 };
 
 /* In the order of PARCEL_*. */
-static const char *const frame_names[] = {"REQUEST", "RESPONSE", "CHUNK", "DIGESTS", "CLOCK"};
+static const char *const frame_names[] = {"REQUEST", "RESPONSE", "CHUNK", "DIGESTS", "CLOCK", "NOTIFICATION"};
 
 const char *parcel_name(int kind)
 {
@@ -308,7 +308,10 @@ static bool face_send_frame(void *arg, node_id to, uint8_t kind, struct bytes bo
         return false;
     if (!is_open(machine, to))
         return true;
-    int as = kind == FRAME_INSTALL ? PARCEL_INSTALL : kind == FRAME_CLOCK ? PARCEL_CLOCK : PARCEL_DIGESTS;
+    int as = kind == FRAME_INSTALL        ? PARCEL_INSTALL
+             : kind == FRAME_CLOCK        ? PARCEL_CLOCK
+             : kind == FRAME_NOTIFICATION ? PARCEL_NOTIFICATION
+                                          : PARCEL_DIGESTS;
     struct parcel *parcel = new_parcel(machine, to, as);
     frame_encode(&parcel->frame, kind, body);
     post(machine->world, parcel);
@@ -449,7 +452,7 @@ static void give_frame(struct machine *machine, node_id from, const struct frame
         err = call_decode_response(frame->body, &response, NULL);
         assert(err == OK);
         node_receive_response(machine->node, from, &response);
-    } else if (frame->kind == FRAME_INSTALL || frame->kind == FRAME_DIGESTS || frame->kind == FRAME_CLOCK) {
+    } else if (frame->kind != FRAME_PACKETS && frame->kind != FRAME_HEARTBEATS) {
         if (frame->kind == FRAME_CLOCK && from <= WORLD_NODES_MAX)
             machine->clock_heard_us[from] = machine->mono_us + 1;
         if (node_receive_frame(machine->node, from, frame->kind, frame->body, &why) != OK)

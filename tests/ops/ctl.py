@@ -128,12 +128,13 @@ def test_jobs_of_other_nodes(cluster):
 
 
 def test_commands_in_documents(cluster):
-    """the operations guide and the README of the containers name only commands and flags that exist"""
+    """the pages for operators and the README of the containers name only commands and flags that exist"""
     seen = 0
-    for path in ("docs/operations.md", "conf/compose/README.md"):
+    guides = ("install", "tokens", "monitor", "back-up", "restore", "lose-a-volume", "lose-the-majority", "grow", "upgrade")
+    for path in (*(f"docs/guides/{name}.md" for name in guides), "docs/reference/alerts.md", "conf/compose/README.md"):
         with open(os.path.join(ROOT, path), encoding="utf-8") as file:
-            text = re.sub(r"\s+", " ", file.read())
-        for words in re.findall(r"\blethectl ([a-z][^`;]*)", text):
+            text = file.read()
+        for words in re.findall(r"\blethectl ([a-z][^`;&#\n]*)", text):
             usage = good(cluster, "help", *re.match(r"[a-z-]+( [a-z-]+)?", words)[0].split())
             check(usage.startswith("usage: "), f"{path}: lethectl {words[:60]}: no such command")
             for flag in re.findall(r" (--[a-z-]+)", words[:60]):

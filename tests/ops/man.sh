@@ -70,7 +70,7 @@ offers() {
 # ask_bash WORD...: prints the completions of the last word in bash, one per line
 ask_bash() {
     # shellcheck disable=SC2016  # variables of bash
-    bash -c 'source "$1"; shift; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _lethectl
+    bash -c 'source "$1"; shift; COMP_LINE="$*"; COMP_POINT=${#COMP_LINE}; _lethectl
              printf "%s\n" "${COMPREPLY[@]}"' bash conf/completion/lethectl "$@" >"$temp/offered"
 }
 
@@ -87,6 +87,7 @@ ask_zsh() {
 
 check_zsh() {
     ask_zsh lethectl '' && offers "$temp/offered" node &&
+        ask_zsh lethectl -s host:5001 '' && offers "$temp/offered" status &&
         ask_zsh lethectl node re && offers "$temp/offered" replace &&
         ask_zsh lethectl node add --le && offers "$temp/offered" --learner &&
         ask_zsh lethectl import '' && ! offers "$temp/offered" --learner >/dev/null
@@ -94,15 +95,17 @@ check_zsh() {
 
 check_bash() {
     ask_bash lethectl '' && offers "$temp/offered" node && offers "$temp/offered" status &&
-        ask_bash lethectl node re && offers "$temp/offered" replace && offers "$temp/offered" remove &&
+        ask_bash lethectl -s host:5001 '' && offers "$temp/offered" status &&
+        ask_bash lethectl --server=host:5001 node re && offers "$temp/offered" replace && offers "$temp/offered" remove &&
         ask_bash lethectl node add --le && offers "$temp/offered" --learner &&
         ask_bash lethectl deletes --op && offers "$temp/offered" --operator &&
-        ask_bash lethectl channels -o js && offers "$temp/offered" json &&
+        ask_bash lethectl channels -o js && [ "$(cat "$temp/offered")" = json ] &&
         ask_bash lethectl node drain --op && ! offers "$temp/offered" --operator >/dev/null
 }
 
 check_fish() {
     ask_fish 'lethectl ' && offers "$temp/offered" node &&
+        ask_fish 'lethectl -s host:5001 ' && offers "$temp/offered" status &&
         ask_fish 'lethectl node re' && offers "$temp/offered" replace &&
         ask_fish 'lethectl node add --le' && offers "$temp/offered" --learner &&
         ask_fish 'lethectl deletes --op' && offers "$temp/offered" --operator
@@ -131,6 +134,12 @@ for line in "--node-name lethed" "--seq-margin lethed restore" "--data-dir lethe
     # shellcheck disable=SC2086  # several words
     run "${line#* } has the common syntax of flags" same_syntax $line
 done
+# The last line of make tells a newcomer what to do next.
+make_hints() {
+    MAKEFLAGS='' make -s BUILD="$build" PROGRAMS= all | grep 'make run$'
+}
+
+run "make ends with a hint at make run" make_hints
 run "bash completes" check_bash
 if has zsh "completing in zsh"; then
     run "zsh completes" check_zsh
@@ -139,8 +148,7 @@ if has fish "completing in fish"; then
     run "fish completes" check_fish
 fi
 run "lethed.8 has every flag" flags_in_page "$build/bin/lethed" "$build/man/lethed.8"
-run "lethe-bench.1 has every flag" flags_in_page "$build/bin/lethe-bench" "$build/man/lethe-bench.1"
-for page in lethectl.1 lethe-bench.1 lethed.8; do
+for page in lethectl.1 lethed.8; do
     if has mandoc "$page"; then
         run "$page is well-formed" lint_page "$build/man/$page"
     fi

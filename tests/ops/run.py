@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests scripts/ops and scripts/cluster.sh with three nodes, and with a server that has scripted replies; then lethectl
-(ctl.py), copies of backups (offsite.py), and the guide to backups (guide.py). The arguments select tests by a part of
+(ctl.py), and copies of backups (offsite.py). The arguments select tests by a part of
 their name."""
 import http.server
 import json
@@ -17,7 +17,7 @@ import threading
 
 from ..cluster.lib import (LETHECTL, LETHED, LETHE_BENCH, NEXT, NO_REPLY, ROOT, STEADY, Failure, Runner,
                            TemporaryCluster, ask, check, run, tests_in, wait_until)
-from . import ctl, guide, offsite
+from . import ctl, offsite
 from .script_cluster import SCRIPT, ScriptCluster
 
 OPS = os.path.join(ROOT, "scripts", "ops")
@@ -347,5 +347,4 @@ if __name__ == "__main__":
     os.environ.pop("LETHE_TOKEN", None)
     runner = Runner(sys.argv[1:]).run_all(tests_in(globals()), ScriptCluster)
     runner.run_all(tests_in(vars(ctl), "ctl."), steady_cluster)
-    runner.run_all(tests_in(vars(guide), "guide."), None)
     sys.exit(runner.run_all(tests_in(vars(offsite), "offsite."), steady_cluster).finish())

@@ -36,12 +36,12 @@ files() {
 }
 
 has_all() {
-    for file in bin/lethed bin/lethectl bin/lethe-bench share/man/man1/lethectl.1 share/man/man1/lethe-bench.1 \
+    for file in bin/lethed bin/lethectl share/man/man1/lethectl.1 \
         share/man/man8/lethed.8 share/bash-completion/completions/lethectl share/zsh/site-functions/_lethectl \
         share/fish/vendor_completions.d/lethectl.fish share/lethe/lethe.yaml share/lethe/lethe.rules.yml \
         share/lethe/prometheus.yml share/lethe/lethe.json share/lethe/ops/rolling-restart share/lethe/ops/lib.sh \
         share/lethe/ops/offsite share/lethe/convert-export share/lethe/make-certs \
-        share/doc/lethe/README.md share/doc/lethe/operations.md share/doc/lethe/openapi.yaml share/doc/lethe/LICENSE \
+        share/doc/lethe/README.md share/doc/lethe/guides/install.md share/doc/lethe/openapi.yaml share/doc/lethe/LICENSE \
         lib/systemd/system/lethed.service lib/sysusers.d/lethe.conf; do
         [ -s "$root/opt/lethe/$file" ] || { echo "no $file" && return 1; }
     done
@@ -55,7 +55,7 @@ names_no_build() {
 
 programs_run() {
     "$root/opt/lethe/bin/lethed" --version && "$root/opt/lethe/bin/lethectl" --version &&
-        "$root/opt/lethe/bin/lethe-bench" --version
+        [ "$(cd "$root/opt/lethe/bin" && echo *)" = "lethectl lethed" ]
 }
 
 # The installed configuration sets only the data directory. All other values are the defaults of the program, so that
@@ -83,7 +83,7 @@ unit_verifies() {
 # The runbook of an alert is the section of an installed page.
 alerts_name_the_runbook() {
     pages=$(sed -n 's|.*runbook_url: file://\([^#]*\)#.*|\1|p' "$root/opt/lethe/share/lethe/lethe.rules.yml" | sort -u)
-    [ "$pages" = /opt/lethe/share/doc/lethe/operations.md ] && [ -s "$root$pages" ]
+    [ "$pages" = /opt/lethe/share/doc/lethe/reference/alerts.md ] && [ -s "$root$pages" ]
 }
 
 ops_run() {
@@ -98,13 +98,12 @@ interpreters_are_declared() {
         grep -Eq '^(Depends|Recommends|Suggests):.*python3' conf/debian/control
 }
 
-# Runs the commands of "Three nodes" with the installed programs, and checks its configuration.
+# Creates the files of the installation guide with the installed programs, and checks its configuration.
 guide_has_no_warning() (
     PATH=$root/opt/lethe/bin:$root/opt/lethe/share/lethe:$PATH
-    mkdir "$temp/guide" "$temp/guide/etc" && cd "$temp/guide" &&
-        sed -n '/^### Three nodes/,/^Each node has/s/^    //p' "$root/opt/lethe/share/doc/lethe/operations.md" |
-        sed 's|/etc/lethe|etc|g; s|-g lethe ||' >text &&
-        grep -E '^(make-certs|lethed|install) ' text | sh -e && grep -Ev '^(make-certs|lethed|install) ' text >lethe.yaml &&
+    mkdir "$temp/guide" && cd "$temp/guide" &&
+        sed -n '/make-certs certs/,/^END/p' "$root/opt/lethe/share/doc/lethe/guides/install.md" |
+        sed 's|/usr/share/lethe/||; s|/etc/lethe/node|certs/node-db1|g; s|/etc/lethe|certs|g' | sh -e &&
         [ "$(lethed --config lethe.yaml --node-name db1 --check-config 2>&1 | tee /dev/stderr)" = "the configuration is valid" ]
 )
 

@@ -110,7 +110,7 @@ def works_without_systemd(one):
         export DEBIAN_FRONTEND=noninteractive
         apt-get -q update >/dev/null
         apt-get -q -y install --no-install-recommends /packages/{one.packages[one.version]} >/dev/null 2>&1
-        lethed --version; lethectl --version; lethe-bench --version
+        lethed --version; lethectl --version
         lethed --config /etc/lethe/lethe.yaml --check-config
         su -s /bin/sh -c 'exec lethed --config /etc/lethe/lethe.yaml' lethe 2>/tmp/log &
         tries=0
@@ -141,7 +141,7 @@ def installs(one):
     check(one.sh("getent passwd lethe").endswith(":/var/lib/lethe:/usr/sbin/nologin"), "wrong user")
     check("/etc/lethe/lethe.yaml" in one.sh("dpkg-query -W -f '${Conffiles}' lethe"), "no conffile")
     check(one.sh("dpkg --verify lethe") == "", one.sh("dpkg --verify lethe"))
-    check(one.sh("ldd /usr/bin/lethed /usr/bin/lethectl /usr/bin/lethe-bench | grep 'not found'",
+    check(one.sh("ldd /usr/bin/lethed /usr/bin/lethectl | grep 'not found'",
                  may_fail=True) == "", "a library is missing")
 
 
@@ -229,14 +229,14 @@ def wrong_configuration_is_told(one):
 
 def stops_in_time(one):
     """systemctl stop stops the process under load within 10 s"""
-    one.sh("lethe-bench single -c 8 -r 300 -d 60s -q >/tmp/bench 2>&1 & sleep 2; pidof lethe-bench")
+    one.sh("for client in 1 2 3 4; do (while lethectl send 2/load hello; do :; done) >/tmp/load-$client 2>&1 & done")
+    retry(lambda: int(one.sh("lethectl get 2/load | grep -c hello")) > 8, 30, "the clients send")
     began = time.monotonic()
     one.sh("systemctl stop lethed")
     spent = time.monotonic() - began
     check(spent < STOP_MAX_S, f"{spent:.1f} s")
     check((one.show("Result"), one.show("ExecMainStatus"), one.show("ActiveState")) == ("success", "0", "inactive"),
           one.show("Result"))
-    one.sh("kill $(pidof lethe-bench)")
     time.sleep(3)
     check(one.show("ActiveState") == "inactive", "it was restarted")
     one.sh("systemctl start lethed")
@@ -314,13 +314,13 @@ def need_systemd(base):
         raise Skip(f"the engine gives no container the rights that systemd needs: {text[-200:]}")
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+def read_options(description, project):
+    parser = argparse.ArgumentParser(description=description.splitlines()[0])
     parser.add_argument("--base", default=os.environ.get("BASE") or
                         f"lethe-base:{platform.freedesktop_os_release().get('VERSION_CODENAME')}")
-    parser.add_argument("--project", default="lethe-package-test")
-    return run_in_turn(TESTS, parser.parse_args(), Machine)
+    parser.add_argument("--project", default=project)
+    return parser.parse_args()
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(run_in_turn(TESTS, read_options(__doc__, "lethe-package-test"), Machine))

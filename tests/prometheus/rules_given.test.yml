@@ -107,7 +107,7 @@ tests:
             exp_annotations:
               summary: "The log of slot 7 on a has 2000000 entries"
               description: "Log compaction is too slow, or a lagging replica prevents it."
-              runbook_url: file:///usr/share/doc/lethe/operations.md#a-log-is-too-large
+              runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethelogtoolarge
       - eval_time: 65m
         alertname: LetheReplicaLagging
         exp_alerts:
@@ -115,7 +115,7 @@ tests:
             exp_annotations:
               summary: "Node 3 lags by 20000 entries in slot 7"
               description: "The lag is the last log index of the leader minus the last one that the replica confirmed."
-              runbook_url: file:///usr/share/doc/lethe/operations.md#a-replica-lags
+              runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethereplicalagging
       - eval_time: 65m
         alertname: LetheTooManyDeleteRecords
         exp_alerts:
@@ -123,4 +123,4 @@ tests:
             exp_annotations:
               summary: "Slot 7 on a has 150000 delete records"
               description: "Records are removed after delete_log.retention_days, if all replicas have applied them."
-              runbook_url: file:///usr/share/doc/lethe/operations.md#too-many-delete-records
+              runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethetoomanydeleterecords

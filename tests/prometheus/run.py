@@ -20,7 +20,7 @@ HERE = os.path.join(ROOT, "tests", "prometheus")
 RULES = os.path.join(ROOT, "conf", "prometheus", "lethe.rules.yml")
 SAMPLE = os.path.join(ROOT, "conf", "prometheus", "prometheus.yml")
 DASHBOARD = os.path.join(ROOT, "conf", "grafana", "lethe.json")
-GUIDE = os.path.join(ROOT, "docs", "operations.md")
+RUNBOOK = os.path.join(ROOT, "docs", "reference", "alerts.md")
 
 LAG_THRESHOLD = 5
 CERTIFICATE = "lethe_certificate_expiry_timestamp_seconds"
@@ -82,24 +82,20 @@ def test_every_alert_is_tested():
 
 
 def test_every_alert_has_a_runbook():
-    """The section of each alert names it, with its severity."""
-    with open(GUIDE, encoding="utf-8") as file:
-        parts = re.split(r"^#+ (.+)\n", file.read(), flags=re.M)
-    # The first paragraph of each section, by anchor.
-    sections = {re.sub(r"[^a-z0-9 -]", "", head.lower()).replace(" ", "-"): text.strip().partition("\n\n")[0]
-                for head, text in zip(parts[1::2], parts[2::2])}
-    for rule in alerts():
-        for name in ("summary", "description", "runbook_url"):
-            check(rule["annotations"].get(name), f"{rule['alert']} lacks '{name}'")
-        url = rule["annotations"]["runbook_url"]
-        page, _, anchor = url.partition("#")
-        check(page == "file:///usr/share/doc/lethe/operations.md" and anchor in sections,
-              f"{rule['alert']}: missing runbook section {url}")
-        severity = rule["labels"]["severity"]
-        check(severity in ("warning", "critical"), f"{rule['alert']}: severity")
-        named = f"`{rule['alert']}`" + (" (critical)" if severity == "critical" else "")
-        check(re.search(re.escape(named) + r"[,.]", sections[anchor]),
-              f"{rule['alert']}: the section '{anchor}' does not begin with {named}")
+    """Each alert links to a short section of its own, which begins with its severity."""
+    with open(RUNBOOK, encoding="utf-8") as file:
+        parts = re.split(r"^## (.+)\n", file.read(), flags=re.M)
+    sections = {head: text.strip() for head, text in zip(parts[1::2], parts[2::2])}
+    rules = {rule["alert"]: rule for rule in alerts()}
+    check(set(sections) == set(rules), f"only an alert, or only a section: {sorted(set(sections) ^ set(rules))}")
+    for alert, rule in rules.items():
+        for name in ("summary", "description"):
+            check(rule["annotations"].get(name), f"{alert} lacks '{name}'")
+        url = f"file:///usr/share/doc/lethe/reference/alerts.md#{alert.lower()}"
+        check(rule["annotations"].get("runbook_url") == url, f"{alert}: runbook_url must be {url}")
+        start = {"warning": "Warning. ", "critical": "Critical. "}[rule["labels"]["severity"]]
+        check(sections[alert].startswith(start), f"the section {alert} must begin with '{start}'")
+        check(sections[alert].count("\n") < 30, f"the section {alert} has more than 30 lines")
 
 
 def test_dashboard_is_sound():

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests the configurations in docs/proxies.md. The arguments name proxies (default: nginx and haproxy).
+"""Tests the configurations in docs/guides/proxy.md. The arguments name proxies (default: nginx and haproxy).
 
 Starts three nodes, and each proxy with the configuration from the page; only addresses, ports and temporary folders
 are replaced. Clients send, read, tail and sync through the proxy while each node is killed in turn. A proxy that is not
@@ -27,9 +27,9 @@ COMMANDS = {"nginx": ["nginx", "-e", "stderr", "-g", "daemon off;", "-c"], "hapr
 
 def configuration(name, cluster, port, folder):
     """Returns the configuration from the page, for the nodes of this test."""
-    with open(os.path.join(ROOT, "docs", "proxies.md"), encoding="utf-8") as page:
+    with open(os.path.join(ROOT, "docs", "guides", "proxy.md"), encoding="utf-8") as page:
         found = re.search(rf"^```{name}\n(.*?)^```", page.read(), re.M | re.S)
-    check(found, f"docs/proxies.md has no configuration for {name}")
+    check(found, f"docs/guides/proxy.md has no configuration for {name}")
     text = found[1]
     for node in cluster.nodes:
         check(f"10.0.0.{node.id}:5001" in text, f"node {node.id} is missing")

@@ -715,7 +715,7 @@ void model_tick(struct model *model, struct model_node *node, unsigned ticks)
         node->skew_rest += node->skew_percent;
         while (node->skew_rest >= 100) {
             node->skew_rest -= 100;
-            raft_tell_commit(node->raft);
+            raft_send_commit(node->raft);
             raft_tick(node->raft, 1);
             after_event(model, node);
             tick_installs(model, node);

@@ -210,13 +210,13 @@ enum step verb_audit(struct world *world, const struct words *words)
     /* Calls may have been lost on links that did not break. A check would wait for their replies
      * for hours. */
     for (node_id id = 1; id <= world->nodes; id++)
-        world_tell_gone(world, id);
+        world_report_gone(world, id);
     struct machine *machine = &world->machines[config->voters[rng_below(&rng, config->voters_count)]];
     uint64_t what = config->voters_count > 2 ? rng_below(&rng, 4) : 0; /* 0: no fault */
     if (what == 1) {
         audit.absent = machine;
         world_crash(world, machine->id, MEMDISK_KEEP_ALL);
-        world_tell_gone(world, machine->id);
+        world_report_gone(world, machine->id);
     } else if (what > 1 && !world->options.is_on_rocks) {
         lose_row(&audit, machine, &rng);
         step = wait_all_equal(world, CONVERGE_TICKS);

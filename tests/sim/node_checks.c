@@ -482,11 +482,13 @@ static void check_delete_log(struct machine *machine, slot_id slot, uint64_t app
     struct msg_deletes_query query = {.slot = slot, .limit = MSG_LIST_MAX};
     arena_init(&arena);
     enum err err = msg_list_deletes(machine->msg, &query, &arena, &got, NULL);
+    struct msg_slot_state state;
+    err = err == OK ? msg_get_slot_state(machine->msg, slot, &state, NULL) : err;
     assert(err == OK);
     uint32_t at = 0;
     for (size_t i = 0; i < want->records_count && want->records[i].log_index <= applied; i++) {
         const struct witness_record *record = &want->records[i];
-        if (record->log_index <= got.floor)
+        if (record->log_index <= (record->is_requested ? state.requested_floor : got.floor))
             continue;
         if (at >= got.count || got.records[at].log_index != record->log_index ||
             got.records[at].deleted_count != record->deleted_count) {
@@ -572,7 +574,7 @@ static void watch_clocks(struct world *world)
 
 void check_world(struct world *world)
 {
-    check_level(world);
+    check_table(world);
     watch_clocks(world);
     if (++world->sim->commands % STATE_EVERY != 0)
         return;

@@ -389,7 +389,8 @@ enum step clients_retry(struct clients *clients, struct machine *machine, const 
     const struct op *first = of == NULL ? NULL : clients_find(clients, of);
     for (uint32_t i = clients->count; first == NULL && of == NULL && i > 0; i--)
         if (clients->ops[i - 1]->kind == OP_SEND &&
-            (clients->ops[i - 1]->no[0] != '\0' || clients->ops[i - 1]->seq != 0 || clients->ops[i - 1]->mark != 0) &&
+            (clients->ops[i - 1]->no[0] != '\0' || clients->ops[i - 1]->seq != 0 ||
+             clients->ops[i - 1]->import_count != 0) &&
             --back == 0)
             first = clients->ops[i - 1];
     if (first == NULL)
@@ -400,7 +401,7 @@ enum step clients_retry(struct clients *clients, struct machine *machine, const 
     op->seq = first->seq;
     op->time_ms = first->time_ms;
     op->holes = first->holes;
-    op->mark = first->mark;
+    op->import_count = first->import_count;
     memcpy(op->channel, first->channel, sizeof(op->channel));
     memcpy(op->no, first->no, sizeof(op->no));
     memcpy(op->from, first->from, sizeof(op->from));

@@ -21,7 +21,7 @@ struct op {
     uint32_t count;
     uint64_t seq, version;   /* of an edit; version: the expected one */
     uint64_t time_ms, holes; /* of an import, with seq; holes: a bit for each message that is one */
-    uint64_t mark;           /* of an import without seq: the count in the mark of its first message */
+    uint64_t import_count;   /* of an import without seq: the count in the import position of its first message */
     bool is_open, is_done;
     bool finalizes; /* finalizes an upgrade */
     enum err err;

@@ -35,11 +35,11 @@ static struct model model_of(const struct witness_slot *slot, struct bytes name,
         if (!bytes_is_equal(stated->name, name) || (stated->owner.len > 0 && !bytes_is_equal(owner, stated->owner)) ||
             (exists && !bytes_is_equal(ret.stated.channel_prefix, stated->channel_prefix)))
             continue;
-        if (command->removes) {
+        if (command->action == CONSUMER_REMOVE) {
             ret = (struct model){.since_index = 0};
             continue;
         }
-        if (command->since_index == 0 && !has_begun)
+        if (command->action == CONSUMER_CREATE && !has_begun)
             ret = (struct model){*stated, .since_index = slot->consumed[i].log_index};
         else if (!has_begun || command->since_index != ret.since_index)
             continue;
@@ -68,13 +68,16 @@ enum step clients_consume(struct clients *clients, struct machine *machine, cons
                                 .cluster = (machine->node == NULL ? 0 : node_history(machine->node)) +
                                            words_number(words, "other", 0),
                                 .indexes = indexes,
-                                .slots_count = words_number(words, "none", 0) ? 0 : world->slots},
-                     .removes = words_number(words, "remove", 0) != 0}};
+                                .slots_count = words_number(words, "none", 0) ? 0 : world->slots}}};
     struct model known = model_of(&slots[0], command.consumer.stated.name, UINT64_MAX);
-    if (words_number(words, "late", 0))
+    if (words_number(words, "remove", 0))
+        command.consumer.action = CONSUMER_REMOVE;
+    else if (words_number(words, "late", 0))
         command.consumer.since_index = 1;
     else if (known.stated.cluster == command.consumer.stated.cluster && !words_number(words, "begin", 0))
         command.consumer.since_index = known.since_index;
+    if (command.consumer.since_index != 0)
+        command.consumer.action = CONSUMER_CONFIRM;
     return command_check(&command, NULL) == OK ? clients_command(clients, machine, words, 0, &command) : STEP_UNKNOWN;
 }
 

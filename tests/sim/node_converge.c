@@ -529,6 +529,8 @@ enum step verb_quiet(struct world *world, const struct words *words)
     if (!restart(world, all) || !world_run(world, is_stuck ? STUCK_MS : NOTICE_MS))
         return STEP_FAILED;
     enum step step = wait_idle(world, CONVERGE_TICKS);
+    if (step == STEP_OK && !is_stuck)
+        step = wait_woken(world);
     if (step == STEP_OK && days > 0)
         step = wait_days(world, days);
     for (node_id id = 1; id <= world->nodes; id++)
@@ -549,6 +551,8 @@ enum step world_converge(struct world *world, uint64_t within_ticks)
     if (step == STEP_OK) /* before the probes, whose deletes would remind the nodes */
         step = wait_idle(world, within_ticks);
     if (step == STEP_OK)
+        step = wait_woken(world);
+    if (step == STEP_OK)
         step = probe_all(world, all);
     if (step == STEP_OK)
         step = wait_idle(world, within_ticks);
@@ -558,6 +562,8 @@ enum step world_converge(struct world *world, uint64_t within_ticks)
         for (slot_id slot = 0; slot < world->slots; slot++)
             check_state(&world->machines[id], slot);
     check_unharmed(world);
+    if (step == STEP_OK)
+        step = wait_woken(world);
     if (step == STEP_OK && !world_run_until(world, ANSWER_MS, are_all_answered, world->sim->clients))
         step = step_fail(world, "I39: a call was never answered");
     if (step == STEP_OK && world->error[0] == '\0')

@@ -530,6 +530,7 @@ enum step verb_cut_log(struct world *world, const struct words *words)
     for (slot_id slot = 0; slot < world->slots; slot++) {
         machine->history->slots[slot].amnesia = true;
         machine->history->slots[slot].durable_applied = 0;
+        machine->history->slots[slot].reported = (struct purge_report){0}; /* the copy is from before later purges */
     }
     return STEP_OK;
 }

@@ -22,13 +22,14 @@ enum step clients_rule(struct clients *clients, struct machine *machine, const s
         return STEP_UNKNOWN;
     const struct retention_rules *old = &clients->world->sim->witness->slots[0].rules;
     const char *prefix = words_option(words, "prefix");
-    const struct retention_rule rule = {
-        .name = bytes_of_string(words->word[2]),
-        .channel_types = words_option(words, "type") == NULL ? 0 : (uint32_t)words_number(words, "type", 0) + 1,
-        .channel_prefix = prefix == NULL ? BYTES_NONE : bytes_of_string(prefix),
-        .limits = {.max_age_ms = words_number(words, "age", 0),
-                   .max_messages = words_number(words, "messages", 0),
-                   .max_idle_ms = words_number(words, "idle", 0)}};
+    const struct retention_rule rule = {.name = bytes_of_string(words->word[2]),
+                                        .channel_type = type_filter_of(words_option(words, "type") == NULL
+                                                                           ? CHANNEL_TYPE_ANY
+                                                                           : (int)words_number(words, "type", 0)),
+                                        .channel_prefix = prefix == NULL ? BYTES_NONE : bytes_of_string(prefix),
+                                        .limits = {.max_age_ms = words_number(words, "age", 0),
+                                                   .max_messages = words_number(words, "messages", 0),
+                                                   .max_idle_ms = words_number(words, "idle", 0)}};
     struct retention_rule items[RULES_MAX + 1];
     uint32_t count = 0, i = 0;
     while (i < old->count && bytes_compare(old->items[i].name, rule.name) < 0)

@@ -20,7 +20,7 @@ void op_plan_import(struct op *op, const struct words *words)
     channel = channel == NULL ? &none : channel;
     op->seq = has_word(words, "seq", "next") ? channel->last_seq + 1 : words_number(words, "seq", 0);
     op->holes = op->seq == 0 ? 0 : words_number(words, "holes", 0);
-    op->mark = op->seq != 0 ? 0 : words_number(words, "mark", 0);
+    op->import_count = op->seq != 0 ? 0 : words_number(words, "mark", 0);
     if (has_word(words, "age", "last"))
         op->time_ms = channel->last_timestamp_ms != 0 ? channel->last_timestamp_ms : world_true_ms(world) - 1000000;
     else if (words_option(words, "age") != NULL || words_option(words, "ahead") != NULL)
@@ -34,15 +34,15 @@ const struct command_original *op_originals(const struct op *op, struct message_
     uint64_t seq = op->seq;
     for (uint32_t i = 0; i < op->count; i++) {
         space[i] = (struct command_original){.timestamp_ms = op->time_ms == 0 ? 0 : op->time_ms + i / 3, .seq = seq};
-        if (op->mark != 0)
-            space[i].mark = (struct import_mark){space[i].timestamp_ms, op->mark + i};
+        if (op->import_count != 0)
+            space[i].import_position = (struct import_position){space[i].timestamp_ms, op->import_count + i};
         if (i < 64 && (op->holes >> i & 1) != 0) {
             space[i].end_seq = seq += HOLE_SEQS - 1;
             messages[i].payload = messages[i].from_uid = messages[i].client_msg_no = BYTES_NONE;
         }
         seq += seq != 0;
     }
-    return op->seq == 0 && op->time_ms == 0 && op->mark == 0 ? NULL : space;
+    return op->seq == 0 && op->time_ms == 0 && op->import_count == 0 ? NULL : space;
 }
 
 static struct msg_append_result result_of_hole(const struct witness_channel *channel,
@@ -79,15 +79,15 @@ static struct msg_append_result result_of_used(const struct witness_channel *cha
                                       .duplicate = true};
 }
 
-static bool mark_refuses(const struct witness_channel *channel, uint64_t index, uint64_t time_ms,
-                         struct import_mark mark, struct msg_append_result *ret)
+static bool position_refuses(const struct witness_channel *channel, uint64_t index, uint64_t time_ms,
+                             struct import_position position, struct msg_append_result *ret)
 {
-    if (mark.time_ms > time_ms)
+    if (position.time_ms > time_ms)
         ret->err = ERR_TIMESTAMP_IN_FUTURE;
     else if (channel->last_seq != 0 && witness_last_seq(channel, index) == 0)
         ret->err = ERR_SEQ_SKIPPED;
     else
-        ret->duplicate = !import_mark_is_after(mark, channel->import_mark);
+        ret->duplicate = !import_position_is_after(position, channel->import_position);
     return ret->err != OK || ret->duplicate;
 }
 
@@ -98,7 +98,8 @@ bool witness_seq_is_used(const struct witness_channel *channel, uint64_t index, 
 {
     struct msg_append_result result = {0};
     if (original->seq == 0)
-        return original->mark.count != 0 && mark_refuses(channel, index, time_ms, original->mark, ret);
+        return original->import_position.count != 0 &&
+               position_refuses(channel, index, time_ms, original->import_position, ret);
     if (original->seq <= channel->last_seq)
         result = result_of_used(channel, index, message, original);
     *refusal = *refusal == OK ? result.err : *refusal;
@@ -113,7 +114,7 @@ bool witness_refuses_original(const struct witness_channel *channel, const struc
         ret->err = ERR_SEQ_MISMATCH;
     else if (original->timestamp_ms > time_ms)
         ret->err = ERR_TIMESTAMP_IN_FUTURE;
-    else if (original->mark.count == 0 && original->timestamp_ms != 0 &&
+    else if (original->import_position.count == 0 && original->timestamp_ms != 0 &&
              original->timestamp_ms < channel->last_timestamp_ms)
         ret->err = ERR_TIMESTAMP_TOO_EARLY;
     /* After the time has gone back, a timestamp can be both too early and in the future. Either error is right. */

@@ -79,6 +79,28 @@ bool world_awaits_member(struct world *world, slot_id slot)
     return false;
 }
 
+/* I75. The voters become those of the table (world_is_settled), so the table must have the right number. */
+void check_replica_count(struct world *world, const struct members *table)
+{
+    uint32_t holders = 0, before = world->sim->replicas;
+    for (uint32_t i = 0; i < table->rows_count; i++) {
+        const struct members_row *row = &table->rows[i];
+        holders += (row->state == MEMBERS_ACTIVE || row->state == MEMBERS_DRAINING) && !row->learner;
+    }
+    for (slot_id slot = 0; slot < table->places_count; slot++)
+        if (table->places[slot].count != MIN(holders, table->replica_count))
+            world_fail(world, "I75: slot %u has %u of %u replicas, and %u nodes can hold one", slot,
+                       table->places[slot].count, table->replica_count, holders);
+    world->sim->replicas = MIN(holders, table->replica_count);
+    if (before != 0 && before != world->sim->replicas && table->operation.replica_count != 0) {
+        tally_add(&world->sim->events,
+                  table->operation.state == MEMBERS_OPERATION_CANCELLED ? "REPLICAS_CANCELLED"
+                  : before < world->sim->replicas                       ? "MORE_REPLICAS"
+                                                                        : "FEWER_REPLICAS",
+                  1);
+    }
+}
+
 bool world_is_settled(struct world *world, slot_id slot, const struct raft_status *leader)
 {
     const struct members *table = world->options.has_handshakes ? world_table(world) : NULL;
@@ -118,7 +140,7 @@ static bool knows_nobody_left(struct world *world, node_id id)
 
 /* ---- commands ------------------------------------------------------------------------------------------- */
 /* member N add|remove|promote|drain|undrain id=4 [replaces=3] [learner=1] [zone=a] [as=] and
- * member N plan | cancel | finalize: places slots again, cancels the change in progress, or
+ * member N plan [replicas=5] | cancel | finalize: places slots again, cancels the change in progress, or
  * finalizes an upgrade. */
 enum step verb_member(struct world *world, const struct words *words)
 {
@@ -133,6 +155,7 @@ enum step verb_member(struct world *world, const struct words *words)
     struct node_member_change change = {.what = NODE_MEMBER_WHATS,
                                         .id = words_number(words, "id", 1),
                                         .replaces = words_number(words, "replaces", 0),
+                                        .replica_count = (uint8_t)words_number(words, "replicas", 0),
                                         .learner = words_number(words, "learner", 0) != 0};
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if (strcmp(names[i], words->word[2]) == 0)
@@ -143,6 +166,7 @@ enum step verb_member(struct world *world, const struct words *words)
      * second fault. */
     bool takes_away = change.what == NODE_MEMBER_REMOVE || change.what == NODE_MEMBER_CANCEL || change.replaces != 0;
     const struct members *table = world_table(world);
+    takes_away |= change.replica_count != 0 && table != NULL && change.replica_count < table->replica_count;
     if (change.what == NODE_MEMBER_CANCEL && table != NULL)
         change.revision = table->operation.revision;
     /* The cluster itself must refuse to return to a lost volume. */
@@ -201,6 +225,20 @@ static bool a_founder_remembers(const struct world *world, node_id without)
     return false;
 }
 
+/* The time needs the clocks of most members, also of those without a slot. */
+static bool most_clocks_remain(struct world *world, node_id without)
+{
+    const struct members *table = world_table(world);
+    uint32_t live = 0, sound = 0;
+    for (uint32_t i = 0; i < table->rows_count; i++) {
+        if (table->rows[i].state == MEMBERS_LEAVING)
+            continue;
+        live += members_is_live(&table->rows[i]);
+        sound += is_sound_member(world, &table->rows[i], without);
+    }
+    return sound > live / 2;
+}
+
 /* Whether each slot keeps more than half of its voters, old and new ones, without this disk. */
 bool world_may_lose_disk(struct world *world, node_id id)
 {
@@ -211,7 +249,8 @@ bool world_may_lose_disk(struct world *world, node_id id)
         if (other != id && !is_sound)
             return false;
     }
-    if (world_table(world) == NULL || !all_know_somebody(world, id) || !a_founder_remembers(world, id))
+    if (world_table(world) == NULL || !all_know_somebody(world, id) || !a_founder_remembers(world, id) ||
+        !most_clocks_remain(world, id))
         return false;
     for (slot_id slot = 0; slot < world->slots; slot++) {
         struct raft_status status;

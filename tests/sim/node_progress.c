@@ -8,6 +8,7 @@
 
 #include "base/arena.h"
 #include "memdisk_internal.h"
+#include "msg/msg.h"
 #include "node_expect.h"
 #include "node_witness.h"
 
@@ -102,11 +103,14 @@ static bool has_late_report(struct machine *machine, struct why *why)
 static bool has_old_delete_record(struct machine *machine, const struct node_slot *view)
 {
     const struct node_options *options = &machine->world->options.node;
+    struct msg_slot_state state;
+    if (msg_get_slot_state(machine->msg, view->slot, &state, NULL) != OK)
+        return false;
     struct store_iter *iter =
-        store_iter_delete_log(machine->store, NULL, view->slot, NULL, view->delete_log_floor + 1, UINT64_MAX);
+        store_iter_delete_log(machine->store, NULL, view->slot, NULL, state.requested_floor + 1, UINT64_MAX);
     bool is_old = store_iter_next(iter) && store_iter_delete_record(iter)->deleted_at_ms <
                                                node_ago_ms(machine->node, options->delete_log_retention_ms);
-    return store_iter_done(iter) == OK && (view->delete_log_count > options->delete_log_max_records ||
+    return store_iter_done(iter) == OK && (state.above_floor_count > options->delete_log_max_records ||
                                            (is_old && !world_lacks_member(machine->world, view->slot)));
 }
 
@@ -197,7 +201,7 @@ static void break_links_of_jobs(struct world *world)
     for (node_id id = 1; id <= world->nodes; id++)
         has_job |= machine_is_live(&world->machines[id]) && has_open_job(&world->machines[id]);
     for (node_id id = 1; has_job && id <= world->nodes; id++)
-        world_tell_gone(world, id);
+        world_report_gone(world, id);
 }
 
 enum step wait_done(struct world *world)

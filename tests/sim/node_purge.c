@@ -121,7 +121,7 @@ static void check_report(struct machine *machine, slot_id slot, struct purge_rep
 {
     struct group *group = &machine->node->groups[slot];
     const struct history *history = machine->history;
-    if (!purge_slot_of(group)->is_loaded) /* to ask would load it */
+    if (purge_slot_of(group)->position.state == POSITION_UNREAD) /* to ask would load it */
         return;
     raft_index purged = purge_get(group);
     if (history->was_damaged || history->is_rolled_back || history->was_wiped || history->slots[slot].amnesia ||
@@ -132,12 +132,15 @@ static void check_report(struct machine *machine, slot_id slot, struct purge_rep
     if (purged < last->purged)
         world_fail(machine->world, "I28: node %llu had purged slot %u up to %llu, and now says %llu", LLU(machine->id),
                    slot, LLU(last->purged), LLU(purged));
-    last->floor = MAX(last->floor, read_index(machine, slot, STORE_SLOT_FLOOR));
+    struct msg_slot_state state;
+    if (msg_get_slot_state(machine->msg, slot, &state, NULL) != OK)
+        return;
+    last->floor = MAX(last->floor, state.requested_floor);
     if (purged <= last->purged)
         return;
     last->purged = purged;
     if (last->earlier.log_index <= last->floor) /* its time is removed with the delete log */
-        last->earlier = (struct row_mark){purged, purge_get_time(group, purged)};
+        last->earlier = (struct row_purge_marker){purged, purge_get_time(group, purged)};
     else if (purge_get_time(group, last->earlier.log_index) != last->earlier.time_ms)
         world_fail(machine->world, "I28: node %llu has changed the time at which it purged slot %u up to %llu",
                    LLU(machine->id), slot, LLU(last->earlier.log_index));
@@ -180,7 +183,7 @@ static uint64_t last_delete(struct machine *machine, slot_id slot, raft_index to
 }
 
 /* Bytes that belong to no delete, as far as the node has applied the log. */
-static uint64_t last_mark(struct machine *machine, slot_id slot)
+static uint64_t last_marker(struct machine *machine, slot_id slot)
 {
     struct raft_status status;
     node_group_status(machine->node, slot, &status);
@@ -201,7 +204,7 @@ bool has_purged_all(struct machine *machine, slot_id slot)
 {
     return !has_entries_of_removed(machine, slot) &&
            read_index(machine, slot, STORE_SLOT_PURGED) >=
-               MAX(last_delete(machine, slot, UINT64_MAX), last_mark(machine, slot));
+               MAX(last_delete(machine, slot, UINT64_MAX), last_marker(machine, slot));
 }
 
 /* Deletes without `erase` are due only if the deadline ends while the simulator waits, or has ended. A stuck slot
@@ -218,7 +221,7 @@ bool has_late_purge(struct machine *machine, slot_id slot)
         bool is_all_due = world->options.node.erase_deadline_ms <= DEADLINE_MOST_MS;
         uint64_t purged = read_index(machine, slot, STORE_SLOT_PURGED);
         return purged < read_index(machine, slot, STORE_SLOT_ERASE) ||
-               (is_all_due && purged < last_mark(machine, slot)) ||
+               (is_all_due && purged < last_marker(machine, slot)) ||
                purged < last_delete(machine, slot, is_all_due ? UINT64_MAX : world->sim->old_to[slot]);
     }
     if (view.state == REPLICA_REMOVED)

@@ -391,7 +391,7 @@ static void check_confirmed(const struct answered *it, uint64_t index)
     }
 }
 
-static void take_step(struct readers *readers, slot_id slot, const struct feed_step *step)
+static void take_step(struct readers *readers, slot_id slot, const struct feed_batch *step)
 {
     struct answered it = {readers, WORKER, .applied_index = step->applied_index, .through_index = step->applied_index};
     tally_add(&readers->world->sim->events, "WORKER_SCAN", step->next.scan.phase != FEED_NO_SCAN);
@@ -446,7 +446,7 @@ static bool follow_feed(struct readers *readers, slot_id slot, struct node *node
             break; /* such as a replica that is behind the cursor */
         take_step(readers, slot, &answer.feed);
         more = answer.feed.more;
-        query.feed.place = answer.feed.next;
+        query.feed.position = answer.feed.next;
         feed_cursor_set(&cursor, slot, &answer.feed.next);
         struct buf encoded = BUF_INIT;
         feed_cursor_encode(&encoded, &cursor);
@@ -487,6 +487,7 @@ enum step readers_ask(struct readers *readers, struct op *op, const struct words
         kind++;
     if (words->words_count < 4 || kind == WORKER)
         return STEP_UNKNOWN;
+    readers->world->machines[op->node].history->has_waiters = true;
     struct asked *asked = &readers->asked[kind][op->slot];
     if (asked->is_open)
         return STEP_NOTHING;

@@ -151,6 +151,11 @@ enum step expect_ready(struct world *world, const struct words *words)
     if (words->words_count < 3 || !number_parse(words->word[2], &id) || world_machine(world, id) == NULL)
         return STEP_UNKNOWN;
     bool want = words->words_count < 4 || strcmp(words->word[3], "no") != 0;
-    return is_ready(world, id) == want ? STEP_OK
-                                       : step_fail(world, "node %llu is%s ready", LLU(id), want ? " not" : "");
+    bool is = is_ready(world, id);
+    if (is && words_number(words, "leaders", 0) != 0) {
+        struct node_cluster cluster;
+        node_get_cluster(world_node(world, id), &cluster);
+        is = cluster.readiness.slots_unled == 0;
+    }
+    return is == want ? STEP_OK : step_fail(world, "node %llu is%s ready", LLU(id), want ? " not" : "");
 }

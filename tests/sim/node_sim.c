@@ -29,6 +29,7 @@ static void on_turned(struct machine *machine)
     check_turned(machine);
     check_space(machine);
     check_volume(machine);
+    waiters_turn(machine);
 }
 
 /* The node counts the entries for which it gives up. */

@@ -32,9 +32,9 @@ struct slot_history {
     raft_index commit;
     uint64_t purged; /* deletes up to this log index are purged */
     struct purge_report {
-        raft_index purged, floor; /* floor: the highest one of the delete log so far */
-        struct row_mark earlier;  /* one of the purges so far */
-    } reported;                   /* what the node would answer to a client */
+        raft_index purged, floor;        /* floor: the highest one of the delete log so far */
+        struct row_purge_marker earlier; /* one of the purges so far */
+    } reported;                          /* what the node would answer to a client */
     bool amnesia, installing, quarantined;
 };
 
@@ -45,8 +45,19 @@ struct fill {
     uint64_t free_bytes;
 };
 
+/* A reader that waits for a channel (node_waiters.c). */
+enum { WAITERS = 5 };
+struct waiter {
+    uint64_t channel; /* channel_hash */
+    raft_index index; /* it has read up to here */
+    bool is_waiting, is_woken;
+};
+
 /* Data of the simulator about a machine. */
 struct history {
+    bool has_waiters;
+    uint64_t waiters_boot; /* 1 + the start of the process at which they wait */
+    struct waiter waiters[WAITERS];
     uint64_t stalls, stalls_boot; /* apply_stalls_total, and the start of the process that it belongs to */
     struct slot_history slots[WORLD_SLOTS_MAX];
     uint64_t syncs;                     /* memdisk_syncs at the last look for durable rows */
@@ -73,7 +84,7 @@ struct sim {
     struct clients *clients;                       /* owned */
     struct snapshots *snapshots;                   /* owned; of node_restore.c. NULL: none */
     uint64_t revision;                             /* of the newest table so far, and values from it: */
-    uint32_t level_in_force;
+    uint32_t level_in_force, replicas;
     uint64_t commands, elections;
     struct tally events; /* for example installs and losses */
     /* Too many wall clocks were wrong to know the time: for stamps, and for deletes by age.
@@ -147,6 +158,9 @@ void check_space(struct machine *machine);        /* after a turn: I57, and a pl
 /* ---- node_progress.c -------------------------------------------------------------------------- */
 /* Waits until nothing is due. All nodes are up, and no fault is left, except for stuck slots and damaged rows. */
 enum step wait_done(struct world *world);
+/* ---- node_waiters.c --------------------------------------------------------------------------- */
+void waiters_turn(struct machine *machine);
+enum step wait_woken(struct world *world); /* I64; no fault is left */
 /* ---- node_users.c ----------------------------------------------------------------------------- */
 enum step verb_erase_user(struct world *world, const struct words *words);
 enum step verb_unblock(struct world *world, const struct words *words);
@@ -156,6 +170,7 @@ enum step wait_expired(struct world *world);               /* I40 */
 /* Whether the newest table has the node as a live member, with its current data directory. */
 bool world_is_member(struct world *world, node_id id);
 bool world_is_in_slot(const struct raft_config *config, node_id id);
+void check_replica_count(struct world *world, const struct members *table);
 /* Whether the slot has the replicas of the newest table, or cannot get them because a member
  * lost its disk. */
 bool world_is_settled(struct world *world, slot_id slot, const struct raft_status *leader);
@@ -191,7 +206,7 @@ void machine_take_build(struct machine *machine); /* switches to the build for t
 bool machine_upgrade_old(struct machine *machine);
 bool world_may_finalize(struct world *world);
 enum step verb_build(struct world *world, const struct words *words);
-void check_level(struct world *world);
+void check_table(struct world *world);
 /* ---- node_time.c ------------------------------------------------------------------------------ */
 void check_time(struct machine *machine); /* after each turn */
 void check_time_restarted(struct machine *machine);

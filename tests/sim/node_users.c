@@ -64,7 +64,8 @@ enum step verb_erase_user(struct world *world, const struct words *words)
         .from_uid = bytes_of_string(strcmp(users, "all") == 0       ? ""
                                     : strcmp(users, "ann+bob") == 0 ? "ann\nbob"
                                                                     : users),
-        .channel_types = (uint32_t)(words_number(words, "type", UINT64_MAX) + 1),
+        .channel_type = type_filter_of(words_option(words, "type") == NULL ? CHANNEL_TYPE_ANY
+                                                                           : (int)words_number(words, "type", 0)),
         .forget_channels = words_number(words, "forget", 0) != 0,
         .channel_id = option_bytes(words, "id"),
         .channel_prefix = option_bytes(words, "prefix"),
@@ -131,7 +132,7 @@ bool witness_job_covers(const struct witness_job *job, struct channel channel, c
     }
     return has_user && message->append_index < job->fence &&
            (is->before_ms == 0 || message->timestamp_ms < is->before_ms) &&
-           (is->channel_types == 0 || is->channel_types == channel.type + 1u) &&
+           type_filter_matches(is->channel_type, channel.type) &&
            (is->channel_id.len == 0 || bytes_is_equal(channel.id, is->channel_id)) &&
            bytes_has_prefix(channel.id, is->channel_prefix);
 }

@@ -65,14 +65,15 @@ static bool is_leaving(const struct machine *machine)
     return row != NULL && (row->state == MEMBERS_LEAVING || row->state == MEMBERS_REMOVED);
 }
 
-/* The feature level in use never decreases, and all builds that must support it do. */
-void check_level(struct world *world)
+/* Checks each new table. The feature level in use never decreases, and all builds that must support it do. */
+void check_table(struct world *world)
 {
     const struct members *table = world->options.has_handshakes ? world_table(world) : NULL;
     /* a node with a newer table may be down */
     if (table == NULL || table->revision <= world->sim->revision)
         return;
     world->sim->revision = table->revision;
+    check_replica_count(world, table);
     if (table->feature_level == world->sim->level_in_force)
         return;
     if (table->feature_level < world->sim->level_in_force)

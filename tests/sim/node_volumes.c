@@ -42,7 +42,7 @@ static bool may_lose(struct world *world, node_id id)
 }
 
 /* lose NAME [force=1]: the node starts again with an empty disk. No effect if a slot would lose its majority, except with
- * force=1: then the old disk returns when the faults end. */
+ * force=1: then the old disk returns when the faults end, if the cluster may still need it. */
 enum step verb_lose(struct world *world, const struct words *words)
 {
     struct machine *named = read_machine(world, words), *spare = NULL;
@@ -68,6 +68,9 @@ enum step verb_lose(struct world *world, const struct words *words)
         return STEP_NOTHING;
     tally_add(&world->sim->events, "LOST_MAJORITY", !is_safe);
     tally_add(&world->sim->events, "LOST_IN_CHANGE", table->operation.state == MEMBERS_OPERATION_RUNNING);
+    /* A safe loss shows that the cluster needs none of the lost disks, and it may now need those that replaced them. */
+    for (node_id id = 1; is_safe && id <= world->nodes; id++)
+        world->machines[id].history->must_return = false;
     machine->history->must_return = !is_safe;
     take_away(machine);
     world_crash(world, spare->id, MEMDISK_KEEP_ALL);
@@ -108,12 +111,19 @@ enum step verb_return(struct world *world, const struct words *words)
 
 void world_return_needed(struct world *world)
 {
-    const struct members *table = world_table(world);
+    for (node_id id = 1; id <= world->nodes; id++)
+        if (world->machines[id].history->must_return)
+            bring_back(&world->machines[id]);
+}
+
+/* The disk of a removed member is of no use. This is noted at once, because the nodes that know of the removal may be down
+ * when the faults end. */
+static void give_up_removed(struct world *world, const struct members *table)
+{
     for (node_id id = 1; id <= world->nodes; id++) {
-        struct machine *machine = &world->machines[id];
-        const struct members_row *row = table == NULL ? NULL : members_find(table, id);
-        if (machine->history->must_return && (row == NULL || members_is_live(row))) /* NULL: the table is too old */
-            bring_back(machine);
+        const struct members_row *row = members_find(table, id);
+        if (row != NULL && !members_is_live(row))
+            world->machines[id].history->must_return = false;
     }
 }
 
@@ -139,6 +149,7 @@ void check_volume(struct machine *machine)
         sim->identity = *node_identity(machine->node);
     if (!cluster_identity_is_same(&sim->identity, node_identity(machine->node)))
         world_fail(world, "I46: node %llu has begun a second cluster", LLU(machine->id));
+    give_up_removed(world, node_members(machine->node));
     if (machine->name != machine->id && !machine->history->has_replaced) {
         machine->history->has_replaced = true;
         tally_add(&sim->events, "REPLACED", 1);

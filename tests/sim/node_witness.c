@@ -162,7 +162,7 @@ static void model_append(struct witness *witness, slot_id slot, struct witness_c
     channel->messages =
         room_for_one(channel->messages, channel->last_seq, &channel->capacity, sizeof(*channel->messages));
     if (channel->last_seq != 0 && channel->messages[channel->last_seq - 1].forget_index != 0)
-        channel->import_mark = (struct import_mark){time_ms, 1};
+        channel->import_position = (struct import_position){time_ms, 1};
     channel->created_ms = channel->row_index == 0 ? time_ms : channel->created_ms;
     channel->row_index = channel->row_index == 0 || original->end_seq != 0 ? index : channel->row_index;
     if (original->timestamp_ms != 0 && witness_limits(&witness->slots[slot], channel).max_idle_ms != 0)
@@ -216,7 +216,7 @@ static void apply_message(struct witness *witness, slot_id slot, struct witness_
                      channel->messages[dedup->seq - 1].edits_count == 0 &&
                      !bytes_is_equal(dedup->payload, message->payload);
     bool is_blocked = witness_is_blocked(witness, slot, message->from_uid);
-    if (is_reused && original->mark.count != 0)
+    if (is_reused && original->import_position.count != 0)
         dedup = NULL;
     if (is_reused && dedup != NULL) {
         ret->err = ERR_CLIENT_MSG_NO_REUSED;
@@ -282,8 +282,8 @@ static void apply_append(struct witness *witness, slot_id slot, uint64_t index, 
                           : result->deleted ? "IMPORT_DELETED"
                                             : "IMPORT_KNOWN",
                           1);
-            if (result->err == OK && import_mark_is_after(original.mark, channel->import_mark)) {
-                channel->import_mark = original.mark;
+            if (result->err == OK && import_position_is_after(original.import_position, channel->import_position)) {
+                channel->import_position = original.import_position;
                 channel->row_index = index;
             }
         }
@@ -331,12 +331,12 @@ static void apply_limits(struct witness *witness, slot_id slot, uint64_t index, 
     channel->limits.max_bytes = set->max_bytes;
 }
 
-static void add_record(struct witness_slot *at, uint64_t index, uint64_t deleted_count)
+static void add_record(struct witness_slot *at, uint64_t index, uint64_t deleted_count, bool is_requested)
 {
     uint64_t capacity = at->records_capacity;
     at->records = room_for_one(at->records, at->records_count, &capacity, sizeof(*at->records));
     at->records_capacity = capacity;
-    at->records[at->records_count++] = (struct witness_record){index, deleted_count};
+    at->records[at->records_count++] = (struct witness_record){index, deleted_count, is_requested};
 }
 
 static void apply_delete(struct witness *witness, slot_id slot, uint64_t index, const struct command *command)
@@ -372,14 +372,17 @@ static void apply_delete(struct witness *witness, slot_id slot, uint64_t index, 
                 message->delete_index = index;
                 message->has_expired = delete_is_by_retention(&delete_->origin);
             }
-            message->covered_index = message->covered_index == 0 ? index : message->covered_index;
-            result->logged = true;
+            result->logged |= result->deleted_count > 0 || (command->flags & COMMAND_ERASE) != 0;
         }
     }
     if (!result->logged)
         return;
+    for (uint32_t i = 0; i < delete_->ranges_count; i++)
+        for (uint64_t seq = delete_->ranges[i].start; seq <= delete_->ranges[i].end && seq <= last_seq; seq++)
+            if (channel->messages[seq - 1].covered_index == 0)
+                channel->messages[seq - 1].covered_index = index;
     channel->row_index = index;
-    add_record(&witness->slots[slot], index, result->deleted_count);
+    add_record(&witness->slots[slot], index, result->deleted_count, delete_is_requested(&delete_->origin));
     result->first_seq = first_visible(channel, index);
 }
 
@@ -421,9 +424,9 @@ static void apply_command(struct witness *witness, slot_id slot, uint64_t index,
     else if (command->kind == COMMAND_DEDUP_GENERATION)
         apply_generation(witness, slot, index, command);
     else if (command->kind == COMMAND_FORGET && witness_apply_forget(witness, slot, index, &command->forget))
-        add_record(&witness->slots[slot], index, 0);
+        add_record(&witness->slots[slot], index, 0, delete_is_requested(&command->forget.origin));
     else if (command->kind == COMMAND_EDIT && witness_apply_edit(witness, slot, index, command))
-        add_record(&witness->slots[slot], index, 0);
+        add_record(&witness->slots[slot], index, 0, false);
     else if (command->kind == COMMAND_SET_RETENTION)
         apply_limits(witness, slot, index, command);
     else if (command->kind == COMMAND_USER_DELETION)

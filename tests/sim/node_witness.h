@@ -34,7 +34,7 @@ struct witness_channel {
     uint64_t last_seq, capacity, last_timestamp_ms;
     struct command_limits limits; /* its own */
     uint64_t created_ms;
-    struct import_mark import_mark;
+    struct import_position import_position;
     uint64_t row_index;    /* of its creation, last delete or last limits; 0: it does not exist */
     uint64_t forget_index; /* when it was forgotten last; 0: never */
 };
@@ -48,6 +48,7 @@ struct witness_dedup {
 
 struct witness_record {
     uint64_t log_index, deleted_count;
+    bool is_requested;
 };
 
 /* A job that deletes the messages of a selection, in one slot. */

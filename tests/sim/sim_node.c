@@ -456,7 +456,20 @@ static void draw_member(struct rng *rng, struct buf *line, void *state)
     buf_put_u8(line, '\n');
 }
 
-/* Starts a node with another build, or finalizes an upgrade. */
+/* Changes the number of replicas. Another change, or a cancel, may follow before or after the slots have moved. */
+static void draw_replicas(struct rng *rng, struct buf *line, void *state)
+{
+    static const unsigned counts[] = {1, 2, 2, 3, 3, 3, 4, 5, 5, 7};
+    const struct drawn *d = state;
+    unsigned at = (unsigned)rng_between(rng, 1, d->founders);
+    do {
+        buf_printf(line, "member %u plan replicas=%u\n", at, counts[rng_below(rng, ARRAY_LEN(counts))]);
+        buf_printf(line, "run %u\n", (unsigned)rng_below(rng, 6000));
+        if (one_in(rng, 4))
+            buf_printf(line, "member %u cancel\n", at);
+    } while (one_in(rng, 2));
+}
+
 /* A snapshot, or a restore from all snapshots and the disks of some nodes. Neither changes the cluster. */
 static void draw_restore(struct rng *rng, struct buf *line, void *state)
 {
@@ -974,6 +987,7 @@ static void draw_command(struct rng *rng, struct buf *line, void *state, unsigne
         {5, draw_sync},
         {2, draw_role},
         {d->has_members ? 8 : 0, draw_member},
+        {d->has_members ? 2 : 0, draw_replicas},
         {d->spares > 0 ? 2 : 0, draw_volume},
         {d->has_versions ? 6 : 0, draw_version},
         {d->has_restores ? 5 : 0, draw_restore},
@@ -1024,9 +1038,9 @@ static const struct generator generator = {
             "FULL_IN_WRITE FULL_IN_APPLY FULL_IN_FLUSH FULL_IN_INSTALL FULL_IN_PURGE FULL_IN_CHECK "
             "FULL_IN_JOB ROWS_ONE_SLOT ROWS_TWO_SLOTS LOGS_TWO_SLOTS ROW_AND_LOG "
             "disk_full old_data_directory new_data_directory ANSWERED "
-            "sync READER_BEHIND READER_GAP READER_SCAN READER_EMPTIED READER_REMOTE "
+            "sync READER_BEHIND READER_GAP READER_SCAN READER_EMPTIED READER_REMOTE WAITER_REMOTE WAITER_UNLISTED "
             "edit EDITED EDITED_AGAIN EDIT_REPEATED EDIT_REFUSED READER_EDITED WORKER_EDITED "
-            "rolling ROLLED "
+            "rolling ROLLED MORE_REPLICAS FEWER_REPLICAS REPLICAS_CANCELLED "
             "lose return REPLACED LOST_MAJORITY LOST_IN_CHANGE RETURNED_BEFORE RETURNED_DURING RETURNED_AFTER "
             "HOLE IMPORT_KNOWN IMPORT_DELETED seq_taken seq_skipped timestamp_too_early timestamp_in_future "
             "REFUSED UNKNOWN",

@@ -175,7 +175,7 @@ static enum err lose_message(struct edit *edit, struct why *why)
     return move_digest(edit, hash, (struct hash128){0}, why);
 }
 
-/* The message TO_NUMBER takes the place of START and gets its deleted interval. The running
+/* The message TO_NUMBER takes the place of START and gets its deleted range. The running
  * totals of both rows are only approximately right, which does not matter because the digests
  * differ anyway. */
 static enum err swap_deleted(struct edit *edit, struct why *why)
@@ -189,7 +189,7 @@ static enum err swap_deleted(struct edit *edit, struct why *why)
         err = store_get_message(edit->store, NULL, edit->slot, edit->channel, edit->to_number, &value, &message);
     if (err != OK) {
         store_value_done(&value);
-        return why_set(why, err, "swap needs a deleted interval with one seq, and a message: %s", err_sentence(err));
+        return why_set(why, err, "swap needs a deleted range with one seq, and a message: %s", err_sentence(err));
     }
     to.start = to.end = edit->to_number;
     to.at_end = message.totals;

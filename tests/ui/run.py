@@ -5,6 +5,8 @@ The arguments select tests by a part of their name. With SHOTS=FOLDER, screensho
 the tests are skipped."""
 import base64
 import contextlib
+import glob
+import json
 import os
 import shutil
 import sys
@@ -33,10 +35,7 @@ class Browser:
             "goog:chromeOptions": {"binary": shutil.which("chromium"), "args": flags}}}})
         self.session = f"/session/{made['sessionId']}"
         stack.callback(self.call, "DELETE", "")
-        self.call("POST", "/goog/cdp/execute", {
-            "cmd": "Emulation.setDeviceMetricsOverride",
-            "params": {"width": width, "height": height, "deviceScaleFactor": 1,
-                       "mobile": width < 600}})
+        self.resize(width, height)
         if dark:
             self.call("POST", "/goog/cdp/execute", {
                 "cmd": "Emulation.setEmulatedMedia",
@@ -78,6 +77,12 @@ class Browser:
         for key in text:
             actions += [{"type": "keyDown", "value": key}, {"type": "keyUp", "value": key}]
         self.call("POST", "/actions", {"actions": [{"type": "key", "id": "keys", "actions": actions}]})
+
+    def resize(self, width, height):
+        self.call("POST", "/goog/cdp/execute", {
+            "cmd": "Emulation.setDeviceMetricsOverride",
+            "params": {"width": width, "height": height, "deviceScaleFactor": 1,
+                       "mobile": width < 600}})
 
     def set_zone(self, name):
         self.call("POST", "/goog/cdp/execute",
@@ -147,6 +152,8 @@ def test_overview(nodes, browser):
     soon(browser, "healthy", HAS, "#health", "healthy")
     soon(browser, "three nodes up", "return document.querySelectorAll('#nodes .card.ok').length === 3")
     shows(browser, "#facts", "64 of 64", "3 of 3")
+    shows(browser, "#totals", "242\nmessages", "KiB\nsize", " UTC\noldest unpurged delete")
+    check(browser.text(".brand").strip() == "Lethe", browser.text(".brand"))
     shows(browser, "#replicas", "All replicas are up to date")
     soon(browser, "free disk space, errors and durations", """
         const facts = document.querySelector('#service').innerText;
@@ -244,21 +251,41 @@ def test_rules(nodes, browser):
     call(nodes, "DELETE", "/v1/retention/support")
 
 
-def test_matrix(nodes, browser):
-    """Deletes by replica: all are applied; for a node that is down they become pending without a reload."""
-    browser.go(nodes.node(1), "/ui/#deletes")
-    soon(browser, "two deletes", "return document.querySelectorAll('#matrix tbody tr').length === 2")
-    soon(browser, "all applied", "return document.querySelectorAll('#matrix td.applied').length === 6")
+STEPS_DONE = "return [...document.querySelectorAll(arguments[0] + ' .steps')].map((s) => s.querySelectorAll('.done').length)"
+
+
+def has_steps(browser, place, *wanted):
+    """Waits until the first rows have these numbers of finished steps."""
+    wait_until(lambda: browser.run(STEPS_DONE, place)[:len(wanted)] == list(wanted), 60, f"steps {wanted} in {place}")
+
+
+def downloaded(browser, place):
+    """Clicks the first button for a certificate, and returns the content of the saved file."""
+    with tempfile.TemporaryDirectory() as folder:
+        browser.call("POST", "/goog/cdp/execute",
+                     {"cmd": "Browser.setDownloadBehavior", "params": {"behavior": "allow", "downloadPath": folder}})
+        browser.click(place + " button")
+        path, = retry(lambda: glob.glob(folder + "/certificate-*.json"), 60, "the download")
+        with open(path, "rb") as file:
+            return json.load(file)
+
+
+def test_deletes(nodes, browser):
+    """A delete goes from applied over purged to confirmed without a reload, and names what it waits for."""
     call(nodes, "PUT", "/v1/consumers/search", {"channel_type": 2, "channel_prefix": "room-"})
-    soon(browser, "a consumer that has not confirmed them", HAS, "#consumers", "pending for")
+    erased = call(nodes, "POST", "/v1/channels/2/room-2/deletes", {"seqs": [1], "erase": True})["delete_id"]
+    browser.go(nodes.node(1), "/ui/#deletes")
+    has_steps(browser, "#deletes", 2)
+    shows(browser, "#deletes", "1 message, seq 1", "consumer search", "nodes 1, 2, 3 (")
+    shows(browser, "#consumers", "pending for")
+    check(erased in json.dumps(downloaded(browser, "#deletes")), "the certificate of another delete")
     call(nodes, "DELETE", "/v1/consumers/search")
+    has_steps(browser, "#deletes", 3)
     kill_third(nodes)
     call(nodes, "POST", "/v1/channels/2/room-1/deletes", {"start_seq": 1, "end_seq": 10, "operator": "eve"})
-    soon(browser, "a cell that is pending", """
-         return document.querySelectorAll('#matrix tbody tr').length === 3 &&
-         document.querySelectorAll('#matrix tbody tr:first-child td.pending').length === 1""")
-    soon(browser, "the node is shown as down", HAS, "#matrix", "down")
-    shows(browser, "#deletes-note", "pending: not all nodes have confirmed", "still have 113 deleted messages")
+    shows(browser, "#deletes tbody tr", "eve", "node 3 (node down)")
+    check(browser.text("#deletes tbody tr .next") == "applied" and "Download" not in browser.text("#deletes tbody tr"))
+    shows(browser, "#deletes-note", "still have 111 deleted messages")
     browser.shot("deletes")
     soon(browser, "the health label shows it", HAS, "#health", "1 node down")
     browser.run("location.hash = '#slots'")
@@ -269,7 +296,7 @@ def test_matrix(nodes, browser):
     shows(browser, "#facts", "2 of 3", "128 of 192")
     browser.run("location.hash = '#deletes'")
     nodes.node(3).start().wait_ready()
-    soon(browser, "all applied again", "return document.querySelectorAll('#matrix td.applied').length === 9")
+    wait_until(lambda: browser.text("#deletes tbody tr .next") == "purged", 60, "applied on all nodes")
 
 
 def test_channels(nodes, browser):
@@ -309,12 +336,13 @@ def test_user_job(nodes, browser):
     kill_third(nodes)
     job = call(nodes, "DELETE", "/v1/users/zoe-smith/messages?reason=forget&operator=carol")["id"]
     browser.go(nodes.node(1), "/ui/#jobs")
-    soon(browser, "what it waits for", HAS, "#jobs", "5 messages deleted; waits for node 3 (node_down)")
+    shows(browser, "#jobs", "5 messages deleted; waits for node 3 (node down)")
     shows(browser, "#jobs", job, "running")
     check("zoe" not in browser.run("return document.documentElement.innerHTML"), "the name is shown")
     browser.shot("jobs")
     nodes.node(3).start().wait_ready()
     soon(browser, "its end", HAS, "#jobs", "done")
+    wait_until(lambda: browser.text("#jobs .done") == "applied", 60, "the first step")
     browser.run("document.querySelector('#audit-operator').value = 'carol'; location.hash = '#audit'")
     soon(browser, "one row", "return document.querySelectorAll('#audit tbody tr').length === 1")
     row = browser.text("#audit tbody tr")
@@ -356,6 +384,25 @@ def test_silence(_, browser):
     check(not loud, loud)
 
 
+def test_picture(_, browser):
+    """Chat data with a delete in each state. Its screenshot is docs/images/status-page.png."""
+    with TemporaryCluster(*STEADY) as nodes:
+        def delete(channel, reason, operator, **what):
+            call(nodes, "POST", f"/v1/channels/2/{channel}/messages:batch", {"messages": [{"payload": "See you at 10"}] * 400})
+            return call(nodes, "POST", f"/v1/channels/2/{channel}/deletes", {"reason": reason, "operator": operator, **what})
+        call(nodes, "PUT", "/v1/consumers/search-index", {"channel_type": 2, "channel_prefix": "support-"})
+        delete("dm-ann-ravi", "account closed", "privacy-team", start_seq=1, end_seq=312, erase=True)
+        delete("team-backend", "leaked API key", "maria", seqs=[217], erase=True)
+        delete("support-4711", "GDPR request", "privacy-team", start_seq=100, end_seq=200, erase=True)
+        delete("town-square", "spam", "moderator", start_seq=340, end_seq=358)
+        delete("support-5120", "card number", "jonas", seqs=[12, 14])
+        browser.resize(1100, 650)
+        browser.go(nodes.node(1), "/ui/#deletes")
+        has_steps(browser, "#deletes", 1, 1, 2, 3, 3)
+        shows(browser, "#consumers", "search-index")
+        browser.shot("status-page")
+
+
 def test_phone(nodes, _):
     """On a phone, in dark mode, the page is not wider than the screen."""
     with contextlib.ExitStack() as stack:
@@ -363,6 +410,8 @@ def test_phone(nodes, _):
         for view in ("overview", "slots", "deletes", "channels"):
             browser.go(nodes.node(1), "/ui/#" + view)
             soon(browser, "healthy", HAS, "#health", "healthy")
+            if view == "deletes":
+                shows(browser, "#deletes", "applied")
             wide = browser.run("return document.documentElement.scrollWidth")
             check(wide <= 390, f"{view} is {wide} wide")
             browser.shot("phone-" + view)
@@ -397,8 +446,8 @@ def test_no_leader(nodes, browser):
 
 
 TESTS = (test_overview, test_slots, test_addresses, test_times, test_gaps, test_strip, test_growth, test_channels, test_audit,
-         test_matrix, test_rules, test_user_job, test_edit, test_theme_and_jobs, test_silence, test_phone,
-         test_unreachable, test_no_leader)
+         test_deletes, test_rules, test_user_job, test_edit, test_theme_and_jobs, test_silence, test_phone,
+         test_unreachable, test_no_leader) + ((test_picture,) if SHOTS else ())
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The alarm commands. */
+/* The commands `alarm list` and `alarm clear`. Each node knows only its own alarms, so both ask all nodes. */
 #include "client/url.h"
 #include "ctl/common/jobs.h"
 #include "ctl/common/show.h"
@@ -38,7 +38,6 @@ int ctl_run_alarm_list(struct ctl *ctl)
     return written != CTL_OK ? written : has_alarms ? CTL_REFUSED : code;
 }
 
-/* Only the node that raised an alarm knows it, so all nodes are asked. */
 int ctl_run_alarm_clear(struct ctl *ctl)
 {
     struct ctl_survey *survey = NULL;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* node list, slots, leader transfer. */
+/* The commands `node list`, `slots` and `leader transfer`. */
 #include "ctl/common/show.h"
 
 static int show_list(struct ctl *ctl, const char *path, const char *list, const struct ctl_column *columns,
@@ -49,7 +49,7 @@ int ctl_run_leader_transfer(struct ctl *ctl)
     if (code == CTL_OK && ctl->is_json) {
         code = ctl_write_tree(ctl, root, NULL);
     } else if (code == CTL_OK) {
-        /* The node that answered may not know the new leader yet. */
+        /* If the node that answered does not know the new leader yet, show the requested one. */
         uint64_t leader = jtree_get_u64(root, "leader", 0);
         leader = leader == 0 ? ctl->node : leader;
         buf_printf(&out, "slot %llu: ", (unsigned long long)slot);

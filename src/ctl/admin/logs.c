@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* log compact, log collect, full-sync. */
+/* The commands `log compact`, `log collect` and `full-sync`, which maintain the Raft logs, the delete log and
+ * replicas. */
 #include "ctl/common/show.h"
 
 #include <stdio.h>
@@ -18,18 +19,36 @@ static int print_failed(const json_t *root)
     return json_array_size(failed) > 0 ? CTL_REFUSED : CTL_OK;
 }
 
+/* Prints the totals of a log compaction in one line. */
+static int show_compacted_totals(const json_t *items)
+{
+    uint64_t entries = 0, compacted = 0, skipped = 0;
+    JTREE_EACH (item, items) {
+        const char *reason = jtree_get_text(item, "skipped_reason", NULL);
+        if (reason == NULL) {
+            entries += jtree_get_u64(item, "first_index_after", 0) - jtree_get_u64(item, "first_index_before", 0);
+            compacted++;
+        } else if (strcmp(reason, "nothing_to_do") != 0) {
+            skipped++;
+        }
+    }
+    struct buf out = BUF_INIT;
+    buf_printf(&out, "truncated the logs of %s by %s", client_plural(compacted, "replica").text,
+               client_plural(entries, "entry").text);
+    if (skipped > 0)
+        buf_printf(&out, "; skipped %s (see --wide)", client_plural(skipped, "replica").text);
+    buf_printf(&out, "\n");
+    return ctl_write_take(&out);
+}
+
 static int show_compacted(struct ctl *ctl, const json_t *root)
 {
     static const char *const heads[] = {">SLOT", ">NODE", ">FIRST BEFORE", ">AFTER", ">APPLIED", "SKIPPED"};
     const json_t *items = json_object_get(root, "items");
+    if (!ctl->flags.is_wide && !ctl->flags.has_slot)
+        return show_compacted_totals(items);
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
-    size_t idle = 0;
-    bool is_wide = ctl->flags.is_wide || ctl->flags.has_slot;
     JTREE_EACH (item, items) {
-        if (!is_wide && strcmp(jtree_get_text(item, "skipped_reason", ""), "nothing_to_do") == 0) {
-            idle++;
-            continue;
-        }
         ctl_add_u64(table, item, "slot");
         ctl_add_u64(table, item, "node");
         ctl_add_u64(table, item, "first_index_before");
@@ -38,10 +57,7 @@ static int show_compacted(struct ctl *ctl, const json_t *root)
         ctl_add_text(table, item, "skipped_reason");
     }
     struct buf out = BUF_INIT;
-    if (idle < json_array_size(items))
-        client_table_print(table, &out);
-    if (idle > 0)
-        buf_printf(&out, "%zu of %zu replicas had nothing to delete\n", idle, json_array_size(items));
+    client_table_print(table, &out);
     client_table_free(table);
     return ctl_write_take(&out);
 }
@@ -112,7 +128,8 @@ static int show_collected(struct ctl *ctl, const json_t *root)
     struct buf out = BUF_INIT;
     if (idle < json_array_size(items))
         client_table_print(table, &out);
-    buf_printf(&out, "%zu slots: %zu unchanged, %zu held back by a node\n", json_array_size(items), idle, held);
+    buf_printf(&out, "%s: %zu unchanged, %zu held back by a node\n", client_plural(json_array_size(items), "slot").text,
+               idle, held);
     client_table_free(table);
     return ctl_write_take(&out);
 }

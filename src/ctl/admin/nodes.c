@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The node, upgrade and leader balance commands. A change of nodes is first planned by the server
- * (dry_run) and shown; after confirmation it is requested, and its job is followed. */
+/* The commands that change the cluster: `node ...`, `replicas set`, `upgrade` and `leader balance`. For a change of
+ * nodes, the command first shows the server's plan (a dry run). After confirmation, it requests the change and shows
+ * the progress of its job. */
 #include "base/name.h"
 #include "client/url.h"
 #include "ctl/common/jobs.h"
@@ -10,9 +11,9 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { SHOWN_MOVES = 12, ADDRESS_MAX_BYTES = 255 };
+enum { SHOWN_MOVES = 12, ADDRESS_MAX_BYTES = 255, REPLICAS_MAX = 7 };
 
-/* An admin request about nodes. */
+/* A request that changes the cluster's nodes, with the warning and the question that are shown before it is sent. */
 struct change {
     enum client_method method;
     struct buf path;
@@ -57,6 +58,25 @@ static void add_moves(const json_t *moves, struct buf *out)
         buf_printf(out, "and %zu more, see -o json\n", count - SHOWN_MOVES);
 }
 
+/* Appends how many nodes may fail without an outage, and whether more replicas would raise that number. */
+static void add_losses(const json_t *placement, struct buf *out)
+{
+    uint64_t slots = jtree_get_u64(json_object_get(placement, "slots"), "total", 0), held = 0, nodes = 0;
+    JTREE_EACH (node, json_object_get(placement, "nodes")) {
+        held += jtree_get_u64(node, "slots_after", 0);
+        nodes += strcmp(jtree_get_text(node, "state", ""), "active") == 0;
+    }
+    if (slots == 0 || held < slots)
+        return;
+    uint64_t replicas = held / slots, losses = (replicas - 1) / 2, next = 2 * losses + 3;
+    buf_printf(out, "with %s of each slot, the cluster survives the loss of %s",
+               client_plural(replicas, "replica").text, losses == 0 ? "no node" : client_plural(losses, "node").text);
+    if (next <= MIN(nodes, REPLICAS_MAX))
+        buf_printf(out, "; to survive %llu, run 'lethectl replicas set %llu'", (unsigned long long)losses + 1,
+                   (unsigned long long)next);
+    buf_append_string(out, "\n");
+}
+
 static void print_placement(const json_t *root, struct buf *out)
 {
     static const char *const heads[] = {">NODE", "NAME", "STATE", "ZONE", ">SLOTS BEFORE", ">AFTER"};
@@ -74,10 +94,11 @@ static void print_placement(const json_t *root, struct buf *out)
     client_table_print(table, out);
     client_table_free(table);
     if (moves > 0)
-        buf_printf(out, "%zu slots to move\n", moves);
+        buf_printf(out, "%s to move\n", client_plural(moves, "slot").text);
     else
         buf_append_string(out, "no slots to move\n");
     add_moves(json_object_get(root, "moves"), out);
+    add_losses(root, out);
 }
 
 static int show_placement(struct ctl *ctl, const json_t *root)
@@ -101,7 +122,8 @@ int ctl_run_node_placement(struct ctl *ctl)
 
 /* ---- changes ------------------------------------------------------------------------------------- */
 
-/* *ret_job: the path of the job, such as "/v1/jobs/members-12"; empty if the change is complete. */
+/* Sends the change, or its dry run. *ret_job gets the path of the job that carries it out, such as
+ * "/v1/jobs/members-12", or is empty if there is nothing to wait for. */
 static int send_change(struct ctl *ctl, struct change *change, bool is_dry_run, struct buf *ret_job, json_t **ret_root)
 {
     struct buf path = BUF_INIT;
@@ -116,7 +138,8 @@ static int send_change(struct ctl *ctl, struct change *change, bool is_dry_run, 
     return code;
 }
 
-/* Waits for the job of the change, if one is running, and shows what it did. plan: the reply to the change. */
+/* Waits for the job of the change, if one is running, and shows what it did. `plan` is the server's reply to the
+ * request for the change. */
 static int follow_change(struct ctl *ctl, struct buf *job_path, const json_t *plan)
 {
     json_t *job = NULL;
@@ -129,13 +152,16 @@ static int follow_change(struct ctl *ctl, struct buf *job_path, const json_t *pl
         code = ctl_write_tree(ctl, job != NULL ? job : plan, NULL);
     } else if (code == CTL_OK) {
         uint64_t started_ms = jtree_get_u64(job, "started_at", 0);
-        buf_printf(&out, "done: %zu slots moved", moves);
+        buf_printf(&out, "done: %s moved", client_plural(moves, "slot").text);
         if (jtree_get_u64(job, "ended_at", 0) >= started_ms && started_ms != 0) {
             buf_append_string(&out, " in ");
             ctl_print_duration(jtree_get_u64(job, "ended_at", 0) - started_ms, &out);
         }
         buf_append_string(&out, "\n");
         code = ctl_write(buf_bytes(&out));
+        buf_clear(&out);
+        add_losses(plan, &out);
+        ctl_print_stderr("%s", buf_string(&out));
     }
     json_decref(job);
     buf_done(&out);
@@ -153,7 +179,7 @@ static int preview(struct ctl *ctl, struct change *change)
     } else if (code == CTL_OK) {
         struct buf text = BUF_INIT;
         print_placement(plan, &text);
-        ctl_tell("%s", buf_string(&text));
+        ctl_print_stderr("%s", buf_string(&text));
         buf_done(&text);
         code = ctl_confirm(ctl, change->harm, change->question);
     }
@@ -161,7 +187,8 @@ static int preview(struct ctl *ctl, struct change *change)
     return code;
 }
 
-/* Shows the plan, asks for confirmation, sends the request and follows its job. Frees the request. */
+/* Shows the plan and asks for confirmation (unless --yes is given), sends the change and follows its job. Frees
+ * change->path and change->body. */
 static int run_change(struct ctl *ctl, struct change *change)
 {
     json_t *root = NULL;
@@ -255,6 +282,26 @@ int ctl_run_node_remove(struct ctl *ctl)
                        "Remove the node?");
 }
 
+int ctl_run_replicas_set(struct ctl *ctl)
+{
+    uint64_t count = 0;
+    if (!number_parse(bytes_of_string(ctl->words[0]), REPLICAS_MAX, &count) || count == 0)
+        return ctl_fail(CTL_USAGE, "'%s' is not a number of replicas from 1 to %d", ctl->words[0], REPLICAS_MAX);
+    struct change change = {.method = CLIENT_POST,
+                            .path = BUF_INIT,
+                            .body = JTREE_OBJECT({"replica_count", jtree_u64(count)}),
+                            .harm = "Nodes receive copies of slots, or remove theirs.",
+                            .question = "Change the number of replicas?"};
+    buf_append_string(&change.path, "/v1/admin/placement");
+    int code = run_change(ctl, &change);
+    if (code == CTL_OK && !ctl->flags.is_dry_run)
+        ctl_print_stderr(
+            "Set cluster.replica_count to %llu on all nodes, because a restore uses it.\n"
+            "Save 'lethectl certificate keys' in a new file, and keep the old one for earlier certificates.\n",
+            (unsigned long long)count);
+    return code;
+}
+
 /* ---- upgrades --------------------------------------------------------------------------------------- */
 
 static int finalize_upgrade(struct ctl *ctl, bool is_dry_run, json_t **ret_root)
@@ -318,7 +365,7 @@ static int show_balance(struct ctl *ctl, const json_t *root)
     int code = ctl_write(buf_bytes(&out));
     client_table_free(table);
     buf_done(&out);
-    return code == CTL_OK && failed > 0 ? ctl_fail(CTL_REFUSED, "%zu moves failed", failed) : code;
+    return code == CTL_OK && failed > 0 ? ctl_fail(CTL_REFUSED, "%s failed", client_plural(failed, "move").text) : code;
 }
 
 int ctl_run_leader_balance(struct ctl *ctl)

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* backup, journal and backup verify.
+/* The commands `backup`, `journal` and `backup verify`. Backups and journals are both snapshots
+ * (snapshot/snapshot.h).
  *
- * A snapshot is fetched one slot at a time, from any node that holds the slot. Only whole frames with a correct checksum are
- * written. So if a stream breaks, the slot can begin again in the same output, even in a pipe (snapshot/snapshot.h). */
+ * A snapshot is fetched one slot at a time, from any node that holds the slot. Only whole frames with a correct
+ * checksum are written, and the format allows a slot to start over: its new frames replace the incomplete ones. So
+ * after a broken stream the download continues in the same output, even in a pipe. */
 #include "ctl/common/show.h"
 #include "ctl/common/survey.h"
 #include "snapshot/snapshot.h"
@@ -17,9 +19,9 @@
 #include <unistd.h>
 
 enum {
-    BREAKS_MAX = 5, /* of the stream of one slot */
+    BREAKS_MAX = 5, /* how often the download of one slot may break off */
     RETRY_PAUSE_MS = 250,
-    SILENT_MS = 1000 /* a shorter download shows no progress */
+    SILENT_MS = 1000 /* progress is shown only after this time */
 };
 
 static const char *kind_of(bool is_journal)
@@ -32,7 +34,7 @@ static int describe(const struct ctl *ctl, const struct snapshot_state *state)
     const struct snapshot_head *head = &state->head;
     struct cluster_identity_text identity = cluster_identity_text(&head->cluster);
     char count[CLIENT_COUNT_SIZE];
-    identity.text[strcspn(identity.text, ",")] = '\0'; /* without its date, as in /v1/cluster */
+    identity.text[strcspn(identity.text, ",")] = '\0'; /* cut off the date, so that the identity is as in /v1/cluster */
     if (ctl->is_json) {
         json_t *root =
             JTREE_OBJECT({"kind", jtree_text(kind_of(head->is_journal))}, {"cluster_id", jtree_text(head->cluster_id)},
@@ -48,9 +50,10 @@ static int describe(const struct ctl *ctl, const struct snapshot_state *state)
     client_append_plain(bytes_of_string(head->cluster_id), &out);
     buf_printf(&out, "' (%s)\nknows deletes up to ", identity.text);
     ctl_print_time(state->began_ms, &out);
-    buf_printf(&out, "\n%u slots, %s channels, ", head->slot_count, client_count_text(state->counts.channels, count));
+    buf_printf(&out, "\n%s, %s, ", client_plural(head->slot_count, "slot").text,
+               client_plural(state->counts.channels, "channel").text);
     if (!head->is_journal)
-        buf_printf(&out, "%s messages, ", client_count_text(state->counts.messages, count));
+        buf_printf(&out, "%s, ", client_plural(state->counts.messages, "message").text);
     buf_printf(&out, "%s\n", client_size_text(state->bytes, count));
     return ctl_write_take(&out);
 }
@@ -86,16 +89,16 @@ struct download {
     struct ctl *ctl;
     struct ctl_survey *survey; /* owned */
     bool is_journal;
-    const char *identity;               /* of the cluster; borrowed from the survey */
-    struct file_output output;          /* with --file */
-    struct snapshot_reader *reader;     /* owned; checks all that is written */
-    const struct snapshot_state *state; /* of the reader */
+    const char *identity;               /* identity of the cluster; borrowed from the survey */
+    struct file_output output;          /* used only with --file */
+    struct snapshot_reader *reader;     /* owned; validates each frame before it is written */
+    const struct snapshot_state *state; /* borrowed from the reader */
     struct client_line progress;
     uint64_t began_ms;
     uint32_t slot_count;
-    uint32_t failures[CLIENT_SERVERS_MAX]; /* of each server. The one with the fewest is asked first */
+    uint32_t failures[CLIENT_SERVERS_MAX]; /* failures by server; the server with the fewest is asked first */
     struct why fault;                      /* why the last request for the current slot has failed */
-    int code;                              /* not CTL_OK: no other server would help; the error is printed */
+    int code;                              /* if not CTL_OK, a fatal error was printed, and the download ends */
 };
 
 static bool is_of_cluster(const struct snapshot_head *head, const char *identity)
@@ -111,7 +114,7 @@ static void show_progress(struct download *download)
     if (clock_mono_ms() - download->began_ms < SILENT_MS)
         return;
     client_print_bar((double)state->slots_done / download->slot_count, &text);
-    buf_printf(&text, " %u of %u slots, %s", state->slots_done, download->slot_count,
+    buf_printf(&text, " %u of %s, %s", state->slots_done, client_plural(download->slot_count, "slot").text,
                client_size_text(state->bytes, size));
     client_line_set(&download->progress, kind_of(download->is_journal), buf_string(&text));
     buf_done(&text);
@@ -171,14 +174,17 @@ static bool fetch_from(struct download *download, size_t server)
         why_wrap(&download->fault, "%s", reply.server);
     if (is_refused && reply.status < 500)
         download->code = ctl_fail(CTL_REFUSED, "%s", download->fault.text);
-    download->failures[server] += !is_done && !is_refused; /* a node without the slot refuses quickly */
+    /* An error reply does not count as a failure of the server: it costs no time, and may only mean that the node
+     * does not hold this slot. */
+    download->failures[server] += !is_done && !is_refused;
     snapshot_discard(download->reader);
     client_reply_done(&reply);
     buf_done(&problem);
     return is_done;
 }
 
-/* Among servers with equally few failures, each slot begins at another one, which spreads the load. */
+/* Returns the server with the fewest failures among those not asked yet, or the number of servers if all were asked.
+ * Ties are broken differently for each slot, to spread the load. */
 static size_t next_server(const struct download *download, const bool *was_asked)
 {
     size_t count = client_servers_count(download->survey->client), best = count;
@@ -190,7 +196,8 @@ static size_t next_server(const struct download *download, const bool *was_asked
     return best;
 }
 
-/* Asks the servers in turn until one has sent the current slot. Gives up if none has begun to for --timeout. */
+/* Asks the servers in turn until one has sent the current slot completely. Gives up if no data has arrived for
+ * --timeout, or after BREAKS_MAX incomplete downloads. */
 static int fetch_slot(struct download *download)
 {
     uint32_t slot = download->state->slots_done, breaks = 0;
@@ -222,7 +229,8 @@ static int fetch_slot(struct download *download)
     return download->code;
 }
 
-/* After a restore the cluster has a new identity, and a scheduled command would overwrite the last journal of the old one. */
+/* Refuses to overwrite a snapshot of another cluster, or a backup with a journal or vice versa. After a restore the
+ * cluster has a new identity, and a scheduled command would otherwise overwrite the last journal of the old cluster. */
 static int check_replaced(const struct download *download, const char *path)
 {
     struct stat status;
@@ -267,7 +275,8 @@ static int fetch_to_file(struct download *download, const char *path)
         return code;
     if (file_output_open(path, 0600, &download->output, &why) != OK)
         return ctl_fail(CTL_LOCAL, "%s", why.text);
-    bool is_file = download->output.path != NULL; /* otherwise it may be standard output */
+    /* Print a summary only for a regular file. A device or pipe may be stdout, where it would corrupt the data. */
+    bool is_file = download->output.path != NULL;
     code = fetch_all(download);
     if (code == CTL_OK && file_output_commit(&download->output, &why) != OK)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);

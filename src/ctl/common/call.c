@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Sends the requests of lethectl's commands, turns failures into messages and exit codes, and writes the output.
+ * command.h describes the functions. */
 #include "base/utf8.h"
 #include "client/json.h"
 #include "client/url.h"
@@ -10,7 +12,7 @@
 #include <string.h>
 #include <unistd.h>
 
-static void tell(const char *format, va_list args)
+static void vprint_stderr(const char *format, va_list args)
 {
     char *text;
     struct buf safe = BUF_INIT;
@@ -22,11 +24,11 @@ static void tell(const char *format, va_list args)
     buf_done(&safe);
 }
 
-void ctl_tell(const char *format, ...)
+void ctl_print_stderr(const char *format, ...)
 {
     va_list args;
     va_start(args, format);
-    tell(format, args);
+    vprint_stderr(format, args);
     va_end(args);
 }
 
@@ -35,7 +37,7 @@ int ctl_fail(int code, const char *format, ...)
     va_list args;
     fputs("lethectl: ", stderr);
     va_start(args, format);
-    tell(format, args);
+    vprint_stderr(format, args);
     va_end(args);
     fputc('\n', stderr);
     return code;
@@ -91,7 +93,7 @@ int ctl_call(struct ctl *ctl, const struct client_request *request, struct clien
     return code;
 }
 
-/* Parses the reply into the one of ret_tree and ret_messages that is not NULL. */
+/* Gets a JSON document, and parses it into *ret_tree, or into *ret_messages if ret_tree is NULL. */
 static int get(struct ctl *ctl, const char *path, json_t **ret_tree, struct jvalue **ret_messages)
 {
     struct client_reply reply;
@@ -215,7 +217,7 @@ int ctl_write_tree(const struct ctl *ctl, const json_t *tree, const char *list)
     return code;
 }
 
-/* Writes a page of CSV. Pages after the first have no heading. Returns the number of items. */
+/* Writes a page of CSV, and leaves out its heading unless it is the first page. Returns the number of rows. */
 static uint64_t write_page(struct bytes page, bool is_first, int *ret_code)
 {
     uint64_t lines = 0;
@@ -231,7 +233,7 @@ static uint64_t write_page(struct bytes page, bool is_first, int *ret_code)
     return lines - (heading > 0);
 }
 
-/* The path of the next page of a list. */
+/* Builds the path of the next page of a list in out, and returns it. `left` is the number of items still wanted. */
 static const char *page_path(const char *path, uint64_t left, const char *cursor, struct buf *out)
 {
     enum { PAGE_MAX = 1000 };

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the module: the table of commands, their context, and shared functions.
+/* Private to the module: the types of the command table, the context that each command receives, and the functions
+ * that commands share. Functions that return int return an exit code (enum ctl_exit) unless stated otherwise.
  * Thread: main. */
 #ifndef CTL_COMMAND_H
 #define CTL_COMMAND_H
@@ -16,7 +17,7 @@ struct jvalue;
 
 enum { CTL_WORDS_MAX = 8 };
 
-/* The flags of all commands. A command may use only those in its row of the table. */
+/* The values of all flags. A command accepts only the flags that its row in ctl_commands lists. */
 struct ctl_flags {
     struct flag_list servers;
     const char *token, *output;
@@ -35,7 +36,7 @@ struct ctl_flags {
     const char *since, *until, *zone, *channel_prefix, *channel_id, *users_file;
     const char *keys, *salt;
     bool is_verbose;
-    const char *node; /* --to */
+    const char *node; /* the value of --to: a node's name or id */
     const char *cursor, *slots;
     const char *ttl, *max_age, *max_idle;
     uint64_t max_messages, max_bytes;
@@ -59,15 +60,23 @@ struct ctl_command {
     const char *name;      /* one or two words */
     const char *arguments; /* for the usage line */
     size_t words_min, words_max;
-    const char *flags; /* names, with a space before and after each */
-    const char *help;
+    const char *flags; /* names of the accepted flags, with a space before and after each */
+    const char *help;  /* lists of commands show only the text before the first semicolon */
     int (*run)(struct ctl *ctl);
     bool has_csv; /* allows -o csv */
 };
 
 extern const struct ctl_command ctl_commands[];
 extern const size_t ctl_commands_count;
-/* Finds the command that words begin with; NULL if there is none. *ret_taken: words in its name. */
+
+/* A heading in the help. The group has the rows of ctl_commands from `first` up to the next group. */
+struct ctl_group {
+    const char *first, *title;
+};
+extern const struct ctl_group ctl_groups[];
+extern const size_t ctl_groups_count;
+
+/* Returns the command whose name the words begin with, or NULL. *ret_taken gets the number of words in that name. */
 const struct ctl_command *ctl_find_command(int count, char *const *words, int *ret_taken);
 
 int ctl_run_status(struct ctl *ctl);
@@ -87,6 +96,7 @@ int ctl_run_node_promote(struct ctl *ctl);
 int ctl_run_node_drain(struct ctl *ctl);
 int ctl_run_node_undrain(struct ctl *ctl);
 int ctl_run_node_remove(struct ctl *ctl);
+int ctl_run_replicas_set(struct ctl *ctl);
 int ctl_run_node_placement(struct ctl *ctl);
 int ctl_run_upgrade_finalize(struct ctl *ctl);
 int ctl_run_leader_balance(struct ctl *ctl);
@@ -126,9 +136,9 @@ int ctl_run_full_sync(struct ctl *ctl);
 
 /* ---- call.c ---------------------------------------------------------------------------------- */
 
-/* Prints on stderr. Characters that a terminal would obey become escapes. */
-void ctl_tell(const char *format, ...) PRINTF_LIKE(1, 2);
-/* Likewise, prints "lethectl: ..." on stderr and returns code. */
+/* Prints on stderr. Terminal control characters are replaced by escape sequences. */
+void ctl_print_stderr(const char *format, ...) PRINTF_LIKE(1, 2);
+/* Prints "lethectl: ..." as a line on stderr, like ctl_print_stderr, and returns code. With CTL_OK, it prints a notice. */
 int ctl_fail(int code, const char *format, ...) PRINTF_LIKE(2, 3);
 /* Sends a request. CTL_OK for a status below 300; otherwise prints the error. */
 int ctl_call(struct ctl *ctl, const struct client_request *request, struct client_reply *reply);
@@ -137,32 +147,33 @@ int ctl_code_of_error(enum err err);
 int ctl_code_of_status(int status);
 /* Gets a JSON document, which the caller frees. Prints errors. */
 int ctl_get(struct ctl *ctl, const char *path, json_t **ret_node);
-/* Gets a document with messages, whose payloads must not change. Otherwise like ctl_get. */
+/* Like ctl_get, for a document with messages. It is parsed with client/json.h, which keeps the bytes of payloads. */
 int ctl_get_messages(struct ctl *ctl, const char *path, struct jvalue **ret_node);
-/* Like ctl_get, without printing errors. Returns the status, 0 if there was no valid reply. *ret_node is
- * set only with status 200. */
+/* Like ctl_get, but prints no errors. Returns the HTTP status, or 0 if there was no valid reply. *ret_node is set
+ * only with status 200. */
 int ctl_ask(struct ctl *ctl, const char *path, json_t **ret_node);
-/* Sends a write with a JSON body (NULL: none), never twice. Frees the body. The caller frees *ret_node, the JSON of the
- * reply. *ret_location (may be NULL) gets the header Location. Prints errors. */
+/* Sends a write with a JSON body (NULL: none), and never repeats it. Frees the body. The caller frees *ret_node, the
+ * JSON of the reply. *ret_location (may be NULL) gets the header Location. Prints errors. */
 int ctl_send(struct ctl *ctl, enum client_method method, const char *path, json_t *body, struct buf *ret_location,
              json_t **ret_node);
-/* Writes to stdout: exactly, unless that is a terminal, which gets escapes as in ctl_tell. CTL_LOCAL, with a message, if that fails. */
+/* Writes bytes to stdout unchanged, except that control characters are escaped if stdout is a terminal. If the write
+ * fails, prints an error and returns CTL_LOCAL. */
 int ctl_write(struct bytes bytes);
-int ctl_write_take(struct buf *text); /* the same, and releases text */
-/* Appends a JSON document in the form of -o: json indents it; ndjson has one line per item of its member
- * `list`, or one line in all if list is NULL. */
+int ctl_write_take(struct buf *text); /* like ctl_write, and frees text */
+/* Appends a JSON document in the format that -o selects. For json, it is indented. For ndjson, each item of its
+ * member `list` becomes a line; if list is NULL, the whole document is one line. */
 void ctl_append_json(const struct ctl *ctl, struct bytes json, const char *list, struct buf *out);
-/* The same to stdout. */
+/* Like ctl_append_json, but writes to stdout. */
 int ctl_write_json(const struct ctl *ctl, struct bytes json, const char *list);
-/* The same two for a tree. */
+/* Like ctl_append_json and ctl_write_json, for a jansson tree. */
 void ctl_append_tree(const struct ctl *ctl, const json_t *tree, const char *list, struct buf *out);
 int ctl_write_tree(const struct ctl *ctl, const json_t *tree, const char *list);
-/* Gets the pages of a list, and calls on_item for each item until it returns an error, at most `limit` times.
- * *ret_more (may be NULL): items are left. */
+/* Gets a list page by page, and calls on_item for at most `limit` items. Stops if on_item returns an error.
+ * *ret_more (may be NULL) is set to whether the list has more items. */
 int ctl_each(struct ctl *ctl, const char *path, const char *list, uint64_t limit,
              int (*on_item)(const json_t *item, void *arg), void *arg, bool *ret_more);
-/* Gets all pages of a list in the format of -o, ndjson or csv, and writes them as they come, at most --limit
- * items. */
+/* Gets a list page by page in the format that -o selects (ndjson or csv), and writes each page as it arrives. Stops
+ * after --limit items. */
 int ctl_write_lines(struct ctl *ctl, const char *path, const char *list);
 
 /* ---- parse.c --------------------------------------------------------------------------------- */
@@ -171,10 +182,10 @@ struct ctl_channel {
     uint8_t type;
     const char *id; /* borrowed from the text */
 };
-/* A word that names a slot; CTL_USAGE, with a message, if it is not one. */
+/* Parses a slot number. Prints an error and returns CTL_USAGE if text is not valid. */
 int ctl_parse_slot(const char *text, uint64_t *ret_slot);
-/* A number is an id. Anything else is a name, and stands for its member that is not leaving, if there is one. Asks a
- * server for names. Prints errors. */
+/* Converts a node's id or name to its id. A name is looked up on a server. If several members have the name, one
+ * that is not leaving the cluster is preferred. Prints errors. */
 int ctl_find_node(struct ctl *ctl, const char *text, uint64_t *ret_id);
 /* Parses "2/room-1". The id may contain slashes. */
 MUST_USE enum err ctl_parse_channel(const char *text, struct ctl_channel *ret_channel, struct why *why);
@@ -182,9 +193,10 @@ MUST_USE enum err ctl_parse_channel(const char *text, struct ctl_channel *ret_ch
 MUST_USE enum err ctl_parse_range(const char *text, uint64_t *ret_start, uint64_t *ret_end, struct why *why);
 /* Appends "/v1/channels/2/room%2F1" and suffix. */
 void ctl_channel_path(const struct ctl_channel *channel, const char *suffix, struct buf *path);
-/* Appends "/v1/users/ann" and suffix, for the first word of the command line. */
+/* Appends "/v1/users/NAME" and suffix, where NAME is the first argument of the command. */
 void ctl_user_path(const struct ctl *ctl, const char *suffix, struct buf *path);
-/* Makes the selector of the flags, which the caller frees. The server checks it. Prints errors. */
+/* Builds a JSON selector from the flags --from-uid, --channel-type and so on. The caller frees it. Validation is
+ * left to the server. Prints errors. */
 int ctl_selector(const struct ctl *ctl, json_t **ret_selector);
 /* True for y and yes, in any case. */
 bool ctl_is_yes(const char *line);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts and follows jobs; check and the job commands. */
+/* Starts server-side jobs and shows their progress. Also has the commands `check` and `job ...`. */
 #include "ctl/common/jobs.h"
 
 #include "client/url.h"
@@ -17,8 +17,8 @@ static bool is_over(const json_t *job)
     return strcmp(state, "queued") != 0 && strcmp(state, "running") != 0;
 }
 
-/* Appends the nodes that keep the job of a user's messages from ending: "; waits for node 3 (node_down)". Nodes
- * without a reason are applying the deletes. */
+/* Appends the nodes that a delete job is waiting for, with their reasons: "; waits for node 3 (node_down)". Nodes
+ * that report no reason are still applying the deletes, and are left out. */
 static void print_blockers(const json_t *job, struct buf *out)
 {
     struct buf seen = BUF_INIT;
@@ -119,7 +119,9 @@ int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, js
     struct buf location = BUF_INIT;
     int code = ctl_send(ctl, method, path, body, &location, &root);
     const char *salt = code == CTL_OK ? jtree_get_text(root, "salt", NULL) : NULL;
-    if (salt != NULL && (!ctl->is_json || !ctl->flags.is_no_wait)) /* now, because the wait may be interrupted */
+    /* A delete job keeps the names that it selects only as a salted hash. The user needs the salt to show whose
+     * messages the job's certificate is about. Print it now, because the wait may be interrupted. */
+    if (salt != NULL && (!ctl->is_json || !ctl->flags.is_no_wait))
         ctl_fail(CTL_OK, "keep the salt %s: only with it can you show whom the job was for", salt);
     if (code == CTL_OK && ctl->flags.is_no_wait)
         code = print_started(ctl, root);
@@ -127,7 +129,8 @@ int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, js
         code = ctl_job_follow(ctl, buf_string(&location), ret_job);
     if (salt != NULL && *ret_job != NULL)
         json_object_set_new(*ret_job, "salt", jtree_text(salt));
-    if (root != NULL && (code == CTL_UNREACHABLE || code == CTL_UNKNOWN)) /* it has begun */
+    /* The job has started, and only the polling for its progress failed. */
+    if (root != NULL && (code == CTL_UNREACHABLE || code == CTL_UNKNOWN))
         code = ctl_fail(CTL_NOT_YET, "the job has begun, and may still run; to wait for it: lethectl job wait %s",
                         jtree_get_text(root, "id", "?"));
     json_decref(root);
@@ -206,8 +209,8 @@ static int show_check(struct ctl *ctl, const json_t *job)
     } else {
         if (shown > 0)
             client_table_print(table, &out);
-        buf_printf(&out, "%zu slots: %zu equal on all replicas, %zu diverged, %zu not compared\n",
-                   json_array_size(items), seen.ok, seen.diverged, seen.unchecked);
+        buf_printf(&out, "%s: %zu equal on all replicas, %zu diverged, %zu not compared\n",
+                   client_plural(json_array_size(items), "slot").text, seen.ok, seen.diverged, seen.unchecked);
         code = ctl_write(buf_bytes(&out));
     }
     client_table_free(table);
@@ -215,10 +218,10 @@ static int show_check(struct ctl *ctl, const json_t *job)
     if (code != CTL_OK)
         return code;
     if (seen.diverged > 0)
-        return ctl_fail(CTL_REFUSED, "%zu slots diverged", seen.diverged);
+        return ctl_fail(CTL_REFUSED, "%s diverged", client_plural(seen.diverged, "slot").text);
     uint64_t left_out = jtree_get_u64(job, "items_left_out", 0);
     if (left_out > 0)
-        ctl_fail(CTL_OK, "%llu results are missing: check these slots with --slot", (unsigned long long)left_out);
+        ctl_fail(CTL_OK, "the list lacks %s: check these slots with --slot", client_plural(left_out, "result").text);
     return seen.unchecked > 0 || seen.ok == 0 || left_out > 0 ? CTL_UNPROVEN : CTL_OK;
 }
 

@@ -5,12 +5,13 @@
 
 #include "ctl/common/command.h"
 
-/* Starts a job with a request, whose JSON body may be NULL, and is freed. With --no-wait, prints its id and leaves *ret_job
- * NULL; otherwise follows it like ctl_job_follow. CTL_NOT_YET, with a message, if no server answers any more. */
+/* Sends a request that starts a job, and frees its JSON body, which may be NULL. With --no-wait, prints the job's id
+ * and leaves *ret_job NULL; otherwise follows the job like ctl_job_follow. If the job has started and then no server
+ * answers, prints an error and returns CTL_NOT_YET. */
 int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, json_t *body, json_t **ret_job);
-/* Shows the progress of the job at path until it ends, for at most --wait if given (then CTL_NOT_YET).
- * *ret_job is the ended job, which the caller frees. CTL_REFUSED, with a message, if the job failed or
- * was cancelled. */
+/* Shows the progress of the job at path until it ends, and sets *ret_job to the ended job, which the caller frees.
+ * Returns CTL_NOT_YET if --wait runs out first. Prints an error and returns CTL_REFUSED if the job failed or was
+ * cancelled. */
 int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job);
 
 int ctl_run_job_list(struct ctl *ctl);

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Parses the arguments of commands (slots, nodes, channels, ranges), and builds API paths from them. command.h
+ * describes the functions. */
 #include <string.h>
 
 #include "base/name.h"

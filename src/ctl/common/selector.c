@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The selector of `messages count`, `messages export` and `messages delete`. */
+/* Builds a selector, the JSON conditions that choose messages in many channels, from flags. `erase`, `certificate
+ * verify` and the `messages ...` commands use it. */
 #include "base/selection.h"
 #include "ctl/common/command.h"
 #include "sys/file.h"
 
-/* One name in each line. An empty file gives an empty list, which the server refuses. */
+/* Reads user names, one per line, into a JSON array. An empty file gives an empty array, which the server refuses. */
 static int read_users(const char *path, json_t **ret_users)
 {
     struct buf text = BUF_INIT;

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Implements show.h: table cells, values as text, and the confirmation prompt. */
 #include "ctl/common/show.h"
 
 #include "sys/clock.h"
@@ -121,10 +122,10 @@ int ctl_confirm(struct ctl *ctl, const char *consequence, const char *question)
     char line[64];
     if (ctl->flags.is_yes)
         return CTL_OK;
-    ctl_tell("%s\n", consequence);
+    ctl_print_stderr("%s\n", consequence);
     if (isatty(STDIN_FILENO) != 1)
         return ctl_fail(CTL_NOT_CONFIRMED, "standard input is not a terminal: use --yes to confirm");
-    ctl_tell("%s [y/N] ", question);
+    ctl_print_stderr("%s [y/N] ", question);
     fflush(stderr);
     if (fgets(line, sizeof(line), stdin) == NULL || !ctl_is_yes(line))
         return ctl_fail(CTL_NOT_CONFIRMED, "nothing was done");

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Implements survey.h: finds the HTTP address of each node, and asks the nodes one by one. */
 #include "ctl/common/survey.h"
 
 #include "base/alloc.h"
@@ -18,7 +19,7 @@ static bool has_server(const struct flag_list *servers, const char *url)
     return false;
 }
 
-/* Adds the HTTP address of a node, unless it is a wildcard. */
+/* Adds the HTTP address of a node to survey->servers, unless it is a wildcard address. */
 static void add_known(struct ctl_survey *survey, const char *address, bool is_tls)
 {
     struct client_server server;

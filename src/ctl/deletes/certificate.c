@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* certificate: gets certificates of erasure, and checks them without a server. */
+/* The commands `certificate get`, `certificate keys` and `certificate verify`. The last one checks a certificate of
+ * erasure without a server. */
 #include "certificate/certificate.h"
 
 #include <string.h>
@@ -19,7 +20,7 @@ int ctl_run_certificate_get(struct ctl *ctl)
     struct buf path = BUF_INIT;
     struct client_reply reply;
     client_reply_init(&reply);
-    /* "3-7" is a delete, "user-0123456789abcdef" a job. */
+    /* The id of a delete begins with a digit ("3-7"); that of a job does not ("user-0123456789abcdef"). */
     bool is_delete = ctl->words[0][0] >= '0' && ctl->words[0][0] <= '9';
     buf_append_string(&path, is_delete ? "/v1/deletes/" : "/v1/jobs/");
     client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
@@ -27,7 +28,8 @@ int ctl_run_certificate_get(struct ctl *ctl)
     const struct client_request request = {.method = CLIENT_GET, .path = buf_string(&path), .may_repeat = true};
     int code = ctl_call(ctl, &request, &reply);
     if (code == CTL_OK)
-        code = ctl_write(buf_bytes(&reply.body)); /* any other format would not be valid */
+        /* write the bytes unchanged: a reformatted certificate is not valid */
+        code = ctl_write(buf_bytes(&reply.body));
     client_reply_done(&reply);
     buf_done(&path);
     return code;
@@ -35,7 +37,7 @@ int ctl_run_certificate_get(struct ctl *ctl)
 
 /* ---- keys --------------------------------------------------------------------------------------- */
 
-/* The replicas that each slot has: fewer than configured while there are fewer nodes. */
+/* Returns the number of replicas per slot: the configured number, or the number of voting nodes if that is smaller. */
 static uint64_t count_replicas(const struct ctl_survey *survey)
 {
     uint64_t holders = 0, wanted = jtree_get_u64(survey->cluster, "replica_count", 0);
@@ -44,7 +46,7 @@ static uint64_t count_replicas(const struct ctl_survey *survey)
     return MIN(holders, wanted);
 }
 
-/* Adds the key of a node as it reports it itself, also as an item of a JSON list. */
+/* Asks a node for its public key, and adds the key to both the table and the JSON array `keys`. */
 static int add_key(struct ctl_survey *survey, const struct ctl_node *node, struct client_table *table, json_t *keys)
 {
     struct client_reply reply;
@@ -103,20 +105,22 @@ int ctl_run_certificate_keys(struct ctl *ctl)
     return code == CTL_OK ? written : code;
 }
 
-/* A line that `certificate keys` wrote. */
+/* A node's public key, from one line of a file that `certificate keys` wrote. */
 struct saved_key {
     uint64_t replicas, node;
     uint8_t key[CERTIFICATE_KEY_BYTES];
 };
 
-/* The lines of a file of keys that are about one cluster. */
+/* The saved keys of one cluster. */
 struct saved_keys {
     struct saved_key *items; /* in an arena */
     uint32_t count;
-    uint64_t replicas; /* the highest of all lines: a forger would claim the time when the cluster was smallest */
+    /* The number of replicas per slot, which decides how many must sign. It is the highest number in any line of the
+     * file, so that a forger cannot use the lower number from a time when the cluster was smaller. */
+    uint64_t replicas;
 };
 
-/* Returns the text before the next `end`, without spaces before it, and moves *text past that. */
+/* Returns the text up to the next character `end`, without leading spaces, and moves *text past that character. */
 static struct bytes take_until(struct bytes *text, char end)
 {
     size_t from = 0;
@@ -161,7 +165,8 @@ static bool has_key(const struct saved_keys *keys, uint64_t node, const uint8_t 
     return false;
 }
 
-/* Errors: ERR_BAD_FORMAT  the saved keys do not prove that the cluster made the certificate */
+/* Checks that all keys in the certificate are among the saved keys, and that enough replicas have signed. Errors:
+ * ERR_BAD_FORMAT. */
 static enum err check_keys(const struct certificate *certificate, const struct saved_keys *keys, struct why *why)
 {
     if (keys->count == 0)
@@ -172,15 +177,15 @@ static enum err check_keys(const struct certificate *certificate, const struct s
     if (!are_saved)
         return why_set(why, ERR_BAD_FORMAT, "it does not have all keys");
     uint32_t signers = certificate_count_signers(certificate);
-    if (signers < keys->replicas && !MUTANT(few_signers))
-        return why_set(why, ERR_BAD_FORMAT, "the cluster has %llu replicas, but only %u signed",
-                       (unsigned long long)keys->replicas, signers);
+    if (signers < keys->replicas)
+        return why_set(why, ERR_BAD_FORMAT, "the cluster has %s, but only %u signed",
+                       client_plural(keys->replicas, "replica").text, signers);
     return OK;
 }
 
 /* ---- names -------------------------------------------------------------------------------------- */
 
-/* users: a name, a list of names, or NULL */
+/* Converts `users`, which is a JSON string, an array of strings or NULL, to the form of selection.from_uid. */
 static struct bytes join_users(const json_t *users, struct arena *arena)
 {
     uint32_t count = json_is_string(users) ? 1 : (uint32_t)json_array_size(users);
@@ -230,7 +235,8 @@ static int compare_names(struct ctl *ctl, const char *salt, const struct certifi
     return CTL_OK;
 }
 
-/* If the command line has names or a salt, checks that the certificate at path is that of a job for them. */
+/* If the command line gives user or channel names, or a salt, checks that the job of the certificate at path
+ * selected exactly those names. The certificate has only their salted hash. */
 static int check_names(struct ctl *ctl, const char *path, const struct certificate_job *job, struct arena *arena,
                        const struct selection **ret_named)
 {
@@ -257,10 +263,10 @@ static int check_names(struct ctl *ctl, const char *path, const struct certifica
 /* A certificate with valid signatures, and what else is known about it. */
 struct verdict {
     struct certificate certificate;
-    const struct selection *named; /* the names that its job was for; NULL: not checked */
+    const struct selection *named; /* the names given by the user, which match the job; NULL: not checked */
     bool is_from_cluster;
     bool has_saved_keys;
-    struct why distrust; /* with --keys: why not */
+    struct why distrust; /* if has_saved_keys is false: why the keys are not trusted */
 };
 
 static int print_verdict(const struct ctl *ctl, const struct verdict *verdict)
@@ -284,7 +290,7 @@ static int print_verdict(const struct ctl *ctl, const struct verdict *verdict)
     return ctl_write_take(&out);
 }
 
-/* document: the certificate as it was read */
+/* Prints the verdict as JSON. It includes `document`, the text of the certificate. */
 static int write_verdict(const struct ctl *ctl, const struct verdict *verdict, struct bytes document)
 {
     struct buf json = BUF_INIT;
@@ -296,7 +302,8 @@ static int write_verdict(const struct ctl *ctl, const struct verdict *verdict, s
     jwrite_member_bool(&json, "names_checked", verdict->named != NULL);
     jwrite_member_u64(&json, "signers", certificate_count_signers(&verdict->certificate));
     jwrite_key(&json, "certificate");
-    for (size_t i = 0; i < document.len; i++) /* in one line; strings have no line ends */
+    /* join the lines; this is safe because JSON strings contain no raw newlines */
+    for (size_t i = 0; i < document.len; i++)
         buf_put_u8(&json, document.data[i] == '\n' ? ' ' : document.data[i]);
     buf_append_string(&json, "}");
     int code = ctl_write_json(ctl, buf_bytes(&json), NULL);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The consumer commands. */
+/* The commands `consumer list`, `show`, `set` and `remove`. A consumer is a named reader of the change feed. */
 #include "ctl/deletes/named.h"
 
 static void add_row(struct client_table *table, const json_t *consumer)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* deletes: lists the newest deletes, or shows the state of one delete on each replica. The server lists the log
- * slot by slot. So all of it is read, and the newest records are kept and sorted. As ndjson or csv, the server's
- * own list is written. */
+/* The command `deletes`: lists the newest deletes, or shows the state of one delete on each replica.
+ * The server lists the delete log by slot, not by time. So the command reads the whole log, and keeps and sorts the
+ * newest records. With -o ndjson or csv, it writes the server's list unsorted. */
 #include "base/alloc.h"
 #include "client/url.h"
 #include "ctl/common/show.h"
@@ -17,12 +17,12 @@ enum { SHOWN_DEFAULT = 100, SHOWN_MAX = 1000000, WAIT_STEP_MS = 9000 };
 
 struct record {
     uint64_t at_ms;
-    char *json; /* owned; text takes much less memory than a tree */
+    char *json; /* owned; the record as JSON text, which takes much less memory than a tree */
 };
 
 /* The newest records so far. */
 struct newest {
-    struct record *records; /* owned; has space for 2 * kept */
+    struct record *records; /* owned; has space for 2 * kept records */
     size_t count, kept;
     bool is_cut;
 };
@@ -89,7 +89,7 @@ static int show_newest(struct ctl *ctl, const struct newest *newest)
     for (size_t i = newest->count; i-- > 0;) {
         json_t *record = NULL;
         enum err err = jtree_parse(bytes_of_string(newest->records[i].json), &record, NULL);
-        if (err == OK) /* otherwise it is no object, and has nothing for the table */
+        if (err == OK) /* cannot fail for a record that is a JSON object */
             add_row(table, record);
         json_decref(record);
         buf_printf(&json, "%s%s", newest->records[i].json, i > 0 ? "," : "");
@@ -150,7 +150,7 @@ static bool is_done(const struct ctl *ctl, const json_t *root)
     return jtree_get_bool(root, key, false);
 }
 
-/* "applied on 2 of 3 replicas" */
+/* Formats the progress of a delete, such as "applied on 2 of 3 replicas". */
 static const char *describe(const struct ctl *ctl, const json_t *root, char *text, size_t size)
 {
     const json_t *replicas = json_object_get(root, "replicas");
@@ -161,7 +161,7 @@ static const char *describe(const struct ctl *ctl, const json_t *root, char *tex
     else if (is_done(ctl, root))
         snprintf(text, size, "%s on all replicas", verb);
     else
-        snprintf(text, size, "%s on %zu of %zu replicas", verb, done, count);
+        snprintf(text, size, "%s on %zu of %s", verb, done, client_plural(count, "replica").text);
     return text;
 }
 
@@ -186,7 +186,8 @@ static int show_one_delete(const struct ctl *ctl, const json_t *root)
     return code;
 }
 
-/* Gets the state of the delete; with --wait, until all replicas have applied or purged it. */
+/* Gets the state of the delete. With --wait, repeats the request until the delete is applied everywhere (or purged
+ * or confirmed, depending on the flags), or the time is up. */
 static int get_delete(struct ctl *ctl, json_t **ret_root)
 {
     struct client_line line;
@@ -212,7 +213,9 @@ static int get_delete(struct ctl *ctl, json_t **ret_root)
         (void)describe(ctl, *ret_root, state, sizeof(state));
         snprintf(text, sizeof(text), "delete %.60s: %s", ctl->words[0], state);
         client_line_set(&line, state, text);
-        line.is_drawn = true; /* also with --quiet: makes the next request wait */
+        /* line.is_drawn also serves as "this is not the first request": the first one does not wait, so that the
+         * state is shown at once. So set it even with --quiet, which draws nothing. */
+        line.is_drawn = true;
     }
     if (!line.is_quiet)
         client_line_end(&line);
@@ -233,11 +236,9 @@ static int run_one(struct ctl *ctl)
 static int list_deletes(struct ctl *ctl, const struct ctl_channel *channel)
 {
     const struct ctl_flags *flags = &ctl->flags;
-    const char *const filters[][2] = {{"operator", flags->operator_name},
-                                      {"reason", flags->reason},
-                                      {"channel_prefix", flags->channel_prefix},
-                                      {"since", flags->since},
-                                      {"until", flags->until}};
+    const char *const filters[][2] = {
+        {"operator", flags->operator_name},        {"reason", flags->reason}, {"all", flags->is_all ? "true" : NULL},
+        {"channel_prefix", flags->channel_prefix}, {"since", flags->since},   {"until", flags->until}};
     struct buf path = BUF_INIT;
     if (channel != NULL)
         ctl_channel_path(channel, "/deletes", &path);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* delete. A dry run first turns the selection into ranges, which the command shows and, unless --yes was given,
- * asks to confirm. It then deletes exactly these ranges. So messages that arrive meanwhile are never deleted, and
- * the request can be repeated when its outcome is unknown. */
+/* The command `delete`. A dry run first turns the command line into ranges of seqs. Unless --yes is given, the
+ * command shows them and asks for confirmation. It then deletes exactly these ranges. So messages that arrive
+ * meanwhile are never deleted, and the request can be repeated if its outcome is unknown. */
 #include "client/json.h"
 #include "client/url.h"
 #include "ctl/common/show.h"
@@ -69,7 +69,7 @@ static enum err append_form(struct ctl *ctl, struct buf *body, struct why *why)
     return OK;
 }
 
-/* The caller frees *ret_node, the JSON of the reply. */
+/* Posts a delete request for the channel. The caller frees *ret_node, the JSON of the reply. */
 static int post(struct ctl *ctl, const struct ctl_channel *channel, const struct buf *body, struct jvalue **ret_node)
 {
     struct buf path = BUF_INIT;
@@ -131,18 +131,19 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, str
 static void print_delete(const char *verb, const char *channel, const struct jvalue *node, struct buf *out)
 {
     char count[CLIENT_COUNT_SIZE];
-    buf_printf(out, "%s %s messages of %s", verb, client_count_text(client_json_u64(node, "deleted_count", 0), count),
+    buf_printf(out, "%s %s of %s", verb, client_plural(client_json_u64(node, "deleted_count", 0), "message").text,
                channel);
     if (client_json_u64(node, "end_seq", 0) != 0)
         buf_printf(out, ", seq %llu to %llu", (unsigned long long)client_json_u64(node, "start_seq", 0),
                    (unsigned long long)client_json_u64(node, "end_seq", 0));
     uint64_t already = client_json_u64(node, "already_deleted", 0);
     if (already != 0)
-        buf_printf(out, " (%s of them were already deleted)", client_count_text(already, count));
+        buf_printf(out, " (%s of them %s already deleted)", client_count_text(already, count),
+                   already == 1 ? "was" : "were");
     const struct jvalue *ids = client_json_find(node, "delete_ids");
     if (client_json_count(ids) > 1)
-        buf_printf(out, ", %zu deletes from %.*s", client_json_count(ids), (int)ids->first->string.len,
-                   (const char *)ids->first->string.data);
+        buf_printf(out, ", %s from %.*s", client_plural(client_json_count(ids), "delete").text,
+                   (int)ids->first->string.len, (const char *)ids->first->string.data);
     const char *id = client_json_text(node, "delete_id", NULL);
     if (id != NULL)
         buf_printf(out, client_json_count(ids) > 1 ? " to %s" : ", delete %s", id);
@@ -164,7 +165,7 @@ static int confirm(struct ctl *ctl, const struct jvalue *planned)
 {
     struct buf text = BUF_INIT;
     print_delete("would delete", ctl->words[0], planned, &text);
-    text.len--; /* the end of the line */
+    text.len--; /* remove the final newline */
     int code = ctl_confirm(ctl, buf_string(&text), "Delete them permanently?");
     buf_done(&text);
     return code;

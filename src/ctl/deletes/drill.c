@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* erase-drill: plants random values, erases them, and searches the data directories for their bytes. It first shows that
- * the search finds them. The values are payloads that are deleted in every way, a payload that is refused, one of a
- * blocked user, the names of a user and a channel, and a client_msg_no. The first message is edited twice, and its earlier
- * versions must be gone while the other messages are still there. After the erasure, the first message and that of the
- * blocked user are sent once more. The last search also looks for hashes of the payloads. */
+/* The command `erase-drill`, an end-to-end test of erasure on a running cluster. It sends random values, checks that
+ * a search of the data directories finds them, erases them, and checks that the search no longer does.
+ *
+ * The values are: payloads that are deleted with each form of delete request, a payload that is refused, a payload
+ * of a blocked user, the names of a user and a channel, and a client_msg_no. The first message is edited twice; its
+ * earlier versions must disappear while the other messages still exist. After the deletes, the first message and
+ * that of the blocked user are sent again, and then the user and the channel are erased. The last search also looks
+ * for hashes of the payloads. */
 #include "base/alloc.h"
 #include "base/hash.h"
 #include "client/url.h"
@@ -18,11 +21,14 @@
 #include <string.h>
 
 enum {
-    PER_FORM = 10, /* messages that each form of a delete removes */
+    PER_FORM = 10, /* messages removed by each form of delete request (see delete_with) */
     FORMS = 8,
     MESSAGES = FORMS * PER_FORM,
-    OLD_MESSAGES = 60,  /* sent before the others: those that `before` and the forms before it delete */
-    REFUSED = MESSAGES, /* the values after the payloads of the messages */
+    /* Messages in the first batch. The first six forms of delete remove them; the sixth selects by time (`before`). */
+    OLD_MESSAGES = 60,
+    /* Indexes into drill.values. The payloads of the stored messages come first, at 0 to MESSAGES - 1. PAYLOADS and
+     * VALUES are counts. */
+    REFUSED = MESSAGES,
     BLOCKED,
     EDITED, /* version 2 of the first message */
     PAYLOADS,
@@ -30,9 +36,9 @@ enum {
     CHANNEL,
     CLIENT_MSG_NO,
     VALUES,
-    PAYLOAD_BYTES = 256, /* of each value; a name is repeated to fill them */
+    PAYLOAD_BYTES = 256, /* size of each value; a name is repeated to fill this size */
     NAME_BYTES = 32,
-    HASHES_BYTES = 96, /* of each payload */
+    HASHES_BYTES = 96, /* size of all encoded hashes of one payload */
     FIND_MS = 10000,
     RETRY_MS = 100,
     WAIT_STEP_MS = 9000
@@ -43,9 +49,9 @@ struct drill {
     char id[64], blocked_user[64];
     uint8_t (*values)[PAYLOAD_BYTES]; /* owned; VALUES of them */
     struct ctl_channel channel;
-    uint64_t newer_ms;    /* time of the first message after the old ones */
-    struct buf delete_id; /* of the last delete */
-    json_t *json;         /* what was found, with -o json */
+    uint64_t newer_ms;    /* timestamp of the first message of the second batch */
+    struct buf delete_id; /* id of the latest delete or edit */
+    json_t *json;         /* the report that is printed with -o json */
     struct ctl_search *search, *hashes;
 };
 
@@ -80,10 +86,11 @@ static void append_forms(struct buf *out, uint64_t number)
         buf_put_u8(out, (uint8_t)(number >> 7 * i | 0x80));
 }
 
-/* The hashes that a node computes of a payload alone, to compare retries and rows. A stored one would confirm a guess. */
+/* Creates a search for the hashes of the payloads. A node computes such hashes to recognize retries and to compare
+ * rows. A hash that stays on disk would let someone confirm a guess of the erased payload. */
 static struct ctl_search *search_for_hashes(const struct drill *drill)
 {
-    static const uint64_t keys[] = {0x4c53564c4c544802ull, 0x4c65746865536c63ull}; /* constants of the format */
+    static const uint64_t keys[] = {0x4c53564c4c544802ull, 0x4c65746865536c63ull}; /* the hash keys that nodes use */
     struct buf all = BUF_INIT;
     for (size_t i = 0; i < PAYLOADS * ARRAY_LEN(keys); i++) {
         struct bytes payload = bytes_of(drill->values[i / ARRAY_LEN(keys)], PAYLOAD_BYTES);
@@ -97,7 +104,8 @@ static struct ctl_search *search_for_hashes(const struct drill *drill)
     return search;
 }
 
-/* REFUSED has the client_msg_no of the first message, so it is logged and not stored. */
+/* Appends the JSON of the message with this value. The value REFUSED reuses the client_msg_no of the first message
+ * with another payload, so it enters the Raft log but is not stored. */
 static void append_message(const struct drill *drill, size_t value, struct buf *body)
 {
     const char *user = value == BLOCKED ? drill->blocked_user : (const char *)drill->values[USER];
@@ -109,8 +117,9 @@ static void append_message(const struct drill *drill, size_t value, struct buf *
     buf_append_string(body, "\",\"payload_encoding\":\"base64\"}");
 }
 
-/* Sends the values [first, first + count) in one request, of which `stored` must succeed. *ret_ms: the time of the first
- * one. The request ends with BLOCKED: among other messages, it is logged. */
+/* Sends the values [first, first + count) in one batch, and checks that the server accepts exactly `stored` of them.
+ * *ret_ms gets the timestamp of the first. Each batch also has the blocked user's message (BLOCKED): as part of a
+ * batch, it is written to the Raft log although it is refused. */
 static int send_values(const struct drill *drill, size_t first, size_t count, size_t stored, uint64_t *ret_ms)
 {
     struct buf body = BUF_INIT;
@@ -126,7 +135,8 @@ static int send_values(const struct drill *drill, size_t first, size_t count, si
     uint64_t ok = jtree_get_u64(reply, "ok", 0);
     *ret_ms = jtree_get_u64(json_array_get(json_object_get(reply, "results"), 0), "timestamp", 0);
     if (code == CTL_OK && ok != stored)
-        code = ctl_fail(CTL_REFUSED, "%llu messages were accepted instead of %zu", (unsigned long long)ok, stored);
+        code =
+            ctl_fail(CTL_REFUSED, "the server accepted %s instead of %zu", client_plural(ok, "message").text, stored);
     json_decref(reply);
     buf_done(&body);
     return code;
@@ -150,14 +160,15 @@ static json_t *found_json(const char *dir, const struct ctl_found *found)
 static void print_found(const char *dir, const struct ctl_found *found, struct buf *out)
 {
     char size[CLIENT_COUNT_SIZE];
-    buf_printf(out, "%s: %zu of %d values found in %llu files (%s)", dir, found->payloads, VALUES,
-               (unsigned long long)found->files, client_size_text(found->bytes, size));
+    buf_printf(out, "%s: %zu of %d values found in %s (%s)", dir, found->payloads, VALUES,
+               client_plural(found->files, "file").text, client_size_text(found->bytes, size));
     if (found->payloads > 0)
         buf_printf(out, ", the first in %s", buf_string((struct buf *)&found->place));
     buf_append_string(out, "\n");
 }
 
-/* Adds the result to out and to json. *ret_result becomes CTL_REFUSED if a hash is found. */
+/* Searches a directory for hashes of payloads, and adds the result to out and to json. Sets *ret_result to
+ * CTL_REFUSED if a hash is found. */
 static int search_hashes(const struct drill *drill, const char *dir, struct buf *out, json_t *json, int *ret_result)
 {
     struct ctl_found found = {.place = BUF_INIT};
@@ -173,7 +184,8 @@ static int search_hashes(const struct drill *drill, const char *dir, struct buf 
     return code;
 }
 
-/* Searches all directories. Before the delete, waits until each one has all values. */
+/* Searches all data directories for the values. Before the deletes, waits until each directory has all of them.
+ * Afterwards (is_deleted), none may be found. */
 static int search_all(struct drill *drill, bool is_deleted)
 {
     const struct flag_list *dirs = &drill->ctl->flags.data_dirs;
@@ -207,7 +219,7 @@ static int search_all(struct drill *drill, bool is_deleted)
 
 /* ---- deleting ----------------------------------------------------------------------------------- */
 
-/* Deletes the next messages, with `erase`. */
+/* Deletes the next PER_FORM messages with one form of delete request, with the option `erase`. */
 static int delete_with(struct drill *drill, unsigned form)
 {
     static const struct {
@@ -231,8 +243,8 @@ static int delete_with(struct drill *drill, unsigned form)
     int code = send_to(drill, forms[form].method, forms[form].suffix, has_body ? body : NULL, &reply);
     uint64_t count = jtree_get_u64(reply, "deleted_count", 0);
     if (code == CTL_OK && count != PER_FORM)
-        code = ctl_fail(CTL_REFUSED, "%s %s %s deleted %llu messages instead of %d", has_body ? "POST" : "DELETE",
-                        forms[form].suffix, body, (unsigned long long)count, PER_FORM);
+        code = ctl_fail(CTL_REFUSED, "%s %s %s deleted %s instead of %d", has_body ? "POST" : "DELETE",
+                        forms[form].suffix, body, client_plural(count, "message").text, PER_FORM);
     buf_clear(&drill->delete_id);
     buf_append_string(&drill->delete_id, jtree_get_text(reply, "delete_id", ""));
     json_decref(reply);
@@ -276,7 +288,7 @@ static int wait_until_purged(struct drill *drill)
 
 /* ---- the user ------------------------------------------------------------------------------------ */
 
-/* kind: "job" or "delete" */
+/* Polls until the server issues the certificate, at most for --wait. kind is "job" or "delete". */
 static int wait_for_certificate(const struct drill *drill, const char *kind, const char *id)
 {
     uint64_t until_ms = clock_mono_ms() + drill->ctl->flags.wait_ms;
@@ -294,7 +306,8 @@ static int wait_for_certificate(const struct drill *drill, const char *kind, con
     return code;
 }
 
-/* The name of this user is not searched for: it remains while the user is blocked. */
+/* Blocks or unblocks drill->blocked_user. The drill does not search for this user's name, because the block itself
+ * stores it. */
 static int set_block(const struct drill *drill, bool blocks)
 {
     struct buf path = BUF_INIT;
@@ -306,7 +319,8 @@ static int set_block(const struct drill *drill, bool blocks)
     return code;
 }
 
-/* A retry puts a payload and the names into the Raft logs again. The certificate of the job must cover it. */
+/* Sends the first message again, erases its sender and the channel, and waits for the certificate. The retry puts a
+ * payload and the names into the Raft logs again, and the job must remove these copies too. */
 static int erase_user(const struct drill *drill)
 {
     json_t *reply = NULL;
@@ -328,7 +342,8 @@ static int erase_user(const struct drill *drill)
 
 /* ---- editing ------------------------------------------------------------------------------------ */
 
-/* Replaces this version of the first message. Only the second edit erases, so that the search can find the first. */
+/* Edits the first message, whose current version must be `version`. Only the second edit uses `erase`, so that the
+ * search between the two edits still finds version 1. */
 static int edit_first(struct drill *drill, unsigned version, struct bytes payload)
 {
     struct buf body = BUF_INIT;
@@ -363,7 +378,8 @@ static int search_versions(const struct drill *drill)
     return code;
 }
 
-/* The retry of the send puts version 1 into the Raft logs again. The purge of the second edit must cover it. */
+/* Sends the first message again, edits it a second time, and checks that its earlier versions are gone. The retry
+ * puts version 1 into the Raft logs again, and the purge after the edit must remove this copy too. */
 static int erase_versions(struct drill *drill)
 {
     uint64_t sent_ms;
@@ -386,7 +402,7 @@ static int run(struct drill *drill)
     enum { NEW_MESSAGES = MESSAGES - OLD_MESSAGES };
     uint64_t older_ms = 0;
     int code = send_values(drill, 0, OLD_MESSAGES, OLD_MESSAGES, &older_ms);
-    ctl_sleep_ms(RETRY_MS); /* the others must have a later time */
+    ctl_sleep_ms(RETRY_MS); /* the second batch needs a later timestamp, for the delete with `before` */
     if (code == CTL_OK)
         code = send_values(drill, OLD_MESSAGES, NEW_MESSAGES + 1, NEW_MESSAGES, &drill->newer_ms);
     if (code == CTL_OK)

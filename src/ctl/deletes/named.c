@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Implements named.h, the code that the consumer and retention commands share. */
 #include "ctl/deletes/named.h"
 
 #include "client/url.h"
 
-/* root: one item, or the list. */
+/* Prints a reply, which is either one item or a list of items. */
 static int show(const struct ctl *ctl, const struct ctl_named *kind, const json_t *root)
 {
     const json_t *list = json_object_get(root, kind->list);

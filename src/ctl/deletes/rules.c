@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The retention commands. */
+/* The commands `retention list`, `set`, `limit` and `remove`. Rules and limits make the server delete old messages. */
 #include "client/url.h"
 #include "ctl/deletes/named.h"
 
@@ -42,16 +42,16 @@ static json_t *rule_of(const struct ctl_flags *flags, bool is_dry_run)
                         {"dry_run", is_dry_run ? json_true() : NULL});
 }
 
-/* Shows the counts of a dry run, or asks if they are not 0. */
+/* Handles the server's count of the messages that a change would delete. With --dry-run, prints the count. Otherwise
+ * asks for confirmation, unless the count is 0. */
 static int judge_counts(struct ctl *ctl, const json_t *counts, const char *question)
 {
     uint64_t messages = jtree_get_u64(counts, "messages", 0);
-    char count[CLIENT_COUNT_SIZE];
     struct buf text = BUF_INIT;
     int code = CTL_OK;
-    buf_printf(&text, "would delete %s messages", client_count_text(messages, count));
+    buf_printf(&text, "would delete %s", client_plural(messages, "message").text);
     if (json_object_get(counts, "channels") != NULL)
-        buf_printf(&text, " in %s channels", client_count_text(jtree_get_u64(counts, "channels", 0), count));
+        buf_printf(&text, " in %s", client_plural(jtree_get_u64(counts, "channels", 0), "channel").text);
     buf_append_string(&text, " now");
     if (ctl->flags.is_dry_run) {
         buf_put_u8(&text, '\n');

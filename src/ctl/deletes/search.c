@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Payloads are cut into pieces of 8 bytes, which are looked for at every position of every file. So a payload is also
- * found if a file has only a part of it. By chance, random pieces occur once in 2^64 positions. */
+/* The file search of `erase-drill`. Payloads are cut into pieces of 8 bytes, and every position of every file is
+ * compared with these pieces. So a payload is found even if a file contains only a part of it. A random piece
+ * matches by chance once in 2^64 positions. */
 #include "ctl/deletes/search.h"
 
 #include "base/alloc.h"
@@ -23,9 +24,9 @@ struct piece {
 struct ctl_search {
     struct piece *pieces; /* owned; ascending by bytes */
     size_t count, payloads;
-    uint8_t *filter; /* owned; a bit for each hash of a piece */
-    bool *is_found;  /* owned; by payload */
-    uint8_t *part;   /* owned; what was read */
+    uint8_t *filter; /* owned; a bit set of the pieces' hashes, which avoids most binary searches */
+    bool *is_found;  /* owned; one flag per payload */
+    uint8_t *part;   /* owned; read buffer of PART_BYTES */
 };
 
 static uint64_t load(const uint8_t *at)
@@ -74,7 +75,8 @@ void ctl_search_free(struct ctl_search *search)
     free(search);
 }
 
-static void look(struct ctl_search *search, const char *path, uint64_t offset, size_t len, struct ctl_found *ret)
+static void search_block(struct ctl_search *search, const char *path, uint64_t offset, size_t len,
+                         struct ctl_found *ret)
 {
     for (size_t i = 0; i + PIECE_BYTES <= len; i++) {
         struct piece wanted = {.bytes = load(search->part + i)};
@@ -100,10 +102,10 @@ static enum err search_file(struct ctl_search *search, const char *path, struct 
     enum err err = file_open(path, O_RDONLY, 0, &fd, why);
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
-    do { /* parts overlap, so that no piece is cut */
+    do { /* consecutive reads overlap, so that a piece on their boundary is found */
         err = file_pread(fd, search->part, PART_BYTES, offset, &len, why);
         if (err == OK)
-            look(search, path, offset, len, ret);
+            search_block(search, path, offset, len, ret);
         ret->bytes += len == PART_BYTES ? len - PIECE_BYTES + 1 : len;
         offset += PART_BYTES - PIECE_BYTES + 1;
     } while (err == OK && len == PART_BYTES);

@@ -9,12 +9,13 @@
 struct ctl_search;
 
 struct ctl_found {
-    uint64_t files, bytes; /* searched */
-    size_t payloads;       /* of which at least 8 bytes were found */
-    struct buf place;      /* the first one: "FILE at byte N"; the caller frees it */
+    uint64_t files, bytes; /* how much was searched */
+    size_t payloads;       /* number of payloads of which a piece of 8 bytes was found */
+    struct buf place;      /* the first match: "FILE at byte N"; the caller frees it */
 };
 
-/* payloads: count times len random bytes; len must be a multiple of 8. */
+/* Creates a search for `count` payloads of `len` random bytes each, stored one after another. len must be a multiple
+ * of 8. The payloads are copied. */
 struct ctl_search *ctl_search_new(const uint8_t *payloads, size_t count, size_t len);
 void ctl_search_free(struct ctl_search *search);
 /* Reads all files below the directory, also through symbolic links. Files that are removed meanwhile are skipped.

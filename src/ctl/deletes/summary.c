@@ -12,19 +12,13 @@ static void begin_line(const char *label, struct buf *out)
     buf_printf(out, "\n%-13s", label);
 }
 
-/* "2025-06-15 15:06:40.098 UTC" */
+/* Appends a time as "2025-06-15 15:06:40.098 UTC". */
 static void print_time(uint64_t wall_ms, struct buf *out)
 {
     char text[CLOCK_TEXT_SIZE];
     clock_format(wall_ms, text);
     int day = (int)strcspn(text, "T");
     buf_printf(out, "%.*s %.*s UTC", day, text, (int)strcspn(text + day + 1, "Z"), text + day + 1);
-}
-
-static void print_messages(uint64_t count, struct buf *out)
-{
-    char text[CLIENT_COUNT_SIZE];
-    buf_printf(out, "%s message%s", client_count_text(count, text), count == 1 ? "" : "s");
 }
 
 void summary_append_claim(const struct certificate *certificate, struct buf *out)
@@ -36,7 +30,7 @@ void summary_append_claim(const struct certificate *certificate, struct buf *out
     if (is_edit)
         buf_append_string(out, "the old text of a message");
     else
-        print_messages(count, out);
+        buf_append_string(out, client_plural(count, "message").text);
     buf_printf(out, " %s erased from all nodes", is_edit || count == 1 ? "was" : "were");
     if (record != NULL)
         buf_append_string(out, " that hold the channel");
@@ -51,7 +45,7 @@ static void print_delete(const struct msg_delete_record *record, struct buf *out
     if (delete_is_edit(&record->origin))
         buf_printf(out, "versions up to %llu of 1 message", (unsigned long long)record->origin.replaced_version);
     else
-        print_messages(record->deleted_count, out);
+        buf_append_string(out, client_plural(record->deleted_count, "message").text);
     if (record->already_deleted > 0)
         buf_printf(out, ", and %llu deleted before", (unsigned long long)record->already_deleted);
     buf_append_string(out, "; seq");
@@ -86,8 +80,8 @@ static void print_channels(const struct selection *selection, const struct selec
     struct bytes name = has_id ? known->channel_id : known->channel_prefix;
     begin_line("Where:", out);
     buf_append_string(out, "all channels");
-    if (selection->channel_types != 0)
-        buf_printf(out, " of type %u", selection->channel_types - 1);
+    if (type_filter_is_set(selection->channel_type))
+        buf_printf(out, " of type %d", type_filter_get(selection->channel_type));
     if (has_id || has_prefix) {
         buf_append_string(out, has_id ? " whose id is " : " whose id begins with ");
         client_append_plain(name.len > 0 ? name : bytes_of_string("a name that the certificate does not have"), out);
@@ -103,7 +97,7 @@ static void print_job(const struct certificate *certificate, const struct select
     uint64_t before_ms = job->selection.before_ms;
     print_users(job, named, out);
     begin_line("What:", out);
-    print_messages(total.messages, out);
+    buf_append_string(out, client_plural(total.messages, "message").text);
     buf_append_string(out, ": all with a timestamp before ");
     print_time(before_ms == 0 ? total.began_ms : MIN(before_ms, total.began_ms), out);
     print_channels(&job->selection, named, out);
@@ -149,8 +143,7 @@ void summary_append(const struct certificate *certificate, const struct selectio
         purged_ms = MAX(purged_ms, certificate->parts[i].statement.purged_ms);
     begin_line("Gone since:", out);
     print_time(purged_ms, out);
-    buf_printf(out, ", from the files of %u node%s", certificate->parts_count,
-               certificate->parts_count == 1 ? "" : "s");
+    buf_printf(out, ", from the files of %s", client_plural(certificate->parts_count, "node").text);
     print_remains(certificate, out);
 }
 
@@ -161,7 +154,8 @@ void summary_append_details(const struct certificate *certificate, struct buf *o
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     buf_append_string(out, "\ncluster ");
     client_append_plain(bytes_of_string(first->cluster), out);
-    buf_printf(out, "; at least %u nodes have signed for each slot\n", certificate_count_signers(certificate));
+    buf_printf(out, "; at least %s signed for each slot\n",
+               client_plural(certificate_count_signers(certificate), "node").text);
     for (uint32_t i = 0; i < first->removed_count; i++)
         buf_printf(out, "node %llu was removed, and states nothing\n", (unsigned long long)first->removed[i]);
     for (const struct certificate_part *part = certificate->parts; part < certificate->parts + certificate->parts_count;

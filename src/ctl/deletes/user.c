@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* user show and unblock: what one user (`from_uid`) has written in all channels. messages count, messages delete and erase:
- * what a selector matches. export.c has their exports. */
+/* Commands that act on messages in all channels. `user show` and `user unblock` concern one sender (`from_uid`).
+ * `messages count`, `messages delete` and `erase` concern the messages that a selector matches. The export commands
+ * are in messages/export.c. */
 #include <string.h>
 
 #include "ctl/common/jobs.h"
@@ -14,7 +15,7 @@ static void print_user(const struct ctl *ctl, struct buf *out)
     client_append_plain(bytes_of_string(ctl->words[0]), out);
 }
 
-/* " of ann", if the command names a user. */
+/* Appends " of NAME" if the command names a user. */
 static void print_sender(const struct ctl *ctl, struct buf *out)
 {
     const char *name = ctl->words_count > 0 ? ctl->words[0] : ctl->flags.from_uid;
@@ -24,7 +25,7 @@ static void print_sender(const struct ctl *ctl, struct buf *out)
     }
 }
 
-/* ": 2/room-1, 2/room-2, ...", if the server names channels. */
+/* Appends ": 2/room-1, 2/room-2, ..." if the reply has examples of channels. */
 static void print_examples(const json_t *counts, struct buf *out)
 {
     const json_t *examples = json_object_get(counts, "example_channels");
@@ -37,13 +38,13 @@ static void print_examples(const json_t *counts, struct buf *out)
         buf_append_string(out, ", ...");
 }
 
-/* "12 messages of ann in 3 channels, 4.5 KiB" */
+/* Appends a text such as "12 messages of ann in 3 channels, 4.5 KiB". */
 static void print_counts(const struct ctl *ctl, const json_t *counts, struct buf *out)
 {
-    char messages[CLIENT_COUNT_SIZE], channels[CLIENT_COUNT_SIZE], size[CLIENT_COUNT_SIZE];
-    buf_printf(out, "%s messages", client_count_text(jtree_get_u64(counts, "messages", 0), messages));
+    char size[CLIENT_COUNT_SIZE];
+    buf_append_string(out, client_plural(jtree_get_u64(counts, "messages", 0), "message").text);
     print_sender(ctl, out);
-    buf_printf(out, " in %s channels, %s", client_count_text(jtree_get_u64(counts, "channels", 0), channels),
+    buf_printf(out, " in %s, %s", client_plural(jtree_get_u64(counts, "channels", 0), "channel").text,
                client_size_text(jtree_get_u64(counts, "bytes", 0), size));
     print_examples(counts, out);
 }
@@ -122,10 +123,9 @@ static int confirm(struct ctl *ctl, const char *verb, const json_t *counts, cons
 static int show_deleted(struct ctl *ctl, const json_t *job)
 {
     struct buf out = BUF_INIT;
-    char count[CLIENT_COUNT_SIZE];
     if (ctl->is_json)
         return ctl_write_tree(ctl, job, NULL);
-    buf_printf(&out, "deleted %s messages", client_count_text(jtree_get_u64(job, "messages", 0), count));
+    buf_printf(&out, "deleted %s", client_plural(jtree_get_u64(job, "messages", 0), "message").text);
     print_sender(ctl, &out);
     buf_printf(&out,
                " on all nodes\nfor a certificate, when they are also removed from all files: "
@@ -152,7 +152,8 @@ int ctl_run_messages_count(struct ctl *ctl)
 
 static const char delete_path[] = "/v1/messages:delete";
 
-/* Returns a copy of the selector with the options of the job, and with one more member that is true. */
+/* Builds the body of a delete request from the selector and the flags. `more`, if not NULL, names one more option to
+ * set to true. */
 static json_t *delete_body(const struct ctl_flags *flags, json_t *selector, const char *more)
 {
     json_t *body = JTREE_OBJECT({"reason", flags->reason != NULL ? jtree_text(flags->reason) : NULL},
@@ -165,9 +166,11 @@ static json_t *delete_body(const struct ctl_flags *flags, json_t *selector, cons
     return body;
 }
 
-/* Shows what the job would delete, and asks. With --dry-run it only shows, and with --yes it does neither.
- * may_continue: the job may have begun earlier, and then keeps newer messages. With other arguments it is a new job, so the
- * question is still needed. */
+/* Shows what the job would delete, and asks for confirmation. --dry-run only shows it, and --yes skips both.
+ *
+ * may_continue: an earlier run of this command has left its salt file (see save_salt). If the arguments are the
+ * same, the request resumes that run's job, which spares messages that arrived after it began; so the count is only
+ * an upper limit. With other arguments the request starts a new job, so confirmation is still needed. */
 static int preview(struct ctl *ctl, json_t *selector, bool may_continue)
 {
     const struct ctl_flags *flags = &ctl->flags;
@@ -206,8 +209,9 @@ int ctl_run_messages_delete(struct ctl *ctl)
 
 enum { ERASE_POLL_MS = 2000, ERASE_PAUSE_MS = 50 };
 
-/* The salt is on the disk before the job begins. The same request with the same salt is the same job, so a repeated command
- * continues it. */
+/* A job keeps the user and channel names of its selector only as a salted hash. Generates that salt, and saves it
+ * beside the certificate, in FILE.salt. This must happen before the job starts: the server derives the job's id from
+ * the request and the salt, so a repeated command resumes the same job. */
 static int save_salt(const char *file, struct buf *salt)
 {
     char text[CERTIFICATE_SALT_DIGITS + 1];
@@ -223,7 +227,8 @@ static int save_salt(const char *file, struct buf *salt)
     return err == OK ? CTL_OK : ctl_fail(CTL_LOCAL, "%s", why.text);
 }
 
-/* Asks until the reply is no 409, and shows what each 409 says. until_ms 0: without a limit. */
+/* Requests the certificate until the server no longer replies 409 (not purged yet), and shows the detail of each 409
+ * as progress. until_ms is the deadline, or 0 for none. */
 static int wait_for_certificate(struct ctl *ctl, const char *path, uint64_t until_ms, struct client_reply *reply)
 {
     const struct client_request request = {.method = CLIENT_GET, .path = path, .may_repeat = true};
@@ -242,7 +247,8 @@ static int wait_for_certificate(struct ctl *ctl, const char *path, uint64_t unti
     client_line_end(&line);
     if (is_late)
         return ctl_fail(CTL_NOT_YET, "the nodes have not purged their files yet");
-    return reply->status == 200 ? CTL_OK : ctl_call(ctl, &request, reply); /* it prints the error */
+    /* After an error, repeat the request with ctl_call, only so that it prints the error and chooses the exit code. */
+    return reply->status == 200 ? CTL_OK : ctl_call(ctl, &request, reply);
 }
 
 static int save_certificate(struct ctl *ctl, struct bytes job_path, uint64_t until_ms)
@@ -273,7 +279,7 @@ static int erase(struct ctl *ctl, json_t *selector, const char *salt)
         code = ctl_job_follow(ctl, buf_string(&job_path), &job);
     if (code == CTL_OK)
         code = save_certificate(ctl, buf_bytes(&job_path), until_ms);
-    else if (job != NULL) /* it was cancelled */
+    else if (job != NULL) /* the job failed or was cancelled */
         ctl_fail(code, "to begin a new job, remove %s" CTL_SALT_SUFFIX, file);
     bool may_continue =
         job == NULL ? begun != NULL || code == CTL_UNKNOWN : strcmp(jtree_get_text(job, "state", ""), "done") == 0;
@@ -286,8 +292,9 @@ static int erase(struct ctl *ctl, json_t *selector, const char *salt)
     return code;
 }
 
-/* Says if the selector still matches messages. The certificate holds in any case, so the exit code does not change. */
-static void tell_newer(struct ctl *ctl, json_t *selector)
+/* Warns if messages that arrived after the job began match the selector. The certificate is valid anyway, so the
+ * exit code does not change. */
+static void report_newer(struct ctl *ctl, json_t *selector)
 {
     struct buf text = BUF_INIT;
     json_t *counts = NULL;
@@ -353,7 +360,7 @@ int ctl_run_erase(struct ctl *ctl)
             code = ctl_verify_certificate(ctl, file, buf_bytes(&keys), true);
         }
         if (code == CTL_OK && may_continue)
-            tell_newer(ctl, selector);
+            report_newer(ctl, selector);
     }
     json_decref(selector);
     buf_done(&salt);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* changes: shows the feed of all channels that match. When the stream breaks off, it is resumed at the last cursor, so
- * nothing is lost, but some events can be shown twice. A server that cannot read some slots may be cut off from
- * the others, so the stream is then resumed at the next one. */
+/* The command `changes`: shows the change feed of all matching channels. When the stream breaks off, it is resumed
+ * at the last cursor, so nothing is lost, but some events can be shown twice. A server that cannot read some slots
+ * may be cut off from the cluster, so the command then switches to the next server. */
 #include <string.h>
 
 #include "client/json.h"
@@ -13,11 +13,13 @@ enum { RETRY_MS = 1000, LEAVE_EVERY_MS = 5000 };
 
 struct changes {
     struct ctl *ctl;
-    struct buf cursor;      /* the last one; empty: none yet */
-    struct buf line;        /* incomplete line of the stream */
-    bool is_over;           /* it has caught up, and does not follow */
-    size_t unavailable;     /* slots; not 0: the stream ends for them */
-    uint64_t stay_until_ms; /* no server may have these slots, and the others must continue */
+    struct buf cursor;  /* the last cursor received; empty: none yet */
+    struct buf line;    /* incomplete line of the stream */
+    bool is_over;       /* the feed has caught up, and --follow is not given */
+    size_t unavailable; /* number of slots that the server cannot read; if not 0, switch servers */
+    /* Do not switch servers again before this time. The slots may be unavailable on all servers, and the other slots
+     * must still make progress. */
+    uint64_t stay_until_ms;
     int code;
 };
 
@@ -124,7 +126,7 @@ static void leave_server(struct changes *changes, const char *server)
     changes->unavailable = 0;
 }
 
-/* Reads the stream until it ends. Sets changes->code if it is not to be resumed. */
+/* Reads the stream until it ends. Sets changes->code after an error that a retry would not fix. */
 static void read_stream(struct changes *changes)
 {
     struct client_reply reply;

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* export and user export: write the messages of one channel, all channels or one user as lines of JSON, which import
- * can read (docs/import.md). The export of a channel has every seq, as a message or in a hole. It ends with the last
- * one that its first page knows, so that it also ends while others send, for example an import of its own output. */
+/* The commands `export`, `user export` and `messages export`. They write messages as lines of JSON, which `import`
+ * can read (docs/reference/import.md).
+ * The export of a channel covers every seq, either as a message or as part of a gap. It stops at the last seq that
+ * existed when its first page was read. So it ends even if messages keep arriving, for example from an import of its
+ * own output. */
 #include "client/json.h"
 #include "client/url.h"
 #include "ctl/common/show.h"
@@ -17,14 +19,14 @@ enum { PAGE_MESSAGES = 1000, RETRY_MS = 500, WRITE_BYTES = 64 * 1024 };
 struct export
 {
     struct ctl *ctl;         /* borrowed */
-    struct file_output file; /* closed: standard output is used */
+    struct file_output file; /* if file.fd is negative, the output goes to stdout */
     struct buf pending;      /* not yet written */
     struct client_progress progress;
     struct buf path, line;
     uint64_t messages, damaged;
-    /* The current channel: */
+    /* The channel that is being exported: */
     const struct ctl_channel *channel; /* borrowed */
-    const json_t *listed;              /* borrowed; its item in the list of channels, or NULL */
+    const json_t *listed;              /* borrowed; the channel's item in the reply to /v1/channels, or NULL */
     uint64_t to_seq;
     int code;
 };
@@ -47,7 +49,7 @@ static int write_text(struct export *export)
     return export->pending.len >= WRITE_BYTES ? write_pending(export) : CTL_OK;
 }
 
-/* Ends the line of a message. */
+/* Ends the line of a message, writes it, and counts the message. */
 static int write_line(struct export *export)
 {
     buf_append_string(&export->line, "\n");
@@ -63,8 +65,8 @@ static void begin_line(struct export *export)
     jwrite_string(&export->line, bytes_of_string(export->channel->id));
 }
 
-/* Adds to the last line of a channel what later messages depend on: the import mark, and for a hole the time of the last
- * message. */
+/* Adds to the channel's last line what a later import needs to continue the channel correctly: its import position
+ * and, if the line is a gap (is_hole), the timestamp of the channel's last message. */
 static int add_end(struct export *export, bool is_hole)
 {
     json_t *reply = NULL;
@@ -74,19 +76,20 @@ static int add_end(struct export *export, bool is_hole)
     if (export->ctl->flags.consistency != NULL)
         client_url_append_query(&export->path, "consistency", export->ctl->flags.consistency);
     int code = is_listed ? CTL_OK : ctl_get(export->ctl, buf_string(&export->path), &reply);
-    const json_t *channel = is_listed ? export->listed : reply, *mark = json_object_get(channel, "import_mark");
+    const json_t *channel = is_listed ? export->listed : reply, *position = json_object_get(channel, "import_position");
     uint64_t time_ms = jtree_get_u64(channel, "last_timestamp", 0);
     if (is_hole && time_ms != 0 && jtree_get_u64(channel, "last_seq", 0) == export->to_seq)
         jwrite_member_u64(&export->line, "timestamp", time_ms);
-    if (mark != NULL) {
-        jwrite_key(&export->line, "import_mark");
-        jtree_append(&export->line, mark);
+    if (position != NULL) {
+        jwrite_key(&export->line, "import_position");
+        jtree_append(&export->line, position);
     }
     json_decref(reply);
     return code;
 }
 
-/* Damaged messages are lost, but were not deleted. So they are written as skipped. */
+/* Writes the line of one message or gap. Damaged messages are lost but were not deleted, so they are written as
+ * "skipped". */
 static void write_item(const struct ctl_item *item, void *arg)
 {
     struct export *export = arg;
@@ -96,7 +99,7 @@ static void write_item(const struct ctl_item *item, void *arg)
     begin_line(export);
     if (item->gap == NULL) {
         buf_append_string(line, ",");
-        buf_append(line, item->json->raw.data + 1, item->json->raw.len - 2); /* its members */
+        buf_append(line, item->json->raw.data + 1, item->json->raw.len - 2); /* without the braces */
     } else {
         export->damaged += strcmp(item->gap, "damaged") == 0 ? item->end + 1 - item->start : 0;
         buf_printf(line, ",\"%s\":{\"start_seq\":%llu,\"end_seq\":%llu}",
@@ -110,7 +113,7 @@ static void write_item(const struct ctl_item *item, void *arg)
         export->code = item->gap == NULL ? write_line(export) : write_text(export);
 }
 
-/* to_seq 0: no bound */
+/* Builds the path of the next page in export->path. to_seq 0 means no upper bound. */
 static void page_path(struct export *export, const struct ctl_channel *channel, uint64_t from_seq, uint64_t to_seq)
 {
     const struct ctl_flags *flags = &export->ctl->flags;
@@ -193,7 +196,7 @@ static int open_out(struct export *export, struct ctl *ctl)
     return CTL_OK;
 }
 
-/* Keeps the file only if code is CTL_OK. Returns code, or the error of a write. */
+/* Closes the output. An output file is kept only if code is CTL_OK. Returns code, or the error of a failed write. */
 static int close_out(struct export *export, int code)
 {
     struct why why = {0};
@@ -225,25 +228,25 @@ int ctl_run_export(struct ctl *ctl)
         code = is_one ? export_channel(&export, &channel) : export_all(&export);
     code = close_out(&export, code);
     if (code == CTL_OK && export.damaged > 0)
-        code = ctl_fail(CTL_REFUSED, "the export lacks at least %llu messages, whose stored data is damaged",
-                        (unsigned long long)export.damaged);
+        code = ctl_fail(CTL_REFUSED, "the export lacks at least %s, whose stored data is damaged",
+                        client_plural(export.damaged, "message").text);
     return code;
 }
 
 /* ---- user export, messages export ----------------------------------------------------------------------- */
 
-/* The server sends one message per line, and totals at the end. If the connection breaks, the export continues after
- * the last complete line, at any server. */
+/* The state of an export that the server streams: one message per line, and the totals at the end. If the connection
+ * breaks, the export resumes after the last complete line, at any server. */
 struct user_export {
     struct export export;
-    struct buf rest, cursor; /* an incomplete line; of the last message */
-    struct buf selector;     /* JSON; empty: the user of the command line */
+    struct buf rest, cursor; /* rest: an incomplete line. cursor: where to resume, from the last message written */
+    struct buf selector;     /* the selector as JSON; empty for `user export` */
     uint64_t total;
     bool is_begun, is_done;
     int code;
 };
 
-/* Writes the message without its cursor. */
+/* Writes a message of the stream, without the member `cursor`, which is only for resuming. */
 static int write_user_message(struct user_export *user, const struct jvalue *message)
 {
     struct buf *line = &user->export.line;
@@ -302,8 +305,8 @@ static bool on_data(struct bytes data, void *arg)
     return user->code == CTL_OK;
 }
 
-/* Reads the stream until it ends or breaks. Returns false, and sets the code, if the export cannot continue. problem:
- * why it broke */
+/* Reads the stream until it ends or breaks, and puts the reason into *problem. Returns false, and sets user->code,
+ * if the export cannot be resumed. */
 static bool read_stream(struct user_export *user, struct buf *problem)
 {
     struct export *export = &user->export;
@@ -341,7 +344,7 @@ static bool read_stream(struct user_export *user, struct buf *problem)
     return user->code == CTL_OK;
 }
 
-/* Continues a broken export until no new message has come for --timeout. */
+/* Runs the export, and resumes it whenever the stream breaks. Gives up if no new message has arrived for --timeout. */
 static int export_user(struct user_export *user)
 {
     struct export *export = &user->export;
@@ -362,12 +365,13 @@ static int export_user(struct user_export *user)
     }
     buf_done(&problem);
     if (user->code == CTL_OK && user->total != export->messages)
-        user->code = ctl_fail(CTL_REFUSED, "the server has sent %llu messages, not %llu",
-                              (unsigned long long)user->total, (unsigned long long)export->messages);
+        user->code = ctl_fail(CTL_REFUSED, "the server has sent %s, not %llu",
+                              client_plural(user->total, "message").text, (unsigned long long)export->messages);
     return user->code;
 }
 
-/* Frees selector, which may be NULL. */
+/* Exports the messages that match selector, and frees it. If selector is NULL, exports those of the user named on
+ * the command line. */
 static int export_selected(struct ctl *ctl, json_t *selector)
 {
     struct user_export user = {.code = CTL_OK};
@@ -378,7 +382,7 @@ static int export_selected(struct ctl *ctl, json_t *selector)
         code = export_user(&user);
     code = close_out(&user.export, code);
     if (code != CTL_OK && user.is_begun)
-        ctl_fail(code, "the export is incomplete: it has %llu messages", (unsigned long long)user.export.messages);
+        ctl_fail(code, "the export is incomplete: it has %s", client_plural(user.export.messages, "message").text);
     buf_done(&user.rest);
     buf_done(&user.cursor);
     buf_done(&user.selector);

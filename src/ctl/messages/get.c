@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* get: shows messages, with the gaps between them. A seq that is neither a message nor deleted was skipped: a
- * restore continues after a gap, so that no seq is used twice. */
+/* The command `get`: shows messages, and the gaps between them. A seq that is neither a message, deleted nor damaged
+ * is shown as "skipped". A restore skips seqs, so that none is used twice. */
 #include "base/alloc.h"
 #include "base/utf8.h"
 #include "client/json.h"
@@ -30,7 +30,7 @@ void ctl_print_payload(const struct jvalue *message, bool is_wide, struct buf *o
         text = buf_bytes(&json);
     }
     if (!utf8_is_valid(text)) {
-        buf_printf(out, "(%zu bytes)", text.len);
+        buf_printf(out, "(%s)", client_plural(text.len, "byte").text);
     } else {
         size_t len = text.len;
         if (!is_wide && len > SHOWN_BYTES) {
@@ -48,7 +48,7 @@ void ctl_print_payload(const struct jvalue *message, bool is_wide, struct buf *o
     buf_done(&json);
 }
 
-/* What the pages contain, as a table and as JSON. */
+/* The output collected from all pages, both as a table and as JSON. */
 struct got {
     struct client_table *table;
     struct buf messages, deleted, damaged; /* items of JSON lists */
@@ -130,10 +130,10 @@ struct pages {
 /* The messages from start to end, or the newest ones if start is 0. */
 struct window {
     uint64_t start, end;
-    uint64_t limit; /* 0: that of the server */
+    uint64_t limit; /* most messages to get; 0: the server's default */
 };
 
-/* Adds one page: the first, or the one after the last. */
+/* Gets the next page of the window, and appends it to pages. */
 static int get_page(struct ctl *ctl, const struct ctl_channel *channel, const struct window *window,
                     struct pages *pages)
 {
@@ -160,7 +160,8 @@ static int get_page(struct ctl *ctl, const struct ctl_channel *channel, const st
     return code;
 }
 
-/* Large messages end a page before the limit. Only with --limit are more pages read: all are in memory. */
+/* Gets the messages of the window. The server may end a page before the limit if messages are large. Further pages
+ * are read only with --limit, because all pages are kept in memory. */
 static int get_pages(struct ctl *ctl, const struct ctl_channel *channel, struct window window, struct pages *pages,
                      bool *ret_more)
 {
@@ -183,7 +184,7 @@ static void add_pages(const struct pages *pages, struct window window, bool more
 {
     uint64_t next = window.start;
     for (size_t i = 0; i < pages->count; i++) {
-        /* Without a start, each page is older than the one before. */
+        /* without a start, the pages were fetched newest first */
         size_t at = window.start == 0 ? pages->count - 1 - i : i;
         next = ctl_each_seq(pages->items[at], next, add_item, got);
     }
@@ -227,7 +228,7 @@ static int get_raw(struct ctl *ctl, const char *path)
     return code;
 }
 
-/* Gets one message. Unlike in a range, it is an error if there is none. */
+/* Gets one message by its seq. A missing message is an error here, whereas a range would show a gap. */
 static int get_one(struct ctl *ctl, const struct ctl_channel *channel, uint64_t seq, struct got *got)
 {
     struct buf path = BUF_INIT;
@@ -254,7 +255,7 @@ static int show_got(struct ctl *ctl, struct got *got)
     else
         client_table_print(got->table, &out);
     if (!ctl->is_json && got->last_seq != 0)
-        buf_printf(&out, "%llu messages shown; the channel has seq %llu to %llu%s\n", (unsigned long long)got->count,
+        buf_printf(&out, "%s shown; the channel has seq %llu to %llu%s\n", client_plural(got->count, "message").text,
                    (unsigned long long)got->first_seq, (unsigned long long)got->last_seq,
                    got->more ? "; for more, use --limit or export" : "");
     int code = ctl_write_take(&out);

@@ -1,16 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* import: stores lines of JSON, over several connections. docs/import.md describes the lines.
+/* The command `import`: stores messages from a file of JSON lines, over several connections.
+ * docs/reference/import.md describes the lines.
  *
- * The lines of a channel keep their order: each channel belongs to one lane (a thread with one connection), which sends
- * one request at a time. A message without a seq gets an import mark, by which the server knows whether it is new
- * (msg/apply/original.c). So every request can be repeated, and so can the whole import.
+ * The main thread parses the input and distributes it to workers. A worker is a thread with one connection that
+ * sends one request at a time. Each channel belongs to one worker, so its lines keep their order.
  *
- * A line that the mark has passed can never be stored. So after a line has failed, its channel gets no more lines. If it
- * fails without a channel, no channel gets more lines with a mark.
+ * A message without a seq gets an import position: the highest timestamp so far in its channel's input, and the
+ * number of messages since that timestamp first appeared. The server keeps the highest import position of each
+ * channel, and stores only messages above it (msg/apply/original.c). So every request can be repeated, and so can
+ * the whole import.
  *
- * In a dry run, the server only checks the form of the lines, and the lanes predict the results.
+ * It follows that once a line is stored, an earlier line of its channel that has failed can never be stored. So
+ * after a line has failed, no more lines of its channel are sent. If the channel of the failed line is unknown, no
+ * more lines without a seq are sent for any channel.
  *
- * Settings come last, because they could delete or refuse messages of the input. */
+ * In a dry run, the server only checks the form of the lines, and the workers predict the results.
+ *
+ * Settings (retention limits, retention rules and blocked users) are applied last, because they could delete or
+ * refuse messages of the input. */
 #include "base/alloc.h"
 #include "base/hash.h"
 #include "base/message.h"
@@ -38,57 +45,65 @@ enum {
     LINE_MAX_BYTES = 8 * 1024 * 1024,
     UNTIMED_MAX_BYTES = 64 * 1024 * 1024,
     PAGE_MESSAGES = 1000,
-    LANES_MAX = 64,
+    WORKERS_MAX = 64,
     RETRIES_MAX = 60,
     RETRY_MS = 200,
-    OVERTAKING_LINES = 65536 /* a batch that is not full waits for at most so many lines of other lanes */
+    FLUSH_EVERY_LINES = 65536 /* partly filled batches are sent after this many input lines */
 };
 
-/* What tells a message from others, without its seq and time. */
-struct identity {
-    uint64_t name, text; /* hashes. name: of sender and client_msg_no, or 0 if it has none */
+/* Hashes that identify a message regardless of its seq and time. */
+struct fingerprint {
+    uint64_t name; /* hash of sender and client_msg_no; 0 without a client_msg_no */
+    uint64_t text; /* hash of sender and payload */
 };
 
+/* An input line with a message, or with a hole: a range of deleted or skipped seqs. */
 struct item {
     uint64_t line;
     struct target *target;
     struct range text; /* offsets in the batch; the end is exclusive */
-    struct range seqs; /* start 0: it has none */
-    struct import_mark mark;
-    struct identity identity;
+    struct range seqs; /* start is 0 if the line has no seq */
+    struct import_position position;
+    struct fingerprint fingerprint;
     uint64_t time_ms; /* 0: none */
     bool is_hole, is_retimed;
-    bool is_blocked; /* only in a dry run */
-    bool is_settled; /* it is counted */
+    bool is_blocked; /* the sender is blocked; set only in a dry run */
+    bool is_settled; /* the line's outcome has been counted */
 };
 
-/* A line that waits for the first time of its channel. */
+/* A line without a timestamp that comes before the first line of its channel that has one. It is kept back until
+ * that line is read, and then gets the same timestamp. */
 struct untimed {
     struct untimed *next;
     struct item item;
     size_t len;
-    char text[]; /* an object that is still open */
+    char text[]; /* the JSON object, without its closing brace */
 };
 
 /* A channel of the input. */
 struct target {
     struct ctl_channel channel;
-    struct lane *lane;
-    /* The reader's: */
+    struct worker *worker;
+    /* Used only by the main thread: */
     struct target *next;
-    uint64_t last_seq; /* of its lines so far, if the channel began with them */
-    struct import_mark mark;
+    uint64_t last_seq; /* the last seq so far, assuming that the channel was empty before the import */
+    struct import_position position;
     struct untimed *untimed, *last_untimed; /* owned */
-    bool has_begun;                         /* its lines no longer wait for a time */
-    uint64_t held_by;                       /* the line because of which no more are sent; 0: none */
-    /* The lane's: */
-    uint64_t failed_line; /* its first one; 0: none */
-    struct map *stored;   /* owned; see add_stored. NULL: not read */
+    bool has_begun;                         /* `untimed` has been flushed; later lines go straight to the batch */
+    /* The number of a failed line whose channel is unknown, and so may be this one. No further lines of this channel
+     * are sent. 0: none. */
+    uint64_t held_by;
+    /* Used only by the worker's thread: */
+    uint64_t failed_line; /* the channel's first line that failed; 0: none */
+    struct map *stored;   /* owned; the server's messages, to compare lines with (add_stored). NULL: not fetched */
+    /* The end of the channel on the server: its last seq, last timestamp and import position. It is fetched before
+     * `stored`, so that `stored` has all messages up to this end. A dry run advances last_seq as if it had stored
+     * the lines. */
     struct {
         bool is_read;
         uint64_t last_seq, last_ms;
-        struct import_mark mark;
-    } end; /* of the channel, before `stored` was read. A dry run moves last_seq */
+        struct import_position position;
+    } end;
     char id[];
 };
 
@@ -98,10 +113,10 @@ struct batch {
     size_t count;
 };
 
-/* A line with a setting. */
+/* A line with a setting, kept until the messages are stored. */
 struct deferred {
     uint64_t line;
-    struct target *target; /* NULL: it is for the cluster */
+    struct target *target; /* NULL: the setting is for the whole cluster */
     json_t *json;          /* owned */
 };
 
@@ -110,7 +125,9 @@ struct deferreds {
     uint32_t count, capacity;
 };
 
-/* RETIMED is also counted as STORED, and DIFFERENT as KNOWN. */
+/* The outcome of a line. STORED: a new message. OTHER_STORED: a new hole or setting. KNOWN: the server already had
+ * the line. The array `notes` below explains RETIMED to BLOCKED. A RETIMED line is also counted as STORED, and a
+ * DIFFERENT line as KNOWN. */
 enum outcome { STORED, OTHER_STORED, KNOWN, FAILED, RETIMED, DIFFERENT, DELETED, BLOCKED, OUTCOMES };
 
 static const char *const notes[OUTCOMES] = {
@@ -120,15 +137,17 @@ static const char *const notes[OUTCOMES] = {
     [BLOCKED] = "not stored: the sender is blocked",
 };
 
-struct lane {
+struct worker {
     struct import *import; /* borrowed */
     struct thread thread;
     struct client *client;         /* owned */
-    struct batch *filling;         /* owned; the reader's */
+    struct batch *filling;         /* owned; the batch that the main thread is filling */
     struct batch *waiting, *spare; /* owned; under import->mutex */
-    struct deferreds limits;       /* the reader's, until it closes the import */
-    /* The thread's: */
-    struct item *sent[BATCH_MAX_MESSAGES]; /* those of the current request */
+    /* The lines with retention limits for this worker's channels. The main thread fills the list; the worker applies
+     * it after import->is_closed is set. */
+    struct deferreds limits;
+    /* Used only by the worker's thread: */
+    struct item *sent[BATCH_MAX_MESSAGES]; /* the items of the current request */
     size_t sent_count, sent_max;
     struct buf body, problem;
     struct client_reply reply;
@@ -137,21 +156,23 @@ struct lane {
 
 struct import {
     struct ctl *ctl;  /* borrowed */
-    const char *path; /* of the route */
-    struct lane lanes[LANES_MAX];
-    size_t lanes_count;
+    const char *path; /* the URL path to which batches are sent */
+    struct worker workers[WORKERS_MAX];
+    size_t workers_count;
     struct client_progress progress;
-    /* The reader's: */
+    /* Used only by the main thread: */
     FILE *in;
     uint64_t line, bytes;            /* read so far */
     struct map *targets;             /* owned; type and id -> struct target */
-    struct target *last_target;      /* the list of all */
-    const struct ctl_channel *fixed; /* of --channel, or NULL */
+    struct target *last_target;      /* head of the list of all targets */
+    const struct ctl_channel *fixed; /* the channel given by --channel, or NULL */
     struct map *blocks;              /* owned; in a dry run, the blocked users */
     size_t untimed_bytes;
     struct deferreds settings;
-    uint64_t stray_line; /* the last one that has failed without a channel; 0: none */
-    struct range held;   /* lines that were held back because of held_by, and are not named yet; start 0: none */
+    uint64_t stray_line; /* the last failed line whose channel is unknown; 0: none */
+    /* Consecutive lines that were not sent because the line `held_by` has failed (see target.held_by), and that are
+     * not reported yet. start 0: none. */
+    struct range held;
     uint64_t held_by;
     struct buf text;
     struct arena arena;
@@ -194,7 +215,7 @@ static void count(struct import *import, uint64_t line, enum outcome outcome)
     mutex_unlock(&import->mutex);
 }
 
-/* Counts and names the lines from first to last as failed. */
+/* Counts the lines from first to last as failed, and prints the reason. */
 static void fail_lines(struct import *import, uint64_t first, uint64_t last, int code, const char *text)
 {
     mutex_lock(&import->mutex);
@@ -202,13 +223,13 @@ static void fail_lines(struct import *import, uint64_t first, uint64_t last, int
     if (import->code == CTL_OK)
         import->code = code;
     if (first == last)
-        ctl_tell("line %llu: %s\n", (unsigned long long)first, text);
+        ctl_print_stderr("line %llu: %s\n", (unsigned long long)first, text);
     else
-        ctl_tell("lines %llu to %llu: %s\n", (unsigned long long)first, (unsigned long long)last, text);
+        ctl_print_stderr("lines %llu to %llu: %s\n", (unsigned long long)first, (unsigned long long)last, text);
     mutex_unlock(&import->mutex);
 }
 
-/* Waits before another attempt, or stops the import. */
+/* Sleeps before a retry. After RETRIES_MAX attempts, stops the import instead. */
 static void pause_or_stop(struct import *import, unsigned tries, uint64_t line, const char *problem)
 {
     if (tries < RETRIES_MAX)
@@ -218,16 +239,16 @@ static void pause_or_stop(struct import *import, unsigned tries, uint64_t line, 
                                   (unsigned long long)line, RETRIES_MAX, problem));
 }
 
-/* status 0: there was no reply. */
-static bool may_pass(int status)
+/* Whether a request that failed with this HTTP status should be retried. Status 0 means that there was no reply. */
+static bool is_transient(int status)
 {
     return status == 0 || status == 429 || status == 500 || status == 503 || status == 504 || status == 507;
 }
 
-/* ---- what a channel has: a lane's thread ----------------------------------------------------- */
+/* ---- a channel's state: a worker's thread ---------------------------------------------------- */
 
-/* message: a line, or a message of a page. */
-static struct identity identity_of(const struct jvalue *message, struct arena *arena)
+/* Computes the fingerprint of an input line, or of a message fetched from the server. */
+static struct fingerprint fingerprint_of(const struct jvalue *message, struct arena *arena)
 {
     const struct jvalue *payload = client_json_find(message, "payload");
     struct bytes no = client_json_text_of(client_json_find(message, "client_msg_no"));
@@ -235,43 +256,46 @@ static struct identity identity_of(const struct jvalue *message, struct arena *a
     struct bytes text = payload == NULL                  ? BYTES_NONE
                         : payload->kind == JVALUE_STRING ? payload->string
                                                          : jvalue_compact(payload->raw, arena);
-    return (struct identity){no.len > 0 ? hash64_of_pair(sender, no) | 1 : 0, hash64_of_pair(~sender, text) | 1};
+    return (struct fingerprint){no.len > 0 ? hash64_of_pair(sender, no) | 1 : 0, hash64_of_pair(~sender, text) | 1};
 }
 
-/* Gets a document about the channel of an item, and frees the path. NULL: the import has stopped. */
-static struct jvalue *get(struct lane *lane, const struct item *item, struct buf *path)
+/* Sends a GET request, with retries, and frees path. Returns the parsed reply, or NULL if the import has stopped.
+ * item supplies the line number for errors. */
+static struct jvalue *get(struct worker *worker, const struct item *item, struct buf *path)
 {
     const struct client_request request = {.method = CLIENT_GET, .path = buf_string(path), .may_repeat = true};
     struct jvalue *ret = NULL;
     struct client_reply reply;
     client_reply_init(&reply);
-    for (unsigned tries = 1; ret == NULL && !is_broken(lane->import); tries++) {
+    for (unsigned tries = 1; ret == NULL && !is_broken(worker->import); tries++) {
         struct why why = {0};
-        int status = client_call(lane->client, &request, &reply, &why) == OK ? reply.status : 0;
+        int status = client_call(worker->client, &request, &reply, &why) == OK ? reply.status : 0;
         if (status == 200 && client_json_read(buf_bytes(&reply.body), &ret, &why) == OK)
             break;
-        buf_clear(&lane->problem);
+        buf_clear(&worker->problem);
         if (status == 0 || status == 200)
-            buf_append_string(&lane->problem, why.text);
+            buf_append_string(&worker->problem, why.text);
         else
-            client_print_problem(status, buf_bytes(&reply.body), &lane->problem);
-        if (may_pass(status))
-            pause_or_stop(lane->import, tries, item->line, buf_string(&lane->problem));
+            client_print_problem(status, buf_bytes(&reply.body), &worker->problem);
+        if (is_transient(status))
+            pause_or_stop(worker->import, tries, item->line, buf_string(&worker->problem));
         else
-            stop_all(lane->import, ctl_fail(CTL_REFUSED, "%s", buf_string(&lane->problem)));
+            stop_all(worker->import, ctl_fail(CTL_REFUSED, "%s", buf_string(&worker->problem)));
     }
     client_reply_done(&reply);
     buf_done(path);
     return ret;
 }
 
-/* Maps the name of a message to its text. For those without a name, it maps the text to their number. */
+/* Records a message fetched from the server in target->stored. With a client_msg_no, the map goes from
+ * fingerprint.name to fingerprint.text. Without one, it goes from fingerprint.text to the number of messages with
+ * that sender and payload. */
 static void add_stored(const struct ctl_item *one, void *arg)
 {
     struct target *target = arg;
     if (one->gap != NULL)
         return;
-    struct identity it = identity_of(one->json, &target->lane->arena);
+    struct fingerprint it = fingerprint_of(one->json, &target->worker->arena);
     if (it.name != 0)
         map_put_u64(target->stored, it.name, (void *)(uintptr_t)it.text);
     else
@@ -284,8 +308,10 @@ static void drop_stored(struct target *target)
     target->stored = NULL;
 }
 
-/* Reads the messages that can be this line or a later one. None was stored with a time before that of its mark. */
-static bool read_stored(struct lane *lane, const struct item *item)
+/* Fetches into target->stored the messages that this or a later line could duplicate: those since
+ * item->position.time_ms, because no such line can have been stored with an earlier time. Returns false if the
+ * import has stopped. */
+static bool read_stored(struct worker *worker, const struct item *item)
 {
     item->target->stored = map_new();
     for (uint64_t from_seq = 1, more = true; more;) {
@@ -293,85 +319,89 @@ static bool read_stored(struct lane *lane, const struct item *item)
         ctl_channel_path(&item->target->channel, "/messages", &path);
         client_url_append_query_u64(&path, "start_seq", from_seq);
         client_url_append_query_u64(&path, "limit", PAGE_MESSAGES);
-        if (item->mark.time_ms != 0)
-            client_url_append_query_u64(&path, "since", item->mark.time_ms);
-        struct jvalue *page = get(lane, item, &path);
+        if (item->position.time_ms != 0)
+            client_url_append_query_u64(&path, "since", item->position.time_ms);
+        struct jvalue *page = get(worker, item, &path);
         if (page == NULL)
             return false;
         uint64_t next_seq = ctl_each_seq(page, from_seq, add_stored, item->target);
         more = client_json_bool(page, "more", false) && next_seq > from_seq;
         from_seq = next_seq;
         client_json_free(page);
-        arena_clear(&lane->arena);
+        arena_clear(&worker->arena);
     }
     return true;
 }
 
-static bool read_end(struct lane *lane, const struct item *item)
+/* Reads target->end from the server. Returns false if the import has stopped. */
+static bool read_end(struct worker *worker, const struct item *item)
 {
     struct target *target = item->target;
     struct buf path = BUF_INIT;
     ctl_channel_path(&target->channel, "", &path);
-    struct jvalue *channel = get(lane, item, &path);
-    const struct jvalue *mark = client_json_find(channel, "import_mark");
+    struct jvalue *channel = get(worker, item, &path);
+    const struct jvalue *position = client_json_find(channel, "import_position");
     target->end.is_read = channel != NULL;
     target->end.last_seq = client_json_u64(channel, "last_seq", 0);
     target->end.last_ms = client_json_u64(channel, "last_timestamp", 0);
-    target->end.mark = (struct import_mark){client_json_u64(mark, "timestamp", 0), client_json_u64(mark, "count", 0)};
+    target->end.position =
+        (struct import_position){client_json_u64(position, "timestamp", 0), client_json_u64(position, "count", 0)};
     client_json_free(channel);
     return target->end.is_read;
 }
 
-static void settle(struct lane *lane, struct item *item, enum outcome outcome)
+static void settle(struct worker *worker, struct item *item, enum outcome outcome)
 {
     item->is_settled = true;
-    count(lane->import, item->line, outcome);
+    count(worker->import, item->line, outcome);
 }
 
-/* Counts a line that is not new. The server keeps nothing of a deleted message, so it cannot say more than that. */
-static void settle_old(struct lane *lane, struct item *item)
+/* Decides the outcome of a line that the server has skipped because of its import position. The outcome is KNOWN or
+ * DIFFERENT if a stored message matches. Otherwise it is DELETED: a deleted message leaves nothing to compare with. */
+static void settle_old(struct worker *worker, struct item *item)
 {
     struct target *target = item->target;
-    if (!lane->import->ctl->flags.is_dry_run && import_mark_is_after(item->mark, target->end.mark)) {
-        drop_stored(target); /* an attempt without a reply may have stored it since */
-        if (!read_end(lane, item))
+    if (!worker->import->ctl->flags.is_dry_run && import_position_is_after(item->position, target->end.position)) {
+        drop_stored(target); /* it may be stale: a request whose reply was lost may have stored this line */
+        if (!read_end(worker, item))
             return;
     }
-    if (target->stored == NULL && !read_stored(lane, item))
+    if (target->stored == NULL && !read_stored(worker, item))
         return;
     struct map *stored = target->stored;
-    struct identity it = item->identity;
+    struct fingerprint it = item->fingerprint;
     uintptr_t found = (uintptr_t)map_find_u64(stored, it.name != 0 ? it.name : it.text);
     if (it.name == 0 && found > 1)
         map_put_u64(stored, it.text, (void *)(found - 1));
     else if (it.name == 0)
         map_remove_u64(stored, it.text);
-    settle(lane, item, found == 0 ? DELETED : it.name == 0 || found == (uintptr_t)it.text ? KNOWN : DIFFERENT);
+    settle(worker, item, found == 0 ? DELETED : it.name == 0 || found == (uintptr_t)it.text ? KNOWN : DIFFERENT);
 }
 
-static void settle_new(struct lane *lane, struct item *item, bool is_blocked, uint64_t stored_ms)
+static void settle_new(struct worker *worker, struct item *item, bool is_blocked, uint64_t stored_ms)
 {
     drop_stored(item->target);
-    settle(lane, item,
+    settle(worker, item,
            item->is_hole                                    ? OTHER_STORED
            : is_blocked                                     ? BLOCKED
            : item->is_retimed || stored_ms != item->time_ms ? RETIMED
                                                             : STORED);
 }
 
-/* Counts a valid line of a dry run. */
-static void predict(struct lane *lane, struct item *item)
+/* In a dry run, predicts and counts the outcome of a line whose form the server has accepted. */
+static void predict(struct worker *worker, struct item *item)
 {
     struct target *target = item->target;
     const char *problem = NULL;
-    if (!target->end.is_read && !read_end(lane, item))
+    if (!target->end.is_read && !read_end(worker, item))
         return;
     bool has_seq = item->seqs.start != 0;
-    if (has_seq ? item->seqs.end <= target->end.last_seq : !import_mark_is_after(item->mark, target->end.mark)) {
+    if (has_seq ? item->seqs.end <= target->end.last_seq
+                : !import_position_is_after(item->position, target->end.position)) {
         if (item->is_hole)
-            settle(lane, item, KNOWN);
+            settle(worker, item, KNOWN);
         else
-            settle_old(lane, item);
+            settle_old(worker, item);
         return;
     }
     if (item->seqs.start > target->end.last_seq + 1)
@@ -383,24 +413,25 @@ static void predict(struct lane *lane, struct item *item)
     target->end.last_seq = has_seq ? item->seqs.end : target->end.last_seq + 1;
     item->is_settled = true;
     if (problem != NULL)
-        fail_lines(lane->import, item->line, item->line, CTL_REFUSED, problem);
+        fail_lines(worker->import, item->line, item->line, CTL_REFUSED, problem);
     else
-        settle_new(lane, item, item->is_blocked, MAX(item->time_ms, target->end.last_ms));
+        settle_new(worker, item, item->is_blocked, MAX(item->time_ms, target->end.last_ms));
 }
 
-/* ---- requests: a lane's thread --------------------------------------------------------------- */
+/* ---- requests: a worker's thread ------------------------------------------------------------- */
 
-/* A dry run continues as if the line were corrected. */
-static void fail_item(struct lane *lane, struct item *item, int status, struct bytes problem)
+/* Reports a line that the server has refused, and stops its channel. A dry run instead continues as if the line had
+ * been corrected. */
+static void fail_item(struct worker *worker, struct item *item, int status, struct bytes problem)
 {
     struct target *target = item->target;
-    buf_clear(&lane->problem);
-    client_print_problem(status, problem, &lane->problem);
-    fail_lines(lane->import, item->line, item->line, CTL_REFUSED, buf_string(&lane->problem));
+    buf_clear(&worker->problem);
+    client_print_problem(status, problem, &worker->problem);
+    fail_lines(worker->import, item->line, item->line, CTL_REFUSED, buf_string(&worker->problem));
     item->is_settled = true;
-    if (!lane->import->ctl->flags.is_dry_run)
+    if (!worker->import->ctl->flags.is_dry_run)
         target->failed_line = item->line;
-    else if (item->seqs.start != 0 && (target->end.is_read || read_end(lane, item)))
+    else if (item->seqs.start != 0 && (target->end.is_read || read_end(worker, item)))
         target->end.last_seq = MAX(target->end.last_seq, item->seqs.end);
 }
 
@@ -409,8 +440,8 @@ static bool is_stopped(const struct item *item)
     return !item->is_settled && item->target->failed_line != 0;
 }
 
-/* Fails the lines whose channels have a failed line. */
-static void fail_stopped(struct lane *lane, struct batch *batch)
+/* Fails the remaining lines of each channel in which a line has failed. */
+static void fail_stopped(struct worker *worker, struct batch *batch)
 {
     for (struct item *item = batch->items, *end = item + batch->count; item < end; item++) {
         uint64_t first = item->line;
@@ -421,10 +452,10 @@ static void fail_stopped(struct lane *lane, struct batch *batch)
              item++)
             item->is_settled = true;
         item->is_settled = true;
-        buf_clear(&lane->problem);
-        buf_printf(&lane->problem, "not stored, because line %llu of the same channel has failed",
+        buf_clear(&worker->problem);
+        buf_printf(&worker->problem, "not stored, because line %llu of the same channel has failed",
                    (unsigned long long)item->target->failed_line);
-        fail_lines(lane->import, first, item->line, CTL_REFUSED, buf_string(&lane->problem));
+        fail_lines(worker->import, first, item->line, CTL_REFUSED, buf_string(&worker->problem));
     }
 }
 
@@ -438,101 +469,102 @@ static struct bytes next_line(struct bytes *rest)
     return ret;
 }
 
-static void take_result(struct lane *lane, struct item *item, const struct jvalue *result)
+static void take_result(struct worker *worker, struct item *item, const struct jvalue *result)
 {
     bool is_deleted = client_json_bool(result, "deleted", false);
-    if (lane->import->ctl->flags.is_dry_run)
-        predict(lane, item);
+    if (worker->import->ctl->flags.is_dry_run)
+        predict(worker, item);
     else if (!client_json_bool(result, "duplicate", false))
-        settle_new(lane, item, is_deleted, client_json_u64(result, "timestamp", 0));
+        settle_new(worker, item, is_deleted, client_json_u64(result, "timestamp", 0));
     else if (client_json_u64(result, "message_seq", 0) == 0)
-        settle_old(lane, item);
+        settle_old(worker, item);
     else
-        settle(lane, item, is_deleted ? DELETED : KNOWN);
+        settle(worker, item, is_deleted ? DELETED : KNOWN);
 }
 
-/* A line that gets no result here is sent again. */
-static void take_results(struct lane *lane)
+/* Processes the reply to a batch, which has one result per line. Lines without a final result will be sent again. */
+static void take_results(struct worker *worker)
 {
-    struct bytes rest = buf_bytes(&lane->reply.body);
-    for (size_t i = 0; i < lane->sent_count && !is_broken(lane->import); i++) {
-        struct item *item = lane->sent[i];
+    struct bytes rest = buf_bytes(&worker->reply.body);
+    for (size_t i = 0; i < worker->sent_count && !is_broken(worker->import); i++) {
+        struct item *item = worker->sent[i];
         struct bytes line = next_line(&rest);
         const struct jvalue *result = NULL;
-        arena_clear(&lane->arena);
+        arena_clear(&worker->arena);
         int status =
-            jvalue_parse(line, 1, &lane->arena, &result, NULL) == OK ? (int)client_json_u64(result, "status", 0) : 0;
+            jvalue_parse(line, 1, &worker->arena, &result, NULL) == OK ? (int)client_json_u64(result, "status", 0) : 0;
         if (status == 200 || status == 201) {
-            take_result(lane, item, result);
-        } else if (may_pass(status)) {
-            buf_clear(&lane->problem);
-            client_print_problem(status, line, &lane->problem);
+            take_result(worker, item, result);
+        } else if (is_transient(status)) {
+            buf_clear(&worker->problem);
+            client_print_problem(status, line, &worker->problem);
         } else if (!is_stopped(item) && !words_has("batch_failed", client_json_text_of(jvalue_find(result, "code")))) {
-            fail_item(lane, item, status, line);
+            fail_item(worker, item, status, line);
         }
     }
 }
 
-static void send_items(struct lane *lane)
+static void send_items(struct worker *worker)
 {
-    struct import *import = lane->import;
-    struct client_reply *reply = &lane->reply;
+    struct import *import = worker->import;
+    struct client_reply *reply = &worker->reply;
     struct why why = {0};
     struct client_request request = {.method = CLIENT_POST,
                                      .path = import->path,
                                      .content_type = "application/x-ndjson",
                                      .accept = "application/x-ndjson",
-                                     .body = buf_bytes(&lane->body),
+                                     .body = buf_bytes(&worker->body),
                                      .may_repeat = true};
-    enum err err = client_call(lane->client, &request, reply, &why);
+    enum err err = client_call(worker->client, &request, reply, &why);
     int status = err == OK ? reply->status : 0;
-    buf_clear(&lane->problem);
+    buf_clear(&worker->problem);
     if (err != OK)
-        buf_append_string(&lane->problem, why.text);
+        buf_append_string(&worker->problem, why.text);
     else if (status != 200)
-        client_print_problem(status, buf_bytes(&reply->body), &lane->problem);
+        client_print_problem(status, buf_bytes(&reply->body), &worker->problem);
     if (status == 200) {
-        take_results(lane);
-        lane->sent_max = MIN(2 * lane->sent_max, (size_t)BATCH_MAX_MESSAGES);
-    } else if (may_pass(status)) {
+        take_results(worker);
+        worker->sent_max = MIN(2 * worker->sent_max, (size_t)BATCH_MAX_MESSAGES);
+    } else if (is_transient(status)) {
         return;
-    } else if (status != 400 && status != 413) { /* those two can be the fault of one line */
-        stop_all(import, ctl_fail(CTL_REFUSED, "%s", buf_string(&lane->problem)));
-    } else if (lane->sent_count == 1) {
-        fail_item(lane, lane->sent[0], status, buf_bytes(&reply->body));
+    } else if (status != 400 && status != 413) {
+        stop_all(import, ctl_fail(CTL_REFUSED, "%s", buf_string(&worker->problem)));
+    } else if (worker->sent_count == 1) {
+        fail_item(worker, worker->sent[0], status, buf_bytes(&reply->body));
     } else {
-        lane->sent_max = lane->sent_count / 2;
-        lane->sent_count = 0; /* the next attempt differs */
+        /* One bad line can cause a 400 or 413: halve the request until that line is alone. */
+        worker->sent_max = worker->sent_count / 2;
+        worker->sent_count = 0; /* retry at once with the smaller request */
     }
 }
 
-/* Makes a request of the lines that have no result. Returns false if there are none. */
-static bool select_items(struct lane *lane, struct batch *batch)
+/* Builds the next request from the batch's lines that have no result yet. Returns false if there are none. */
+static bool select_items(struct worker *worker, struct batch *batch)
 {
-    fail_stopped(lane, batch);
-    buf_clear(&lane->body);
-    lane->sent_count = 0;
+    fail_stopped(worker, batch);
+    buf_clear(&worker->body);
+    worker->sent_count = 0;
     for (struct item *item = batch->items; item < batch->items + batch->count; item++) {
-        if (item->is_settled || lane->sent_count == lane->sent_max)
+        if (item->is_settled || worker->sent_count == worker->sent_max)
             continue;
-        lane->sent[lane->sent_count++] = item;
-        buf_append(&lane->body, batch->text.data + item->text.start, item->text.end - item->text.start);
+        worker->sent[worker->sent_count++] = item;
+        buf_append(&worker->body, batch->text.data + item->text.start, item->text.end - item->text.start);
     }
-    return lane->sent_count > 0;
+    return worker->sent_count > 0;
 }
 
-static void send_batch(struct lane *lane, struct batch *batch)
+static void send_batch(struct worker *worker, struct batch *batch)
 {
-    for (unsigned tries = 0; !is_broken(lane->import) && select_items(lane, batch);) {
-        send_items(lane);
-        if (lane->sent_count == 0 || lane->sent[0]->is_settled)
+    for (unsigned tries = 0; !is_broken(worker->import) && select_items(worker, batch);) {
+        send_items(worker);
+        if (worker->sent_count == 0 || worker->sent[0]->is_settled)
             tries = 0;
-        else if (!is_broken(lane->import))
-            pause_or_stop(lane->import, ++tries, lane->sent[0]->line, buf_string(&lane->problem));
+        else if (!is_broken(worker->import))
+            pause_or_stop(worker->import, ++tries, worker->sent[0]->line, buf_string(&worker->problem));
     }
 }
 
-static void make_settings(struct import *import, struct client *client, const struct deferreds *list, bool is_held)
+static void apply_settings(struct import *import, struct client *client, const struct deferreds *list, bool is_held)
 {
     struct ctl_setting setting = {
         .client = client, .may_delete = import->ctl->flags.is_yes, .is_dry_run = import->ctl->flags.is_dry_run};
@@ -559,53 +591,53 @@ static void make_settings(struct import *import, struct client *client, const st
     buf_done(&setting.problem);
 }
 
-static void run_lane(void *arg)
+static void run_worker(void *arg)
 {
-    struct lane *lane = arg;
-    struct import *import = lane->import;
+    struct worker *worker = arg;
+    struct import *import = worker->import;
     mutex_lock(&import->mutex);
-    while (!import->is_broken && (lane->waiting != NULL || !import->is_closed)) {
-        if (lane->waiting == NULL) {
+    while (!import->is_broken && (worker->waiting != NULL || !import->is_closed)) {
+        if (worker->waiting == NULL) {
             cond_wait(&import->changed, &import->mutex);
             continue;
         }
-        struct batch *batch = lane->waiting;
+        struct batch *batch = worker->waiting;
         mutex_unlock(&import->mutex);
-        send_batch(lane, batch);
+        send_batch(worker, batch);
         mutex_lock(&import->mutex);
         if (import->is_broken)
             break;
         buf_clear(&batch->text);
         batch->count = 0;
-        lane->waiting = NULL;
-        lane->spare = batch;
+        worker->waiting = NULL;
+        worker->spare = batch;
         cond_broadcast(&import->changed);
     }
     bool is_done = !import->is_broken;
     mutex_unlock(&import->mutex);
     if (is_done)
-        make_settings(import, lane->client, &lane->limits, false);
+        apply_settings(import, worker->client, &worker->limits, false);
 }
 
-/* ---- the reader's thread --------------------------------------------------------------------- */
+/* ---- the main thread ------------------------------------------------------------------------- */
 
 static uint64_t progress_of(const struct import *import)
 {
     return import->progress.total != 0 ? import->bytes : import->line;
 }
 
-/* Passes the collected batch to the lane's thread, once that has finished the previous one. Returns false if the import
- * has stopped. */
-static bool hand_over(struct import *import, struct lane *lane)
+/* Passes the collected batch to the worker's thread, after waiting until that thread has finished the previous
+ * batch. Returns false if the import has stopped. */
+static bool hand_over(struct import *import, struct worker *worker)
 {
     mutex_lock(&import->mutex);
-    while (lane->filling->count > 0 && lane->waiting != NULL && !import->is_broken)
+    while (worker->filling->count > 0 && worker->waiting != NULL && !import->is_broken)
         cond_wait(&import->changed, &import->mutex);
     bool ret = !import->is_broken;
-    if (ret && lane->filling->count > 0) {
-        lane->waiting = lane->filling;
-        lane->filling = lane->spare;
-        lane->spare = NULL;
+    if (ret && worker->filling->count > 0) {
+        worker->waiting = worker->filling;
+        worker->filling = worker->spare;
+        worker->spare = NULL;
         cond_broadcast(&import->changed);
     }
     mutex_unlock(&import->mutex);
@@ -613,7 +645,8 @@ static bool hand_over(struct import *import, struct lane *lane)
     return ret;
 }
 
-/* NULL: the line names no valid channel. */
+/* Returns the target for the line's channel, and creates it on first use. Returns NULL if the line names no valid
+ * channel. */
 static struct target *target_of(struct import *import, const struct jvalue *line, struct why *why)
 {
     const struct ctl_channel *fixed = import->fixed;
@@ -633,7 +666,7 @@ static struct target *target_of(struct import *import, const struct jvalue *line
         target = alloc_zero(sizeof(*target) + channel.id.len + 1);
         memcpy(target->id, channel.id.data, channel.id.len);
         target->channel = (struct ctl_channel){channel.type, target->id};
-        target->lane = &import->lanes[map_count(import->targets) % import->lanes_count];
+        target->worker = &import->workers[map_count(import->targets) % import->workers_count];
         target->next = import->last_target;
         import->last_target = target;
         map_put(import->targets, bytes_of(key, 1 + channel.id.len), target);
@@ -641,8 +674,9 @@ static struct target *target_of(struct import *import, const struct jvalue *line
     return target;
 }
 
-/* Writes the members that pass unchanged. An export also has those that the server sets, and "" as the client_msg_no of a
- * message without one. */
+/* Writes the line's JSON object for the request, without the closing brace, and adds its import position. Omits the
+ * members that an export has but a request may not (message_id and an empty client_msg_no), and those for which the
+ * import supplies its own value. */
 static void write_members(struct import *import, const struct jvalue *line, const struct item *item, struct buf *out)
 {
     buf_append_string(out, "{");
@@ -650,7 +684,7 @@ static void write_members(struct import *import, const struct jvalue *line, cons
         if (words_has("message_id", member->key) ||
             (words_has("client_msg_no", member->key) && member->kind == JVALUE_STRING && member->string.len == 0) ||
             (words_has("timestamp", member->key) && (item->is_retimed || member->kind == JVALUE_NULL)) ||
-            (words_has("import_mark", member->key) && item->seqs.start == 0) ||
+            (words_has("import_position", member->key) && item->seqs.start == 0) ||
             (import->fixed != NULL && words_has("channel_type channel_id", member->key)))
             continue;
         jwrite_comma(out);
@@ -662,11 +696,11 @@ static void write_members(struct import *import, const struct jvalue *line, cons
             buf_append_bytes(out, member->raw);
     }
     if (item->seqs.start == 0 && !item->is_hole)
-        buf_printf(out, "%s\"import_mark\":{\"timestamp\":%llu,\"count\":%llu}", out->len > 1 ? "," : "",
-                   (unsigned long long)item->mark.time_ms, (unsigned long long)item->mark.count);
+        buf_printf(out, "%s\"import_position\":{\"timestamp\":%llu,\"count\":%llu}", out->len > 1 ? "," : "",
+                   (unsigned long long)item->position.time_ms, (unsigned long long)item->position.count);
 }
 
-static void name_held(struct import *import)
+static void report_held(struct import *import)
 {
     char text[128];
     if (import->held.start == 0)
@@ -680,20 +714,21 @@ static void name_held(struct import *import)
 static void hold(struct import *import, const struct target *target)
 {
     if (import->held.end + 1 != import->line || import->held_by != target->held_by)
-        name_held(import);
+        report_held(import);
     import->held = (struct range){import->held.start != 0 ? import->held.start : import->line, import->line};
     import->held_by = target->held_by;
 }
 
-/* text: an object that is still open. Returns false if the import has stopped. */
+/* Adds a line to its worker's batch. text is the JSON object without its closing brace. Returns false if the import
+ * has stopped. */
 static bool add_item(struct import *import, struct item item, struct bytes text)
 {
-    struct lane *lane = item.target->lane;
+    struct worker *worker = item.target->worker;
     bool is_full =
-        lane->filling->count == import->ctl->flags.batch || lane->filling->text.len + text.len > BATCH_MAX_BYTES;
-    if (is_full && !hand_over(import, lane))
+        worker->filling->count == import->ctl->flags.batch || worker->filling->text.len + text.len > BATCH_MAX_BYTES;
+    if (is_full && !hand_over(import, worker))
         return false;
-    struct batch *batch = lane->filling;
+    struct batch *batch = worker->filling;
     item.text.start = batch->text.len;
     buf_append_bytes(&batch->text, text);
     if (item.is_retimed && item.time_ms != 0)
@@ -704,14 +739,15 @@ static bool add_item(struct import *import, struct item item, struct bytes text)
     return true;
 }
 
-/* The lines at the beginning of a channel that have no time get the first one that follows, if there is one. */
+/* Adds the lines that wait in target->untimed to the batch. They get the channel's first timestamp, if it has one.
+ * Returns false if the import has stopped. */
 static bool add_untimed(struct import *import, struct target *target)
 {
     bool ret = true;
     target->has_begun = true;
     while (target->untimed != NULL) {
         struct untimed *one = target->untimed;
-        one->item.time_ms = one->item.is_retimed ? target->mark.time_ms : 0;
+        one->item.time_ms = one->item.is_retimed ? target->position.time_ms : 0;
         ret = ret && add_item(import, one->item, bytes_of(one->text, one->len));
         import->untimed_bytes -= sizeof(*one) + one->len;
         target->untimed = one->next;
@@ -732,24 +768,24 @@ static void keep_untimed(struct import *import, const struct item *item, struct 
     import->untimed_bytes += sizeof(*one) + text.len;
 }
 
-/* Sets the time and the mark. An invalid time stays in the line, for the server to name. */
-static void place_item(const struct import *import, const struct jvalue *line, struct item *item)
+/* Sets the item's time and import position. An invalid timestamp stays in the line, so that the server reports it. */
+static void set_position(const struct import *import, const struct jvalue *line, struct item *item)
 {
-    struct import_mark *mark = &item->target->mark;
+    struct import_position *position = &item->target->position;
     const struct jvalue *time = jvalue_find(line, "timestamp");
     bool is_missing = time == NULL || time->kind == JVALUE_NULL;
     if (!is_missing && !(time->is_integer && times_parse(time->raw, 0, &item->time_ms)))
         item->time_ms = 0;
-    if (item->time_ms > mark->time_ms && !(import->ctl->flags.is_dry_run && item->time_ms > clock_wall_ms()))
-        *mark = (struct import_mark){item->time_ms, 0};
-    mark->count += !item->is_hole;
-    item->mark = *mark;
-    item->is_retimed = is_missing ? !item->is_hole : item->time_ms != 0 && item->time_ms < mark->time_ms;
+    if (item->time_ms > position->time_ms && !(import->ctl->flags.is_dry_run && item->time_ms > clock_wall_ms()))
+        *position = (struct import_position){item->time_ms, 0};
+    position->count += !item->is_hole;
+    item->position = *position;
+    item->is_retimed = is_missing ? !item->is_hole : item->time_ms != 0 && item->time_ms < position->time_ms;
     if (item->is_retimed)
-        item->time_ms = mark->time_ms;
+        item->time_ms = position->time_ms;
 }
 
-/* Returns false if the import has stopped. */
+/* Queues a line with a message or a hole. Returns false if the import has stopped. */
 static bool take_message(struct import *import, const struct jvalue *line, struct target *target)
 {
     const struct jvalue *hole = jvalue_find(line, "deleted");
@@ -765,13 +801,13 @@ static bool take_message(struct import *import, const struct jvalue *line, struc
         hold(import, target);
         return true;
     }
-    place_item(import, line, &item);
-    item.identity = identity_of(line, &import->arena);
+    set_position(import, line, &item);
+    item.fingerprint = fingerprint_of(line, &import->arena);
     item.is_blocked =
         import->blocks != NULL && map_find(import->blocks, client_json_text_of(jvalue_find(line, "from_uid"))) != NULL;
     buf_clear(&import->text);
     write_members(import, line, &item, &import->text);
-    if (target->mark.time_ms != 0 || target->has_begun || import->untimed_bytes > UNTIMED_MAX_BYTES)
+    if (target->position.time_ms != 0 || target->has_begun || import->untimed_bytes > UNTIMED_MAX_BYTES)
         return add_untimed(import, target) && add_item(import, item, buf_bytes(&import->text));
     keep_untimed(import, &item, buf_bytes(&import->text));
     return true;
@@ -779,7 +815,7 @@ static bool take_message(struct import *import, const struct jvalue *line, struc
 
 static enum err defer(struct import *import, struct bytes text, struct target *target, struct why *why)
 {
-    struct deferreds *list = target == NULL ? &import->settings : &target->lane->limits;
+    struct deferreds *list = target == NULL ? &import->settings : &target->worker->limits;
     struct deferred one = {.line = import->line, .target = target};
     enum err err = jtree_parse(text, &one.json, why);
     if (err == OK) {
@@ -789,13 +825,14 @@ static enum err defer(struct import *import, struct bytes text, struct target *t
     return err;
 }
 
-/* A message with such a member is wrong, but keeps its seq. */
+/* Whether the line is a setting: it has `member` and no payload. A line with both is treated as a message. The
+ * server will refuse it, but it advances target->last_seq like any message. */
 static bool is_setting(const struct jvalue *line, const char *member)
 {
     return jvalue_find(line, member) != NULL && jvalue_find(line, "payload") == NULL;
 }
 
-/* Returns as take_message. */
+/* Parses one input line and queues it, or reports why it is invalid. Returns false if the import has stopped. */
 static bool take_line(struct import *import, struct bytes text)
 {
     const struct jvalue *line = NULL;
@@ -824,8 +861,8 @@ static bool take_line(struct import *import, struct bytes text)
 static bool hand_over_all(struct import *import)
 {
     bool ret = true;
-    for (size_t i = 0; ret && i < import->lanes_count; i++)
-        ret = hand_over(import, &import->lanes[i]);
+    for (size_t i = 0; ret && i < import->workers_count; i++)
+        ret = hand_over(import, &import->workers[i]);
     return ret;
 }
 
@@ -842,12 +879,12 @@ static void read_all(struct import *import)
         if (start < (size_t)len &&
             !take_line(import, bytes_of(raw + start, (size_t)len - start - (raw[len - 1] == '\n'))))
             break;
-        if (import->line % OVERTAKING_LINES == 0 && !hand_over_all(import))
+        if (import->line % FLUSH_EVERY_LINES == 0 && !hand_over_all(import))
             break;
     }
     if (len < 0 && !feof(import->in))
         stop_all(import, ctl_fail(CTL_LOCAL, "cannot read: %s", strerror(errno)));
-    name_held(import);
+    report_held(import);
     for (struct target *target = import->last_target; target != NULL; target = target->next)
         add_untimed(import, target);
     hand_over_all(import);
@@ -856,18 +893,18 @@ static void read_all(struct import *import)
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-static void start_lanes(struct import *import, size_t count)
+static void start_workers(struct import *import, size_t count)
 {
-    while (import->lanes_count < count) {
-        struct lane *lane = &import->lanes[import->lanes_count++];
-        lane->import = import;
-        lane->client = client_access_connect(&import->ctl->access);
-        lane->filling = alloc_zero(sizeof(struct batch));
-        lane->spare = alloc_zero(sizeof(struct batch));
-        lane->sent_max = BATCH_MAX_MESSAGES;
-        client_reply_init(&lane->reply);
-        arena_init(&lane->arena);
-        if (thread_start(&lane->thread, "import", run_lane, lane) != OK) {
+    while (import->workers_count < count) {
+        struct worker *worker = &import->workers[import->workers_count++];
+        worker->import = import;
+        worker->client = client_access_connect(&import->ctl->access);
+        worker->filling = alloc_zero(sizeof(struct batch));
+        worker->spare = alloc_zero(sizeof(struct batch));
+        worker->sent_max = BATCH_MAX_MESSAGES;
+        client_reply_init(&worker->reply);
+        arena_init(&worker->arena);
+        if (thread_start(&worker->thread, "import", run_worker, worker) != OK) {
             stop_all(import, ctl_fail(CTL_LOCAL, "cannot start a thread"));
             break;
         }
@@ -887,27 +924,27 @@ static void free_target(void *target)
     free(target);
 }
 
-static void end_lanes(struct import *import)
+static void end_workers(struct import *import)
 {
     mutex_lock(&import->mutex);
     import->is_closed = true;
     cond_broadcast(&import->changed);
     mutex_unlock(&import->mutex);
-    for (struct lane *lane = import->lanes; lane < import->lanes + import->lanes_count; lane++) {
-        thread_join(&lane->thread);
-        struct batch *batches[] = {lane->filling, lane->waiting, lane->spare};
+    for (struct worker *worker = import->workers; worker < import->workers + import->workers_count; worker++) {
+        thread_join(&worker->thread);
+        struct batch *batches[] = {worker->filling, worker->waiting, worker->spare};
         for (size_t i = 0; i < ARRAY_LEN(batches); i++) {
             if (batches[i] == NULL)
                 continue;
             buf_done(&batches[i]->text);
             free(batches[i]);
         }
-        free_deferreds(&lane->limits);
-        client_free(lane->client);
-        client_reply_done(&lane->reply);
-        arena_done(&lane->arena);
-        buf_done(&lane->body);
-        buf_done(&lane->problem);
+        free_deferreds(&worker->limits);
+        client_free(worker->client);
+        client_reply_done(&worker->reply);
+        arena_done(&worker->arena);
+        buf_done(&worker->body);
+        buf_done(&worker->problem);
     }
 }
 
@@ -926,10 +963,11 @@ static int report(struct import *import, uint64_t started_ms)
                          {"other_time", jtree_u64(counts[RETIMED])}, {"other_text", jtree_u64(counts[DIFFERENT])},
                          {"elapsed_ms", jtree_u64(elapsed_ms)}));
     } else {
-        buf_printf(&out, "%s %s messages", import->ctl->flags.is_dry_run ? "dry run: would store" : "stored",
-                   client_count_text(counts[STORED], stored));
+        buf_printf(&out, "%s %s", import->ctl->flags.is_dry_run ? "dry run: would store" : "stored",
+                   client_plural(counts[STORED], "message").text);
         if (counts[OTHER_STORED] > 0)
-            buf_printf(&out, " and %s holes and settings", client_count_text(counts[OTHER_STORED], stored));
+            buf_printf(&out, " and %s %s", client_count_text(counts[OTHER_STORED], stored),
+                       counts[OTHER_STORED] == 1 ? "hole or setting" : "holes and settings");
         buf_printf(&out, " in %.1f s (%s/s), %llu already existed, %llu failed\n", (double)elapsed_ms / 1000,
                    client_count_text(counts[STORED] * 1000 / elapsed_ms, rate), (unsigned long long)counts[KNOWN],
                    (unsigned long long)counts[FAILED]);
@@ -938,8 +976,11 @@ static int report(struct import *import, uint64_t started_ms)
     buf_done(&out);
     for (enum outcome outcome = RETIMED; outcome < OUTCOMES; outcome++)
         if (counts[outcome] > 0)
-            fprintf(stderr, "%llu messages %s %s\n", (unsigned long long)counts[outcome],
-                    import->ctl->flags.is_dry_run ? "would be" : "were", notes[outcome]);
+            fprintf(stderr, "%s %s %s\n", client_plural(counts[outcome], "message").text,
+                    import->ctl->flags.is_dry_run ? "would be"
+                    : counts[outcome] == 1        ? "was"
+                                                  : "were",
+                    notes[outcome]);
     if (counts[DELETED] + counts[BLOCKED] > 0)
         code = CTL_REFUSED;
     if (import->is_broken)
@@ -970,10 +1011,10 @@ static int run(struct import *import)
     cond_init(&import->changed);
     if (import->ctl->flags.is_dry_run)
         import->blocks = ctl_import_blocks(import->ctl);
-    start_lanes(import, import->fixed != NULL ? 1 : import->ctl->flags.connections);
+    start_workers(import, import->fixed != NULL ? 1 : import->ctl->flags.connections);
     read_all(import);
-    end_lanes(import);
-    make_settings(import, import->ctl->client, &import->settings, import->counts[FAILED] > 0);
+    end_workers(import);
+    apply_settings(import, import->ctl->client, &import->settings, import->counts[FAILED] > 0);
     client_progress_end(&import->progress, progress_of(import));
     int code = report(import, started_ms);
     cond_done(&import->changed);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* send, edit, channels. */
+/* The commands `send`, `edit` and `channels`. */
 #include "base/utf8.h"
 #include "client/json.h"
 #include "client/url.h"
@@ -45,7 +45,7 @@ static int append_payload(struct ctl *ctl, struct bytes payload, struct buf *bod
     } else if (utf8_is_valid(payload)) {
         jwrite_string(body, payload);
     } else {
-        encoding = "base64"; /* not text */
+        encoding = "base64"; /* the payload is not valid UTF-8 */
         buf_append_string(body, "\"");
         base64_append(body, payload);
         buf_append_string(body, "\"");
@@ -54,7 +54,7 @@ static int append_payload(struct ctl *ctl, struct bytes payload, struct buf *bod
     return CTL_OK;
 }
 
-/* word: the payload, or - for standard input. */
+/* Begins a JSON request body with the payload. `word` is the payload, or "-" to read it from standard input. */
 static int begin_body(struct ctl *ctl, const char *word, struct buf *body)
 {
     struct buf text = BUF_INIT;
@@ -200,7 +200,7 @@ int ctl_run_edit(struct ctl *ctl)
 
 struct channels {
     struct client_table *table;
-    struct buf json; /* the list as text: a tree of all channels would be much larger */
+    struct buf json; /* the list as JSON text: a tree of all channels would be much larger */
 };
 
 static int add_channel(const json_t *channel, void *arg)

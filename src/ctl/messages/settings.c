@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Implements settings.h: exports and imports channel limits, retention rules and blocked users. */
 #include "ctl/messages/settings.h"
 
+#include "client/table.h"
 #include "client/url.h"
 #include "text/times.h"
 
 #include <string.h>
 
-/* Returns a copy with the members whose names have the prefix. Those that are null mean the same as missing ones. */
+/* Returns a new object with the members whose names begin with prefix. Members that are null are left out. */
 static json_t *members_of(const json_t *object, const char *prefix)
 {
     json_t *ret = json_object(), *value;
@@ -24,7 +26,7 @@ static json_t *limits_of(const json_t *reply)
     return members_of(reply, "max_");
 }
 
-/* As in a request, a rule for all channels says so. */
+/* Converts a rule from the form of a reply to that of a request, where a rule for all channels needs "all": true. */
 static json_t *rule_of(const json_t *reply)
 {
     json_t *ret = members_of(reply, "");
@@ -82,7 +84,8 @@ static int refuse(struct ctl_setting *setting, const char *text)
     return CTL_REFUSED;
 }
 
-/* body and ret_reply may be NULL. */
+/* Sends a request, and describes a failure in setting->problem. Returns CTL_UNREACHABLE if a retry may succeed. body
+ * and ret_reply may be NULL. */
 static int call(struct ctl_setting *setting, enum client_method method, const char *path, const json_t *body,
                 json_t **ret_reply)
 {
@@ -118,7 +121,7 @@ static int change(struct ctl_setting *setting, enum client_method method, const 
 
 #define HELD "not set, because other lines have failed"
 
-/* Durations can be spelled in several ways. */
+/* Compares two values of the member `name`. Durations are compared by length, so "60s" equals "1m". */
 static bool is_same_value(const char *name, const json_t *a, const json_t *b)
 {
     uint64_t a_ms, b_ms;
@@ -128,7 +131,9 @@ static bool is_same_value(const char *name, const json_t *a, const json_t *b)
            times_parse_duration(bytes_of_string(json_string_value(b)), UINT64_MAX, &b_ms) && a_ms == b_ms;
 }
 
-/* Decides about a setting, given the one that the cluster has in its place. Frees that one; it is empty if there is none. */
+/* Compares the wanted setting with `present`, the cluster's setting, which is empty or NULL if there is none. Sets
+ * setting->is_known, and frees `present`. Refuses the line if the cluster has another value. Also refuses a new
+ * setting if other lines have failed (setting->is_held). */
 static int compare(struct ctl_setting *setting, json_t *present, const json_t *wanted)
 {
     json_t *given = members_of(wanted, ""), *value;
@@ -186,7 +191,8 @@ static int check_dry_run(struct ctl_setting *setting, const char *path, json_t *
     json_decref(reply);
     if (code != CTL_OK || messages == 0)
         return code;
-    buf_printf(&setting->problem, "the rule would delete %llu messages now; --yes sets it", messages);
+    buf_printf(&setting->problem, "the rule would delete %s now; --yes sets it",
+               client_plural(messages, "message").text);
     return CTL_REFUSED;
 }
 
@@ -236,7 +242,8 @@ struct map *ctl_import_blocks(struct ctl *ctl)
     return setting.blocks;
 }
 
-/* A block belongs to a job. This one deletes nothing, because no message is that old. */
+/* Blocks a user. The API creates a block only as part of a delete job. So this starts a job that deletes nothing: it
+ * selects only messages from the first second of 1970. */
 static int import_block(struct ctl_setting *setting, const json_t *block)
 {
     const char *user = jtree_get_text(block, "from_uid", "");

@@ -1,36 +1,40 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the module: the lines of an export that are not about seqs. They have the limits of a channel, a retention
- * rule, or a block. docs/import.md describes them. Thread: any, with a client of its own. */
+/* Private to the module: exports and imports settings. A setting is a line of an export that holds the limits of a
+ * channel, a retention rule, or a blocked user. docs/reference/import.md describes these lines.
+ * Thread: any, if each thread has its own client. */
 #ifndef CTL_SETTINGS_H
 #define CTL_SETTINGS_H
 
 #include "base/map.h"
 #include "ctl/common/command.h"
 
-/* These append whole lines to out, and print errors. Thread: main
- * listed: the channel's item in the list of channels, or NULL. */
+/* The next two append whole lines to out, and print errors. Only the main thread may call them. listed: the channel's
+ * item from /v1/channels; if it is NULL, the limits are fetched. */
 int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const json_t *listed, struct buf *out);
-int ctl_export_settings(struct ctl *ctl, struct buf *out); /* those of the cluster */
+int ctl_export_settings(struct ctl *ctl, struct buf *out); /* the blocked users and the retention rules */
 
-/* Returns the blocked users as keys; the caller frees the map. NULL: they cannot be read, which it prints. Thread: main */
+/* Returns a map whose keys are the blocked users; the caller frees it. If they cannot be read, prints a warning and
+ * returns NULL. Thread: main. */
 struct map *ctl_import_blocks(struct ctl *ctl);
 
 struct ctl_setting {
     struct client *client;             /* borrowed, like the next two */
-    const struct ctl_channel *channel; /* of limits; otherwise NULL */
+    const struct ctl_channel *channel; /* the channel, if the line holds its limits; otherwise NULL */
     const json_t *line;
-    uint64_t last_seq;  /* of the channel in the input */
-    bool is_held;       /* fail instead of changing anything */
-    bool may_delete;    /* set limits and rules even if they may delete other messages */
+    uint64_t last_seq; /* the channel's last seq in the imported data */
+    /* Other lines of the import have failed, so the setting must not be applied yet: it could delete or refuse their
+     * messages. It is only compared with the cluster's setting, and the line is refused if the cluster has none. */
+    bool is_held;
+    bool may_delete;    /* set limits and rules even if they may delete messages */
     bool is_dry_run;    /* only check */
-    struct map *blocks; /* owned by the caller; the blocked users, read for the first block. NULL at first */
+    struct map *blocks; /* cache of the blocked users; NULL at first, filled when needed; the caller frees it */
     /* The result: */
-    bool is_known; /* the cluster had it already */
-    struct buf problem;
+    bool is_known;      /* the cluster already had a value for this setting, whether equal or not */
+    struct buf problem; /* why the line has failed */
 };
 
-/* Makes the setting of a line, unless the cluster has it. It never replaces one that differs.
- * Returns CTL_OK; CTL_REFUSED if the line has failed; CTL_UNREACHABLE if another attempt may succeed. */
+/* Applies the setting of a line, unless the cluster already has it. An existing setting with other values is never
+ * replaced. Returns CTL_OK, CTL_REFUSED if the line has failed, or CTL_UNREACHABLE if another attempt may succeed. */
 int ctl_import_setting(struct ctl_setting *setting);
 
 #endif

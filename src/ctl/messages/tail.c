@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* tail: shows a channel's newest messages and, with --follow, new ones from the server's stream. When
+/* The command `tail`: shows a channel's newest messages and, with --follow, new ones from the server's stream. When
  * the stream breaks off, it is resumed after the last event, so nothing is lost or shown twice. */
 #include "client/json.h"
 #include "client/url.h"
@@ -14,8 +14,8 @@ enum { NEWEST = 10, PAGE = 1000, RETRY_MS = 1000 };
 struct tail {
     struct ctl *ctl;
     struct ctl_channel channel;
-    uint64_t seq;       /* the last one shown */
-    char event_id[128]; /* the position after the last page or event; empty: none yet */
+    uint64_t seq;       /* the last seq that was shown */
+    char event_id[128]; /* where to resume the stream, from the last page or event; empty: none yet */
     struct buf line;    /* incomplete line of the stream */
     int code;
 };
@@ -78,7 +78,7 @@ static void show_page(struct tail *tail, const struct jvalue *root)
 {
     ctl_each_seq(root, 0, show_item, tail);
     snprintf(tail->event_id, sizeof(tail->event_id), "%s", client_json_text(root, "position", ""));
-    /* Skips deleted messages at the end of the channel. */
+    /* After the last page, continue from the channel's last seq, which is higher if the newest messages are deleted. */
     uint64_t last = client_json_u64(root, "last_seq", 0);
     if (!client_json_bool(root, "more", false) && last > tail->seq)
         tail->seq = last;
@@ -110,7 +110,8 @@ static int show_newest(struct tail *tail)
             client_url_append_query_u64(&path, "after_seq", tail->seq);
         add_consistency(tail, &path);
         code = ctl_get_messages(tail->ctl, buf_string(&path), &root);
-        /* Without after_seq, "more" means older messages. */
+        /* Get further pages only with --after-seq. Without that flag, the member "more" means that there are older
+         * messages. */
         more = flags->has_after_seq && !flags->has_limit && client_json_bool(root, "more", false);
         if (code == CTL_OK)
             show_page(tail, root);
@@ -125,7 +126,7 @@ static int show_newest(struct tail *tail)
 
 /* ---- the stream ----------------------------------------------------------------------------------- */
 
-/* A table has a line for each range, and JSON has the event once. */
+/* Shows a delete event: as one line per range in a table, or as one line of JSON. */
 static void show_delete(struct tail *tail, const struct jvalue *data)
 {
     JSON_EACH (range, client_json_find(data, "ranges")) {
@@ -136,7 +137,8 @@ static void show_delete(struct tail *tail, const struct jvalue *data)
     }
 }
 
-/* {"event":"message|edit|delete|head","id":"...","data":{...}}; the stream resumes after the id. */
+/* Handles one line of the stream: {"event":"message|edit|delete|head","id":"...","data":{...}}. Saves the id, after
+ * which a broken stream resumes. */
 static void take_event(struct tail *tail)
 {
     struct jvalue *event = NULL;

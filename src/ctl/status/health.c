@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* health: checks that servers are alive or ready, or waits until the cluster is healthy. */
+/* The command `health`: checks that servers are alive or ready, or waits until the cluster is healthy. */
 #include "ctl/common/show.h"
 #include "ctl/common/survey.h"
 #include "sys/clock.h"
 
 enum { POLL_MS = 200, ASK_TIMEOUT_MS = 3000 };
 
-/* Appends the state of a server, "ok" or the problem, and returns its exit code. has_name: names the server first */
+/* Asks one server whether it is alive, or with is_ready, ready. Appends "ok" or the problem, preceded by the
+ * server's URL if has_name is set. Returns the exit code. */
 static int ask_health(struct ctl *ctl, size_t server, bool is_ready, bool has_name, struct client_reply *reply,
                       struct buf *out)
 {
@@ -22,7 +23,7 @@ static int ask_health(struct ctl *ctl, size_t server, bool is_ready, bool has_na
     if (err == OK && has_name)
         buf_printf(out, "%s: ", client_server(ctl->client, server));
     if (err != OK)
-        buf_append_string(out, why.text); /* begins with the server */
+        buf_append_string(out, why.text); /* the text already names the server */
     else if (code == CTL_OK)
         buf_append_string(out, "ok");
     else
@@ -61,8 +62,8 @@ static void count_unknown(const struct ctl_replica *replica, void *arg)
     *count += !replica->is_known;
 }
 
-/* True if all servers are ready, and every slot has a leader and all its replicas. *why: the state, or
- * the first problem. */
+/* Returns whether all servers are ready, and every slot has a leader and all its replicas. Writes a summary, or the
+ * first problem, to *why. */
 static bool is_healthy(struct ctl *ctl, struct buf *why)
 {
     struct client_reply reply;
@@ -81,7 +82,7 @@ static bool is_healthy(struct ctl *ctl, struct buf *why)
     uint64_t total = jtree_get_u64(slots, "total", 0);
     uint64_t led = jtree_get_u64(slots, "with_leader", 0);
     uint64_t degraded = jtree_get_u64(slots, "degraded", 0);
-    uint64_t unknown = 0; /* a new leader does not know yet whether its replicas are behind */
+    uint64_t unknown = 0; /* replicas whose state a new leader does not know yet */
     json_decref(cluster);
     if (status == 200 && degraded == 0) {
         json_t *all = NULL;
@@ -96,12 +97,12 @@ static bool is_healthy(struct ctl *ctl, struct buf *why)
     else if (degraded == 0 && unknown > 0)
         buf_append_string(why, "the state of some replicas is not known yet");
     else
-        buf_printf(why, "%llu of %llu slots have a leader, %llu are degraded", (unsigned long long)led,
-                   (unsigned long long)total, (unsigned long long)degraded);
+        buf_printf(why, "%llu of %s with a leader, %llu degraded", (unsigned long long)led,
+                   client_plural(total, "slot").text, (unsigned long long)degraded);
     return status == 200 && total > 0 && led == total && degraded == 0 && unknown == 0;
 }
 
-/* --timeout limits the whole wait here; each request is limited to ASK_TIMEOUT_MS. */
+/* Polls until the cluster is healthy. Here --timeout limits the whole wait, and ASK_TIMEOUT_MS each request. */
 static int wait_until_healthy(struct ctl *ctl)
 {
     struct client_line line;

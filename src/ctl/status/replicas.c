@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* replicas: lists every replica of every slot, as known to the slot leaders. */
+/* The command `replicas`: lists every replica of every slot, as known to the slot leaders. Also has the functions
+ * for replicas that survey.h declares. */
 #include <string.h>
 
 #include "ctl/common/show.h"
@@ -146,7 +147,7 @@ int ctl_run_replicas(struct ctl *ctl)
     if (ctl->is_json)
         ctl_append_tree(ctl, root, "replicas", &out);
     else if (rows.count == 0 && ctl->flags.is_lagging)
-        buf_printf(&out, "none of %zu replicas is lagging\n", rows.total);
+        buf_printf(&out, "none of %s is lagging\n", client_plural(rows.total, "replica").text);
     else
         client_table_print(rows.table, &out);
     code = ctl_write(buf_bytes(&out));

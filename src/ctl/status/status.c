@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* status: shows the state of the whole cluster, once or repeatedly. */
+/* The command `status`: shows the state of the whole cluster, once or repeatedly. */
 #include "base/alloc.h"
 #include "ctl/common/show.h"
 #include "ctl/common/survey.h"
@@ -18,7 +18,7 @@ enum { LAGGING_ROWS = 10 };
 
 /* Counts over all replicas. */
 struct totals {
-    struct ctl_replica *lagging; /* owned; those that lag, the worst first */
+    struct ctl_replica *lagging; /* owned; the replicas that are not up to date, the worst first */
     size_t replicas, up_to_date, lagging_count, leaderless, unseen;
     uint64_t max_lag, max_lag_slot, max_lag_node;
 };
@@ -28,9 +28,9 @@ struct overview {
     struct ctl_survey *survey; /* owned */
     json_t *slots;             /* owned: the reply to /v1/slots */
     json_t *alarms, *jobs;     /* owned; NULL: unknown */
-    json_t *overdue;           /* likewise */
+    json_t *overdue;           /* owned; background work that is late; NULL: unknown */
     int alarms_status, jobs_status, overdue_status;
-    size_t alarms_silent, jobs_silent; /* nodes whose list is missing */
+    size_t alarms_silent, jobs_silent; /* number of nodes that did not send their list */
     struct totals totals;
     size_t ready, alarms_count;
     uint64_t slots_total, led, degraded;
@@ -125,34 +125,33 @@ static void overview_done(struct overview *overview)
 static void print_sums(const json_t *root, struct buf *out)
 {
     uint64_t entries = 0, bytes = 0, deletes = 0, channels = 0;
-    char text[4][CLIENT_COUNT_SIZE];
+    char size[CLIENT_COUNT_SIZE];
     JTREE_EACH (slot, json_object_get(root, "slots")) {
         entries += jtree_get_u64(slot, "log_count", 0);
         bytes += jtree_get_u64(slot, "log_bytes", 0);
         deletes += jtree_get_u64(slot, "delete_log_count", 0);
         channels += jtree_get_u64(slot, "channels", 0);
     }
-    buf_printf(out, "logs      %s entries in %s; %s delete records; %s channels\n", client_count_text(entries, text[0]),
-               client_size_text(bytes, text[1]), client_count_text(deletes, text[2]),
-               client_count_text(channels, text[3]));
+    buf_printf(out, "logs      %s in %s; %s; %s\n", client_plural(entries, "entry").text, client_size_text(bytes, size),
+               client_plural(deletes, "delete record").text, client_plural(channels, "channel").text);
 }
 
 static void print_replicas(const struct totals *totals, struct buf *out)
 {
-    char lag[CLIENT_COUNT_SIZE];
     buf_printf(out, "replicas  %zu: %zu up to date", totals->replicas - totals->leaderless - totals->unseen,
                totals->up_to_date);
     if (totals->leaderless > 0)
-        buf_printf(out, ", unknown in %zu slots without a leader", totals->leaderless);
+        buf_printf(out, ", unknown in %s without a leader", client_plural(totals->leaderless, "slot").text);
     if (totals->unseen > 0)
-        buf_printf(out, ", unknown in %zu slots whose leader did not answer", totals->unseen);
+        buf_printf(out, ", unknown in %s whose leader did not answer", client_plural(totals->unseen, "slot").text);
     if (totals->max_lag > 0)
-        buf_printf(out, ", largest lag %s entries (slot %llu, node %llu)", client_count_text(totals->max_lag, lag),
+        buf_printf(out, ", largest lag %s (slot %llu, node %llu)", client_plural(totals->max_lag, "entry").text,
                    (unsigned long long)totals->max_lag_slot, (unsigned long long)totals->max_lag_node);
     buf_append_string(out, "\n");
 }
 
-/* "none", or one line each. silent: the number of nodes that did not answer. */
+/* Appends a line for each alarm or job in the list `name`, or "none". If state is not NULL, only items in this state
+ * are shown. `silent` is the number of nodes that did not answer. */
 static void print_list(const char *name, int status, const json_t *root, const char *state, size_t silent,
                        struct buf *out)
 {
@@ -169,7 +168,7 @@ static void print_list(const char *name, int status, const json_t *root, const c
         buf_printf(out, "%s%s %s", is_first ? "" : "\n          ", jtree_get_text(item, "kind", ""),
                    jtree_get_text(item, "id", ""));
         uint64_t node = jtree_get_u64(item, "node", jtree_get_u64(item, "member", 0));
-        if (node != 0) /* some jobs belong to the cluster */
+        if (node != 0) /* a job of the whole cluster has no node */
             buf_printf(out, ", node %llu", (unsigned long long)node);
         if (state != NULL)
             buf_printf(out, ", %d %%", (int)(jtree_get_real(item, "progress", 0) * 100));
@@ -179,7 +178,7 @@ static void print_list(const char *name, int status, const json_t *root, const c
     }
     buf_append_string(out, is_first ? "none" : "");
     if (silent > 0)
-        buf_printf(out, "%s%zu nodes did not answer", is_first ? "; " : "\n          ", silent);
+        buf_printf(out, "%s%s did not answer", is_first ? "; " : "\n          ", client_plural(silent, "node").text);
     buf_append_string(out, "\n");
 }
 
@@ -205,7 +204,8 @@ static void print_overdue(const struct overview *overview, struct buf *out)
     }
 }
 
-/* Only leaders know how far the replicas on a node are behind. */
+/* Adds a cell with the total lag of a node's replicas. Only leaders know the lag, so it is unknown if any slot has
+ * no leader that answered. */
 static void add_lag(struct client_table *table, const struct totals *totals, uint64_t node)
 {
     bool is_known = totals->leaderless + totals->unseen == 0;
@@ -367,7 +367,7 @@ static int read_interval(struct ctl *ctl)
     return CTL_OK;
 }
 
-/* The exit code is that of the last refresh. */
+/* With --watch, returns the exit code of the last refresh. */
 int ctl_run_status(struct ctl *ctl)
 {
     int code = read_interval(ctl);
@@ -379,7 +379,7 @@ int ctl_run_status(struct ctl *ctl)
         uint64_t begun_ms = clock_mono_ms();
         struct buf out = BUF_INIT;
         if (is_terminal && ctl->flags.has_watch)
-            fputs(CLEAR, stdout); /* ctl_write sends it, and reports a failure */
+            fputs(CLEAR, stdout); /* ctl_write flushes stdout below, and reports a failure */
         else if (!is_first && !ctl->is_json)
             buf_append_string(&out, "\n");
         code = draw(ctl, &out);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Alarms of this node. Each node lists and clears only its own alarms; their ids begin with the
- * node's id. Background work that is overdue is listed with them. */
+/* The routes below /v1/alarms, and the metrics of alarms. Each node lists and clears only its own alarms; their ids
+ * begin with the node's id. Overdue background work is listed together with them. */
 #include <stdio.h>
 
 #include "http/cluster/handlers.h"
@@ -10,7 +10,7 @@
 #include "http/request/reply.h"
 #include "text/number.h"
 
-/* "<node>-<name>" */
+/* Returns the id "<node>-<name>". */
 static json_t *id_json(node_id node, const char *name)
 {
     char text[64];
@@ -71,7 +71,7 @@ void alarms_run(struct request *req)
     reply_json_take(req, 200, JTREE_OBJECT({"alarms", raised}, {"overdue", overdue}, {"more", json_false()}));
 }
 
-/* Reads "<node>-<kind>"; node must be this one. */
+/* Parses the alarm id "<node>-<kind>" of the path. Fails if the alarm belongs to another node. */
 static enum err read_alarm_id(struct request *req, enum node_alarm_kind *ret_kind, struct why *why)
 {
     struct bytes text = req->name;

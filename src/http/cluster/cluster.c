@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The cluster, its nodes and its slots as this node sees them, and transfers of leadership. */
+/* GET /v1/cluster and the routes below /v1/slots: the nodes and slots as this node or the slots' leaders see them.
+ * Also the transfer of a slot's leadership, and the check whether this node can be stopped safely. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -90,7 +91,7 @@ static json_t *replica_json(const struct node_replica *replica)
         {"transfer", has_transfer ? transfer_json(replica) : NULL});
 }
 
-/* whose: "leader" or "local", the node that supplied the data. */
+/* is_local: for /v1/slots/{slot}/local. whose: "leader" or "local", the node that supplied the data. */
 static json_t *slot_json(const struct node_slot *slot, bool is_local, const char *whose)
 {
     char digest[HASH128_HEX_SIZE];
@@ -122,8 +123,9 @@ static bool get_slot(struct request *req, uint32_t number, struct node_slot *ret
     return (req->is_long ? node_get_slot : node_try_get_slot)(http_node(req->http), number, ret);
 }
 
-/* If the counts of the slot were not in memory, runs `again` on a thread that may wait for them. */
-static bool leaves_for_counts(struct request *req, const struct node_slot *slot, request_handler *again)
+/* If the slot's stored counters (channels, delete log, digest) were not cached, schedules `again` on a thread that may
+ * wait for the disk, and returns true. */
+static bool retry_on_read_thread(struct request *req, const struct node_slot *slot, request_handler *again)
 {
     if (slot->has_counts || req->is_long || metrics_is_disk_slow(req))
         return false;
@@ -132,9 +134,9 @@ static bool leaves_for_counts(struct request *req, const struct node_slot *slot,
     return true;
 }
 
-/* Only the leader of a slot knows the state of all replicas. Slots are therefore requested from their
- * leaders, a group at a time. During a handover, the call waits for the next leader. If a leader does not answer soon, this node's own view is
- * returned and marked as such. */
+/* Only the leader of a slot knows the state of all replicas. Slots are therefore requested from their leaders,
+ * SLOTS_AT_ONCE at a time. During a leadership transfer, the call waits for the next leader. If a leader does not
+ * answer within SLOT_VIEW_WAIT_MS, this node's own view is returned, with "view": "local". */
 enum { SLOTS_AT_ONCE = 64, SLOT_VIEW_WAIT_MS = 1000 };
 
 struct slots_state {
@@ -143,7 +145,7 @@ struct slots_state {
     struct node_slot *slot; /* buffer for one slot */
     void (*on_slot)(struct request *req, const struct node_slot *slot, bool is_leaders);
     request_handler *on_end;
-    request_handler *on_safe; /* this and the next: see slots_check_stop */
+    request_handler *on_safe; /* on_safe, unsafe and is_unknown are for slots_check_stop */
     struct why unsafe;
     bool is_unknown;
     bool shows_counts;
@@ -177,7 +179,8 @@ static bool take_view(const struct node_call *call, struct node_slot *slot)
     return has;
 }
 
-/* Visits the slots of the current group. calls has those with a leader, in ascending order. */
+/* Calls on_slot for each slot from state->at to group_end - 1. calls has one call per slot with a leader, in ascending
+ * order. */
 static void visit_group(struct request *req, struct slots_state *state, const struct node_call *calls, uint32_t count)
 {
     uint32_t next = 0;
@@ -208,7 +211,7 @@ static void continue_slots(struct request *req)
 {
     struct slots_state *state = req->state;
     while (state->at < state->end) {
-        if (request_is_late(req)) {
+        if (request_should_yield(req)) {
             request_yield(req, continue_slots);
             return;
         }
@@ -218,7 +221,7 @@ static void continue_slots(struct request *req)
         for (; state->group_end < state->end && count < SLOTS_AT_ONCE; state->group_end++) {
             if (!get_slot(req, state->group_end, state->slot))
                 continue;
-            if (state->shows_counts && leaves_for_counts(req, state->slot, continue_slots))
+            if (state->shows_counts && retry_on_read_thread(req, state->slot, continue_slots))
                 return;
             if (has_leader(state->slot))
                 prepare_view(req, &calls[count++], state->group_end);
@@ -240,7 +243,8 @@ static struct slots_state *slots_begin(struct request *req)
     return state;
 }
 
-/* One tree of all slots would take about ten times the memory of its text. */
+/* Writes each slot as text right away, because a JSON tree of all slots would take about ten times the memory of its
+ * text. */
 static void list_slot(struct request *req, const struct node_slot *slot, bool is_leaders)
 {
     jtree_append_take(&req->out, slot_json(slot, false, is_leaders ? "leader" : "local"));
@@ -282,7 +286,8 @@ static void stop_judge_again(struct request *req)
     continue_slots(req);
 }
 
-/* A new leader knows its replicas a moment later, so the question is repeated. */
+/* Ends slots_check_stop. If the result is unknown, retries for a moment: a new leader needs time to hear from its
+ * replicas. */
 static void stop_judged(struct request *req)
 {
     struct slots_state *state = req->state;
@@ -323,7 +328,7 @@ static void one_slot(struct request *req, bool is_local)
         reply_problem(req, ERR_NOT_FOUND, &why);
         return;
     }
-    if (leaves_for_counts(req, slot, is_local ? slot_local_run : slot_run))
+    if (retry_on_read_thread(req, slot, is_local ? slot_local_run : slot_run))
         return;
     if (!is_local && has_leader(slot) && !is_led_here(req, slot)) {
         prepare_view(req, &req->call, req->slot);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Handlers of the routes about the cluster, for the route table. */
+/* Declares the handlers of the cluster, admin and monitoring routes, for the route table (routes.c). */
 #ifndef HTTP_CLUSTER_HANDLERS_H
 #define HTTP_CLUSTER_HANDLERS_H
 
@@ -18,11 +18,11 @@ request_handler nodes_remove_run, placement_run, placement_plan_run, upgrade_fin
 request_handler check_run, compaction_run, job_run, jobs_run, job_cancel_run;
 /* alarms.c */
 request_handler alarms_run, alarm_clear_run;
-/* health.c */
-/* Asks the leader of each slot whether it needs this node. Continues with on_safe if none does, otherwise replies with an
- * error. Uses req->state. */
+/* Checks whether this node can be stopped without costing a slot its majority, by asking each slot's leader. Runs
+ * on_safe if it can, otherwise replies with an error. Uses req->state. In cluster.c. */
 void slots_check_stop(struct request *req, request_handler *on_safe);
 
+/* health.c, metrics.c */
 request_handler livez_run, readyz_run, version_run, openapi_run, metrics_run;
 /* status_page.c */
 request_handler ui_run, ui_file_run;

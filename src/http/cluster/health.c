@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Health checks, the version, and the OpenAPI description. */
+/* The routes for probes and tools: /livez, /readyz with its list of checks, /version and /openapi.json. */
 #include <stdio.h>
 
 #include "certificate/certificate.h"
@@ -73,19 +73,19 @@ static void fill_checks(struct request *req, const struct node_cluster *cluster,
         snprintf(checks[CHECK_STORE].text, sizeof(checks->text), "the disk does not respond");
     } else if (cluster->slots_replaying > 0) {
         checks[CHECK_STORE].err = ERR_STARTING;
-        snprintf(checks[CHECK_STORE].text, sizeof(checks->text), "%u of %u slots are still applying their log",
+        snprintf(checks[CHECK_STORE].text, sizeof(checks->text), "the log is still being applied in %u of %u slots",
                  cluster->slots_replaying, cluster->slots_total);
     }
-    if (cluster->slots_with_leader < cluster->slots_total) {
+    if (cluster->readiness.slots_unled > 0) {
         checks[CHECK_LEADERS].err = ERR_NO_LEADER;
         snprintf(checks[CHECK_LEADERS].text, sizeof(checks->text),
-                 "%u of %u slots have no leader; nodes that are down: %s",
-                 cluster->slots_total - cluster->slots_with_leader, cluster->slots_total, cluster->down);
+                 "there is no leader in %u of %u slots; nodes that are down: %s", cluster->readiness.slots_unled,
+                 cluster->slots_total, cluster->down);
     }
     if (cluster->readiness.slots_behind > 0) {
         checks[CHECK_REPLICAS].err = ERR_UNREADY;
         snprintf(checks[CHECK_REPLICAS].text, sizeof(checks->text),
-                 "%u of %u slots are not known to be up to date on this node, the first is slot %u; nodes that are "
+                 "this node is not known to be up to date in %u of %u slots, the first is slot %u; nodes that are "
                  "down: %s",
                  cluster->readiness.slots_behind, cluster->slots_total, cluster->readiness.first_behind, cluster->down);
     } else if (cluster->readiness.is_joining) {
@@ -94,21 +94,21 @@ static void fill_checks(struct request *req, const struct node_cluster *cluster,
     }
 }
 
-/* Returns what is wrong although the node can serve requests. */
+/* Returns the warnings of /readyz: problems that do not keep the node from serving requests. */
 static json_t *warnings_json(const struct node_cluster *cluster)
 {
     char texts[4][NODE_NOTICE_MAX_BYTES] = {"", "", "", ""};
     if (cluster->slots_read_only > 0)
         snprintf(texts[0], sizeof(texts[0]),
-                 "%u of %u slots refuse writes because of damaged data, the first is slot %u: see "
+                 "writes are refused in %u of %u slots because of damaged data, the first is slot %u: see "
                  "/v1/alarms",
                  cluster->slots_read_only, cluster->slots_total, cluster->first_read_only);
     if (cluster->slots_full > 0)
         snprintf(texts[1], sizeof(texts[1]),
-                 "%u of %u slots refuse appends because the disk is nearly full: see /v1/alarms", cluster->slots_full,
-                 cluster->slots_total);
+                 "appends are refused in %u of %u slots because the disk is nearly full: see /v1/alarms",
+                 cluster->slots_full, cluster->slots_total);
     if (cluster->slots_degraded > 0)
-        snprintf(texts[2], sizeof(texts[2]), "%u of %u slots have a replica that is missing, down or behind",
+        snprintf(texts[2], sizeof(texts[2]), "a replica is missing, down or behind in %u of %u slots",
                  cluster->slots_degraded, cluster->slots_total);
     if (cluster->slots_uncopyable > 0)
         snprintf(texts[3], sizeof(texts[3]),
@@ -200,7 +200,8 @@ static void readyz_answer(struct request *req, bool is_safe)
     }
     node_get_cluster(http_node(req->http), cluster);
     fill_checks(req, cluster, checks);
-    checks[CHECK_REPLICAS].is_excluded |= maintenance; /* a node that is behind may stop */
+    /* `maintenance` asks whether this node can be stopped, and a node that is behind can */
+    checks[CHECK_REPLICAS].is_excluded |= maintenance;
     const struct check *failed = first_failed(checks);
     if (failed != NULL)
         write_unready(req, failed, checks);

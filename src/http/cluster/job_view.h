@@ -1,33 +1,35 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the folder: what clients see of a job, and the providers that make such views. jobs.c has their table.
- * Thread: the request's. */
+/* The common form in which clients see a job, and the interface of a provider: the code that shows, cancels and
+ * lists the jobs of one kind. jobs.c has the table of providers. Private to this directory. Thread: the request's. */
 #ifndef HTTP_JOB_VIEW_H
 #define HTTP_JOB_VIEW_H
 
 #include "http/request/request.h"
 #include "text/jtree.h"
 
-/* Pointers are borrowed, except details. */
+/* A job as it is shown to clients. Pointers are borrowed, except details. */
 struct job_view {
     const char *id, *kind;
     enum node_job_state state;
-    node_id node;                              /* that runs it; 0: it belongs to the cluster */
-    int64_t slot;                              /* -1: all */
+    node_id node;                              /* the node that runs the job; 0: it belongs to the whole cluster */
+    int64_t slot;                              /* -1: all slots */
     uint64_t done, total;                      /* the progress is done / total; total > 0 */
     uint64_t eta_ms;                           /* 0: unknown */
     uint64_t created_ms, started_ms, ended_ms; /* wall clock; 0: not yet */
     const char *detail;                        /* why it failed, or what it waits for; may be NULL or "" */
-    json_t *details;                           /* members that only this kind has; may be NULL */
-    uint32_t items_count;                      /* also in a list, which shows no items */
+    json_t *details;                           /* owned; extra JSON members for this kind of job; may be NULL */
+    /* number of items: results for single slots, nodes or column families. A list of jobs has this number, but not the
+     * items */
+    uint32_t items_count;
     const struct node_job_item *items;
-    uint32_t items_shown, items_left_out; /* the length of items; those that did not fit */
+    uint32_t items_len, items_left_out; /* the length of `items`; the number omitted for lack of space */
 };
 
 /* The state of GET /v1/jobs. */
 struct job_list {
-    uint32_t next;       /* provider */
+    uint32_t next;       /* index of the next provider to run */
     bool has_more;       /* a provider has left out old jobs */
-    const char *unknown; /* why jobs may be missing; NULL: none is */
+    const char *unknown; /* why some jobs could not be listed; NULL: all could */
 };
 
 /* Finishes the request with a job and its items. Frees job->details, as job_list_add does. */
@@ -36,8 +38,8 @@ void job_list_add(struct request *req, const struct job_view *job);
 /* Runs the next provider, or finishes the request. */
 void job_list_continue(struct request *req, struct job_list *list);
 
-/* Shows or cancels the job req->name, and replies with job_reply or a problem. number: the node or the revision in the
- * id; 0 if it has neither. */
+/* Shows or cancels the job req->name, and replies with job_reply or a problem. number is the node id or the revision
+ * that is part of the job id, or 0. */
 typedef void job_handler(struct request *req, uint64_t number);
 /* Calls job_list_add for each job, newest first, and then job_list_continue. May wait, and use req->state. */
 typedef void job_lister(struct request *req, struct job_list *list);

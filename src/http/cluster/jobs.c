@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes below /v1/jobs. A job is work that takes longer than a request. Its id names its provider. */
+/* The routes below /v1/jobs. A job is work that takes longer than a request. The form of a job's id selects its
+ * provider (job_view.h), which finds the job; this file checks the role and writes the JSON. */
 #include "http/cluster/jobs.h"
 
 #include <string.h>
@@ -14,19 +15,20 @@
 #include "text/number.h"
 
 struct provider {
-    bool needs_admin; /* otherwise whoever may delete messages may also see and cancel its jobs */
+    bool needs_admin; /* if false, the role delete is enough to see and cancel the jobs */
     job_handler *show, *cancel;
     job_lister *list;
 };
 
-/* In the order of the list. Users come first: without a leader of slot 0, operations wait until the request's deadline. */
+/* In the order in which jobs are listed. USERS (delete jobs) comes before OPERATIONS (membership changes), because
+ * listing those waits until the request's timeout if slot 0 has no leader. */
 enum { USERS, OPERATIONS, NODE, PROVIDERS };
 static const struct provider providers[PROVIDERS] = {
     [USERS] = {false, user_jobs_show, user_jobs_cancel, user_jobs_list},
     [OPERATIONS] = {true, node_operations_show, node_operations_cancel, node_operations_list},
     [NODE] = {true, node_jobs_show, node_jobs_cancel, node_jobs_list}};
 
-/* Returns what follows the prefix; nothing if id begins otherwise. */
+/* Returns the rest of id after the prefix; empty if id does not have the prefix. */
 static struct bytes after_prefix(struct bytes id, const char *prefix)
 {
     size_t len = strlen(prefix);
@@ -34,8 +36,8 @@ static struct bytes after_prefix(struct bytes id, const char *prefix)
     return has_prefix ? bytes_of(id.data + len, id.len - len) : BYTES_NONE;
 }
 
-/* Parses "user-<hex digits>", "members-<revision>" or "<node>-<start>-<number>". Anything else goes to this node, which
- * has no such job. */
+/* Returns the provider for "user-<hex digits>", "members-<revision>" or "<node>-<start>-<number>". Any other id goes
+ * to the NODE provider, which reports that there is no such job. */
 static const struct provider *parse_id(struct bytes id, uint64_t *ret_number)
 {
     struct bytes hex = after_prefix(id, USER_JOBS_PREFIX);
@@ -52,7 +54,7 @@ static const struct provider *parse_id(struct bytes id, uint64_t *ret_number)
 
 static json_t *summary_json(const struct job_view *job)
 {
-    uint64_t thousandths = job->done * 1000 / job->total; /* rounded down: 1 means all */
+    uint64_t thousandths = job->done * 1000 / job->total; /* rounded down, so that 1 means finished */
     bool has_detail = job->detail != NULL && job->detail[0] != '\0';
     bool has_ended = job->state != NODE_JOB_QUEUED && job->state != NODE_JOB_RUNNING;
     json_t *json = JTREE_OBJECT(
@@ -68,14 +70,14 @@ static json_t *summary_json(const struct job_view *job)
     return json;
 }
 
-/* Returns the item at *at with the items of its replicas, which follow it, and moves *at behind them. An item about a
- * family has no slot and no replicas. */
+/* Returns the JSON of the item at *at, including the per-node items of the same slot that follow it, and advances
+ * *at past them. An item about a column family of the store has no slot and no nodes. */
 static json_t *item_json(const struct job_view *job, uint32_t *at)
 {
     const struct node_job_item *item = &job->items[*at];
     bool has_result = item->node == 0, is_family = item->family != NULL;
     json_t *nodes = json_array();
-    for (*at += has_result; *at < job->items_shown; ++*at) {
+    for (*at += has_result; *at < job->items_len; ++*at) {
         const struct node_job_item *part = &job->items[*at];
         if (part->slot != item->slot || part->node == 0)
             break;
@@ -90,15 +92,15 @@ static json_t *item_json(const struct job_view *job, uint32_t *at)
                         {"bytes_after", is_family ? jtree_u64(item->after_bytes) : NULL}, {"nodes", nodes});
 }
 
-/* A check can have 65,536 items, so they are written one by one and not as one tree. */
+/* A consistency check can have 65,536 items, so they are written one by one and not as one tree. */
 void job_reply(struct request *req, const struct job_view *job)
 {
     json_t *json = summary_json(job);
     json_object_set_new(json, "items_left_out", jtree_u64(job->items_left_out));
     jtree_append_take(&req->out, json);
-    req->out.len--; /* the closing brace */
+    req->out.len--; /* removes the closing brace */
     buf_append_string(&req->out, ",\"items\":[");
-    for (uint32_t at = 0; at < job->items_shown;)
+    for (uint32_t at = 0; at < job->items_len;)
         jtree_append_take(&req->out, item_json(job, &at));
     buf_append_string(&req->out, "]}");
     reply_send(req, 200, MEDIA_JSON);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions for handlers that start a job or ask another node. Thread: the request's. */
+/* Helpers for handlers that start a job, on this node or on another. Implemented in jobs.c and node_jobs.c. Thread:
+ * the request's. */
 #ifndef HTTP_JOBS_H
 #define HTTP_JOBS_H
 
@@ -7,15 +8,17 @@
 
 struct jvalue;
 
-/* Sets the header Location of the reply. */
+/* Sets the Location header of the reply to /v1/jobs/<id>. */
 void jobs_set_location(struct request *req, const char *id);
 /* Replies with 202 and the job's location. */
 void jobs_accept(struct request *req, const char *id);
-/* If the body's "node" is another node, starts the job there and replies. Returns false if the job
- * must be started on this node, or if *ret_err and why have an error. */
+/* If the body's "node" names another node, asks that node to start the job, and returns true; this function then also
+ * takes care of the reply. Returns false if the caller must start the job on this node, or with an error in *ret_err
+ * and why. */
 bool jobs_begin_elsewhere(struct request *req, const struct jvalue *body, enum node_job_ask what, struct bytes text,
                           enum err *ret_err, struct why *why);
-/* Initialises call as a question to another node. */
+/* Initialises call as a JOB call, which asks a node to start, show, or cancel a job, or to sign its statement for the
+ * job's certificate of erasure. */
 void jobs_prepare_ask(struct request *req, struct node_call *call, node_id node, enum node_job_ask what,
                       struct bytes text);
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Spreads leaders evenly over the nodes: node_plan_leaders plans, and unless only the plan was asked for, the moves are
- * carried out, at most HTTP_OPERATION_SLOTS_AT_ONCE at a time. */
+/* POST /v1/admin/leaders:balance spreads the leaders evenly over the nodes. node_plan_leaders makes the plan. Unless
+ * the request is a dry run, the transfers are then made, at most HTTP_OPERATION_SLOTS_AT_ONCE at a time. */
 #include <stdio.h>
 
 #include "http/request/json_fields.h"
@@ -8,7 +8,7 @@
 #include "text/jtree.h"
 #include "http/request/reply.h"
 
-/* What came of a move. */
+/* The result of one leadership transfer. */
 struct result {
     enum err err;
     struct why why;
@@ -17,8 +17,8 @@ struct result {
 struct balance {
     bool is_dry_run;
     struct node_leader_plan plan;
-    struct result *results; /* in arena, by move */
-    uint32_t started;       /* moves */
+    struct result *results; /* in arena, one for each move of the plan */
+    uint32_t started;       /* number of moves that were started */
 };
 
 static json_t *move_json(const struct balance *balance, uint32_t at)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* GET /metrics: the metrics of the node and of the HTTP server. Counters exist from the start, with the
- * value 0. A gauge whose value is unknown is left out. No label has a channel. */
+/* GET /metrics: the metrics of the node and of the HTTP server. Counters exist from the start, with the value 0. A
+ * gauge whose value is unknown is left out. No label contains the name of a channel. */
 #include "http/cluster/metrics.h"
 
 #include <string.h>
@@ -77,7 +77,7 @@ static void write_catchups(struct buf *out, const char *prefix, const struct nod
                        (unsigned long long)metrics->catchups[mode][reason]);
 }
 
-/* These have the names that all Prometheus clients use, without a prefix. */
+/* Writes the metrics of the process, under the names that all Prometheus clients use and without our prefix. */
 static void write_process(struct buf *out)
 {
     struct process_metrics process;
@@ -144,7 +144,9 @@ void metrics_run(struct request *req)
     metrics_head(out, prefix, "build_info", "gauge", "Version of the server. The value is always 1.");
     buf_printf(out, "%sbuild_info{version=\"%s\"} 1\n", prefix, LETHE_VERSION);
     write_node(out, prefix, metrics);
-    if (!metrics_write_slots(req, prefix)) { /* only then, because all readers may be waiting for a slow disk */
+    /* If the metrics need a read from the disk, start again on a disk-read thread. The handler does not begin there,
+     * because a slow disk can block all of those threads. */
+    if (!metrics_write_slots(req, prefix)) {
         buf_clear(out);
         req->is_long = true;
         request_yield(req, metrics_run);

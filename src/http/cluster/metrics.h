@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes the Prometheus text format (0.0.4). */
+/* Shared by the files that write GET /metrics, in the Prometheus text format (0.0.4). metrics.c has the handler. */
 #ifndef HTTP_METRICS_H
 #define HTTP_METRICS_H
 
 #include "http/request/request.h"
 
 void metrics_head(struct buf *buf, const char *prefix, const char *name, const char *type, const char *help);
-/* The head and the value of a metric without labels. */
+/* Writes the HELP and TYPE lines and the value of a metric without labels. */
 void metrics_write(struct buf *buf, const char *prefix, const char *name, const char *type, const char *help,
                    uint64_t value);
 
@@ -25,10 +25,12 @@ struct node_metrics;
 void metrics_write_overdue(struct buf *out, const char *prefix, const struct node_metrics *metrics);
 void metrics_write_alarms(struct request *req, const char *prefix);
 
-/* While the alarm slow_disk is raised, metrics and views of slots leave out what is not in memory. */
+/* Returns whether the alarm slow_disk is raised. Metrics and views of slots then omit values that are not in memory,
+ * instead of waiting for the disk. */
 bool metrics_is_disk_slow(struct request *req);
 
-/* metrics_slots.c: slots and their replicas. False: it would have to wait for a table; call it again with is_long. */
+/* metrics_slots.c: writes the metrics of slots and their replicas. Returns false if that needs a read from the disk;
+ * the caller then runs it again on a disk-read thread, with req->is_long set. */
 bool metrics_write_slots(struct request *req, const char *prefix);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Metrics of HTTP requests. */
+/* The part of GET /metrics about HTTP requests: counts and latencies per route, summed over all event loops. */
 #include "http/cluster/metrics.h"
 #include "http/request/reply.h"
 
@@ -22,7 +22,7 @@ static void write_classes(const struct stats_route *route, const char *name, con
 {
     for (int i = 0; i < STATS_CLASSES; i++) {
         uint64_t count = get(&route->by_class[i]);
-        if (i > 0 || count > 0) /* only streams have 1xx */
+        if (i > 0 || count > 0) /* omit 1xx unless it has occurred */
             buf_printf(buf, "%shttp_requests_total{route=\"%s\",code=\"%dxx\"} %llu\n", prefix, name, i + 1,
                        (unsigned long long)count);
     }
@@ -50,7 +50,7 @@ static void write_errors(const struct http_stats *stats, const char *prefix, str
 {
     metrics_head(buf, prefix, "http_errors_total", "counter", "Replies with a status of 500 or above, by error code.");
     for (enum err err = OK + 1; err < ERR_COUNT; err++)
-        if (reply_status_of(err) >= 500 && reply_shown(err) == err)
+        if (reply_status_of(err) >= 500 && reply_public_error(err) == err)
             buf_printf(buf, "%shttp_errors_total{error=\"%s\"} %llu\n", prefix, err_slug(err),
                        (unsigned long long)get(&stats->failed[err]));
 }

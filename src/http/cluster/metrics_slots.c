@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Metrics of slots and replicas. Each node reports the logs that it has. Only the leader of a slot reports
- * its replicas, so a sum over all nodes counts each replica once. */
+/* The part of GET /metrics about slots and replicas. Each node reports its own Raft logs. Only the leader of a slot
+ * reports its replicas, so a sum over all nodes counts each replica once. */
 #include <string.h>
 
 #include "http/request/limits.h"
@@ -19,7 +19,7 @@ static const struct metrics_row slot_rows[] = {
      SLOT(delete_log_floor)},
 };
 
-/* What a replica lacks of the delete logs of slots led here. */
+/* The deletes that one node has not applied yet, summed over the slots that this node leads. */
 struct pending {
     node_id node;
     uint64_t count, oldest_ms; /* oldest_ms: when the oldest missing record was written; 0: none */
@@ -32,9 +32,10 @@ struct sums {
     uint64_t states[NODE_DOWN + 1], checked[NODE_DIVERGED + 1];
     struct pending pending[NODE_MEMBERS_MAX];
     uint32_t pending_count;
-    uint64_t deletes_left;        /* records that this scrape may still count */
-    bool may_wait, is_incomplete; /* for tables; something was not in memory */
-    bool lacks_channels;          /* the number is unknown for a slot */
+    uint64_t deletes_left; /* how many more delete records this request may read */
+    /* may_wait: reads may block on the disk. is_incomplete: a read was skipped because it would have blocked */
+    bool may_wait, is_incomplete;
+    bool lacks_channels; /* the number of channels is unknown for at least one slot */
 };
 
 static const char *const state_names[] = {[NODE_PROBE] = "probe",
@@ -57,7 +58,8 @@ static struct pending *pending_of(struct sums *sums, node_id node)
     return pending;
 }
 
-/* Adds the deletes that a replica lacks. Reads the store only if there can be any. */
+/* Counts in sums the deletes that a replica has not applied yet. Does not read the store if the replica is up to date
+ * or the delete log is empty. */
 static void add_pending(struct node *node, const struct node_slot *slot, const struct node_replica *replica,
                         struct sums *sums)
 {
@@ -72,7 +74,7 @@ static void add_pending(struct node *node, const struct node_slot *slot, const s
                                       &count, &oldest_ms, NULL);
     if (err != OK) {
         sums->is_incomplete |= err == ERR_WOULD_WAIT;
-        pending->is_unknown = true; /* requests that need these rows report the damage */
+        pending->is_unknown = true; /* the metrics of this replica are left out */
         return;
     }
     sums->deletes_left -= count;
@@ -142,7 +144,7 @@ static void write_pending(struct request *req, const char *prefix, struct sums *
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     node_get_cluster(http_node(req->http), cluster);
     for (uint32_t i = 0; i < cluster->peers_count; i++)
-        (void)pending_of(sums, cluster->peers[i].id); /* creates the row, so that it is reported with 0 */
+        (void)pending_of(sums, cluster->peers[i].id); /* adds the node, so that it is reported with 0 */
     uint64_t now_ms = node_time_ms(http_node(req->http));
     metrics_head(out, prefix, "peer_up", "gauge", "1 if this node has heard from the other node recently.");
     for (uint32_t i = 0; i < cluster->peers_count; i++)
@@ -199,14 +201,14 @@ bool metrics_write_slots(struct request *req, const char *prefix)
     struct sums *sums = arena_zero(&req->arena, sizeof(*sums));
     sums->deletes_left = HTTP_SCRAPE_MAX_DELETES;
     sums->may_wait = req->is_long;
-    bool may_leave = !req->is_long && !metrics_is_disk_slow(req);
+    bool may_retry = !req->is_long && !metrics_is_disk_slow(req);
     for (uint32_t i = 0; i < slots; i++) {
         memset(&all[i], 0, sizeof(all[i]));
         all[i].slot = i;
         if (!(sums->may_wait ? node_get_slot : node_try_get_slot)(node, i, &all[i]))
             all[i].replicas_count = 0;
         add_slot(req, &all[i], sums);
-        if (may_leave && (sums->is_incomplete || !all[i].has_counts))
+        if (may_retry && (sums->is_incomplete || !all[i].has_counts))
             return false;
     }
     for (size_t f = 0; f < ARRAY_LEN(slot_rows); f++) {

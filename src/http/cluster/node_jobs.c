@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Jobs of one node: checks and compactions. A job belongs to the node in its id; other nodes forward requests
- * for it. */
+/* The provider (job_view.h) for jobs that run on one node: consistency checks and compactions. Also has the routes
+ * that start them. A job belongs to the node in its id; other nodes forward requests for it. */
 #include "http/cluster/handlers.h"
 #include "http/cluster/job_view.h"
 #include "http/cluster/jobs.h"
@@ -28,7 +28,7 @@ static void show(struct request *req, node_id owner, const struct node_job *job)
 {
     struct job_view view = view_of(owner, job);
     view.items = job->items;
-    view.items_shown = job->items_count;
+    view.items_len = job->items_count;
     view.items_left_out = job->items_left_out;
     job_reply(req, &view);
 }
@@ -55,8 +55,8 @@ static void ask_owner(struct request *req, node_id owner, enum node_job_ask what
     request_wait_calls(req, &req->call, 1, next);
 }
 
-/* Takes the other node's answer, which is valid until the request ends. Returns false if the reply
- * is a problem. */
+/* Takes the other node's answer, which is valid until the request ends. If the call has failed, replies with its
+ * error and returns false. */
 static bool take_answer(struct request *req, struct bytes *ret_answer)
 {
     if (reply_calls_error(req))

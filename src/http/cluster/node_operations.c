@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Operations on the cluster's nodes, shown as jobs named "members-<revision>". They are stored in
- * the member table, with a few earlier ones. Any node can therefore report them, also after a
- * restart. */
+/* The provider (job_view.h) for membership changes ("operations"), which are shown as jobs named
+ * "members-<revision>". The member table stores the current operation and a few earlier ones, so any node can report
+ * them, even after a restart. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -38,7 +38,8 @@ static const char *kind_of(const struct node_operation *operation)
     return "place_slots";
 }
 
-/* Returns what a running operation waits for: its own node if that is down, else another node that is, else NULL. */
+/* Returns a text about a node that is down and may hold up the operation, preferably the node that the operation is
+ * about. NULL if all nodes are up. */
 static const char *wait_of(struct request *req, const struct node_operation *operation)
 {
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
@@ -89,13 +90,13 @@ static struct job_view view_of(struct request *req, const struct node_operation 
     return view;
 }
 
-/* Returns NULL if the call has failed, or its answer is invalid. */
+/* Decodes the placement in the answer of a call. Returns NULL if the call has failed, or its answer is invalid. */
 static struct node_placement *decode(const struct node_call *call)
 {
     return call->err != OK || call->answer == NULL ? NULL : node_placement_decode(blob_bytes(call->answer));
 }
 
-/* The same, with the reason in the call. Frees the answer. */
+/* Like decode, but frees the answer, and turns an invalid answer into an error of the call. */
 static struct node_placement *take(struct node_call *call)
 {
     struct node_placement *placement = decode(call);
@@ -121,7 +122,7 @@ uint64_t node_operations_revision(const struct request *req)
     return revision;
 }
 
-/* Returns the operations of a placement, newest first, and then NULL. */
+/* Returns operation number `at` of a placement, counted from the newest, or NULL after the oldest. */
 static const struct node_operation *operation_at(const struct node_placement *placement, uint32_t at)
 {
     if (placement->operation.state != NODE_OPERATION_NONE && at-- == 0)
@@ -172,7 +173,7 @@ void node_operations_cancel(struct request *req, uint64_t revision)
     request_wait_calls(req, &req->call, 1, show);
 }
 
-/* Without a leader of slot 0 the operations are unknown, and the reply says so. */
+/* Adds the operations to the list of jobs. If slot 0 has no leader they are unknown, and the reply says so. */
 static void add_to_list(struct request *req)
 {
     struct job_list *list = req->state;

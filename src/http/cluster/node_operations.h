@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Operations on the cluster's nodes, shown as jobs. Thread: the request's. */
+/* Reads the placement (which node holds which slots, and the current membership change) from the leader of slot 0.
+ * node_operations.c uses the placement to show membership changes as jobs; nodes.c uses it too. Thread: the one that
+ * handles the request. */
 #ifndef HTTP_NODE_OPERATIONS_H
 #define HTTP_NODE_OPERATIONS_H
 
@@ -7,14 +9,16 @@
 
 #define NODE_OPERATION_PREFIX "members-"
 
-/* Returns the id of the operation with this revision, in the request's arena. */
+/* Returns the job id of a membership change (an operation): "members-" and its revision of the member table. The
+ * string is in the request's arena. */
 const char *node_operations_id(struct request *req, uint64_t revision);
 /* Starts a PLACEMENT call, and runs next when it has ended. */
 void node_operations_ask(struct request *req, request_handler *next);
-/* Takes the answer of a PLACEMENT or MEMBER call. The caller frees it with free(). Replies with a problem and returns
- * NULL if the call has failed or its answer is invalid. */
+/* Returns the placement that a finished PLACEMENT or MEMBER call (req->call) has answered. The caller frees it with
+ * free(). Replies with a problem and returns NULL if the call has failed or its answer is invalid. */
 struct node_placement *node_operations_take(struct request *req);
-/* The revision of the member table in such an answer, which stays in the request. */
+/* Returns the revision of the member table in the answer of req->call, or 0 if the answer is not a valid placement.
+ * The answer stays in req->call. */
 uint64_t node_operations_revision(const struct request *req);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Adds, promotes, drains and removes nodes, and shows where the slots are. A change is stored and
- * answered with 202. It is complete when the placement reports all slots as settled. */
+/* The routes that add, promote, drain and remove nodes, and that show or replan the placement of slots. A change is
+ * stored and answered with 202. It is complete when the placement reports all slots as settled. */
 #include <stdlib.h>
 
 #include "http/request/json_fields.h"
@@ -127,7 +127,11 @@ static void change_one(struct request *req, enum node_member_what what)
     struct node_member_change change = {.what = what, .id = (node_id)req->number};
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
+    uint64_t replica_count = 0;
     enum err err = json_fields_parse(req, &body, &why);
+    if (err == OK && what == NODE_MEMBER_PLAN)
+        err = json_fields_number(body, "replica_count", 1, RAFT_MEMBERS_MAX, &replica_count, NULL, &why);
+    change.replica_count = (uint8_t)replica_count;
     if (err == OK)
         err = json_fields_bool(body, "dry_run", &change.dry_run, &why);
     if (err == OK && query_has(&req->query, "dry_run"))

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Admin requests about logs and replicas, for one slot or for all, a group of slots at a time. If a
- * slot fails, the others continue; `failed` lists it with its error. */
+/* Admin routes that compact Raft logs or remove old records from delete logs ("collect"), in one slot or in all, a few
+ * slots at a time. If a slot fails, the others continue, and `failed` in the reply lists it with its error. Also the
+ * routes that force a full copy of a slot and that show the configuration. */
 #include <stdlib.h>
 
 #include "http/request/json_fields.h"
@@ -104,7 +105,7 @@ static void order_some(struct request *req)
     request_wait_calls(req, calls, count, some_done);
 }
 
-/* Starts with all slots, or only with order->at if it is already set. */
+/* Starts the operation in all slots, or with is_one_slot only in slot order->at. */
 static void start(struct request *req, struct order *order)
 {
     uint32_t slots = node_slot_count(http_node(req->http));

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* GET /v1/admin/snapshot streams a backup or a journal (snapshot/snapshot.h) from this node's store.
  *
- * Each slot begins with a linearizable read, so its rows reflect every delete that was acknowledged before. Only one slot
- * is open at a time, because an open slot keeps deleted rows in the files. The parts are read on worker threads. */
+ * Each slot begins with a linearizable read, so its rows reflect every delete that was acknowledged before. Only one
+ * slot is open at a time, because an open slot holds a RocksDB snapshot, which keeps deleted rows from being purged.
+ * stream_more runs on a worker thread, so reading the rows does not block the HTTP loop. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -16,10 +17,10 @@
 
 enum stage {
     STAGE_ASK,    /* the next slot needs its linearizable read */
-    STAGE_OPEN,   /* that read has ended */
-    STAGE_BEGIN,  /* the slot is open, and nothing of it is sent */
+    STAGE_OPEN,   /* the read was started; when it has ended, the slot is opened */
+    STAGE_BEGIN,  /* the slot is open, and its header is not sent yet */
     STAGE_ROWS,   /* its rows are being sent */
-    STAGE_FAILED, /* the reason is sent, and the connection is to be cut */
+    STAGE_FAILED, /* the error was sent; next, the connection is broken off */
 };
 
 struct stream {
@@ -41,8 +42,7 @@ static void ask(struct request *req, struct stream *stream, request_handler *nex
 {
     stream->head.known_ms = node_time_ms(http_node(req->http));
     stream->stage = STAGE_OPEN;
-    request_prepare_read(req, &req->call, stream->head.slot,
-                         MUTANT(snapshot_reads_locally) ? NODE_LOCAL : NODE_LINEARIZABLE);
+    request_prepare_read(req, &req->call, stream->head.slot, NODE_LINEARIZABLE);
     req->call.deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
     request_wait_calls(req, &req->call, 1, next);
 }
@@ -80,7 +80,7 @@ static enum stream_next stream_more(struct request *req)
     enum err err = OK;
     if (stream->head.slot == stream->end_slot)
         return STREAM_ENDS;
-    if (!access_has_role_everywhere(req, ROLE_READ)) /* the token has changed */
+    if (!access_has_role_everywhere(req, ROLE_READ)) /* a reload of the tokens has withdrawn the role */
         return STREAM_BREAKS;
     switch (http_is_stopping(req->http) ? STAGE_FAILED : stream->stage) {
     case STAGE_ASK:
@@ -108,7 +108,7 @@ static enum stream_next stream_more(struct request *req)
     return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
 }
 
-/* The first slot is opened before the reply begins, so that its errors have a status. */
+/* Opens the first slot before the reply begins, so that an error can still be reported with an HTTP status. */
 static void begin_stream(struct request *req)
 {
     struct stream *stream = req->state;
@@ -147,8 +147,8 @@ void snapshot_run(struct request *req)
     struct why why = {.err = OK};
     bool has_slot = query_has(&req->query, "slot");
     uint64_t slot = 0;
-    /* The role admin alone may not read messages or names. */
-    enum err err = MUTANT(admin_reads_snapshots) ? OK : access_check_role(req, ROLE_READ, &why);
+    /* A snapshot has messages and names, so the token needs the role read in addition to admin. */
+    enum err err = access_check_role(req, ROLE_READ, &why);
     if (err == OK)
         err = query_bool(&req->query, "journal", &stream->head.is_journal, &why);
     if (err == OK)

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The provider (job_view.h) for jobs that delete by user or selector (user_jobs.h). Reads each slot's part of a job,
+ * adds the parts up to one view, and polls if the client waits for the purge or for consumers. */
 #include "http/cluster/user_jobs.h"
 
 #include <stdio.h>
@@ -16,9 +18,9 @@
 #include "sys/clock.h"
 
 enum { LISTED_MAX = 100, SHOWN_SLOTS_MAX = 64, FIRST_PAUSE_MS = 50, LONGEST_PAUSE_MS = 2000 };
-enum state { RUNNING, DONE, CANCELLED, STATES }; /* as in struct msg_user_deletion */
+enum state { RUNNING, DONE, CANCELLED, STATES }; /* state of a job's part in one slot, as in struct msg_user_deletion */
 
-/* A job with the sums of its parts in the slots. */
+/* One job, with the totals of its parts in all slots. */
 struct job {
     struct msg_user_deletion
         first;              /* the first part that was found, or the first running one; its strings are in the arena */
@@ -29,28 +31,28 @@ struct job {
 /* A slot that has not finished its part. */
 struct open_part {
     uint32_t slot;
-    uint64_t index; /* the last delete in the slot so far, or the beginning of the job */
+    uint64_t index; /* log index of the job's latest delete in the slot, or of the entry that began the job */
 };
 
 struct user_jobs {
     struct slot_scan scan; /* must be the first member */
-    struct bytes id;       /* only this job; empty: all */
+    struct bytes id;       /* the job to read; empty: all jobs */
     struct job *jobs;      /* in the arena, in the order in which they were found */
     uint32_t count, capacity, last;
-    struct open_part open[SHOWN_SLOTS_MAX]; /* with id */
+    struct open_part open[SHOWN_SLOTS_MAX]; /* only if id is set */
     uint32_t open_count;
     uint32_t unread;        /* slots that could not be read */
-    struct node_call fault; /* the first of their calls */
-    struct job_list *list;  /* without id */
-    user_job_handler *next; /* of user_jobs_read_confirmations */
-    /* With id: */
+    struct node_call fault; /* the call of the first such slot */
+    struct job_list *list;  /* only if id is empty */
+    user_job_handler *next; /* for user_jobs_read_confirmations */
+    /* Only if id is set: */
     uint64_t *indexes; /* in the arena; for each slot, the last log index that consumers must confirm */
     struct confirmations confirmations;
-    uint64_t until_ms, pause_ms; /* of `wait`; 0: it does not wait */
-    bool waits_for_purge;        /* else for the consumers */
+    uint64_t until_ms, pause_ms; /* end of `wait` (0: no wait), and the pause before the next poll */
+    bool waits_for_purge;        /* wait_for=purged; otherwise the wait is for the consumers */
     bool is_purged;              /* on all nodes */
-    const char *unpurged;        /* in the arena: why not, or NULL */
-    /* Of user_jobs_continue: */
+    const char *unpurged;        /* in the arena: why the job is not purged yet, or NULL */
+    /* For user_jobs_continue: */
     const struct command *begin;
     request_handler *begun;
 };
@@ -64,7 +66,7 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
         .kind = MSG_QUERY_USER_DELETIONS, .slot = slot, .names = &jobs->id, .names_count = jobs->id.len > 0};
 }
 
-static void make_room(struct request *req, struct user_jobs *jobs)
+static void grow_jobs(struct request *req, struct user_jobs *jobs)
 {
     uint32_t capacity = 2 * jobs->capacity + 4;
     struct job *grown = arena_alloc(&req->arena, capacity * sizeof(*grown));
@@ -74,7 +76,8 @@ static void make_room(struct request *req, struct user_jobs *jobs)
     jobs->capacity = capacity;
 }
 
-/* Most slots have the same jobs in the same order, so the search begins after the last one that was found. */
+/* Returns the job that a part belongs to, and adds the job if it is new. Most slots list the same jobs in the same
+ * order, so the search begins after the previous match. */
 static struct job *find(struct request *req, struct user_jobs *jobs, const struct msg_user_deletion *part)
 {
     for (uint32_t i = 0; i < jobs->count; i++) {
@@ -85,7 +88,7 @@ static struct job *find(struct request *req, struct user_jobs *jobs, const struc
         }
     }
     if (jobs->count == jobs->capacity)
-        make_room(req, jobs);
+        grow_jobs(req, jobs);
     jobs->last = jobs->count++;
     struct job *job = &jobs->jobs[jobs->last];
     *job = (struct job){.first = *part, .began_ms = part->began_ms};
@@ -102,7 +105,8 @@ static void add(struct request *req, struct user_jobs *jobs, const struct msg_us
     job->parts[part->state]++;
     job->deletes += part->deletes;
     job->messages += part->messages;
-    if (job->first.state != RUNNING && part->state == RUNNING) { /* it still has the names */
+    /* a part drops the selector's user and channel names when it ends, so take them from a running part */
+    if (job->first.state != RUNNING && part->state == RUNNING) {
         job->first.state = RUNNING;
         job->first.selection = part->selection;
         fields_keep(&req->arena, selection_fields(&job->first.selection));
@@ -116,7 +120,8 @@ static void add(struct request *req, struct user_jobs *jobs, const struct msg_us
             (struct open_part){part->slot, part->last_index > 0 ? part->last_index : part->log_index};
 }
 
-/* A token for a prefix sees the jobs that it has begun. For it, there are no others. */
+/* Returns whether the caller may see the job. A token that is limited to some channels sees only jobs that it has
+ * started itself, within its channels, and that do not block a user. */
 static bool is_visible(struct request *req, const struct msg_user_deletion *part)
 {
     if (access_is_unlimited(req))
@@ -144,7 +149,8 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
         if (!is_visible(req, part))
             continue;
         add(req, jobs, part);
-        /* Its beginning counts too: the user may have deleted other messages shortly before. */
+        /* Consumers must also confirm the entry that began the job, even if the job deleted nothing in this slot. That
+         * covers messages of the user that other requests deleted shortly before the job. */
         if (jobs->indexes != NULL)
             jobs->indexes[scan->at] = MAX(part->log_index, part->last_index);
     }
@@ -165,7 +171,7 @@ static struct user_jobs *prepare(struct request *req, struct bytes id, request_h
     jobs->id = id;
     if (id.len > 0)
         jobs->indexes = arena_zero(&req->arena, jobs->scan.end * sizeof(*jobs->indexes));
-    req->is_long = true; /* the deletes of a running job are counted in the delete log */
+    req->is_long = true; /* counting the deletes of a running job reads the delete log */
     return jobs;
 }
 
@@ -189,8 +195,9 @@ static enum node_job_state state_of(const struct user_jobs *jobs, const struct j
                                                        : NODE_JOB_DONE;
 }
 
-/* Each slot removes its record of a job together with a later delete, so some keep it much longer than others. The rest of
- * an old job would look like a job that has failed. A block keeps all records. */
+/* Drops old jobs whose records have expired in some slots; they would otherwise be shown as failed. A slot removes
+ * its record only when it applies a later delete, so some slots keep it much longer than others. The records of a
+ * job that blocks a user do not expire. */
 static void drop_expired(struct request *req, struct user_jobs *jobs)
 {
     if (jobs->unread > 0)
@@ -208,17 +215,19 @@ static void drop_expired(struct request *req, struct user_jobs *jobs)
     free(cluster);
 }
 
-/* A slot without a record of the job: the request that began it did not reach the slot, or the record has expired. */
+/* Returns why the job's state is incomplete, or NULL: slots cannot be read, or have no record of the job. The latter
+ * happens if the request that began the job did not reach a slot, or if the record has expired. */
 static const char *detail_of(struct request *req, const struct user_jobs *jobs, const struct job *job)
 {
     uint32_t known = parts_known(job);
     char text[sizeof(jobs->fault.why.text) + 128];
     if (jobs->unread > 0)
-        snprintf(text, sizeof(text), "%u slots cannot be read, such as slot %u: %s", jobs->unread, jobs->fault.slot,
+        snprintf(text, sizeof(text), "%u %s slot %u: %s", jobs->unread,
+                 jobs->unread == 1 ? "slot cannot be read, namely" : "slots cannot be read, such as", jobs->fault.slot,
                  jobs->fault.why.text);
     else if (known < jobs->scan.end)
         snprintf(text, sizeof(text),
-                 "%u of %u slots have no record of the job: it did not begin there, or the record "
+                 "there is no record of the job in %u of %u slots: it did not begin there, or the record "
                  "has expired",
                  jobs->scan.end - known, jobs->scan.end);
     else
@@ -226,7 +235,7 @@ static const char *detail_of(struct request *req, const struct user_jobs *jobs, 
     return arena_string(&req->arena, bytes_of_string(text));
 }
 
-/* null, a name, or a list of several. */
+/* Returns the selected users as JSON: null, one name, or a list of names. */
 static json_t *users_json(const struct selection *selected)
 {
     if (selection_count_users(selected) < 2)
@@ -237,7 +246,8 @@ static json_t *users_json(const struct selection *selected)
     return list;
 }
 
-/* null if the job has ended and no longer has the name; NULL if it never had one. */
+/* Returns a name as JSON. Returns JSON null if the name was removed when the job ended, and NULL, which omits the
+ * member, if there never was one. */
 static json_t *name_json(struct bytes name, bool is_withheld)
 {
     return name.len > 0 ? jtree_bytes(name) : is_withheld ? json_null() : NULL;
@@ -252,7 +262,9 @@ static json_t *details_of(const struct job *job)
         {selection_count_users(selected) > 1 ? "from_uids" : "from_uid", has_users ? users_json(selected) : NULL},
         {"messages", jtree_u64(job->messages)}, {"deletes", jtree_u64(job->deletes)},
         {"before", selected->before_ms != 0 ? jtree_u64(selected->before_ms) : NULL},
-        {"channel_type", selected->channel_types != 0 ? jtree_u64(selected->channel_types - 1) : NULL},
+        {"channel_type", type_filter_is_set(selected->channel_type)
+                             ? jtree_u64((uint64_t)type_filter_get(selected->channel_type))
+                             : NULL},
         {"channel_id", name_json(selected->channel_id, selected->withheld & SELECTION_CHANNEL_ID)},
         {"channel_prefix", name_json(selected->channel_prefix, selected->withheld & SELECTION_CHANNEL_PREFIX)},
         {"forget_channels", selected->forget_channels ? json_true() : NULL});
@@ -306,7 +318,7 @@ void user_jobs_list(struct request *req, struct job_list *list)
 }
 
 /* ---- a single job ----------------------------------------------------------------------------- */
-/* Replies with an error, unless the job was found. */
+/* If the job was not found, replies with an error and returns true. */
 static bool is_missing(struct request *req, struct user_jobs *jobs)
 {
     drop_expired(req, jobs);
@@ -356,7 +368,8 @@ void user_jobs_read_confirmations(struct request *req, user_job_handler *next)
     slot_scan_start(req);
 }
 
-/* If all slots have the job, its names are not written into their logs again. */
+/* Sends the BEGIN command, unless all slots have the job already: a retry should not write the selector's names into
+ * the Raft logs again. */
 static void begin_unless_known(struct request *req)
 {
     const struct user_jobs *jobs = req->state;
@@ -384,7 +397,7 @@ static bool is_down(struct request *req, node_id id)
     return true;
 }
 
-/* ERR_BUSY: the node cannot be reached, or it is too slow. */
+/* ERR_BUSY means that the node cannot be reached, or is too slow. */
 const char *user_jobs_why_unsigned(struct request *req, const struct node_call *call)
 {
     return call->err == ERR_BUSY && is_down(req, call->job.node) ? "node_down"
@@ -401,8 +414,8 @@ void user_jobs_ask_nodes(struct request *req, const struct node_cluster *cluster
     request_wait_calls(req, calls, cluster->peers_count, next);
 }
 
-/* Fills the item of a slot, and one for each node: whether it has applied the deletes so far. Returns their number.
- * Frees the call's answer. */
+/* Fills items with one item for the slot, and one for each replica that says whether it has applied the job's
+ * deletes so far. Returns the number of items. Frees the call's answer. */
 static uint32_t fill_items(const struct open_part *part, struct node_call *call, struct node_job_item *items)
 {
     uint32_t count = 1;
@@ -429,7 +442,7 @@ static void show(struct request *req)
     size_t most = jobs->open_count * (1 + ARRAY_LEN(req->calls->admin->items));
     struct node_job_item *items = arena_alloc(&req->arena, most * sizeof(*items));
     for (uint32_t i = 0; i < jobs->open_count; i++)
-        view.items_shown += fill_items(&jobs->open[i], &req->calls[i], items + view.items_shown);
+        view.items_len += fill_items(&jobs->open[i], &req->calls[i], items + view.items_len);
     view.items = items;
     view.items_left_out = view.items_count - jobs->open_count;
     json_object_update_new(view.details, confirmations_json(&jobs->confirmations));
@@ -447,11 +460,11 @@ static void read_again(struct request *req)
     struct user_jobs *jobs = prepare(req, req->name, job_read);
     jobs->until_ms = last->until_ms;
     jobs->waits_for_purge = last->waits_for_purge;
-    jobs->pause_ms = MIN(2 * last->pause_ms, LONGEST_PAUSE_MS); /* each look reads all slots */
+    jobs->pause_ms = MIN(2 * last->pause_ms, LONGEST_PAUSE_MS); /* back off: each poll reads all slots */
     slot_scan_start(req);
 }
 
-/* Reads the job again after a pause, unless the time of `wait` is over. */
+/* Schedules another poll of the job after a pause, and returns true. Returns false if the time of `wait` is over. */
 static bool waits(struct request *req, const struct user_jobs *jobs)
 {
     uint64_t now_ms = clock_mono_ms();
@@ -461,7 +474,8 @@ static bool waits(struct request *req, const struct user_jobs *jobs)
     return true;
 }
 
-/* A node has purged the job if it can sign that. */
+/* Finds out whether all nodes have purged the job, from their answers to user_jobs_ask_nodes. A node signs its
+ * statement only after it has purged the job's messages. */
 static void nodes_answered(struct request *req)
 {
     struct user_jobs *jobs = req->state;
@@ -483,7 +497,7 @@ static void consumers_read(struct request *req)
 {
     struct user_jobs *jobs = req->state;
     enum node_job_state state = state_of(jobs, &jobs->jobs[0]);
-    (void)take_confirmations(req, jobs, NULL); /* the reply says if the consumers are not known */
+    (void)take_confirmations(req, jobs, NULL); /* after an error, the reply has confirmed_everywhere: null */
     req->timed_from_ms = clock_mono_ms();
     if (jobs->waits_for_purge && state == NODE_JOB_DONE) {
         struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));

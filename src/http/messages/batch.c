@@ -16,16 +16,16 @@
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
 
-enum { PART_TABLE_SIZE = 4 * HTTP_BATCH_MAX_MESSAGES, NO_PART = UINT16_MAX, BATCH_FIRST_ROOM = 32 };
+enum { PART_TABLE_SIZE = 4 * HTTP_BATCH_MAX_MESSAGES, NO_PART = UINT16_MAX, BATCH_FIRST_CAPACITY = 32 };
 
 struct part {
     struct channel channel;
     uint32_t slot_group;
-    struct message_input *expected; /* the one with expected_last_seq, or NULL */
+    struct message_input *expected; /* the message with expected_last_seq, or NULL */
     bool is_closed;                 /* the channel's next message must start a new part */
     uint32_t messages_count, filled;
     struct message_body *messages;
-    struct command_original *originals; /* NULL: no message has one */
+    struct command_original *originals; /* imported timestamps and seqs, one for each message; NULL: none */
     uint32_t first_position;            /* position of its first message in its command */
 };
 
@@ -37,9 +37,9 @@ struct slot_group {
 
 struct batch {
     bool with_channel, is_atomic, is_dry_run;
-    struct etag if_match; /* only of an atomic batch, which has one part */
+    struct etag if_match; /* allowed only for an atomic batch, which has a single part */
     struct message_input *items;
-    uint32_t items_count, items_room;
+    uint32_t items_count, items_capacity;
     struct part *parts;
     uint32_t parts_count;
     struct slot_group *groups;
@@ -53,28 +53,28 @@ static enum err too_many(struct why *why)
     return why_set(why, ERR_TOO_LARGE, "the batch must have at most %d messages", HTTP_BATCH_MAX_MESSAGES);
 }
 
-static void reserve(struct request *req, struct batch *batch, uint32_t room)
+static void reserve(struct request *req, struct batch *batch, uint32_t capacity)
 {
-    struct message_input *items = arena_alloc(&req->arena, room * sizeof(*items));
+    struct message_input *items = arena_alloc(&req->arena, capacity * sizeof(*items));
     if (batch->items_count > 0)
         memcpy(items, batch->items, batch->items_count * sizeof(*items));
     batch->items = items;
-    batch->items_room = room;
+    batch->items_capacity = capacity;
 }
 
-static struct batch *batch_new(struct request *req, bool with_channel, uint32_t room)
+static struct batch *batch_new(struct request *req, bool with_channel, uint32_t capacity)
 {
     struct batch *batch = arena_alloc(&req->arena, sizeof(*batch));
     memset(batch, 0, offsetof(struct batch, part_table));
     batch->with_channel = with_channel;
-    reserve(req, batch, room);
+    reserve(req, batch, capacity);
     return batch;
 }
 
 static struct message_input *batch_add(struct request *req, struct batch *batch)
 {
-    if (batch->items_count == batch->items_room)
-        reserve(req, batch, 2 * batch->items_room);
+    if (batch->items_count == batch->items_capacity)
+        reserve(req, batch, 2 * batch->items_capacity);
     return &batch->items[batch->items_count++];
 }
 
@@ -103,7 +103,8 @@ static bool is_blank(struct bytes line)
     return true;
 }
 
-/* Takes the next line that is not blank, and increases *number for every line. Returns false if there is none. */
+/* Takes the next line that is not blank, and increments *number for every line, blank or not. Returns false at the
+ * end. */
 static bool batch_take_line(struct bytes *lines, struct bytes *ret_line, uint32_t *number)
 {
     while (lines->len > 0) {
@@ -122,7 +123,7 @@ static enum err read_ndjson(struct request *req, bool with_channel, struct batch
 {
     uint32_t number = 0;
     struct bytes rest = req->body, line;
-    struct batch *batch = *ret_batch = batch_new(req, with_channel, BATCH_FIRST_ROOM);
+    struct batch *batch = *ret_batch = batch_new(req, with_channel, BATCH_FIRST_CAPACITY);
     while (batch_take_line(&rest, &line, &number)) {
         const struct jvalue *value;
         if (batch->items_count == HTTP_BATCH_MAX_MESSAGES)
@@ -136,7 +137,7 @@ static enum err read_ndjson(struct request *req, bool with_channel, struct batch
 
 /* ---- grouping -------------------------------------------------------------------------------- */
 /* Returns the table index of the channel's newest part, or the free index where a new one goes. */
-static uint32_t table_place(const struct batch *batch, struct channel channel)
+static uint32_t table_index(const struct batch *batch, struct channel channel)
 {
     uint32_t place = (uint32_t)hash64_of(channel.id, channel.type) % PART_TABLE_SIZE;
     while (batch->part_table[place] != NO_PART &&
@@ -156,7 +157,7 @@ static uint32_t group_of(struct batch *batch, uint16_t *groups_by_slot, uint32_t
 
 static void add_item(struct batch *batch, struct message_input *item, uint16_t *groups_by_slot)
 {
-    uint32_t place = table_place(batch, item->channel);
+    uint32_t place = table_index(batch, item->channel);
     uint16_t index = batch->part_table[place];
     bool is_new =
         index == NO_PART || batch->parts[index].is_closed || (item->has_expected_last_seq && !batch->is_atomic);
@@ -212,7 +213,7 @@ static void sort_items(struct request *req, struct batch *batch)
     }
 }
 
-/* Writes the parts of a group to parts, which has room for parts_count. */
+/* Writes the parts of a group to parts, an array of group->parts_count items. */
 static void list_parts(const struct batch *batch, const struct slot_group *group, struct command_part *parts)
 {
     for (uint32_t i = 0; i < batch->parts_count; i++) {
@@ -234,7 +235,7 @@ static struct blob *encode_group(struct request *req, const struct batch *batch,
     struct command_part *parts = arena_alloc(&req->arena, group->parts_count * sizeof(*parts));
     list_parts(batch, group, parts);
     enum err err = etag_add_condition(&batch->if_match, parts, NULL);
-    assert(err == OK); /* see read_if_match */
+    assert(err == OK); /* read_if_match has checked the condition */
     struct command command = {.kind = COMMAND_APPEND,
                               .flags = batch->is_atomic ? COMMAND_ATOMIC : 0,
                               .append = {.parts = parts, .parts_count = group->parts_count}};
@@ -242,7 +243,7 @@ static struct blob *encode_group(struct request *req, const struct batch *batch,
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
-/* Returns the result of a message, or an error with its reason. A dry run has no result. */
+/* Returns the outcome of one message. Sets *ret_result if its command was applied, and otherwise *ret_why. */
 static enum err outcome_of(const struct batch *batch, const struct message_input *item,
                            const struct msg_append_result **ret_result, const struct why **ret_why)
 {
@@ -263,17 +264,17 @@ static enum err outcome_of(const struct batch *batch, const struct message_input
     return (*ret_result)->err;
 }
 
-/* Returns whether the message is stored. */
+/* Writes the result of message `at`. Returns whether it succeeded. */
 static bool batch_write_result(struct request *req, const struct batch *batch, uint32_t at)
 {
     const struct message_input *item = &batch->items[at];
     const struct msg_append_result *result = NULL;
     const struct why *why = NULL;
-    struct why told;
+    struct why explained;
     enum err err = outcome_of(batch, item, &result, &why);
     if (err != OK && result != NULL) {
-        message_input_explain(item, result, true, &told);
-        why = &told;
+        message_input_explain(item, result, true, &explained);
+        why = &explained;
     }
     buf_put_u8(&req->out, '{');
     if (err == OK && result == NULL) {
@@ -336,7 +337,8 @@ static void refuse_by_result(struct request *req, const struct msg_append_result
     reply_problem_end(req);
 }
 
-/* Refuses an atomic batch with the error of the first message that failed by itself. */
+/* If a message of an atomic batch failed, replies with the first error other than ERR_BATCH_FAILED (which only says
+ * that another message failed), and returns true. */
 static bool refuse_atomic(struct request *req, const struct batch *batch)
 {
     for (uint32_t i = 0; i < batch->items_count; i++) {
@@ -354,8 +356,8 @@ static bool refuse_atomic(struct request *req, const struct batch *batch)
     return false;
 }
 
-/* If all calls failed, either nothing was stored or the outcome is unknown for all messages. The
- * whole request then gets that status, which clients and proxies can handle. */
+/* If all calls failed, replies with one of their errors, preferably one of unknown outcome, and returns true.
+ * Clients and proxies can handle that status better than a 200 in which every message has failed. */
 static bool refuse_all(struct request *req)
 {
     const struct node_call *worst = NULL;
@@ -371,7 +373,8 @@ static bool refuse_all(struct request *req)
     return true;
 }
 
-/* A retry keeps its earlier seq, so the last result need not have the highest one. */
+/* Sets the ETag from the result with the highest seq. That need not be the last result, because a message that is a
+ * retry keeps its earlier seq. */
 static void set_etag(struct request *req, const struct batch *batch)
 {
     const struct msg_result *result = req->calls[0].result;
@@ -409,7 +412,7 @@ static bool check_atomic(struct request *req, const struct batch *batch)
             struct why why;
             why_set(&why, ERR_BAD_PARAMETER, "in an atomic batch, %s",
                     command_original_is_import(&item->original)
-                        ? "no message may have 'message_seq', 'import_mark', 'deleted' or 'skipped'"
+                        ? "no message may have 'message_seq', 'import_position', 'deleted' or 'skipped'"
                         : "only the first message may have 'expected_last_seq'");
             refuse_whole(req, ERR_BAD_PARAMETER, &why, i);
             return false;
@@ -418,31 +421,35 @@ static bool check_atomic(struct request *req, const struct batch *batch)
     return true;
 }
 
-/* An import mark must not pass a message that is invalid, and may be corrected. Its channel may be unknown. */
-static void refuse_later_marks(struct request *req, struct batch *batch)
+/* Fails the messages that have an import position, but no seq, and follow an invalid message. Otherwise the
+ * channel's import position would move past the invalid message, which could then not be imported after a
+ * correction. This applies to all channels of the batch, because the channel of an invalid message may be unknown. */
+static void refuse_later_positions(struct request *req, struct batch *batch)
 {
     struct why *why = NULL;
     for (struct message_input *item = batch->items; item < batch->items + batch->items_count; item++) {
         if (item->err != OK && why == NULL) {
             why = arena_alloc(&req->arena, sizeof(*why));
-            why_set(why, ERR_BATCH_FAILED, "it has an 'import_mark', and an earlier message of the batch is invalid");
-        } else if (item->err == OK && why != NULL && item->original.mark.count != 0 && item->original.seq == 0) {
+            why_set(why, ERR_BATCH_FAILED,
+                    "it has an 'import_position', and an earlier message of the batch is invalid");
+        } else if (item->err == OK && why != NULL && item->original.import_position.count != 0 &&
+                   item->original.seq == 0) {
             item->err = why->err;
             item->why = why;
         }
     }
 }
 
-/* Refuses the times that a real run would refuse in an empty channel. Imports have other rules, which depend on what
- * is stored. */
+/* For a dry run, fails the messages whose timestamps a real run would refuse in an empty channel: out of order, or
+ * in the future. Imports are skipped, because their rules depend on what is stored. */
 static void check_dry_times(struct request *req, struct batch *batch)
 {
     uint64_t now_ms = node_time_ms(http_node(req->http));
-    uint64_t *last_by_place = arena_zero(&req->arena, PART_TABLE_SIZE * sizeof(*last_by_place));
+    uint64_t *last_by_index = arena_zero(&req->arena, PART_TABLE_SIZE * sizeof(*last_by_index));
     for (struct message_input *item = batch->items; item < batch->items + batch->items_count; item++) {
         if (item->err != OK || command_original_is_import(&item->original))
             continue;
-        uint64_t *last_ms = &last_by_place[table_place(batch, item->channel)];
+        uint64_t *last_ms = &last_by_index[table_index(batch, item->channel)];
         uint64_t time_ms = item->original.timestamp_ms != 0 ? item->original.timestamp_ms : now_ms;
         if (time_ms >= *last_ms && time_ms <= now_ms) {
             *last_ms = time_ms;
@@ -523,7 +530,7 @@ static void start(struct request *req, bool with_channel)
     if (is_atomic && !check_atomic(req, batch))
         return;
     if (!is_dry_run)
-        refuse_later_marks(req, batch);
+        refuse_later_positions(req, batch);
     sort_items(req, batch);
     if (is_dry_run)
         check_dry_times(req, batch);

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Collects the signed statements of the nodes for a delete or a job, assembles and verifies the certificate, and
+ * retries while the client's `wait` lasts. The format is in src/certificate. */
 #include "http/messages/certificate.h"
 
 #include <stdlib.h>
@@ -10,9 +12,13 @@
 #include "http/request/reply.h"
 #include "sys/clock.h"
 
-enum { POLL_MS = 250, DISAGREE_MS = 3000 /* members apply a change of replicas at slightly different times */ };
+enum {
+    POLL_MS = 250,
+    /* Extra time to retry when the nodes disagree: they apply a change of replicas at slightly different times. */
+    DISAGREE_MS = 3000
+};
 
-/* "node 2 (node_down), node 3 (iterator)": the replicas that did not sign. */
+/* Lists the replicas that did not sign, as in "node 2 (node_down), node 3 (iterator)". */
 static void list_unsigned(const struct node_admin *members, struct buf *out)
 {
     for (uint32_t i = 0; i < members->items_count; i++) {
@@ -65,7 +71,8 @@ bool certificate_read_wait(struct request *req)
     return err == OK;
 }
 
-/* Begins the request again after a pause, or replies with the conflict if it has waited until grace_ms after its time. */
+/* Restarts the request with `run` after a pause. Replies with ERR_CONFLICT instead once `wait` plus grace_ms is
+ * over. */
 static void try_again(struct request *req, request_handler *run, uint64_t grace_ms, const struct why *why)
 {
     uint64_t now_ms = clock_mono_ms(), until_ms = req->certificate_until_ms + grace_ms;
@@ -92,7 +99,7 @@ static void issue(struct request *req, const struct certificate *certificate)
               DISAGREE_MS, &why);
 }
 
-/* A certificate has all consumers, also those that the caller may not see elsewhere. */
+/* Adds all consumers to the certificate, including those that the caller's token may not see in other replies. */
 static void set_consumers(struct request *req, struct certificate *certificate, const struct confirmations *found)
 {
     struct certificate_consumer *items = arena_alloc(&req->arena, found->count * sizeof(*items));
@@ -102,7 +109,7 @@ static void set_consumers(struct request *req, struct certificate *certificate, 
     certificate->consumers_count = found->count;
 }
 
-/* Replies with the certificate of these parts. */
+/* Assembles the certificate from the nodes' signed statements, and replies with it. */
 static void reply_parts(struct request *req, struct certificate_part *parts, uint32_t count,
                         const struct node_cluster *cluster, const struct confirmations *confirmations)
 {
@@ -111,7 +118,9 @@ static void reply_parts(struct request *req, struct certificate_part *parts, uin
     qsort(parts, count, sizeof(*parts), compare_parts);
     certificate->parts = parts;
     certificate->parts_count = count;
-    for (uint32_t i = 0; i < count; i++) { /* the signature of a member that knows others is not valid */
+    /* Use this node's list of removed nodes. If another node has signed a different list, the verification in issue()
+     * fails. */
+    for (uint32_t i = 0; i < count; i++) {
         parts[i].statement.removed = cluster->removed;
         parts[i].statement.removed_count = cluster->removed_count;
     }
@@ -158,7 +167,7 @@ static void refuse_job(struct request *req, const struct buf *missing, bool is_u
         try_again(req, job_certificate_run, 0, &why);
 }
 
-/* Each node has answered with its part, or why it cannot sign it. */
+/* Collects the answers of the nodes: each has sent its signed statement, or the reason why it cannot sign. */
 static void job_answered(struct request *req)
 {
     const struct job_certificate *state = req->state;
@@ -196,7 +205,7 @@ static void ask_for_job(struct request *req, const struct confirmations *confirm
 
 void job_certificate_run(struct request *req)
 {
-    req->queries_count = 0; /* the request can begin again */
+    req->queries_count = 0; /* drop the queries of an earlier attempt (try_again) */
     if (certificate_read_wait(req))
         user_jobs_read_confirmations(req, ask_for_job);
 }

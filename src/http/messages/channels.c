@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* GET /v1/channels/{channel_type}/{channel_id} and GET /v1/channels. */
+/* GET /v1/channels/{channel_type}/{channel_id} shows the state of one channel. GET /v1/channels lists channels,
+ * merged from all slots. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -14,7 +15,8 @@
 #include "http/messages/retention_limits.h"
 #include "http/request/slot_scan.h"
 
-/* Only lists have the limits, because the ETag of a channel does not change with them. */
+/* Writes a channel as JSON. Retention limits are included only in lists. The reply for a single channel has an ETag
+ * that does not change when the limits do, so a cached copy would show old limits. */
 static void write_channel(struct buf *out, const struct msg_channel *channel, node_id leader, bool is_listed)
 {
     buf_put_u8(out, '{');
@@ -30,11 +32,11 @@ static void write_channel(struct buf *out, const struct msg_channel *channel, no
     jwrite_member_u64(out, "last_timestamp", channel->last_timestamp_ms);
     jwrite_member_u64(out, "delete_version", channel->delete_version);
     delete_reply_write_ranges(out, "skipped", channel->skipped, channel->skipped_count);
-    if (channel->import_mark.count != 0) {
-        jwrite_key(out, "import_mark");
+    if (channel->import_position.count != 0) {
+        jwrite_key(out, "import_position");
         buf_put_u8(out, '{');
-        jwrite_member_u64(out, "timestamp", channel->import_mark.time_ms);
-        jwrite_member_u64(out, "count", channel->import_mark.count);
+        jwrite_member_u64(out, "timestamp", channel->import_position.time_ms);
+        jwrite_member_u64(out, "count", channel->import_position.count);
         buf_put_u8(out, '}');
     }
     const struct retention own = {channel->retention_max_age_ms, channel->retention_max_messages,
@@ -75,19 +77,20 @@ void channel_run(struct request *req)
 }
 
 /* ---- list of channels ------------------------------------------------------------------------ */
-/* Each slot lists its channels by name. The request visits the slots in turn, and keeps the best channels so far. Once
- * these fill the page, the best one that was dropped is a bound, at which the list of each further slot can stop. So a
- * page of n channels reads about n * (1 + ln(slots)) of them, and a few in each slot. With order=recent, the bound says
- * nothing about names, and a page reads all channels of its prefix. */
+/* Each slot lists its channels by name. The request visits the slots in turn, and keeps the channels that sort first so
+ * far. Once these fill the page, the first channel that did not fit becomes a bound, at which reading each further slot
+ * can stop. So a page of n channels reads about n * (1 + ln(slots)) of them, plus a few in each slot. With
+ * order=recent, the list is sorted by time, so reading a slot cannot stop early, and each page reads all channels with
+ * the requested prefix. */
 
-/* The place of a channel in the list: the latest time first, and then by name. */
+/* The sort key of a channel in the list: the latest time first, and then by name. */
 struct rank {
     uint64_t time_ms; /* 0 in a list by name */
     struct channel channel;
 };
 
 struct kept_rank {
-    struct rank rank; /* no id: there is none */
+    struct rank rank; /* an empty channel id means no rank */
     uint8_t id[CHANNEL_ID_MAX_BYTES];
 };
 
@@ -97,14 +100,14 @@ struct candidate {
 };
 
 struct channels_state {
-    struct slot_scan scan; /* must be the first member. Its `left` stays the limit of the page */
+    struct slot_scan scan; /* must be the first member. `left` is the page limit, and never decreases */
     int type;
     struct bytes prefix;
     bool is_recent, has_empty;
     uint64_t scope;
-    struct rank after;       /* the last channel of the previous page; no id: none */
-    uint32_t first_piece;    /* channels that each slot is asked for at first */
-    uint32_t piece;          /* and slot scan.at next */
+    struct rank after;       /* the last channel of the previous page; empty id: none */
+    uint32_t first_piece;    /* limit of the first query in each slot */
+    uint32_t piece;          /* limit of the next query in slot scan.at */
     struct kept_rank read;   /* the last channel that was read in slot scan.at */
     struct kept_rank bound;  /* this channel and all later ones do not fit on the page */
     struct candidate *items; /* in request_scratch, with their strings */
@@ -174,7 +177,7 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
 {
     const struct channels_state *state = (const struct channels_state *)scan;
     bool continues = slot == scan->at && state->read.rank.channel.id.len > 0;
-    (void)limit; /* the page is not filled slot by slot */
+    (void)limit; /* state->first_piece and state->piece are used instead */
     *ret = (struct msg_query){.kind = MSG_QUERY_CHANNELS,
                               .channels = {.slot = slot,
                                            .type = state->type,
@@ -256,11 +259,12 @@ static enum err read_cursor(struct request *req, struct channels_state *state, s
     state->after = (struct rank){state->is_recent ? cursor.numbers[CURSOR_TIME] : 0,
                                  {(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name}};
     if (channel_check(state->after.channel, NULL) != OK)
-        return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged"); /* its CRC is not a secret */
+        return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged"); /* a client can forge the CRC */
     return OK;
 }
 
-/* There is no index of times or of empty channels. So these lists need a prefix, which limits what a page reads. */
+/* Reads `order` and `include_empty`. There is no index by time or of non-empty channels, so order=recent and
+ * include_empty=false need a prefix, which limits what a page reads. */
 static enum err read_order(struct request *req, struct channels_state *state, struct why *why)
 {
     struct bytes order;
@@ -296,7 +300,7 @@ static enum err read_query(struct request *req, struct channels_state *state, st
         return err;
     state->type = type == UINT64_MAX ? -1 : (int)type;
     err = access_check_selection(
-        req, &(struct selection){.channel_types = (uint32_t)(state->type + 1), .channel_prefix = state->prefix}, why);
+        req, &(struct selection){.channel_type = type_filter_of(state->type), .channel_prefix = state->prefix}, why);
     if (err != OK)
         return err;
     scan->at = slot == UINT64_MAX ? 0 : (uint32_t)slot;

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* /v1/consumers: named readers of the feed. They are stored in slot 0, and a change is one command for that slot. The
- * other slots are only read, for the deletes that a consumer has not confirmed. */
+/* The routes of /v1/consumers. A consumer is a named reader of the change feed (base/consumer.h).
+ *
+ * A request has these steps. Between them, it waits for other threads or nodes.
+ *   1. It reads all consumers from slot 0 (confirmations_ask, take_consumers).
+ *   2. PUT and DELETE send one CONSUMER command to slot 0 (send_command). A PUT then continues as a GET.
+ *   3. GET asks every slot for the oldest delete that each consumer has not confirmed (read_slots), and replies. */
 #include "http/messages/handlers.h"
 #include "http/request/access.h"
 #include "http/request/confirmations.h"
@@ -15,24 +19,25 @@
 
 static_assert((int)TOKEN_NAME_MAX_BYTES <= (int)CONSUMER_OWNER_MAX_BYTES, "every token can own a consumer");
 
-enum { LIMITED_CONSUMERS_MAX = 8 }; /* of a token for some channels, so that it cannot take all places */
-
-struct consumers_state {
+struct consumers_request {
     struct slot_scan scan; /* must be the first member */
-    uint64_t cluster;
-    struct consumers all;                              /* in the arena */
-    const struct consumer_state *shown[CONSUMERS_MAX]; /* those that the caller may see. With a name: only that one */
-    uint64_t pending_since_ms[CONSUMERS_MAX];          /* of each one that is shown; 0: it has no delete to confirm */
-    uint32_t count;
-    struct consumer_place *places; /* in the arena; `count` for each of the slots that are read at once */
-    struct command_consumer command;
-    uint64_t origin; /* PUT: of the cursor in the body */
+    uint64_t cluster;      /* the id of this cluster, which changes with a restore */
+    struct consumers all;  /* in the arena */
+    /* The consumers of the reply: those that the caller may see and, if the path has a name, that have this name. */
+    const struct consumer_state *shown[CONSUMERS_MAX];
+    /* For each of `shown`: since when its oldest unconfirmed delete has waited; 0: it has confirmed all deletes. */
+    uint64_t pending_since_ms[CONSUMERS_MAX];
+    uint32_t count; /* of `shown` */
+    /* In the arena. For each of the slots that are read at the same time, the positions of all `count` consumers. */
+    struct consumer_position *positions;
+    struct command_consumer command; /* PUT, DELETE */
+    uint64_t origin;                 /* PUT: where the feed of the cursor in the body began (origin_of) */
 };
 
 /* ---- reading ---------------------------------------------------------------------------------- */
 static struct feed_filter feed_filter_of(const struct consumer *consumer)
 {
-    return (struct feed_filter){(int)consumer->channel_types - 1, consumer->channel_prefix};
+    return (struct feed_filter){type_filter_get(consumer->channel_type), consumer->channel_prefix};
 }
 
 static bool is_visible(struct request *req, const struct consumer *consumer)
@@ -41,14 +46,14 @@ static bool is_visible(struct request *req, const struct consumer *consumer)
     return access_check_selection(req, &filter, NULL) == OK;
 }
 
-static struct consumers_state *prepare(struct request *req)
+static struct consumers_request *prepare(struct request *req)
 {
-    struct consumers_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
+    struct consumers_request *state = req->state = arena_zero(&req->arena, sizeof(*state));
     state->cluster = node_history(http_node(req->http));
     return state;
 }
 
-/* Reads the consumers and runs next, or replies with the error. */
+/* Replies with err if the request is invalid. Otherwise reads the consumers, and then runs next. */
 static void start(struct request *req, enum err err, const struct why *why, request_handler *next)
 {
     if (err == OK)
@@ -57,8 +62,8 @@ static void start(struct request *req, enum err err, const struct why *why, requ
         reply_problem(req, err, why);
 }
 
-/* Takes the answer of slot 0. Returns false if it has replied with an error. */
-static bool take_consumers(struct request *req, struct consumers_state *state)
+/* Fills `all` and `shown` from the answer of slot 0. If the read has failed, replies with the error and returns false. */
+static bool take_consumers(struct request *req, struct consumers_request *state)
 {
     struct why why = {.err = OK};
     struct msg_answer answer;
@@ -80,17 +85,17 @@ static bool take_consumers(struct request *req, struct consumers_state *state)
 
 static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
-    struct consumers_state *state = (struct consumers_state *)scan;
-    struct consumer_place *places = &state->places[slot % HTTP_LIST_SLOTS_AT_ONCE * state->count];
+    struct consumers_request *state = (struct consumers_request *)scan;
+    struct consumer_position *positions = &state->positions[slot % HTTP_LIST_SLOTS_AT_ONCE * state->count];
     (void)limit;
     for (uint32_t i = 0; i < state->count; i++)
-        places[i] = consumer_place_in(&state->shown[i]->stated, state->cluster, slot);
-    *ret = (struct msg_query){.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {places, state->count}};
+        positions[i] = consumer_position_in(&state->shown[i]->stated, state->cluster, slot);
+    *ret = (struct msg_query){.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {positions, state->count}};
 }
 
 static enum err take_lags(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct consumers_state *state = req->state;
+    struct consumers_request *state = req->state;
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
@@ -106,10 +111,12 @@ static enum err take_lags(struct request *req, struct slot_scan *scan, struct wh
     return err;
 }
 
-/* Finds the lags of the consumers that are shown, and checks that no slot is behind the cursor of the command. */
-static void read_slots(struct request *req, struct consumers_state *state, request_handler *finish)
+/* Asks every slot for each shown consumer's oldest unconfirmed delete (its lag), and then runs finish. Refuses a PUT
+ * whose cursor is ahead of a slot's log. */
+static void read_slots(struct request *req, struct consumers_request *state, request_handler *finish)
 {
-    state->places = arena_alloc(&req->arena, (HTTP_LIST_SLOTS_AT_ONCE * state->count + 1) * sizeof(*state->places));
+    state->positions =
+        arena_alloc(&req->arena, (HTTP_LIST_SLOTS_AT_ONCE * state->count + 1) * sizeof(*state->positions));
     state->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
                                      .consistency = NODE_LINEARIZABLE,
                                      .left = 1,
@@ -119,11 +126,12 @@ static void read_slots(struct request *req, struct consumers_state *state, reque
     slot_scan_start(req);
 }
 
-/* The origin of a consumer's stored cursor, and of all feeds that begin there. It is none of FEED_FROM_*. */
+/* A cursor records where its feed began, in feed_cursor.origin. Returns that value for a feed that begins at this
+ * consumer's stored cursor. The value changes if the consumer is created again. */
 static uint64_t origin_of(const struct consumer_state *stored)
 {
     uint64_t name = hash64_of_pair(stored->stated.cluster, stored->stated.name);
-    return hash64_of_pair(name + stored->since_index, stored->stated.name) | 2;
+    return hash64_of_pair(name + stored->since_index, stored->stated.name) | FEED_FROM_CONSUMER;
 }
 
 /* ---- replies ---------------------------------------------------------------------------------- */
@@ -135,7 +143,7 @@ static void write_name(struct buf *out, const char *key, struct bytes name)
         jwrite_member_null(out, key);
 }
 
-/* Leaves the object open. */
+/* Writes a consumer as a JSON object, without its cursor and without the closing brace. */
 static void write_summary(struct request *req, const struct consumer_state *item, uint64_t since_ms)
 {
     const struct consumer *consumer = &item->stated;
@@ -143,7 +151,8 @@ static void write_summary(struct request *req, const struct consumer_state *item
     uint64_t now_ms = node_time_ms(http_node(req->http));
     buf_put_u8(out, '{');
     jwrite_member_string(out, "name", consumer->name);
-    jwrite_member_known(out, "channel_type", consumer->channel_types != 0, consumer->channel_types - 1);
+    jwrite_member_known(out, "channel_type", type_filter_is_set(consumer->channel_type),
+                        (uint64_t)type_filter_get(consumer->channel_type));
     write_name(out, "channel_prefix", consumer->channel_prefix);
     write_name(out, "owner", consumer->owner);
     jwrite_member_u64(out, "created_at", item->created_ms);
@@ -152,7 +161,8 @@ static void write_summary(struct request *req, const struct consumer_state *item
     jwrite_member_u64(out, "lag_ms", since_ms != 0 && now_ms > since_ms ? now_ms - since_ms : 0);
 }
 
-/* After a restore, this is still a cursor of the old cluster. So the feed refuses it, and the reader starts again. */
+/* Writes the member `cursor`. After a restore, the stored cursor still names the old cluster. The feed refuses such a
+ * cursor, and so the reader learns that it must start again. */
 static void write_cursor(struct request *req, const struct consumer_state *stored)
 {
     const struct consumer *consumer = &stored->stated;
@@ -170,8 +180,8 @@ static void write_cursor(struct request *req, const struct consumer_state *store
     buf_done(&encoded);
 }
 
-/* Replies with an error, unless the consumer was found. */
-static bool is_missing(struct request *req, const struct consumers_state *state)
+/* If the caller sees no consumer with the name in the path, replies 404 and returns true. */
+static bool reply_if_missing(struct request *req, const struct consumers_request *state)
 {
     struct why why;
     if (state->count > 0)
@@ -183,7 +193,7 @@ static bool is_missing(struct request *req, const struct consumers_state *state)
 
 static void show(struct request *req)
 {
-    struct consumers_state *state = req->state;
+    struct consumers_request *state = req->state;
     write_summary(req, state->shown[0], state->pending_since_ms[0]);
     write_cursor(req, state->shown[0]);
     buf_put_u8(&req->out, '}');
@@ -192,7 +202,7 @@ static void show(struct request *req)
 
 static void show_list(struct request *req)
 {
-    const struct consumers_state *state = req->state;
+    const struct consumers_request *state = req->state;
     buf_append_string(&req->out, "{\"consumers\":[");
     for (uint32_t i = 0; i < state->count; i++) {
         jwrite_comma(&req->out);
@@ -205,7 +215,7 @@ static void show_list(struct request *req)
 
 static void list_read(struct request *req)
 {
-    struct consumers_state *state = req->state;
+    struct consumers_request *state = req->state;
     if (!take_consumers(req, state))
         return;
     if (state->count == 0)
@@ -222,8 +232,8 @@ void consumers_run(struct request *req)
 
 static void get_read(struct request *req)
 {
-    struct consumers_state *state = req->state;
-    if (take_consumers(req, state) && !is_missing(req, state))
+    struct consumers_request *state = req->state;
+    if (take_consumers(req, state) && !reply_if_missing(req, state))
         read_slots(req, state, show);
 }
 
@@ -235,36 +245,42 @@ void consumer_get_run(struct request *req)
 }
 
 /* ---- changes ---------------------------------------------------------------------------------- */
-/* Explains a value of msg_result.consumer_err. */
-static enum err explain(const struct request *req, enum err err, struct why *why)
+/* Returns the error that the client gets for an outcome, or OK. */
+static enum err error_of(const struct request *req, enum consumer_outcome outcome, struct why *why)
 {
     int len = (int)req->name.len;
     const char *name = (const char *)req->name.data;
-    if (err == ERR_FORBIDDEN)
-        return why_set(why, err, "the consumer '%.*s' belongs to another token", len, name);
-    if (err == ERR_CONFLICT)
-        return why_set(why, err, "the consumer '%.*s' has another filter: remove it first, or use another name", len,
-                       name);
-    if (err == ERR_NOT_FOUND)
+    switch (outcome) {
+    case CONSUMER_OTHER_OWNER:
+        return why_set(why, ERR_FORBIDDEN, "the consumer '%.*s' belongs to another token", len, name);
+    case CONSUMER_OTHER_FILTER:
+        return why_set(why, ERR_CONFLICT,
+                       "the consumer '%.*s' has another filter: remove it first, or use another name", len, name);
+    case CONSUMER_OTHER_CURSOR:
         return why_set(why, ERR_CONFLICT,
                        "'cursor' does not continue the stored cursor of the consumer '%.*s': read the feed from that "
                        "one. If the consumer was removed or the cluster restored, empty your copy and start again",
                        len, name);
-    if (err == ERR_TOO_LARGE)
-        return why_set(why, ERR_CONFLICT, "there are %d consumers, and no more are allowed: remove one", CONSUMERS_MAX);
-    return err == OK ? OK : why_set(why, err, "%s", err_sentence(err));
+    case CONSUMER_TOO_MANY:
+        return why_set(why, ERR_CONFLICT,
+                       "a cluster can have at most %d consumers, and a token for some channels %d: remove one",
+                       CONSUMERS_MAX, LIMITED_CONSUMERS_MAX);
+    case CONSUMER_ACCEPTED:
+        break;
+    }
+    return OK;
 }
 
-/* The list of consumers decides what certificates state, so its changes are logged. */
+/* Logs the creation or removal of a consumer, because certificates of erasure depend on which consumers exist. */
 static void log_change(const struct request *req, const char *message)
 {
     log_info("http", message, "consumer=%.*s token=%s", (int)req->name.len, (const char *)req->name.data,
              req->caller.name == NULL ? "-" : req->caller.name);
 }
 
-static struct consumers_state *prepare_change(struct request *req)
+static struct consumers_request *prepare_change(struct request *req)
 {
-    struct consumers_state *state = prepare(req);
+    struct consumers_request *state = prepare(req);
     state->command.stated.name = req->name;
     state->command.stated.owner = req->caller.name == NULL ? BYTES_NONE : bytes_of_string(req->caller.name);
     return state;
@@ -272,22 +288,22 @@ static struct consumers_state *prepare_change(struct request *req)
 
 static void command_done(struct request *req)
 {
-    const struct consumers_state *state = req->state;
+    const struct consumers_request *state = req->state;
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
-    enum err err = explain(req, req->call.result->consumer_err, &why);
+    enum err err = error_of(req, req->call.result->consumer_outcome, &why);
     node_call_free_result(&req->call);
     if (err != OK) {
         reply_problem(req, err, &why);
-    } else if (state->command.removes) {
+    } else if (state->command.action == CONSUMER_REMOVE) {
         log_change(req, "removed a consumer");
         buf_put_u8(&req->out, '{');
         jwrite_member_string(&req->out, "name", req->name);
         buf_put_u8(&req->out, '}');
         reply_send(req, 200, MEDIA_JSON);
     } else {
-        if (state->command.since_index == 0)
+        if (state->command.action == CONSUMER_CREATE)
             log_change(req, "created a consumer");
         consumer_get_run(req);
     }
@@ -295,23 +311,16 @@ static void command_done(struct request *req)
 
 static void send_command(struct request *req)
 {
-    const struct consumers_state *state = req->state;
-    const struct command command = {.kind = COMMAND_CONSUMER, .consumer = state->command};
+    const struct consumers_request *state = req->state;
+    const struct command command = {
+        .kind = COMMAND_CONSUMER, .flags = access_is_unlimited(req) ? 0 : COMMAND_LIMITED, .consumer = state->command};
     request_prepare_command(req, &req->call, 0, command_encode(&command));
     request_wait_calls(req, &req->call, 1, command_done);
 }
 
-static bool owns_too_many(const struct request *req, const struct consumers *all, struct bytes owner)
-{
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < all->count; i++)
-        count += bytes_is_equal(all->items[i].stated.owner, owner);
-    return count >= LIMITED_CONSUMERS_MAX && !access_is_unlimited(req);
-}
-
-/* Whether the stated cursor is ahead of the stored one. A confirmation is an entry of slot 0, so it moves the cursor of
- * the feed. Such entries do not count, or each confirmation would cause the next one. */
-static bool is_ahead(const struct consumers_state *state, const struct consumer *stored)
+/* Whether the cursor of the request is ahead of the stored cursor in some slot. A confirmation is itself an entry of
+ * slot 0, and moves the feed's cursor. Such entries are ignored here, or each confirmation would cause another. */
+static bool is_ahead(const struct consumers_request *state, const struct consumer *stored)
 {
     const struct consumer *stated = &state->command.stated;
     for (uint32_t slot = 0; slot < stated->slots_count; slot++) {
@@ -324,59 +333,66 @@ static bool is_ahead(const struct consumers_state *state, const struct consumer 
     return false;
 }
 
+/* Whether this node has applied every slot up to the cursor. If so, the cursor cannot lie in the future, and the
+ * slots need not be asked. */
 static bool is_applied_here(struct request *req, const struct consumer *stated)
 {
     for (uint32_t slot = 0; slot < stated->slots_count; slot++)
         if (stated->indexes[slot] > node_applied_index(http_node(req->http), slot))
-            return MUTANT(consumer_in_future);
+            return false;
     return true;
 }
 
-/* Completes the command, and says whether it is needed. Only a feed from the stored cursor can move it: another one may
- * have skipped deletes. A consumer that is new, or from before a restore, can begin with the cursor of a new feed. */
-static enum err plan_put(struct request *req, struct consumers_state *state, bool *ret_is_needed, struct why *why)
+/* Chooses the action of a PUT, and returns whether the command would change anything. stored is NULL for a new
+ * consumer. A consumer that was stored before a restore is created again, but only by a request that brings a
+ * cursor. */
+static bool choose_action(struct consumers_request *state, const struct consumer_state *stored)
 {
-    const struct consumer *stated = &state->command.stated;
-    const struct consumer_state *stored = NULL;
-    for (uint32_t i = 0; i < state->all.count; i++)
-        stored = bytes_is_equal(state->all.items[i].stated.name, req->name) ? &state->all.items[i] : stored;
-    enum err err = stored != NULL                      ? consumer_check_same(&stored->stated, stated)
-                   : state->all.count == CONSUMERS_MAX ? ERR_TOO_LARGE
-                                                       : OK;
-    if (err != OK)
-        return explain(req, err, why);
-    if (stored == NULL && owns_too_many(req, &state->all, stated->owner))
-        return why_set(why, ERR_CONFLICT, "a token for some channels can have at most %d consumers: remove one",
-                       LIMITED_CONSUMERS_MAX);
-    bool is_right_feed = state->origin == FEED_FROM_START || state->origin == FEED_FROM_NOW;
-    *ret_is_needed = stored == NULL || stated->slots_count > 0;
-    if (stored != NULL && stored->stated.cluster == state->cluster) {
-        is_right_feed = state->origin == origin_of(stored);
-        *ret_is_needed = is_ahead(state, &stored->stated);
-        state->command.since_index = stored->since_index;
+    if (stored == NULL || stored->stated.cluster != state->cluster) {
+        state->command.action = CONSUMER_CREATE;
+        return stored == NULL || state->command.stated.slots_count > 0;
     }
-    return is_right_feed || !*ret_is_needed || MUTANT(consumer_any_origin) ? OK : explain(req, ERR_NOT_FOUND, why);
+    state->command.action = CONSUMER_CONFIRM;
+    state->command.since_index = stored->since_index;
+    return is_ahead(state, &stored->stated);
+}
+
+/* Whether the feed that produced the cursor of a PUT began at the right place. To confirm, the feed must have begun
+ * at the consumer's stored cursor, because another feed may have skipped deletes. To create a consumer, the feed
+ * must have begun at the start or at "now", not at the cursor of a consumer. */
+static bool is_right_feed(const struct consumers_request *state, const struct consumer_state *stored)
+{
+    if (state->command.action == CONSUMER_CONFIRM)
+        return state->origin == origin_of(stored);
+    return state->origin == FEED_FROM_START || state->origin == FEED_FROM_NOW;
 }
 
 static void put_read(struct request *req)
 {
-    struct consumers_state *state = req->state;
+    struct consumers_request *state = req->state;
+    const struct consumer *stated = &state->command.stated;
+    const struct consumer_state *stored = NULL; /* from `all`: the name is taken even if the caller cannot see it */
     struct why why = {.err = OK};
-    bool is_needed = false;
     if (!take_consumers(req, state))
         return;
-    enum err err = plan_put(req, state, &is_needed, &why);
+    for (uint32_t i = 0; i < state->all.count; i++)
+        if (bytes_is_equal(state->all.items[i].stated.name, req->name))
+            stored = &state->all.items[i];
+    enum err err = stored == NULL ? OK : error_of(req, consumer_check_same(&stored->stated, stated), &why);
     if (err != OK)
         reply_problem(req, err, &why);
-    else if (!is_needed)
+    else if (!choose_action(state, stored))
         read_slots(req, state, show);
-    else if (is_applied_here(req, &state->command.stated))
+    else if (!is_right_feed(state, stored))
+        reply_problem(req, error_of(req, CONSUMER_OTHER_CURSOR, &why), &why);
+    else if (is_applied_here(req, stated))
         send_command(req);
     else
         read_slots(req, state, send_command);
 }
 
-static enum err read_cursor(struct request *req, const struct jvalue *body, struct consumers_state *state,
+/* Reads the optional member `cursor` into the command. */
+static enum err read_cursor(struct request *req, const struct jvalue *body, struct consumers_request *state,
                             struct why *why)
 {
     const struct jvalue *text = jvalue_find(body, "cursor");
@@ -410,17 +426,15 @@ static enum err read_cursor(struct request *req, const struct jvalue *body, stru
     return OK;
 }
 
-static enum err read_body(struct request *req, struct consumers_state *state, struct why *why)
+static enum err read_body(struct request *req, struct consumers_request *state, struct why *why)
 {
     const struct jvalue *body = NULL;
     struct consumer *stated = &state->command.stated;
-    uint64_t type = UINT64_MAX;
     enum err err = json_fields_parse(req, &body, why);
     if (err == OK)
-        err = json_fields_number(body, "channel_type", 0, UINT8_MAX, &type, NULL, why);
+        err = json_fields_channel_type(body, &stated->channel_type, why);
     if (err == OK)
         err = json_fields_name(body, "channel_prefix", &stated->channel_prefix, why);
-    stated->channel_types = type == UINT64_MAX ? 0 : (uint32_t)type + 1;
     struct selection filter = consumer_filter(stated);
     if (err == OK)
         err = consumer_check(stated, why);
@@ -437,14 +451,14 @@ void consumer_put_run(struct request *req)
 
 static void delete_read(struct request *req)
 {
-    struct consumers_state *state = req->state;
+    struct consumers_request *state = req->state;
     struct why why = {.err = OK};
-    if (!take_consumers(req, state) || is_missing(req, state))
+    if (!take_consumers(req, state) || reply_if_missing(req, state))
         return;
     const struct consumer *stored = &state->shown[0]->stated;
-    state->command.stated.channel_types = stored->channel_types;
+    state->command.stated.channel_type = stored->channel_type;
     state->command.stated.channel_prefix = stored->channel_prefix;
-    enum err err = explain(req, consumer_check_same(stored, &state->command.stated), &why);
+    enum err err = error_of(req, consumer_check_same(stored, &state->command.stated), &why);
     if (err == OK)
         send_command(req);
     else
@@ -454,9 +468,9 @@ static void delete_read(struct request *req)
 void consumer_delete_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct consumers_state *state = prepare_change(req);
-    state->command.removes = true;
+    struct consumers_request *state = prepare_change(req);
+    state->command.action = CONSUMER_REMOVE;
     if (access_check_role(req, ROLE_ADMIN, NULL) == OK)
-        state->command.stated.owner = BYTES_NONE; /* whoever owns it */
+        state->command.stated.owner = BYTES_NONE; /* an administrator may remove the consumer of any owner */
     start(req, consumer_check_name(req->name, &why), &why, delete_read);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The delete log: the state of one delete on each node, and lists of delete records. */
+/* The routes that read the delete log: the state of one delete on each replica, its certificate, and lists of delete
+ * records as JSON or CSV. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -59,7 +60,8 @@ static void write_replica(struct buf *out, const struct node_admin_item *item, e
     buf_put_u8(out, '}');
 }
 
-/* Writes whether all replicas have reached the state; null: one of them may have, and has not answered. */
+/* Writes whether all replicas have reached the state `wanted`. Writes null if that depends on a replica that has not
+ * answered. */
 static void write_everywhere(struct buf *out, const char *name, enum delete_state wanted, const uint32_t *counts)
 {
     uint32_t lacking = 0;
@@ -71,7 +73,8 @@ static void write_everywhere(struct buf *out, const char *name, enum delete_stat
         jwrite_member_bool(out, name, lacking == 0);
 }
 
-/* Writes the state of all replicas. Returns whether this is what the client waits for. Frees members. */
+/* Writes the state of all replicas. Returns whether all have reached the state that the client waits for. Frees
+ * members. */
 static bool write_replicas(struct request *req, const struct status_state *state, struct node_admin *members)
 {
     uint32_t counts[PURGED + 1] = {0}, silent = 0;
@@ -79,7 +82,8 @@ static bool write_replicas(struct request *req, const struct status_state *state
     buf_put_u8(&req->out, '[');
     for (uint32_t i = 0; i < members->items_count; i++) {
         enum delete_state reached = state_of(&members->items[i], state->log_index);
-        /* Only a replica itself knows whether it has purged. */
+        /* This replica is known to have applied the delete, but has not answered, and only the replica itself knows
+         * whether it has purged. It counts as APPLIED for applied_everywhere, and as UNKNOWN otherwise. */
         bool may_have_purged = reached == APPLIED && members->items[i].is_silent;
         write_replica(&req->out, &members->items[i], may_have_purged ? UNKNOWN : reached);
         counts[reached]++;
@@ -95,7 +99,7 @@ static bool write_replicas(struct request *req, const struct status_state *state
                                       : counts[UNKNOWN] - silent + counts[PENDING] == 0;
 }
 
-static void status_look(struct request *req);
+static void status_reply(struct request *req);
 
 static void replicas_ask(struct request *req)
 {
@@ -105,11 +109,12 @@ static void replicas_ask(struct request *req)
     req->call.replicas.attests = state->is_certificate;
     /* The wait may be longer than a request's timeout, so each call gets its own deadline. */
     req->call.deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
-    request_wait_calls(req, &req->call, 1, status_look);
+    request_wait_calls(req, &req->call, 1, status_reply);
 }
 
-/* Only a certificate needs slot 0. The state of a delete says that its consumers are not known. */
-static void consumers_look(struct request *req)
+/* Finds out which consumers have confirmed the delete. If slot 0 could not be read, a request for a certificate fails;
+ * a request for the status reports the confirmations as unknown. */
+static void consumers_read(struct request *req)
 {
     struct status_state *state = req->state;
     const struct confirmable deletes = {selection_of_channel(state->record.channel), &state->log_index, req->slot,
@@ -124,10 +129,10 @@ static void consumers_look(struct request *req)
 
 static void status_ask(struct request *req)
 {
-    confirmations_ask(req, consumers_look);
+    confirmations_ask(req, consumers_read);
 }
 
-static void status_look(struct request *req)
+static void status_reply(struct request *req)
 {
     struct status_state *state = req->state;
     if (reply_calls_error(req))
@@ -172,7 +177,8 @@ static void status_read(struct request *req)
     struct msg_answer answer;
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
     state->record = answer.record;
-    /* The reply must not show that another channel has this delete: it is that of msg_get_delete. */
+    /* Use the same error as msg_get_delete, so that a token without access to the channel cannot tell that the delete
+     * exists. */
     if (err == OK && access_check_channel(req, state->record.channel, &why) != OK)
         err = why_set(&why, ERR_NOT_FOUND, "no delete has the id %u-%llu", req->slot,
                       (unsigned long long)state->log_index);
@@ -182,7 +188,7 @@ static void status_read(struct request *req)
         status_ask(req);
 }
 
-/* "<slot>-<log_index>" */
+/* Parses the delete id "<slot>-<log_index>" of the path. */
 static enum err read_id(struct request *req, struct status_state *state, struct why *why)
 {
     const uint8_t *dash = memchr(req->name.data, '-', req->name.len);
@@ -218,7 +224,7 @@ static void start_status(struct request *req, bool is_certificate)
     struct why why = {.err = OK};
     struct status_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
     state->is_certificate = is_certificate;
-    req->queries_count = 0; /* a request for a certificate can begin again */
+    req->queries_count = 0; /* drop the queries of an earlier attempt (try_again in certificate.c) */
     enum err err = read_id(req, state, &why);
     if (err == OK && !is_certificate)
         err = read_wait(req, state, &why);
@@ -246,7 +252,7 @@ void delete_certificate_run(struct request *req)
 struct list_state {
     struct slot_scan scan; /* must be the first member */
     struct msg_deletes_query query;
-    struct selection channels; /* only their records are listed */
+    struct selection channels; /* only records of these channels are listed */
     bool has_channel, is_one_slot;
     uint64_t floor, scope;
 };
@@ -358,7 +364,7 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
         return err;
     }
     struct msg_deletes found = answer.deletes;
-    if (found.count > scan->left) { /* another node ran the query with a larger limit */
+    if (found.count > scan->left) { /* another node was asked in advance, when the page had more room */
         found.count = (uint32_t)scan->left;
         found.more = true;
         found.next_index = found.records[found.count - 1].log_index;
@@ -371,7 +377,7 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     }
     arena_done(&arena);
     state->floor = found.floor;
-    state->query.since_index = found.more ? found.next_index : 0; /* 0: of the next slot */
+    state->query.since_index = found.more ? found.next_index : 0; /* 0: start of the next slot */
     scan->more = found.more;
     if (state->is_one_slot)
         reply_set_applied(req, found.applied_index);
@@ -386,7 +392,7 @@ static void finish(struct request *req)
     next.numbers[CURSOR_SINCE_INDEX] = state->query.since_index;
     if (req->accepts == MEDIA_JSON) {
         buf_put_u8(&req->out, ']');
-        jwrite_member_known(&req->out, "floor", state->is_one_slot, state->floor); /* each slot has its own */
+        jwrite_member_known(&req->out, "floor", state->is_one_slot, state->floor); /* floors are per slot */
     }
     slot_scan_reply(req, &state->scan, &next);
 }
@@ -394,7 +400,11 @@ static void finish(struct request *req)
 static enum err read_filters(struct request *req, struct list_state *state, struct why *why)
 {
     struct msg_deletes_query *query = &state->query;
+    bool is_all = false;
     enum err err = slot_scan_parse(req, &state->scan, why);
+    if (err == OK)
+        err = query_bool(&req->query, "all", &is_all, why);
+    query->only_requested = !is_all;
     if (err == OK)
         err = query_number(&req->query, "since_index", 0, HTTP_MAX_INTEGER, &query->since_index, why);
     if (err == OK)
@@ -420,7 +430,7 @@ static enum err read_channel(struct request *req, struct list_state *state, stru
     enum err err = query_number(&req->query, "channel_type", 0, UINT8_MAX, &type, why);
     if (err == OK)
         err = query_text(&req->query, "channel_prefix", CHANNEL_ID_MAX_BYTES, &channels->channel_prefix, why);
-    channels->channel_types = has_type ? (uint32_t)type + 1 : 0;
+    channels->channel_type = type_filter_of(has_type ? (int)type : CHANNEL_TYPE_ANY);
     if (err == OK)
         err = access_check_selection(req, channels, why);
     if (err != OK || !has_id)
@@ -460,7 +470,8 @@ static enum err read_cursor(struct request *req, struct list_state *state, struc
 {
     struct bytes text;
     struct cursor cursor;
-    state->scope = cursor_scope("deletes", req->channel, BYTES_NONE) + (state->is_one_slot ? state->scan.at + 1 : 0);
+    state->scope =
+        cursor_scope_of_selection("deletes", &state->channels) + (state->is_one_slot ? state->scan.at + 1 : 0);
     if (!query_find(&req->query, "cursor", &text))
         return OK;
     if (query_has(&req->query, "since_index"))

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Writes ranges of seqs and the state of replicas for replies about deletes (delete_reply.h). */
 #include "http/messages/delete_reply.h"
 
 #include "text/jwrite.h"
@@ -22,8 +23,8 @@ void delete_reply_write_ranges(struct buf *buf, const char *name, const struct r
     buf_put_u8(buf, ']');
 }
 
-/* Only the leader hears from the other replicas. Any other node knows its own, and the one that
- * carried out the command. */
+/* Returns whether a node is known to have applied log_index. Only the leader hears from the other replicas. Any
+ * other node knows only about itself and about the node that ran the command. */
 static bool has_applied(const struct request *req, const struct node_slot *slot, node_id node, uint64_t log_index)
 {
     if (node == req->call.served_by)

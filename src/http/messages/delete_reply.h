@@ -1,17 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parts of replies to deletes. */
+/* Writes JSON members that several replies about deletes share: ranges of seqs, and the state of the replicas. */
 #ifndef HTTP_DELETE_REPLY_H
 #define HTTP_DELETE_REPLY_H
 
 #include "http/request/request.h"
 
-/* Writes a range of seqs as every reply has it: {"start_seq":1,"end_seq":2} */
+/* Writes a range of seqs in the form that all replies use: {"start_seq":1,"end_seq":2} */
 void delete_reply_write_range(struct buf *buf, struct range range);
-/* Writes a member with a list of them. */
+/* Writes a member with a list of ranges. */
 void delete_reply_write_ranges(struct buf *buf, const char *name, const struct range *ranges, uint32_t count);
-/* Writes the member "replicas": {"applied":[..],"pending":[..]}: the nodes with a replica of the
- * request's slot that are known to have applied log_index, and the others. req->call is the command
- * that did it. */
+/* Writes the member "replicas": {"applied":[..],"pending":[..]}: the nodes with a replica of the request's slot that
+ * are known to have applied log_index, and the others. req->call must be the command that wrote log_index. */
 void delete_reply_write_replicas(struct request *req, uint64_t log_index);
 
 #endif

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* All forms of a delete. The server resolves the request against the channel's current state after
- * a linearizable read, and logs explicit ranges. Every replica therefore deletes the same messages.
- * A dry run stops before the log. */
+/* The routes that delete messages in one channel: by range, seqs, age or number to keep, or all of them. The server
+ * resolves the request against the channel's current state after a linearizable read, and writes explicit ranges to
+ * the Raft log. Every replica therefore deletes the same messages. A dry run stops after the read. */
 #include "base/ranges.h"
 #include "http/messages/delete_reply.h"
 #include "http/messages/deletes.h"
@@ -104,7 +104,8 @@ static enum err read_list(struct request *req, const struct jvalue *list, bool a
     return err;
 }
 
-/* Enough for a wrong clock or time zone. A later time is a typing error, which would delete everything. */
+/* How far `before` may be in the future: enough for a wrong clock or time zone. A later time is probably a typing
+ * error, which would delete everything. */
 enum { BEFORE_AHEAD_MAX_MS = 24 * 3600 * 1000 };
 
 enum err deletes_read_before(const struct request *req, struct bytes text, uint64_t *ret_ms, struct why *why)
@@ -230,14 +231,16 @@ static void write_result(struct request *req, const struct delete_state *state, 
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* The same request could select newer messages now, so the reply has the ranges to delete instead. */
+/* Replies to a delete that was applied in part, or whose outcome is unknown. Repeating the request could select
+ * newer messages, so the reply lists the ranges that remain to be deleted. */
 static void write_unfinished(struct request *req, const struct delete_state *state)
 {
     struct why why;
     why_set(&why, req->call.err, "%s; to try again, delete the 'ranges' of this reply",
             err_kind(req->call.err) == ERR_KIND_REFUSED ? "a part of the messages is deleted"
                                                         : "the messages may or may not be deleted");
-    bool is_broken = err_kind(req->call.err) == ERR_KIND_BROKEN; /* then the log needs the cause */
+    /* the log of internal errors needs the original cause */
+    bool is_broken = err_kind(req->call.err) == ERR_KIND_BROKEN;
     reply_problem_begin(req, req->call.err, is_broken ? &req->call.why : &why);
     jwrite_member_u64(&req->out, "slot", req->slot);
     delete_reply_write_ranges(&req->out, "ranges", state->parts.left, state->parts.left_count);
@@ -257,11 +260,16 @@ static void delete_done(struct request *req)
     if (reply_calls_error(req))
         return;
     assert(result != NULL);
+    /* No delete record was written, so the body has no log index. The header then says which state the reply
+     * describes. */
+    if (!result->deleted.logged)
+        reply_set_applied(req, result->log_index);
     write_result(req, state, &result->deleted, result->deleted.logged ? result->log_index : 0);
     msg_result_free(result);
 }
 
-/* Call this after the ranges were resolved: then these are not of a later state than the one that matches. */
+/* Checks If-Match. Call this after the ranges were resolved, so that they cannot come from a newer state of the
+ * channel than the one that matched. */
 static enum err check_if_match(struct request *req, const struct etag *etag, struct why *why)
 {
     struct msg_answer answer;
@@ -290,7 +298,7 @@ static void delete_resolved(struct request *req)
         if (err == ERR_END_BEYOND_LAST || err == ERR_SEQ_MISMATCH)
             jwrite_member_u64(&req->out, "last_seq", preview->last_seq);
         reply_problem_end(req);
-    } else if (state->dry_run || !preview->logged || preview->ranges_count == 0) {
+    } else if (state->dry_run || preview->ranges_count == 0 || (preview->deleted_count == 0 && !state->request.erase)) {
         write_result(req, state, preview, 0);
     } else {
         state->parts.flags = state->request.erase ? COMMAND_ERASE : 0;

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* PUT .../messages/{seq}: replaces the payload of a message.
  *
- * The log decides. But a linearizable read comes first, so that the payload of an edit that cannot succeed stays out of
- * the Raft log: it may be a deleted one, and would delay certificates until the next purge. */
+ * Whether the edit succeeds is decided when its command is applied. A linearizable read still comes first, to keep the
+ * payload of an edit that is sure to fail out of the Raft log. That payload may be the text of a deleted message. In
+ * the log, it would delay certificates of erasure until the next purge. */
 #include <string.h>
 
 #include "http/messages/etag.h"
@@ -60,7 +61,7 @@ static enum err read_command(struct request *req, struct edit_state *state, stru
         err = why_set(why, ERR_BAD_PARAMETER,
                       "'expected_version' is missing: it is 1 if the message was never edited. Or send the ETag of the "
                       "message as 'If-Match'");
-    edit->expected_version = MAX(edit->expected_version, 1); /* otherwise message_read sets it */
+    edit->expected_version = MAX(edit->expected_version, 1); /* with only If-Match, message_read sets the real value */
     if (err == OK)
         err = query_bool(&req->query, "erase", &erases, why);
     if (err == OK)

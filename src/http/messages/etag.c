@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Formats the ETags of channels and messages, and checks If-Match against them (etag.h). */
 #include "http/messages/etag.h"
 
 #include <stdio.h>
@@ -23,7 +24,8 @@ void etag_set_sent(struct request *req, const struct etag *if_match, const struc
            if_match->kind == ETAG_EXACT ? if_match->delete_version : result->delete_version);
 }
 
-/* After a restore, a version can be given again, but not with the same time. */
+/* Formats the ETag of a message. It includes the time of the last edit, because a version number can be reused after
+ * a restore. */
 static void format_message(char *ret_text, size_t size, const struct msg_message *message, bool is_raw)
 {
     const uint64_t edit[] = {message->body.edits, message->body.edited_ms};
@@ -76,7 +78,7 @@ enum err etag_read(const struct request *req, struct etag *ret, struct why *why)
         ret->last_seq = strtoull(text + 1, &end, 16);
         ret->delete_version = *end == '-' ? strtoull(end + 1, NULL, 16) : 0;
         format(tag, sizeof(tag), ret->last_seq, ret->delete_version);
-        if (strcmp(tag, text) == 0) /* the numbers were all there is */
+        if (strcmp(tag, text) == 0) /* accept only the exact form that format() writes */
             ret->kind = ETAG_EXACT;
     }
     return ret->kind == ETAG_EXACT ? OK

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The ETag of a channel. It consists of the last seq and the number of deletes and edits, so every
- * write changes it. A write with If-Match succeeds only if the client has seen the current state. */
+/* ETags of channels and messages, and the If-Match conditions of writes.
+ *
+ * The ETag of a channel consists of the last seq and the number of deletes and edits, so every write changes it. A
+ * write with If-Match therefore succeeds only if the client has seen the current state. */
 #ifndef HTTP_ETAG_H
 #define HTTP_ETAG_H
 
@@ -19,12 +21,13 @@ struct etag {
 };
 
 void etag_set_channel(struct request *req, const struct msg_channel *channel);
-/* For the reply to a send, whose last message has this result. If that is a retry, the ETag does not match a channel
- * that has got later messages. */
+/* Sets the channel's ETag for the reply to a send; result is that of its last message. For a retry this is the ETag
+ * of the original send, so it does not match if the channel has got later messages. */
 void etag_set_sent(struct request *req, const struct etag *if_match, const struct msg_append_result *result);
-/* The ETag of a message changes with its edits. is_raw: of its payload alone. */
+/* Sets the ETag of a message, which changes with every edit. is_raw: the reply is the bare payload, not JSON. */
 void etag_set_message(struct request *req, const struct msg_message *message, bool is_raw);
-/* Whether If-Match names this version of the message: by its ETag, or by that of its send if it was never edited. */
+/* Returns whether If-Match allows an edit of this version of the message. It does if it is absent, "*", the
+ * message's ETag, or, for a message that was never edited, the ETag that its send returned. */
 bool etag_matches_message(const struct request *req, const struct msg_message *message);
 /* Adds If-Match to the conditions of a send. Errors: ERR_BAD_PARAMETER  it contradicts expected_last_seq */
 MUST_USE enum err etag_add_condition(const struct etag *etag, struct command_part *part, struct why *why);
@@ -32,7 +35,7 @@ MUST_USE enum err etag_add_condition(const struct etag *etag, struct command_par
 MUST_USE enum err etag_read(const struct request *req, struct etag *ret, struct why *why);
 /* Compares the state of a channel with If-Match. Errors: ERR_SEQ_MISMATCH, ERR_CHANNEL_EMPTY */
 MUST_USE enum err etag_check(const struct etag *etag, const struct msg_channel *channel, struct why *why);
-/* Sets why for a channel that is not in the state of the ETag. Returns ERR_SEQ_MISMATCH. */
+/* Sets why for a channel that does not match If-Match. Returns ERR_SEQ_MISMATCH. */
 enum err etag_mismatch(uint64_t last_seq, struct why *why);
 
 #endif

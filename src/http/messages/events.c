@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Writes the framing of stream events for tail.c and feed.c, as Server-Sent Events or NDJSON (events.h). */
 #include "http/messages/events.h"
 
 #include "http/request/reply.h"

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The events of tails and feeds, as Server-Sent Events or NDJSON. Thread: the request's. */
+/* Formats the events of tails and feeds as Server-Sent Events or as NDJSON, whichever the client accepts. Thread: the
+ * request's. */
 #ifndef HTTP_EVENTS_H
 #define HTTP_EVENTS_H
 
@@ -9,13 +10,14 @@ enum { EVENTS_ALIVE_MS = 15000 }; /* a stream sends an event at least this often
 
 /* Like request_stream, with the headers that keep proxies from buffering. */
 void events_start(struct request *req, request_stream_more *more, void *state);
-/* Call it before the first event. */
+/* Writes the reconnection delay for a browser's EventSource. Call it before the first event. */
 void events_write_retry(struct request *req);
 /* Begins an event in req->out, and returns that buffer for the data: one JSON object. id: needs no escapes; may be
  * empty. */
 struct buf *event_begin(struct request *req, const char *name, struct bytes id);
 void event_end(struct request *req);
-/* Ends a stream after an error. The client can continue with another request. */
+/* Returns how a stream ends after an error: cleanly if the error is temporary, otherwise broken off and logged. The
+ * client can continue with another request. */
 enum stream_next events_fail(struct request *req, enum err err, const struct why *why);
 
 #endif

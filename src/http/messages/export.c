@@ -15,7 +15,7 @@ enum { PART_MAX_MESSAGES = 1000, PART_MAX_BYTES = 64 * 1024 };
 struct export
 {
     struct read_options options;
-    uint64_t next, to; /* next: 0 after the last page */
+    uint64_t next, to; /* seqs that remain to be sent; next is 0 after the last page */
     uint64_t messages, deleted, damaged;
     bool is_done;
     struct stream_query reader;

@@ -1,12 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* GET /v1/changes sends the messages, edits and deletes of all channels that match a filter. msg/feed.h decides what to send
- * for a slot. This file decides which slots to read.
+/* GET /v1/changes sends the messages, edits and deletes of all channels that match a filter. msg/feed.h decides what to
+ * send for a slot; one answer is a "batch". One call of feed_more writes a "part" of the stream. This file decides
+ * which slots to read.
  *
- * Nothing is queued for a client. When it can take more data, a round reads some of the slots that have news, with one
- * linearizable READ each. So a message whose delete was acknowledged before the round is not sent, also by a node that
- * is behind. Under load a READ takes as long as a send, so a round continues for a moment while its slots have more.
- * Slots that this node cannot read are polled at another node. A slot that fails is reported as unavailable
- * and tried again, while the others continue. The first rounds, before the reply begins, only check the cursor. */
+ * Nothing is queued for a client. When it can take more data, a "round" reads some of the slots that have changed, with
+ * one linearizable READ each. So a message whose delete was acknowledged before the round is not sent, even by a node
+ * that is behind. Under load a READ takes as long as a send. So while the slots of a round have more events, the round
+ * reads further batches without a new READ, for up to ROUND_MS. Another node reads the slots that this node cannot
+ * read.
+ *
+ * A slot that fails is reported as unavailable and tried again, while the others continue. Before the reply begins,
+ * check_slots reads each slot once, only to validate the cursor. */
 #include <string.h>
 
 #include "http/messages/delete_reply.h"
@@ -22,22 +26,25 @@
 
 enum {
     ROUND_SLOTS = 32,
-    STEP_ITEMS = 256,
-    STEP_BYTES = 64 * 1024,
-    PART_BYTES = 128 * 1024, /* then the other slots of a round wait for the next one */
+    BATCH_ITEMS = 256,
+    BATCH_BYTES = 64 * 1024,
+    PART_BYTES = 128 * 1024, /* when a part is this large, the remaining slots of the round wait for the next part */
     GATHER_MS = 20,          /* a feed that keeps up reads a slot at most this often */
-    ROUND_MS = 250,          /* then a round takes no more steps */
+    ROUND_MS = 250,          /* a round reads no more batches after this time */
     CURSOR_EVERY_MS = 100,
+    LEADERLESS_MS = 250,   /* a failed slot is not read for this long while it has no known leader */
     CHECK_EVERY_MS = 5000, /* an idle slot is read this often, to notice that it has lost its leader */
-    PATIENCE_MS = 1000     /* how long a round waits for a slot; this much longer after each failure */
+    PATIENCE_MS = 1000     /* timeout of a slot's READ; grows by this much with each failure */
 };
 
-/* What the stream knows of a slot, beside the cursor. */
+/* The stream's state for one slot, in addition to the cursor. */
 struct lane {
-    uint64_t sent_id;   /* as in struct feed_place */
-    uint64_t rested_ms; /* it is not read before this time */
-    uint64_t due_ms;    /* it is read at this time also without news */
-    uint32_t failures;  /* in a row */
+    uint64_t sent_id;   /* feed_position.sent_id (msg/feed.h), which the cursor does not store */
+    uint64_t rested_ms; /* the slot is not read before this time */
+    uint64_t due_ms;    /* the slot is read at this time even if it has not changed */
+    uint32_t failures;  /* consecutive failed reads */
+    /* is_behind: the slot may have unsent events. needs_scan: it can only continue with a scan of its channels
+     * (msg/feed.h). is_remote: another node read its last batch. */
     bool is_behind, needs_scan, is_remote;
 };
 
@@ -45,16 +52,19 @@ struct feed {
     struct feed_filter filter;
     struct feed_cursor cursor;
     bool begins_now, has_answer;
-    bool is_patient;    /* no slot has answered the check in time, so it is repeated with all the time of the request */
+    /* no slot answered check_slots in time, so it is repeated with the full request timeout */
+    bool is_patient;
     struct lane *lanes; /* one for each slot */
     struct request_interest *interests;
-    uint8_t scan_type, scan_id[CHANNEL_ID_MAX_BYTES]; /* `at` of the place that has the cursor's scan */
+    /* The channel at which the scan in cursor.scan continues. A scan goes through all channels of a slot
+     * (msg/feed.h). */
+    uint8_t scan_type, scan_id[CHANNEL_ID_MAX_BYTES];
     size_t scan_id_len;
 
     uint32_t next_slot; /* where the next round begins */
-    uint32_t width;     /* the most slots of the next round */
-    uint32_t asked;     /* the slots of the round that is under way */
-    uint32_t turn;      /* of that round, which goes through its slots again and again */
+    uint32_t width;     /* maximum number of slots in the next round */
+    uint32_t asked;     /* number of slots (calls) in the current round; 0: no round */
+    uint32_t turn;      /* counts the batches of the current round, which cycles through its slots */
     uint64_t round_end_ms;
     struct node_call calls[ROUND_SLOTS];
     struct msg_query queries[ROUND_SLOTS];
@@ -102,7 +112,7 @@ static void write_event(struct request *req, uint32_t slot, const struct feed_ev
     struct buf *out = event_begin(req, names[event->kind], BYTES_NONE);
     if (event->kind == FEED_MESSAGE || event->kind == FEED_EDIT) {
         payload_write_message(out, event->message);
-        out->len--; /* its object continues */
+        out->len--; /* reopens the JSON object */
         write_channel(out, event->channel);
         jwrite_member_u64(out, "channel_number", event->number);
     } else {
@@ -158,12 +168,12 @@ static void note_failure(struct feed *feed, uint32_t slot, uint64_t pause_ms)
     lane->rested_ms = clock_mono_ms() + pause_ms;
 }
 
-static void set_place(struct feed *feed, struct feed_query *query)
+static void set_position(struct feed *feed, struct feed_query *query)
 {
-    query->place = feed_cursor_get(&feed->cursor, query->slot);
-    query->place.sent_id = feed->lanes[query->slot].sent_id;
-    if (query->place.scan.phase != FEED_NO_SCAN)
-        query->place.at = (struct channel){feed->scan_type, bytes_of(feed->scan_id, feed->scan_id_len)};
+    query->position = feed_cursor_get(&feed->cursor, query->slot);
+    query->position.sent_id = feed->lanes[query->slot].sent_id;
+    if (query->position.scan.phase != FEED_NO_SCAN)
+        query->position.at = (struct channel){feed->scan_type, bytes_of(feed->scan_id, feed->scan_id_len)};
 }
 
 static void add_call(struct request *req, struct feed *feed, uint32_t slot, uint32_t max_items, bool may_scan)
@@ -174,9 +184,9 @@ static void add_call(struct request *req, struct feed *feed, uint32_t slot, uint
                                 .feed = {.slot = slot,
                                          .filter = feed->filter,
                                          .max_items = max_items,
-                                         .max_bytes = STEP_BYTES,
+                                         .max_bytes = BATCH_BYTES,
                                          .may_scan = may_scan}};
-    set_place(feed, &query->feed);
+    set_position(feed, &query->feed);
     request_prepare_read(req, call, slot, NODE_LINEARIZABLE);
     call->read.queries = query;
     call->read.queries_count = 1;
@@ -184,8 +194,8 @@ static void add_call(struct request *req, struct feed *feed, uint32_t slot, uint
         call->deadline_ms = clock_mono_ms() + patience_ms(req, &feed->lanes[slot]);
 }
 
-static enum err read_step(struct request *req, const struct node_call *call, struct arena *arena, struct feed_step *ret,
-                          struct why *why)
+static enum err read_batch(struct request *req, const struct node_call *call, struct arena *arena,
+                           struct feed_batch *ret, struct why *why)
 {
     struct msg_answer answer;
     if (call->err != OK)
@@ -203,51 +213,52 @@ static bool is_cursor_wrong(enum err err)
     return err == ERR_BAD_PARAMETER || err == ERR_UNKNOWN_HISTORY;
 }
 
-static void advance(struct feed *feed, const struct node_call *call, const struct feed_step *step)
+static void advance(struct feed *feed, const struct node_call *call, const struct feed_batch *batch)
 {
     struct lane *lane = &feed->lanes[call->slot];
     uint64_t now_ms = clock_mono_ms();
     feed->has_moved |=
-        step->next.index != feed->cursor.slots[call->slot].index || step->count > 0 || step->more || lane->is_behind;
-    feed_cursor_set(&feed->cursor, call->slot, &step->next);
-    if (step->next.scan.phase != FEED_NO_SCAN) {
-        feed->scan_type = step->next.at.type;
-        feed->scan_id_len = step->next.at.id.len;
+        batch->next.index != feed->cursor.slots[call->slot].index || batch->count > 0 || batch->more || lane->is_behind;
+    feed_cursor_set(&feed->cursor, call->slot, &batch->next);
+    if (batch->next.scan.phase != FEED_NO_SCAN) {
+        feed->scan_type = batch->next.at.type;
+        feed->scan_id_len = batch->next.at.id.len;
         if (feed->scan_id_len > 0)
-            memcpy(feed->scan_id, step->next.at.id.data, feed->scan_id_len);
+            memcpy(feed->scan_id, batch->next.at.id.data, feed->scan_id_len);
     }
-    *lane = (struct lane){.sent_id = step->next.sent_id,
-                          .rested_ms = step->more ? 0 : now_ms + GATHER_MS,
-                          .due_ms = now_ms + (call->answer != NULL ? HTTP_FORWARDED_POLL_MS : CHECK_EVERY_MS),
-                          .is_behind = step->more,
-                          .needs_scan = step->needs_scan,
+    *lane = (struct lane){.sent_id = batch->next.sent_id,
+                          .rested_ms = batch->more ? 0 : now_ms + GATHER_MS,
+                          .due_ms = now_ms + CHECK_EVERY_MS,
+                          .is_behind = batch->more,
+                          .needs_scan = batch->needs_scan,
                           .is_remote = call->answer != NULL};
 }
 
 static enum err take_call(struct request *req, struct feed *feed, const struct node_call *call, struct why *why)
 {
     struct arena arena;
-    struct feed_step step = {0};
+    struct feed_batch batch = {0};
     arena_init(&arena);
-    enum err err = read_step(req, call, &arena, &step, why);
-    for (uint32_t i = 0; i < step.count; i++)
-        write_event(req, call->slot, &step.events[i]);
+    enum err err = read_batch(req, call, &arena, &batch, why);
+    for (uint32_t i = 0; i < batch.count; i++)
+        write_event(req, call->slot, &batch.events[i]);
     if (err == OK)
-        advance(feed, call, &step);
+        advance(feed, call, &batch);
     else
         note_failure(feed, call->slot, call->err == OK ? PATIENCE_MS : patience_ms(req, &feed->lanes[call->slot]));
     arena_done(&arena);
     return is_cursor_wrong(err) ? err : OK;
 }
 
-/* Whether a call that was taken allows another step in this node's store. */
+/* Returns whether another batch of this call's slot can be read from this node's store, without a new READ. */
 static bool can_repeat(const struct feed *feed, const struct node_call *call)
 {
     const struct lane *lane = &feed->lanes[call->slot];
     return lane->is_behind && lane->failures == 0 && !lane->is_remote && !lane->needs_scan;
 }
 
-/* The answer of another node has messages, so it is not kept for a later part. */
+/* Returns whether an answer of another node is still unsent. Such an answer must not be kept for a later part: it
+ * has payloads, which may be deleted meanwhile. */
 static bool has_answer_left(const struct feed *feed)
 {
     for (uint32_t i = feed->turn; i < feed->asked; i++)
@@ -266,7 +277,7 @@ static void end_round(struct feed *feed)
     feed->asked = feed->turn = 0;
 }
 
-/* Writes one part, with at most one step in each slot. */
+/* Writes the next part of the stream, with at most one batch from each slot of the round. */
 static enum err continue_round(struct request *req, struct feed *feed, struct why *why)
 {
     enum err err = OK;
@@ -277,7 +288,7 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
         uint32_t at = feed->turn % feed->asked;
         if (feed->turn >= feed->asked && !can_repeat(feed, &feed->calls[at]))
             continue;
-        set_place(feed, &feed->queries[at].feed);
+        set_position(feed, &feed->queries[at].feed);
         err = take_call(req, feed, &feed->calls[at], why);
         node_call_free_result(&feed->calls[at]);
     }
@@ -289,14 +300,14 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
     return err;
 }
 
-static bool has_news(struct request *req, const struct feed *feed, uint32_t slot)
+static bool has_changes(struct request *req, const struct feed *feed, uint32_t slot)
 {
     const struct lane *lane = &feed->lanes[slot];
-    return lane->is_behind ||
-           (!lane->is_remote && node_applied_index(http_node(req->http), slot) > feed->cursor.slots[slot].index);
+    return lane->is_behind || node_has_changed(http_node(req->http), slot, 0, feed->cursor.slots[slot].index);
 }
 
-/* A cursor has room for one scan. That of an unavailable slot gives way to others. */
+/* Returns whether a slot may begin a scan of its channels. A cursor can record only one scan, so the scan of an
+ * unavailable slot is dropped if another slot needs one. */
 static bool can_begin_scan(struct feed *feed)
 {
     struct feed_scan *scan = &feed->cursor.scan;
@@ -315,20 +326,21 @@ static void begin_round(struct request *req, struct feed *feed, uint64_t now_ms)
         uint32_t slot = (first + i) % count;
         struct lane *lane = &feed->lanes[slot];
         if (!feed->cursor.slots[slot].is_included || now_ms < lane->rested_ms || (lane->needs_scan && !may_scan) ||
-            (now_ms < lane->due_ms && !has_news(req, feed, slot)))
+            (now_ms < lane->due_ms && !has_changes(req, feed, slot)))
             continue;
         if (lane->failures > 0 && node_lacks_leader(http_node(req->http), slot)) { /* a READ would only wait */
-            lane->rested_ms = now_ms + HTTP_FORWARDED_POLL_MS;
+            lane->rested_ms = now_ms + LEADERLESS_MS;
             continue;
         }
-        add_call(req, feed, slot, STEP_ITEMS, lane->needs_scan);
+        add_call(req, feed, slot, BATCH_ITEMS, lane->needs_scan);
         may_scan &= !lane->needs_scan;
         feed->next_slot = (slot + 1) % count;
     }
 }
 
-/* Slots that rest are not watched: they are looked at when their rest ends. */
-static void wait_for_news(struct request *req, struct feed *feed, uint64_t now_ms)
+/* Waits until a slot changes or a timer is due. Slots before their rested_ms are not watched; they are checked at
+ * that time. */
+static void wait_for_changes(struct request *req, struct feed *feed, uint64_t now_ms)
 {
     uint64_t wake_ms = feed->shown_ms + (feed->has_moved ? CURSOR_EVERY_MS : EVENTS_ALIVE_MS);
     uint32_t count = 0;
@@ -338,7 +350,7 @@ static void wait_for_news(struct request *req, struct feed *feed, uint64_t now_m
             continue;
         bool rests = now_ms < lane->rested_ms;
         wake_ms = MIN(wake_ms, rests ? lane->rested_ms : MAX(lane->due_ms, now_ms + GATHER_MS));
-        if (!rests && !lane->is_remote && !lane->is_behind)
+        if (!rests && !lane->is_behind)
             feed->interests[count++] = (struct request_interest){.slot = slot, .index = feed->cursor.slots[slot].index};
     }
     request_wait_changes(req, feed->interests, count, wake_ms, NULL);
@@ -346,7 +358,7 @@ static void wait_for_news(struct request *req, struct feed *feed, uint64_t now_m
 
 static enum err check_access(struct request *req, const struct feed *feed, struct why *why)
 {
-    struct selection selection = {.channel_types = (uint32_t)(feed->filter.type + 1),
+    struct selection selection = {.channel_type = type_filter_of(feed->filter.type),
                                   .channel_prefix = feed->filter.prefix};
     return access_check_selection(req, &selection, why);
 }
@@ -376,17 +388,18 @@ static enum stream_next feed_more(struct request *req)
     if (feed->asked > 0)
         request_wait_calls(req, feed->calls, feed->asked, NULL);
     else
-        wait_for_news(req, feed, now_ms);
+        wait_for_changes(req, feed, now_ms);
     return STREAM_WAITS;
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */
-/* If a slot does not answer, "now" is as far as this node has got in it, which can only be earlier. */
+/* Handles the answer of one slot to check_slots. For from=now, a slot that does not answer starts at this node's
+ * applied index. That is safe: the index can only be too low, so no event is missed. */
 static enum err take_check(struct request *req, struct feed *feed, const struct node_call *call, struct why *why)
 {
-    struct feed_step step = {0};
-    enum err err = read_step(req, call, &req->arena, &step, why);
-    uint64_t now_index = err == OK ? step.applied_index : node_applied_index(http_node(req->http), call->slot);
+    struct feed_batch batch = {0};
+    enum err err = read_batch(req, call, &req->arena, &batch, why);
+    uint64_t now_index = err == OK ? batch.applied_index : node_applied_index(http_node(req->http), call->slot);
     if (err != OK && (is_cursor_wrong(err) || (feed->begins_now && now_index == 0)))
         return err;
     feed->lanes[call->slot].failures = 0;
@@ -426,7 +439,7 @@ static void check_slots(struct request *req)
     }
 }
 
-/* "3,8-15" */
+/* Parses a list of slots like "3,8-15", and sets their flags in ret. */
 static enum err read_slots(struct bytes text, uint32_t slot_count, bool *ret, struct why *why)
 {
     for (size_t start = 0, end; start <= text.len; start = end + 1) {
@@ -470,7 +483,7 @@ static enum err read_cursor(struct request *req, struct feed *feed, struct bytes
     if (!base64url_decode(text, &req->arena, &encoded))
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' must be a cursor of GET /v1/changes");
     enum err err = feed_cursor_decode(encoded, fresh.slot_count, &req->arena, &feed->cursor, why);
-    if (err == OK && feed->cursor.cluster != fresh.cluster && !MUTANT(feed_of_any_history))
+    if (err == OK && feed->cursor.cluster != fresh.cluster)
         return why_set(why, ERR_UNKNOWN_HISTORY,
                        "'cursor' is from before a restore, or of another cluster: empty your copy and start again");
     if (err == OK && feed->cursor.filter != fresh.filter)
@@ -478,7 +491,8 @@ static enum err read_cursor(struct request *req, struct feed *feed, struct bytes
     return err;
 }
 
-/* An EventSource repeats its query when it connects again, so Last-Event-ID takes precedence. */
+/* Reads where the feed starts. An EventSource repeats its query when it reconnects, so Last-Event-ID takes
+ * precedence. */
 static enum err read_start(struct request *req, struct feed *feed, struct why *why)
 {
     const char *last_id = req->headers.last_event_id;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Handlers of the routes about messages and channels, for the route table. */
+/* Declares the handlers of the routes about messages and channels, for the route table (routes.c). */
 #ifndef HTTP_MESSAGES_HANDLERS_H
 #define HTTP_MESSAGES_HANDLERS_H
 

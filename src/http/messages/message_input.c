@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Parses and validates one message of a send, a batch, an import or an edit, and explains why an append was refused
+ * (message_input.h). */
 #include "http/messages/message_input.h"
 
 #include <string.h>
@@ -61,7 +63,8 @@ static enum err read_name(struct request *req, struct message_input *item, const
     return check_name(req, item, name, value->string, max);
 }
 
-/* No limit is checked after this one, and a command that is too large would end the process. */
+/* The largest message must fit into a command: nothing checks the size of a single send's command at run time, and an
+ * oversized command would abort the process. */
 static_assert(HTTP_MESSAGE_MAX_BYTES + MESSAGE_FROM_UID_MAX_BYTES + MESSAGE_CLIENT_MSG_NO_MAX_BYTES +
                       CHANNEL_ID_MAX_BYTES + 2 * HTTP_MESSAGE_OVERHEAD_BYTES <=
                   HTTP_COMMAND_MAX_BYTES,
@@ -128,7 +131,7 @@ static enum err read_expected(struct request *req, struct message_input *item, c
     return OK;
 }
 
-/* text: a number of seconds, or a duration. */
+/* Parses `ttl`: a number of seconds, or a duration. */
 static enum err read_ttl(struct request *req, struct message_input *item, struct bytes text)
 {
     uint64_t seconds = 0, ms;
@@ -162,7 +165,8 @@ static enum err read_channel(struct request *req, struct message_input *item, co
     return OK;
 }
 
-/* text: a number. Seconds are refused: a limit by age would delete such a message at once. */
+/* Parses milliseconds since 1970. A value that looks like seconds is refused: retention by age would delete such a
+ * message at once. */
 static enum err read_time(const char *name, struct bytes text, uint64_t *ret_ms, struct why *why)
 {
     if (number_parse(text, UINT64_MAX, ret_ms) && *ret_ms != 0 && times_parse(text, 0, ret_ms))
@@ -177,7 +181,7 @@ static enum err read_time_member(const struct jvalue *object, const char *name, 
     return value == NULL ? OK : read_time(name, value->raw, ret_ms, why);
 }
 
-/* Reads what a stored message shows besides its timestamp. */
+/* Reads `version`, `edited_at` and `expires_at`, which an imported message keeps from its export. */
 static enum err read_history(struct request *req, struct message_input *item, const struct jvalue *object,
                              struct why *why)
 {
@@ -209,23 +213,25 @@ static enum err read_history(struct request *req, struct message_input *item, co
     return OK;
 }
 
-static enum err read_mark(struct request *req, const struct jvalue *object, struct import_mark *ret, struct why *why)
+static enum err read_import_position(struct request *req, const struct jvalue *object, struct import_position *ret,
+                                     struct why *why)
 {
-    const struct jvalue *mark = jvalue_find(object, "import_mark");
+    const struct jvalue *position = jvalue_find(object, "import_position");
     bool has_time = false;
-    if (mark == NULL)
+    if (position == NULL)
         return OK;
-    enum err err = jvalue_parse(mark->raw, 1, &req->arena, &mark, why);
-    if (err == OK && mark->kind == JVALUE_OBJECT)
-        err = json_fields_number(mark, "timestamp", 0, INT64_MAX, &ret->time_ms, &has_time, why);
-    if (err == OK && mark->kind == JVALUE_OBJECT)
-        err = json_fields_number(mark, "count", 1, ORIGINAL_SEQ_MAX, &ret->count, NULL, why);
-    if (err == OK && (!has_time || ret->count == 0 || mark->count != 2))
-        err = why_set(why, ERR_BAD_PARAMETER, "'import_mark' must be an object with 'timestamp' and 'count'");
+    enum err err = jvalue_parse(position->raw, 1, &req->arena, &position, why);
+    if (err == OK && position->kind == JVALUE_OBJECT)
+        err = json_fields_number(position, "timestamp", 0, INT64_MAX, &ret->time_ms, &has_time, why);
+    if (err == OK && position->kind == JVALUE_OBJECT)
+        err = json_fields_number(position, "count", 1, ORIGINAL_SEQ_MAX, &ret->count, NULL, why);
+    if (err == OK && (!has_time || ret->count == 0 || position->count != 2))
+        err = why_set(why, ERR_BAD_PARAMETER, "'import_position' must be an object with 'timestamp' and 'count'");
     return err;
 }
 
-/* A seq is compared with the stored message, so the result tells something about that one. */
+/* Reads the members of an imported message. `message_seq` needs the role read, because the message is compared with
+ * the one stored at that seq, and the result reveals whether they are equal. */
 static enum err read_original(struct request *req, struct message_input *item, const struct jvalue *object)
 {
     struct command_original *original = &item->original;
@@ -236,16 +242,16 @@ static enum err read_original(struct request *req, struct message_input *item, c
     if (err == OK)
         err = json_fields_number(object, "message_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, NULL, &why);
     if (err == OK)
-        err = read_mark(req, object, &original->mark, &why);
+        err = read_import_position(req, object, &original->import_position, &why);
     if (err == OK && command_original_is_import(original) && item->has_expected_last_seq)
-        err =
-            why_set(&why, ERR_BAD_PARAMETER, "'expected_last_seq' cannot be used with 'message_seq' or 'import_mark'");
+        err = why_set(&why, ERR_BAD_PARAMETER,
+                      "'expected_last_seq' cannot be used with 'message_seq' or 'import_position'");
     if (err == OK && original->seq != 0)
         err = access_check_member(req, item->channel, "message_seq", ROLE_READ, &why);
     return err == OK ? OK : keep_why(req, item, &why);
 }
 
-/* hole: the member 'deleted' or 'skipped' of the object. */
+/* Reads an imported range of seqs without messages. hole is the object's member 'deleted' or 'skipped'. */
 static enum err read_hole(struct request *req, struct message_input *item, const struct jvalue *object,
                           const struct jvalue *hole, struct why *why)
 {
@@ -253,7 +259,7 @@ static enum err read_hole(struct request *req, struct message_input *item, const
     const char *name = arena_string(&req->arena, hole->key);
     original->is_skipped = strcmp(name, "skipped") == 0;
     for (const struct jvalue *member = object->first; member != NULL; member = member->next)
-        if (member != hole && !words_has("channel_type channel_id timestamp import_mark", member->key))
+        if (member != hole && !words_has("channel_type channel_id timestamp import_position", member->key))
             return why_set(why, ERR_BAD_PARAMETER, "'%s' and '%.*s' cannot be used together", name,
                            (int)member->key.len, (const char *)member->key.data);
     enum err err = jvalue_parse(hole->raw, 1, &req->arena, &hole, why);
@@ -266,13 +272,14 @@ static enum err read_hole(struct request *req, struct message_input *item, const
     if (err == OK && original->seq > original->end_seq)
         err = why_set(why, ERR_BAD_RANGE, "the range starts at %llu, but ends at %llu",
                       (unsigned long long)original->seq, (unsigned long long)original->end_seq);
-    /* Other channels can begin above the last seq of a forgotten one. They must stay far below ORIGINAL_SEQ_MAX. */
+    /* New channels may start above the last seq of a forgotten channel, so a huge hole in a channel that is later
+     * forgotten could use up the seqs of other channels (ORIGINAL_SEQ_MAX). */
     if (err == OK && original->end_seq > UINT32_MAX && !access_has_role_everywhere(req, ROLE_DELETE))
         err = why_set(why, ERR_FORBIDDEN, "a hole above seq %u needs the role delete for all channels", UINT32_MAX);
     if (err == OK)
         err = read_time_member(object, "timestamp", &original->timestamp_ms, why);
     if (err == OK)
-        err = read_mark(req, object, &original->mark, why);
+        err = read_import_position(req, object, &original->import_position, why);
     return err == OK ? access_check_member(req, item->channel, name, ROLE_DELETE, why) : err;
 }
 
@@ -357,7 +364,7 @@ void message_input_explain(const struct message_input *item, const struct msg_ap
 {
     unsigned long long seq = result->seq, bound_ms = result->timestamp_ms, given_ms = item->original.timestamp_ms;
     if (result->err == ERR_TIMESTAMP_IN_FUTURE)
-        given_ms = MAX(item->original.timestamp_ms, item->original.mark.time_ms);
+        given_ms = MAX(item->original.timestamp_ms, item->original.import_position.time_ms);
     *ret_why = (struct why){.err = OK};
     if (result->err == ERR_TIMESTAMP_TOO_EARLY)
         why_set(ret_why, result->err, "'timestamp' is %llu, but the last message of the channel has %llu", given_ms,

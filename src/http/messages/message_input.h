@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A message to be sent, parsed from JSON or from a raw body, and its result as JSON. */
+/* Parses a message that a client sends, from JSON or from a raw body, and writes its result as JSON. Shared by
+ * send.c, batch.c and edit.c. Thread: the request's. */
 #ifndef HTTP_MESSAGE_INPUT_H
 #define HTTP_MESSAGE_INPUT_H
 
@@ -15,7 +16,9 @@ struct message_input {
     struct command_original original;
     bool has_expected_last_seq;
     uint64_t expected_last_seq;
-    uint32_t slot, part, position; /* position in the commands of a batch */
+    /* part and position are for batches (batch.c): the index of the message's struct part, and the index of the message
+     * within its slot's command */
+    uint32_t slot, part, position;
 };
 
 static inline bool message_input_has_original(const struct message_input *item)
@@ -30,9 +33,8 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
 /* Parses a message from a raw body and the query. */
 enum err message_input_read_raw(struct request *req, struct message_input *item);
 
-/* Sets *ret_why to the reason why an append was refused, if there is more to say than the title of
- * its error. result->last_seq is the last seq after the whole command, so it may include later
- * messages of the same batch. */
+/* Sets *ret_why to the reason why an append was refused, or clears it if the standard text of the error says enough.
+ * result->last_seq is the last seq after the whole command, so it may include later messages of the same batch. */
 void message_input_explain(const struct message_input *item, const struct msg_append_result *result, bool in_batch,
                            struct why *ret_why);
 /* Writes the members of a result into the object that is open in buf. */

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* GET .../messages and .../messages/{seq}: waits until a read with the requested consistency is
- * possible, then reads one state of the channel and writes the page.
+/* GET .../messages and .../messages/{seq}: waits until a read with the requested consistency is possible, then reads
+ * one state of the channel and writes the page.
  *
- * Each page has a position (msg/changes.h). A cursor carries it to the next page, which keeps its log index: a message of
- * an earlier page may have been deleted since. */
+ * Each page has a position (msg/changes.h), which the client can pass to `channels:sync`. The cursor passes it to
+ * the next page. The position keeps the log index of the first page, so that `channels:sync` reports any message of
+ * an earlier page that was deleted since. */
 #include <stdio.h>
 #include <string.h>
 
@@ -28,13 +29,14 @@ struct page_state {
     bool has_client_msg_no;
     struct bytes client_msg_no, from_uid;
     uint64_t next_seq;            /* where a request with seqs or client_msg_no continues; 0: at the beginning */
-    uint32_t searched;            /* pieces of the search by client_msg_no */
-    struct msg_position earlier;  /* of the page before; history 0: none */
+    uint32_t searched;            /* number of reads so far in the search by client_msg_no */
+    struct msg_position earlier;  /* position of the previous page; history 0: none */
     struct msg_position position; /* of this page */
 };
 
 enum { CURSOR_NEXT, CURSOR_FROM, CURSOR_TO, CURSOR_SINCE, CURSOR_UNTIL, CURSOR_FLAGS };
-/* The pages go down from CURSOR_NEXT. With NEWEST, each page is still in ascending order. */
+/* Flags in CURSOR_FLAGS. With either flag, the next page has the seqs from CURSOR_NEXT downwards. With CURSOR_NEWEST,
+ * the messages within each page are still in ascending order. */
 enum { CURSOR_DESCENDING = 1, CURSOR_NEWEST = 2 };
 
 #define TAG_KEY 0x4c50414745000001ull
@@ -135,8 +137,8 @@ static enum err read_client_msg_no(struct request *req, struct page_state *state
     return OK;
 }
 
-/* Checks that the request selects messages in only one way. A range may also be limited by time. A cursor continues a
- * range by itself, and the other forms together with their parameters. */
+/* Checks that the request selects messages in only one way: by a range of seqs and times, by `seqs`, or by
+ * `client_msg_no`. A cursor replaces the parameters of a range; `seqs` and `client_msg_no` must be repeated with it. */
 static enum err check_forms(const struct query *query, struct why *why)
 {
     static const char *const windows[] = {"start_seq", "end_seq", "after_seq", "before_seq",
@@ -190,8 +192,8 @@ static enum err read_cursor(struct request *req, struct page_state *state, struc
     return OK;
 }
 
-/* An ascending page begins at its lower bound. Without one it ends at its upper bound, or at the newest message. But
- * `order=asc` without any bound asks for the oldest messages. */
+/* Returns whether an ascending page begins at its lower bound. Otherwise it ends at its upper bound, or at the
+ * newest message. `order=asc` without any bound asks for the oldest messages. */
 static bool begins_at_start(const struct query *query)
 {
     if (query_has(query, "start_seq") || query_has(query, "after_seq") || query_has(query, "since"))
@@ -229,7 +231,8 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
-/* After a restore, a version can be given again, but not with the same time. */
+/* Adds the edits of the messages to a hash, with their times, because a version number can be reused after a
+ * restore. */
 static uint64_t add_edits(uint64_t hash, const struct msg_message *messages, uint32_t count)
 {
     for (const struct msg_message *at = messages; count > 0; at++, count--)
@@ -239,8 +242,8 @@ static uint64_t add_edits(uint64_t hash, const struct msg_message *messages, uin
     return hash;
 }
 
-/* The ETag of a page is made of the first seq, the last seq and the number of its messages, and of their edits. Nothing
- * else changes a message. */
+/* Sets the ETag of a page: a hash of its seqs, deleted ranges and edits, and of the channel's first and last seq.
+ * Payloads need not be hashed, because only an edit changes them. */
 static void set_tag(struct request *req, const struct msg_page *page)
 {
     uint64_t parts[7] = {page->first_seq, page->last_seq, page->messages_count, page->more, page->next_seq};
@@ -332,7 +335,7 @@ static void ask_page(struct request *req, const struct page_state *state)
         query->page.from_seq = query->page.to_seq = HTTP_MAX_INTEGER;
 }
 
-/* The highest seq that the page covers. */
+/* Returns the highest seq that the page covers, for its position. */
 static uint64_t covered_seq(const struct page_state *state, const struct msg_page *page)
 {
     const struct msg_page_query *query = &state->query;
@@ -363,7 +366,8 @@ static enum err get_page(struct request *req, struct page_state *state, struct m
     if (state->position.history == 0)
         state->position = (struct msg_position){node_history(http_node(req->http)), .index = page->applied_index};
     else if (state->position.history == node_history(http_node(req->http)))
-        state->position.index = MIN(state->position.index, page->applied_index); /* another replica may be behind */
+        /* this page may come from a replica that is behind the one of the previous page */
+        state->position.index = MIN(state->position.index, page->applied_index);
     state->position.seq = MAX(state->position.seq, covered_seq(state, page));
     for (uint32_t i = 0; i < page->messages_count; i++)
         if (page->messages[i].body.edits != 0 && state->position.history == node_history(http_node(req->http)))
@@ -373,7 +377,7 @@ static enum err get_page(struct request *req, struct page_state *state, struct m
 
 static void messages_read(struct request *req);
 
-/* Searches further if nothing was found yet. */
+/* If a search by client_msg_no has found nothing yet, schedules its next read and returns true. */
 static bool search_on(struct request *req, struct page_state *state, const struct msg_page *page)
 {
     if (!state->has_client_msg_no || !page->more || page->messages_count > 0 || req->call.answer != NULL ||

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Writes messages as JSON (payload.h). Every read uses this, so fixed text goes directly into the buffer. */
 #include "http/messages/payload.h"
 
 #include "text/base64.h"

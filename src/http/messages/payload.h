@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Payload encodings, and messages in replies. Thread: any. */
+/* Writes stored messages as JSON, with the payload in the encoding in which it was sent (utf8, json or base64).
+ * Thread: any. */
 #ifndef HTTP_PAYLOAD_H
 #define HTTP_PAYLOAD_H
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* PUT, GET and DELETE .../retention: the limits of a channel. They are stored with the channel and
- * replicated through the log. */
+/* PUT, GET and DELETE .../retention: the retention limits of one channel. They are stored with the channel and
+ * replicated through the Raft log. Rules for many channels are in rules.c. */
 #include "http/request/json_fields.h"
 #include "http/messages/handlers.h"
 #include "http/messages/retention_limits.h"
@@ -42,7 +42,7 @@ void retention_limits_write(struct buf *out, const struct retention *limits, boo
         write_age(out, "max_idle", limits->max_idle_ms);
 }
 
-/* messages: what a dry run has counted; NULL: it is none. */
+/* Replies with the limits. messages is the number that a dry run would delete; NULL if this is not a dry run. */
 static void write_limits(struct request *req, const struct limits *limits, const uint64_t *messages)
 {
     struct buf *out = &req->out;
@@ -118,13 +118,13 @@ static void counted(struct request *req)
         write_limits(req, req->state, &answer.rules.messages);
 }
 
-/* The dry run is that of a rule for this channel alone. */
+/* Counts the messages that the limits would delete, as the dry run of a rule for this channel alone. */
 static void count(struct request *req, const struct limits *limits)
 {
     request_ask(req, MSG_QUERY_RULES)->rules = (struct msg_rules_query){
         .counts = true,
         .is_one_channel = true,
-        .rule = {bytes_of_string("channel"), req->channel.type + 1u, req->channel.id, limits->own}};
+        .rule = {bytes_of_string("channel"), type_filter_of(req->channel.type), req->channel.id, limits->own}};
     req->is_long = true;
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
     request_wait_calls(req, &req->call, 1, counted);
@@ -175,7 +175,7 @@ void retention_put_run(struct request *req)
         set_limits(req, limits);
 }
 
-/* If there are no limits, nothing is written to the log. */
+/* Removes the limits of the channel. If it has none, nothing is written to the log. */
 static void limits_end(struct request *req)
 {
     const struct limits *limits = req->state;

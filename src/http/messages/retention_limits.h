@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Retention limits in JSON, of channels and of rules (retention.c). Thread: any. */
+/* Reads and writes retention limits as JSON. Shared by the limits of a channel (retention.c) and by rules (rules.c).
+ * Thread: any. */
 #ifndef HTTP_RETENTION_LIMITS_H
 #define HTTP_RETENTION_LIMITS_H
 
 #include "base/retention.h"
 #include "text/jvalue.h"
 
-/* A limit that is absent or null stays 0. Errors: ERR_BAD_PARAMETER */
+/* Reads the limits from a body. A limit that is absent or null stays 0. Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err retention_limits_read(const struct jvalue *body, struct retention *ret, struct why *why);
-/* Writes members. Only a rule has max_idle. */
+/* Writes the limits into the object that is open in out. Only a rule has max_idle. */
 void retention_limits_write(struct buf *out, const struct retention *limits, bool is_rule);
 
 #endif

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* /v1/retention: rules that give limits to all channels of a type and prefix. Slot 0 decides about them. A change reads
- * them there, proposes the next revision, and begins again if another request was faster. It then sends a copy to every
- * other slot. If that fails, the leader of slot 0 does it later (node/upkeep/rule_copies.c). */
+/* /v1/retention: rules that set retention limits for all channels of a type and prefix.
+ *
+ * Slot 0 has the authoritative list. A change reads the list there, proposes the next revision, and starts again if
+ * another request has changed it first. It then sends a copy to every other slot. If that fails, the leader of slot
+ * 0 does it later (node/upkeep/rule_copies.c). */
 #include <string.h>
 
 #include "http/messages/handlers.h"
@@ -14,14 +16,15 @@
 #include "sys/log.h"
 #include "text/jwrite.h"
 
-enum { LIMITED_RULES_MAX = 16 }; /* of a token for some channels, so that it cannot take all places */
+/* A token that is limited to some channels may have this many rules, so that it cannot use up RULES_MAX. */
+enum { LIMITED_RULES_MAX = 16 };
 
 struct rules {
-    struct slot_scan scan;      /* of a dry run; must be the first member */
-    struct retention_rule rule; /* PUT: from the request. DELETE: the one that is removed */
+    struct slot_scan scan;      /* for a dry run; must be the first member */
+    struct retention_rule rule; /* PUT: the rule of the request. DELETE: the rule that is removed */
     bool removes, is_dry_run;
-    struct retention_rules all; /* as read, then as changed */
-    struct msg_rules counted;   /* next.id points to next_id */
+    struct retention_rules all; /* the list of slot 0; after edit(), the next revision */
+    struct msg_rules counted;   /* totals of a dry run; next.id points to next_id */
     uint8_t next_id[CHANNEL_ID_MAX_BYTES];
 };
 
@@ -38,7 +41,7 @@ static void read_rules(struct request *req, request_handler *next)
     request_wait_calls(req, &req->call, 1, next);
 }
 
-/* Reads the rules, or replies with the error. */
+/* If err is OK, reads the rules from slot 0 and runs next. Otherwise replies with err. */
 static void begin(struct request *req, enum err err, const struct why *why, request_handler *next)
 {
     if (err != OK) {
@@ -50,7 +53,7 @@ static void begin(struct request *req, enum err err, const struct why *why, requ
     read_rules(req, next);
 }
 
-/* False: it has replied with an error. */
+/* Gets the rules from the finished read of slot 0. Returns false if it has replied with an error. */
 static bool take_rules(struct request *req, struct retention_rules *ret)
 {
     struct msg_answer answer;
@@ -64,7 +67,7 @@ static bool take_rules(struct request *req, struct retention_rules *ret)
     return err == OK;
 }
 
-/* Returns the place that a rule of this name has, or would get. */
+/* Returns the index that a rule of this name has, or would get, in the sorted list. */
 static uint32_t find(const struct retention_rules *all, struct bytes name, bool *ret_exists)
 {
     uint32_t at = 0;
@@ -74,12 +77,13 @@ static uint32_t find(const struct retention_rules *all, struct bytes name, bool 
     return at;
 }
 
-/* Leaves the object open. */
+/* Writes a rule as a JSON object, without the closing brace. */
 static void write_rule(struct buf *out, const struct retention_rule *rule)
 {
     buf_put_u8(out, '{');
     jwrite_member_string(out, "name", rule->name);
-    jwrite_member_known(out, "channel_type", rule->channel_types != 0, rule->channel_types - 1);
+    jwrite_member_known(out, "channel_type", type_filter_is_set(rule->channel_type),
+                        (uint64_t)type_filter_get(rule->channel_type));
     if (rule->channel_prefix.len > 0)
         jwrite_member_string(out, "channel_prefix", rule->channel_prefix);
     else
@@ -87,7 +91,7 @@ static void write_rule(struct buf *out, const struct retention_rule *rule)
     retention_limits_write(out, &rule->limits, true);
 }
 
-/* rule NULL: there is none that the caller may see. */
+/* Replies with a rule, or with 404 if rule is NULL. */
 static void reply_rule(struct request *req, const struct retention_rule *rule)
 {
     struct why why;
@@ -208,7 +212,7 @@ static void changed(struct request *req)
     slot_commands_send_each(req, make_copy, copied);
 }
 
-static enum err check_room(struct request *req, const struct retention_rules *all, struct why *why)
+static enum err check_rule_limit(struct request *req, const struct retention_rules *all, struct why *why)
 {
     uint32_t own = 0;
     for (uint32_t i = 0; i < all->count; i++)
@@ -221,7 +225,8 @@ static enum err check_room(struct request *req, const struct retention_rules *al
     return OK;
 }
 
-/* Makes the next revision. replaces: the rule at this place goes. */
+/* Makes the next revision of the list: drops the rule at index `at` if replaces is set, and inserts state->rule
+ * there unless the request removes it. */
 static void edit(struct request *req, struct rules *state, uint32_t at, bool replaces)
 {
     struct retention_rules *all = &state->all;
@@ -249,7 +254,7 @@ static void change(struct request *req)
         state->rule = is_own ? state->all.items[at] : (struct retention_rule){0};
     enum err err = OK;
     if (!state->removes && !exists)
-        err = check_room(req, &state->all, &why);
+        err = check_rule_limit(req, &state->all, &why);
     else if (!state->removes && !is_own)
         err = why_set(&why, ERR_FORBIDDEN, "a rule for other channels has the name '%.*s': use another name",
                       (int)req->name.len, (const char *)req->name.data);
@@ -257,7 +262,8 @@ static void change(struct request *req)
         reply_problem(req, err, &why);
     } else if (state->is_dry_run) {
         count(req, state);
-    } else if (state->removes && !is_own) { /* it may repeat a request whose copies have not arrived */
+    } else if (state->removes && !is_own) {
+        /* Send the copies anyway: this may be the retry of a removal whose copies did not arrive. */
         slot_commands_send_each(req, make_copy, copied);
     } else {
         edit(req, state, at, exists);
@@ -267,16 +273,15 @@ static void change(struct request *req)
     }
 }
 
-/* A mistake must never widen a rule. So one for all channels must say so. */
+/* Reads the rule of a PUT. A rule for all channels must have "all":true, so that an omitted filter cannot widen it. */
 static enum err read_body(struct request *req, struct rules *state, struct why *why)
 {
     struct retention_rule *rule = &state->rule;
     const struct jvalue *body = NULL;
-    uint64_t type = UINT64_MAX;
     bool is_all = false;
     enum err err = json_fields_parse(req, &body, why);
     if (err == OK)
-        err = json_fields_number(body, "channel_type", 0, UINT8_MAX, &type, NULL, why);
+        err = json_fields_channel_type(body, &rule->channel_type, why);
     if (err == OK)
         err = json_fields_name(body, "channel_prefix", &rule->channel_prefix, why);
     if (err == OK)
@@ -286,10 +291,9 @@ static enum err read_body(struct request *req, struct rules *state, struct why *
     if (err == OK)
         err = retention_limits_read(body, &rule->limits, why);
     rule->name = req->name;
-    rule->channel_types = type == UINT64_MAX ? 0 : (uint32_t)type + 1;
     if (err == OK)
         err = retention_check_rule(rule, why);
-    if (err == OK && is_all == (rule->channel_types != 0 || rule->channel_prefix.len > 0))
+    if (err == OK && is_all == (type_filter_is_set(rule->channel_type) || rule->channel_prefix.len > 0))
         err = why_set(why, ERR_BAD_PARAMETER,
                       "the body must have either \"all\":true, or at least one of 'channel_type' and 'channel_prefix'");
     return err == OK ? check_access(req, rule, why) : err;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A mistake in a selector must never widen it. So what is empty is refused, and so is a selector without a condition,
- * unless it says "all". */
+/* Parses selectors (selector.h). A mistake must never widen a selector, so empty values are refused, and so is a
+ * selector without a condition, unless it has "all":true. */
 #include "http/messages/selector.h"
 
 #include "base/utf8.h"
@@ -15,10 +15,8 @@ static enum err read_before(const struct request *req, struct bytes text, struct
     return err;
 }
 
-/* type: UINT64_MAX for all types. */
-static enum err finish(struct request *req, uint64_t type, struct selection *ret, struct why *why)
+static enum err finish(struct request *req, struct selection *ret, struct why *why)
 {
-    ret->channel_types = type == UINT64_MAX ? 0 : (uint32_t)type + 1;
     enum err err = selection_check(ret, why);
     if (err == OK && ret->channel_id.len > 0)
         err = channel_check((struct channel){.id = ret->channel_id}, why);
@@ -28,16 +26,18 @@ static enum err finish(struct request *req, uint64_t type, struct selection *ret
 enum err selector_of_user(struct request *req, struct selection *ret, struct why *why)
 {
     struct bytes text;
-    uint64_t type = UINT64_MAX;
+    uint64_t type = 0;
     ret->from_uid = req->name;
     enum err err = query_number(&req->query, "channel_type", 0, UINT8_MAX, &type, why);
+    if (query_has(&req->query, "channel_type"))
+        ret->channel_type = type_filter_of((int)type);
     if (err == OK)
         err = query_text(&req->query, "channel_prefix", CHANNEL_ID_MAX_BYTES, &ret->channel_prefix, why);
     if (err == OK && query_find(&req->query, "channel_prefix", &text) && text.len == 0)
         err = why_set(why, ERR_BAD_PARAMETER, "'channel_prefix' is empty: leave it out to select all channels");
     if (err == OK && query_find(&req->query, "before", &text))
         err = read_before(req, text, ret, why);
-    return err == OK ? finish(req, type, ret, why) : err;
+    return err == OK ? finish(req, ret, why) : err;
 }
 
 static enum err read_users(struct request *req, const struct jvalue *one, const struct jvalue *list,
@@ -76,13 +76,12 @@ static enum err check_all(const struct jvalue *body, bool has_condition, struct 
 
 enum err selector_of_body(struct request *req, const struct jvalue **ret_body, struct selection *ret, struct why *why)
 {
-    uint64_t type = UINT64_MAX;
     enum err err = json_fields_parse(req, ret_body, why);
     if (err != OK)
         return err;
     const struct jvalue *body = *ret_body, *user = jvalue_find(body, "from_uid"),
                         *users = jvalue_find(body, "from_uids"), *before = jvalue_find(body, "before");
-    err = json_fields_number(body, "channel_type", 0, UINT8_MAX, &type, NULL, why);
+    err = json_fields_channel_type(body, &ret->channel_type, why);
     if (err == OK)
         err = json_fields_name(body, "channel_id", &ret->channel_id, why);
     if (err == OK)
@@ -92,6 +91,6 @@ enum err selector_of_body(struct request *req, const struct jvalue **ret_body, s
     if (err == OK && before != NULL)
         err = read_before(req, before->kind == JVALUE_STRING ? before->string : before->raw, ret, why);
     if (err == OK)
-        err = check_all(body, type != UINT64_MAX || fields_present(selection_fields(ret)) != 0, why);
-    return err == OK ? finish(req, type, ret, why) : err;
+        err = check_all(body, fields_present(selection_fields(ret)) != 0, why);
+    return err == OK ? finish(req, ret, why) : err;
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* POST /v1/channels/{channel_type}/{channel_id}/messages: sends one message with one command. */
+/* POST /v1/channels/{channel_type}/{channel_id}/messages: sends one message with one command, and replies when the
+ * command is applied. message_input.c parses the message. */
 #include <string.h>
 
 #include "base/utf8.h"
@@ -91,7 +92,8 @@ static enum err read_item(struct request *req, struct message_input *item, struc
     return err;
 }
 
-/* Idempotency-Key is the client_msg_no. Its specification puts it in quotes, and most clients do not. */
+/* Uses Idempotency-Key as the client_msg_no. Quotes are optional: the specification has them, but most clients do
+ * not. */
 static enum err read_idempotency_key(const struct request *req, struct bytes *client_msg_no, struct why *why)
 {
     if (req->headers.idempotency_key == NULL)
@@ -109,8 +111,8 @@ static enum err read_idempotency_key(const struct request *req, struct bytes *cl
     return OK;
 }
 
-/* The log entry has the conditions, so that no other write can come in between, and so that a retry with a
- * known client_msg_no gets its first result. */
+/* Starts the append. Its conditions are checked when the command is applied, so that no other write can come in
+ * between, and so that a retry with a known client_msg_no gets its first result. */
 static enum err start(struct request *req, struct send *send, struct why *why)
 {
     struct message_input *item = &send->item;

@@ -1,15 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* POST /v1/channels:sync: what has changed in many channels since their positions (msg/changes.h).
  *
- * The channels of a slot share one linearizable read and one query. A channel whose position, token or slot fails gets
- * its error, and the others their changes.
+ * The requested channels of one slot (struct group, not a Raft group) share one linearizable read and one query. A
+ * channel with a bad position, without access, or in an unavailable slot gets an error; the others get their changes.
  *
- * With `wait`, a reply without channels is held back. The first read has already shown everything that was acknowledged
- * before the request, so later looks use this node's store alone. Slots that another node reads are polled. A reply
- * with only errors is held back for a moment, so that a client which asks again at once does not spin.
+ * With `wait`, an empty reply is held back until something changes. The first read has already shown everything that
+ * was acknowledged before the request, so later reads ("passes") cover only the slots that have changed, in this node's
+ * store or else at the leader. A reply with only errors is held back for a moment, so that a client which asks again at
+ * once does not spin.
  *
- * Thousands of requests can wait. So the entries and groups are in request_scratch, and are freed during a wait. Only the
- * packed channels and the interests stay, from which they are made again. */
+ * Thousands of requests can wait. So the state for each channel and slot is in request_scratch, and is freed during a
+ * wait. It is rebuilt from an encoded copy of the channels and positions (`packed`), and from the list of what the
+ * request waits for (`interests`). */
 #include "http/messages/delete_reply.h"
 #include "http/messages/handlers.h"
 #include "http/messages/payload.h"
@@ -23,40 +25,43 @@
 #include "text/times.h"
 
 enum {
-    REMOTE_MIN_BYTES = 16 * 1024, /* that a slot may return if another node reads it */
+    REMOTE_MIN_BYTES = 16 * 1024, /* a query that is sent to another node may return at least this many bytes */
     ERROR_WAIT_MS = 1000          /* an error ends a wait, but not before the request is this old */
 };
 
 /* One channel of the request. */
 struct entry {
     struct channel channel;
-    const struct msg_reader *reader; /* in its group; NULL: it has none */
+    /* the channel's item in its group's query; NULL: it failed before it got a group */
+    const struct msg_reader *reader;
     const struct why *why;           /* NULL: no error */
-    const struct msg_change *change; /* of the present look; NULL: none */
+    const struct msg_change *change; /* found by the current pass; NULL: none */
 };
 
 /* The channels of one slot. */
 struct group {
     struct msg_query query;
     struct entry **entries;       /* in the order of the query's readers */
-    uint64_t applied_index;       /* of the last look */
-    bool is_remote;               /* this node's store cannot answer */
-    bool has_failed;              /* it is not read again */
-    const struct node_call *call; /* of the present look; NULL: none */
+    uint64_t applied_index;       /* as of the last pass */
+    bool needs_call;              /* the slot has changed, and this node's store cannot answer */
+    bool has_failed;              /* the slot is not read again */
+    const struct node_call *call; /* the READ of the current pass; NULL: none */
 };
 
 struct sync {
-    uint64_t newest, wait_end_ms; /* 0: none */
-    struct bytes packed;          /* the channels with their positions; empty: they were not packed yet */
-    struct entry *entries;        /* NULL: these, the groups and the calls were freed */
+    /* newest: return only this many of each channel's newest messages; 0: no such limit. wait_end_ms: monotonic time at
+     * which the long poll ends; 0: no wait */
+    uint64_t newest, wait_end_ms;
+    struct bytes packed;   /* the encoded channels and positions; empty: not packed yet */
+    struct entry *entries; /* NULL: entries, groups and calls were freed for a wait */
     uint32_t entries_count;
     struct group *groups;
     struct node_call *calls; /* one for each group */
     uint32_t groups_count;
-    struct request_interest *interests; /* one for each entry; NULL: it has not waited yet */
-    uint64_t poll_ms;                   /* when remote groups are asked next */
-    uint64_t polled_bytes;              /* of the answers of other nodes, which the request keeps */
-    /* Of the present look: */
+    struct request_interest *interests; /* one for each entry; NULL: the request has not waited yet */
+    /* Size of other nodes' answers, which stay in memory until the reply. At MSG_PAGE_MAX_BYTES the wait ends */
+    uint64_t remote_bytes;
+    /* bytes: the size of the reply so far. more: changes were left out of the reply */
     uint64_t bytes;
     bool more;
 };
@@ -68,7 +73,8 @@ static void fail(struct request *req, struct entry *entry, const struct why *why
         entry->why = (const void *)arena_copy(&req->arena, bytes_of(why, sizeof(*why))).data;
 }
 
-/* Returns an error if the item does not name a channel, and otherwise keeps it in the entry. */
+/* Reads one item of `channels`. Returns an error if the item is malformed. An error of access or of the position is
+ * stored in the entry instead, and affects only that channel. */
 static enum err read_entry(struct request *req, const struct jvalue *item, struct entry *entry,
                            struct msg_reader *reader, struct why *why)
 {
@@ -185,14 +191,12 @@ static void reader_fields(struct codec *codec, struct msg_reader *reader)
     CODEC_NUMBERS(codec, &at->history, &at->index, &at->seq, &at->scan_seq, &at->scan_index, &reader->read_seq);
 }
 
-/* Does nothing if there is more to keep: an error, which soon ends the wait, or a slot that is polled. */
+/* Encodes the channels compactly and frees the scratch arena. Does nothing if an entry has an error: the error must
+ * be kept, and soon ends the wait anyway. */
 static void pack(struct request *req, struct sync *sync)
 {
     for (uint32_t i = 0; i < sync->entries_count; i++)
         if (sync->entries[i].why != NULL)
-            return;
-    for (uint32_t i = 0; i < sync->groups_count; i++)
-        if (sync->groups[i].is_remote)
             return;
     if (sync->packed.len == 0) {
         struct buf buf = BUF_INIT;
@@ -276,7 +280,6 @@ static void fail_group(struct request *req, struct group *group, enum err err, s
 {
     why.err = err;
     group->has_failed = true;
-    group->is_remote = false;
     group->entries[0]->why = NULL;
     fail(req, group->entries[0], &why);
     for (uint32_t i = 1; i < group->query.changes.readers_count; i++)
@@ -299,6 +302,15 @@ static void take_changes(struct request *req, struct sync *sync, struct group *g
     }
 }
 
+static bool has_changed(struct node *node, const struct group *group)
+{
+    const struct msg_changes_query *query = &group->query.changes;
+    for (uint32_t i = 0; i < query->readers_count; i++)
+        if (node_has_changed(node, query->slot, channel_hash(query->readers[i].channel), group->applied_index))
+            return true;
+    return false;
+}
+
 static void read_group(struct request *req, struct sync *sync, struct group *group, struct arena *arena)
 {
     struct node *node = http_node(req->http);
@@ -306,32 +318,32 @@ static void read_group(struct request *req, struct sync *sync, struct group *gro
     struct msg_answer answer;
     struct why why = {.err = OK};
     group->call = NULL;
+    group->needs_call = false;
     if (call != NULL && call->err != OK) {
         fail_group(req, group, call->err, call->why);
         return;
     }
-    if (call == NULL && (group->is_remote || group->has_failed ||
-                         node_applied_index(node, group->query.changes.slot) == group->applied_index))
+    if (call == NULL && (group->has_failed || !has_changed(node, group)))
         return;
     if (sync->bytes >= MSG_PAGE_MAX_BYTES) {
         sync->more = true;
         return;
     }
     group->query.changes.max_bytes = MSG_PAGE_MAX_BYTES - sync->bytes;
-    group->is_remote = call != NULL && call->answer != NULL;
-    sync->polled_bytes += group->is_remote ? call->answer->len : 0;
+    sync->remote_bytes += call != NULL && call->answer != NULL ? call->answer->len : 0;
     enum err err = call != NULL ? node_answer(node, call, 0, arena, &answer, &why)
                                 : node_ask(node, &group->query, arena, &answer, &why);
     if (err == OK)
         take_changes(req, sync, group, &answer.changes);
     else if (err == ERR_UNREADY && call == NULL)
-        group->is_remote = true;
+        group->needs_call = true;
     else
         fail_group(req, group, err, why);
 }
 
-/* Also shortens the wait after an error. The token may have been replaced during the wait. */
-static bool has_news(struct request *req, struct sync *sync)
+/* Returns whether any channel has changed. Also checks access again, because the tokens may have been reloaded
+ * during the wait, and shortens the wait if an entry has an error. */
+static bool has_changes(struct request *req, struct sync *sync)
 {
     bool ret = false;
     for (uint32_t i = 0; i < sync->entries_count; i++) {
@@ -348,23 +360,23 @@ static bool has_news(struct request *req, struct sync *sync)
 
 static void sync_read(struct request *req);
 
-/* Starts a read for each group, or for each remote one. Returns false if there is none. */
+/* Starts a READ for each group if is_first, otherwise for each group that needs a call. Returns false if none was
+ * started. */
 static bool start_calls(struct request *req, struct sync *sync, bool is_first)
 {
     uint32_t count = 0;
     req->timed_from_ms = is_first ? req->timed_from_ms : clock_mono_ms();
     for (uint32_t i = 0; i < sync->groups_count; i++) {
         struct group *group = &sync->groups[i];
-        if (!is_first && !group->is_remote)
+        if (!is_first && !group->needs_call)
             continue;
         struct node_call *call = &sync->calls[count++];
-        request_prepare_read(req, call, group->query.changes.slot, NODE_LINEARIZABLE);
+        request_prepare_read(req, call, group->query.changes.slot, is_first ? NODE_LINEARIZABLE : NODE_LEADER);
         group->query.changes.max_bytes = MAX(MSG_PAGE_MAX_BYTES / sync->groups_count, REMOTE_MIN_BYTES);
         group->call = call;
         call->read.queries = &group->query;
         call->read.queries_count = 1;
     }
-    sync->poll_ms = clock_mono_ms() + HTTP_FORWARDED_POLL_MS;
     if (count > 0)
         request_wait_calls(req, sync->calls, count, sync_read);
     return count > 0;
@@ -375,14 +387,12 @@ static void sync_wake(struct request *req)
     struct sync *sync = req->state;
     if (sync->entries == NULL)
         unpack(req, sync);
-    if (http_is_stopping(req->http) || clock_mono_ms() < sync->poll_ms || !start_calls(req, sync, false))
-        sync_read(req);
+    sync_read(req);
 }
 
 static void wait_for_changes(struct request *req, struct sync *sync)
 {
     struct why why = {.err = OK};
-    uint64_t wake_ms = sync->wait_end_ms;
     uint32_t count = 0;
     if (!req->is_reader && request_become_reader(req, &why) != OK) {
         reply_problem(req, why.err, &why);
@@ -393,13 +403,12 @@ static void wait_for_changes(struct request *req, struct sync *sync)
     for (uint32_t i = 0; i < sync->groups_count; i++) {
         const struct group *group = &sync->groups[i];
         const struct msg_changes_query *query = &group->query.changes;
-        wake_ms = group->is_remote ? MIN(wake_ms, sync->poll_ms) : wake_ms;
-        for (uint32_t k = 0; k < query->readers_count && !group->is_remote && !group->has_failed; k++)
+        for (uint32_t k = 0; k < query->readers_count && !group->has_failed; k++)
             sync->interests[count++] =
                 (struct request_interest){query->slot, channel_hash(query->readers[k].channel), group->applied_index};
     }
     pack(req, sync);
-    request_wait_changes(req, sync->interests, count, wake_ms, sync_wake);
+    request_wait_changes(req, sync->interests, count, sync->wait_end_ms, sync_wake);
 }
 
 static void sync_read(struct request *req)
@@ -409,10 +418,10 @@ static void sync_read(struct request *req)
     arena_init(&arena);
     for (uint32_t i = 0; i < sync->groups_count; i++)
         read_group(req, sync, &sync->groups[i], &arena);
-    if (has_news(req, sync) || clock_mono_ms() >= sync->wait_end_ms || http_is_stopping(req->http) ||
-        sync->polled_bytes >= MSG_PAGE_MAX_BYTES)
+    if (has_changes(req, sync) || clock_mono_ms() >= sync->wait_end_ms || http_is_stopping(req->http) ||
+        sync->remote_bytes >= MSG_PAGE_MAX_BYTES)
         write_reply(req, sync);
-    else
+    else if (!start_calls(req, sync, false))
         wait_for_changes(req, sync);
     arena_done(&arena);
 }

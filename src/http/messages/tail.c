@@ -2,12 +2,11 @@
 /* GET .../messages:tail sends new messages, edits and deletes of a channel, as Server-Sent Events or NDJSON.
  *
  * Nothing is queued for a client. The server only keeps its position (msg/changes.h). When the client can take more
- * data, the changes since then are read from this node's store. So a slow client needs the memory of one part. A client
- * that reads nothing is disconnected at its deadline.
+ * data, the changes since then are read from this node's store. So a slow client only needs memory for one part of the
+ * stream (PART_MAX_BYTES). A client that reads nothing is disconnected at its deadline.
  *
  * The id of an event is the position after it. Any node can continue from there as soon as it has applied that log
- * index. If this node cannot read its own store, another one runs the reads (stream_query.h). It is then polled four
- * times per second. */
+ * index. If this node cannot read its own store, another node runs the reads (stream_query.h). */
 #include "http/messages/delete_reply.h"
 #include "http/messages/events.h"
 #include "http/messages/handlers.h"
@@ -26,7 +25,9 @@ struct tail {
     bool has_after;
     uint64_t after_seq;
     struct msg_reader reader;
-    uint64_t head_ms;           /* when the next `head` is due; 0: at once */
+    /* When the next `head` event is due; 0: at once. That event reports the channel's first and last seq, and keeps the
+     * stream alive. */
+    uint64_t head_ms;
     struct stream_query source; /* queries: CHANGES, and CHANNEL for a `head` */
 };
 
@@ -125,7 +126,7 @@ static enum stream_next tail_more(struct request *req)
         return events_fail(req, err, &why);
     const struct msg_changes *changes = &source->answers[0].changes;
     if (changes->items[0].err != OK)
-        return STREAM_ENDS; /* the next request gets this error */
+        return STREAM_ENDS; /* the client gets the error when it reconnects */
     if (tail->head_ms == 0)
         events_write_retry(req);
     send_change(req, tail, &changes->items[0]);
@@ -136,14 +137,12 @@ static enum stream_next tail_more(struct request *req)
     req->is_long = changes->items[0].more;
     if (req->out.len > 0 || req->is_long)
         return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
-    /* If another node ran the read, this node's applied index cannot show when to look again. */
-    uint64_t wake_ms = source->by_call ? MIN(now_ms + HTTP_FORWARDED_POLL_MS, tail->head_ms) : tail->head_ms;
-    request_wait_applied(req, changes->applied_index, wake_ms, NULL);
+    request_wait_applied(req, changes->applied_index, tail->head_ms, NULL);
     return STREAM_WAITS;
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */
-/* Checks the client's position, or gives it one. */
+/* Checks the client's position. If it gave none, starts at after_seq or at the end of the channel. */
 static enum err take_position(struct request *req, struct tail *tail, const struct msg_answer *answer, struct why *why)
 {
     if (tail->reader.position.history != 0)
@@ -178,7 +177,7 @@ static void tail_begin(struct request *req)
     events_start(req, tail_more, tail);
 }
 
-/* An EventSource repeats its query when it connects again, so Last-Event-ID takes precedence. */
+/* Reads the start position. An EventSource repeats its query when it reconnects, so Last-Event-ID takes precedence. */
 static enum err read_position(struct request *req, struct tail *tail, struct why *why)
 {
     const char *last_id = req->headers.last_event_id;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends the messages of a user or of a selector as NDJSON: slot by slot, and there by
- * channel. Each line has a cursor, which continues the export after that line. The last line has the totals of the
- * whole export, so that clients detect an incomplete one. */
+/* Exports the messages of a user or of a selector as NDJSON: slot by slot, and within a slot by channel. Each line
+ * has a cursor, which continues the export after that line. The last line has the totals of the whole export, so
+ * that clients detect an incomplete one. */
 #include "http/messages/handlers.h"
 #include "http/messages/payload.h"
 #include "http/messages/selector.h"
@@ -14,21 +14,24 @@
 #include "sys/log.h"
 #include "text/jwrite.h"
 
-/* Other long requests wait for a part, so it looks at few messages. */
+/* Each part of the stream reads few rows, so that it does not hold up other requests on the same thread. */
 enum { PART_ROWS = 500, PART_MAX_BYTES = 64 * 1024 };
 enum { CURSOR_TYPE, CURSOR_SEQ, CURSOR_MESSAGES, CURSOR_CHANNELS };
 
 struct user_export {
     struct user_walk walk;
-    uint32_t at, confirmed_end, end; /* slots. Those below confirmed_end can be read */
+    /* Slot `at` is being exported, and `end` is the number of slots. In the slots below confirmed_end, a linearizable
+     * read has confirmed that this node is up to date. */
+    uint32_t at, confirmed_end, end;
     bool is_confirming, is_done;
     uint64_t scope;
     struct stream_query reader;
     struct node_call *calls;
 };
 
-/* Waits until this node has applied everything that is committed in the next slots. Slots without a replica here end
- * with ERR_UNREADY: `reader` asks other nodes for their messages. */
+/* Starts a linearizable read for each of the next slots, which waits until this node has applied everything that is
+ * committed there. ERR_UNREADY from such a call is not a failure: the slot has no readable replica here, and read_part
+ * gets its messages from another node. */
 static void confirm(struct request *req, struct user_export *export, request_handler *next)
 {
     uint32_t count = export->end - export->at;
@@ -42,7 +45,7 @@ static void confirm(struct request *req, struct user_export *export, request_han
     request_wait_calls(req, export->calls, count, next);
 }
 
-/* Returns the call that failed, or NULL. */
+/* Ends the wait of confirm(). Returns a call that has failed, or NULL. */
 static const struct node_call *confirmed(struct user_export *export)
 {
     export->is_confirming = false;
@@ -62,7 +65,7 @@ static void write_message(struct user_export *export, struct channel channel, co
     cursor.numbers[CURSOR_MESSAGES] = export->walk.messages;
     cursor.numbers[CURSOR_CHANNELS] = export->walk.channels;
     payload_write_message(out, message);
-    out->len--; /* its closing brace */
+    out->len--; /* reopens the JSON object */
     jwrite_member_u64(out, "channel_type", channel.type);
     jwrite_member_string(out, "channel_id", channel.id);
     buf_append_string(out, ",\"cursor\":\"");
@@ -120,7 +123,7 @@ static enum stream_next export_more(struct request *req)
         return STREAM_ENDS;
     if (http_is_stopping(req->http))
         return STREAM_BREAKS;
-    if (access_check_selection(req, &export->walk.query.selection, &why) != OK) /* the tokens can be replaced */
+    if (access_check_selection(req, &export->walk.query.selection, &why) != OK) /* the tokens may have been reloaded */
         return export_breaks(req, why.err, why.text);
     if (export->is_confirming) {
         const struct node_call *failed = confirmed(export);
@@ -142,7 +145,7 @@ static enum stream_next export_more(struct request *req)
     return waits ? STREAM_WAITS : req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
 }
 
-/* The first slots were confirmed before the reply begins, so that an error has its own status. */
+/* Begins the stream after the first slots were confirmed, so that their errors can still get an HTTP status. */
 static void export_begin(struct request *req)
 {
     struct user_export *export = req->state;
@@ -163,10 +166,7 @@ static enum err read_cursor(struct request *req, struct user_export *export, str
 {
     struct bytes text;
     struct cursor cursor;
-    const struct selection *selection = &export->walk.query.selection;
-    struct channel channels = {(uint8_t)selection->channel_types,
-                               selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix};
-    export->scope = cursor_scope("user", channels, selection->from_uid);
+    export->scope = cursor_scope_of_selection("user", &export->walk.query.selection);
     if (!query_find(&req->query, "cursor", &text))
         return OK;
     enum err err = cursor_parse(text, export->scope, &req->arena, &cursor, why);

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Keeps the position of a count or an export between two queries (user_walk.h). */
 #include "http/messages/user_walk.h"
 
 #include <string.h>

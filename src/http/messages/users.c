@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counts the messages of a user (`from_uid`) or of a selector, begins the job that deletes them, and lists and ends
- * blocks. The job is one command in every slot. The slots' leaders then delete the messages (src/node/erasure), and any node
- * can report the job (http/cluster/user_jobs.c). */
+/* Counts the messages of a user (`from_uid`) or of a selector, and begins the job that deletes them. Also lists and
+ * removes blocks, which keep a user from sending.
+ *
+ * The job begins with one command in every slot. The slots' leaders then delete the messages (src/node/erasure), and
+ * any node can report the job (http/cluster/user_jobs.c). */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -112,7 +114,7 @@ static void count(struct request *req, const struct selection *selection, bool d
                                      .is_unbounded = true};
     state->walk.query = (struct msg_user_query){.selection = *selection, .wants = MSG_USER_COUNTS};
     state->dry_run = dry_run;
-    req->is_long = true; /* all messages of these channels are read */
+    req->is_long = true; /* counting reads every message of the matching channels */
     slot_scan_start(req);
 }
 
@@ -136,7 +138,8 @@ void selector_count_run(struct request *req)
 /* ---- deletes ---------------------------------------------------------------------------------- */
 typedef enum err job_reader(struct request *req, struct command_user_deletion *ret, bool *ret_dry_run, struct why *why);
 
-/* before: the text of 'before', if the request has one. A relative time would make a retry another job. */
+/* Validates the client's salt, and stores it in req->salt. before is the text of 'before', if any. It must be an
+ * absolute time: the job id is a hash of the salt and the request, so a relative time would give a retry another id. */
 static enum err take_salt(struct request *req, struct bytes salt, struct bytes before, struct why *why)
 {
     if (before.len > 0 && before.data[0] == '-')
@@ -190,7 +193,7 @@ static enum err read_body(struct request *req, struct command_user_deletion *ret
     return salt == NULL ? err : take_salt(req, string_or_none(salt), string_or_none(jvalue_find(body, "before")), why);
 }
 
-/* No node keeps the salt. */
+/* Replies with the job's id and salt. No node stores the salt, so the client must keep it. */
 static void begun(struct request *req)
 {
     jobs_set_location(req, req->job);
@@ -201,7 +204,8 @@ static void begun(struct request *req)
     reply_send(req, 202, MEDIA_JSON);
 }
 
-/* The id of a job follows from its salt and its request. So a repeated request continues the job, and no other can. */
+/* Derives the job id from the salt and the command. So a repeated request continues the same job, and a different
+ * request cannot. */
 static void name_job(struct request *req, struct command *command)
 {
     struct command_user_deletion *deletion = &command->user_deletion;
@@ -211,6 +215,8 @@ static void name_job(struct request *req, struct command *command)
     blob_unref(encoded);
     (void)snprintf(req->job, sizeof(req->job), USER_JOBS_PREFIX "%.*s", USER_JOBS_DIGITS, (const char *)hash.data);
     deletion->job = bytes_of_string(req->job);
+    /* set after the hash, so that the id does not depend on the kind of token */
+    command->flags = access_is_unlimited(req) ? 0 : COMMAND_LIMITED;
 }
 
 static void begin_job(struct request *req, job_reader *read)
@@ -221,7 +227,7 @@ static void begin_job(struct request *req, job_reader *read)
     struct command_user_deletion *deletion = &command->user_deletion;
     command->kind = COMMAND_USER_DELETION;
     deletion->step = USER_DELETION_BEGIN;
-    deletion->job = bytes_of_string(USER_JOBS_PREFIX); /* until name_job */
+    deletion->job = bytes_of_string(USER_JOBS_PREFIX); /* placeholder for command_check; name_job sets the id */
     enum err err = read(req, deletion, &dry_run, &why);
     access_set_operator(req, &deletion->origin);
     if (err == OK && deletion->blocks && !access_is_unlimited(req))
@@ -234,7 +240,7 @@ static void begin_job(struct request *req, job_reader *read)
         reply_problem(req, err, &why);
     } else if (dry_run) {
         count(req, &deletion->selection, true);
-    } else if (req->salt != NULL && !MUTANT(repeat_is_new_job)) {
+    } else if (req->salt != NULL) {
         name_job(req, command);
         user_jobs_continue(req, command, begun);
     } else {
@@ -275,7 +281,7 @@ static int compare_names(const void *a, const void *b)
     return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b);
 }
 
-/* Slots differ only while a block begins or ends, so most add nothing. */
+/* Adds the users that one slot blocks. Slots differ only while a block begins or ends, so most add nothing new. */
 static enum err add_blocks(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct blocks_state *state = (struct blocks_state *)scan;

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Checks the token of a request against the roles of its route and against its channels (access.h). Also writes the
+ * audit log and the access log. */
 #include "http/request/access.h"
 
 #include <stdlib.h>
@@ -109,8 +111,6 @@ static bool fits_route(const struct route *route, unsigned access, const struct 
 /* If there is an admin listener, admin routes are served only there. */
 static bool is_on_wrong_listener(const struct request *req, unsigned access)
 {
-    if (MUTANT(any_door))
-        return false;
     return req->http->options.admin_listen[0] != '\0' && exchange_of(req)->listener != LISTENER_ADMIN &&
            (access & (ROLES_ALL | ACCESS_OPEN)) == ROLE_ADMIN;
 }
@@ -122,11 +122,8 @@ static enum err check(struct request *req, unsigned access, struct why *why)
     const char *header = req->headers.authorization;
     if (req->http->access->path == NULL || (access & ACCESS_OPEN) != 0)
         return OK;
-    if (!MUTANT(strangers_welcome) &&
-        (header == NULL || req->headers.has_two_authorizations || !find_caller(req, token_of_header(header))))
+    if (header == NULL || req->headers.has_two_authorizations || !find_caller(req, token_of_header(header)))
         return no_token(req, access, header, why);
-    if (MUTANT(any_role))
-        return OK;
     bool has_role = false;
     for (uint32_t i = 0; i < req->caller.grants_count; i++) {
         if (fits_route(req->route, access, &req->caller.grants[i]))
@@ -161,7 +158,7 @@ static bool covers(const struct request *req, unsigned roles, int type, struct b
         if (!grant->is_limited || (grant->type == type && bytes_has_prefix(prefix, grant->prefix)))
             return true;
     }
-    return req->http->access->path == NULL || MUTANT(any_channel);
+    return req->http->access->path == NULL;
 }
 
 enum err access_check_channel_role(struct request *req, unsigned role, struct why *why)
@@ -192,7 +189,7 @@ enum err access_check_member(struct request *req, struct channel channel, const 
 enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why)
 {
     struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
-    if (covers(req, req->route->access, (int)selection->channel_types - 1, prefix))
+    if (covers(req, req->route->access, type_filter_get(selection->channel_type), prefix))
         return OK;
     return why_set(why, ERR_FORBIDDEN,
                    "the token '%s' is limited to some channels: name their type, and a prefix or an id among them",
@@ -222,7 +219,7 @@ bool access_is_outdated(const struct request *req)
 
 enum err access_check_again(struct request *req, struct why *why)
 {
-    if (MUTANT(revoked_reads_on) || !access_is_outdated(req))
+    if (!access_is_outdated(req))
         return OK;
     enum err err = access_check(req, why);
     return err == OK && req->channel.id.len > 0 ? access_check_channel(req, req->channel, why) : err;
@@ -237,14 +234,12 @@ static bool is_audited(const struct request *req)
     unsigned roles = req->route == NULL ? 0 : req->route->access & ROLES_ALL;
     if (roles == 0 || (roles & ~(unsigned)(ROLE_DELETE | ROLE_ADMIN)) != 0)
         return false;
-    if (MUTANT(denied_is_silent) && (req->status == 401 || req->status == 403))
-        return false;
     bool is_denied = req->status == 401 || req->status == 403;
     return is_denied || strcmp(req->route->method, "GET") != 0 || HTTP_TUNED(req->http, audit_reads);
 }
 
-/* Copies the target without its query, which may hold private data. The logs must not keep the name of a user who was
- * deleted, so a path with a user is that of the route table. A path without a route can have a name anywhere. */
+/* Returns the path to log: the target without its query, which may hold private data. Logs must not keep the name of
+ * a deleted user, so a path with {from_uid} is logged as its pattern, and an unknown path as "-". */
 static const char *path_of(const struct request *req, char ret_text[LOG_QUOTE_SIZE])
 {
     if (req->route == NULL)
@@ -287,9 +282,9 @@ void access_audit(const struct request *req, const char *remote)
 
 /* ---- access log ------------------------------------------------------------------------------ */
 
-/* Limits the access log to HTTP_ACCESS_LINES_MAX lines per second. *ret_left_out is the number of
- * lines skipped since the last one that was written. Loops that race at the start of a second may
- * write a few more. */
+/* Limits the access log to HTTP_ACCESS_LINES_MAX lines per second. *ret_left_out is the number of lines skipped since
+ * the last one that was written. The count is not exact: when a new second begins, event loops that run at the same
+ * time may write a few more. */
 static bool may_write_line(struct access *access, uint64_t now_us, uint64_t *ret_left_out)
 {
     uint64_t second = now_us / 1000000, before = atomic_load(&access->line_second);

@@ -13,14 +13,14 @@
 #include "http/request/tokens.h"
 #include "sys/thread.h"
 
-/* Flags of a route, combined with its roles (tokens.h). A route without a channel in its path
- * concerns all channels: tokens that are limited to some channels are refused, unless one of these
- * flags is set. */
+/* Flags of a route, combined with its roles (tokens.h). A token can be limited to some channels (a "limited token"). A
+ * route without a channel in its path concerns all channels, so it refuses limited tokens, unless ACCESS_NO_CHANNEL or
+ * ACCESS_IN_BODY is set. */
 enum {
     ACCESS_OPEN = 32,       /* allowed without a token: health and public information */
     ACCESS_NO_CHANNEL = 64, /* the reply does not depend on channels */
     ACCESS_IN_BODY = 128,   /* the handler checks the channels, with the functions below */
-    ACCESS_ANY_HOST = 256   /* allowed with any host name: health checks, and files without data of the node */
+    ACCESS_ANY_HOST = 256   /* exempt from the Host check (browser.h): health checks and static files */
 };
 
 /* The tokens in use. */
@@ -29,7 +29,8 @@ struct access {
     struct tokens *tokens; /* owned, protected by lock; NULL: every request is allowed */
     char *path;            /* owned; NULL: no tokens file */
     atomic_uint version;   /* counts replacements of tokens */
-    /* State of the access log's rate limit. Thread: any */
+    /* For the access log's rate limit: the current second, the lines in that second, and the lines that were skipped
+     * since the last one that was written. Thread: any */
     atomic_uint_fast64_t line_second, lines, lines_left_out;
 };
 
@@ -43,24 +44,29 @@ MUST_USE enum err access_reload(struct access *access, struct why *why);
  * Errors: ERR_UNAUTHORIZED  no token, or an unknown one
  *         ERR_FORBIDDEN     the token does not allow the route */
 MUST_USE enum err access_check(struct request *req, struct why *why);
-/* The same for a part of the route that needs this role alone. */
+/* Like access_check, but requires this role instead of the route's. For handlers whose role depends on the request. */
 MUST_USE enum err access_check_role(struct request *req, unsigned role, struct why *why);
 /* Checks that the caller's role covers this channel. Errors: ERR_FORBIDDEN */
 MUST_USE enum err access_check_channel(struct request *req, struct channel channel, struct why *why);
-/* Checks that the caller has a second role for the channel of the path. Errors: ERR_FORBIDDEN */
+/* Checks that the caller also has `role` for the channel in the path. Errors: ERR_FORBIDDEN */
 MUST_USE enum err access_check_channel_role(struct request *req, unsigned role, struct why *why);
-/* The same for a member of the body that needs one more role. */
+/* Checks that the caller has `role` for channel. member is the JSON member of the body that requires this role; the
+ * error names it.
+ * Errors: ERR_FORBIDDEN */
 MUST_USE enum err access_check_member(struct request *req, struct channel channel, const char *member, unsigned role,
                                       struct why *why);
-/* Checks that one grant of the caller covers all channels that the selection can match. Errors: ERR_FORBIDDEN */
+/* Checks that one of the caller's grants (tokens.h) covers all channels that the selection can match.
+ * Errors: ERR_FORBIDDEN */
 MUST_USE enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why);
-/* With tokens, the operator is the token's name: a name in the request cannot be trusted. */
+/* If the caller has a token, records the token's name as the operator of a delete. That overrides an operator named in
+ * the request, which cannot be trusted. */
 void access_set_operator(const struct request *req, struct delete_origin *origin);
 /* Returns whether the caller has this role for all channels. */
 bool access_has_role_everywhere(const struct request *req, unsigned role);
-/* The same for any role of the route. */
+/* Returns whether the caller has one of the route's roles for all channels. */
 bool access_is_unlimited(const struct request *req);
-/* Checks a waiting sync or stream again if the tokens were replaced since. Errors: as access_check */
+/* Checks the token of a long poll or stream again, if the tokens file was reloaded since the last check.
+ * Errors: as access_check */
 MUST_USE enum err access_check_again(struct request *req, struct why *why);
 /* Returns whether the tokens were replaced since the request was checked. */
 bool access_is_outdated(const struct request *req);

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Compares the cursors that consumers have confirmed, stored in slot 0, with the log indexes of deletes
+ * (confirmations.h). */
 #include "http/request/confirmations.h"
 
 #include <string.h>

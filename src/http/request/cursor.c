@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Encodes and decodes the cursors of paged lists (cursor.h). A cursor is base64url of: u8 version, le64 scope, the
+ * numbers as varints, the name with its length, and le32 CRC-32C. */
 #include "http/request/cursor.h"
 
 #include "base/crc.h"
@@ -14,6 +16,14 @@ uint64_t cursor_scope(const char *list, struct channel channel, struct bytes mor
     if (channel.id.len > 0)
         scope = hash64_of_pair(scope + channel.type + 1, channel.id);
     return more.len == 0 ? scope : hash64_of(more, scope);
+}
+
+uint64_t cursor_scope_of_selection(const char *list, const struct selection *selection)
+{
+    uint64_t scope = hash64_of(bytes_of_string(list), CURSOR_KEY + selection->channel_type.encoded);
+    scope = hash64_of(selection->channel_id, scope);
+    scope = hash64_of(selection->channel_prefix, scope);
+    return hash64_of(selection->from_uid, scope);
 }
 
 void cursor_append(struct buf *buf, const struct cursor *cursor)

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The contents of `next_cursor`: where the next page starts, and which list it belongs to. Cursors
- * are opaque to clients and have a version and a CRC. scope is a hash of the route and its fixed
- * parameters, so that a cursor of another channel is refused. Thread: any. */
+/* The cursor of a paged list (`next_cursor` in replies; not the cursor of the feed). It says where the next page
+ * starts, and which list it belongs to. Cursors are opaque to clients and have a version and a CRC. scope is a hash of
+ * the route and its fixed parameters, so that a cursor of another channel is refused. Thread: any. */
 #ifndef HTTP_CURSOR_H
 #define HTTP_CURSOR_H
 
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/channel.h"
+#include "base/selection.h"
 #include "base/why.h"
 
 enum { CURSOR_NUMBERS = 6 };
@@ -19,6 +20,9 @@ struct cursor {
 };
 
 uint64_t cursor_scope(const char *list, struct channel channel, struct bytes more);
+/* The scope of a list of the selected users and channels. It omits before_ms: a time such as "-30d" has another value
+ * in each request. */
+uint64_t cursor_scope_of_selection(const char *list, const struct selection *selection);
 /* Appends the encoded cursor. It needs no escapes in JSON or in a query. */
 void cursor_append(struct buf *buf, const struct cursor *cursor);
 /* Errors: ERR_BAD_PARAMETER  damaged, from another version, or made for another list */

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Sends a delete as a series of commands, one after the other, and adds up their results (delete_parts.h). */
 #include "http/request/delete_parts.h"
 
 #include <string.h>
@@ -9,7 +10,8 @@
 #include "sys/clock.h"
 #include "wire/command.h"
 
-enum { PAUSES = 4, PAUSE_MOST_MS = 50 }; /* after a command, others have this many times as long */
+/* The pause after a command is PAUSES times the command's duration, but at most PAUSE_MOST_MS. */
+enum { PAUSES = 4, PAUSE_MOST_MS = 50 };
 
 static void send(struct request *req);
 
@@ -36,13 +38,15 @@ static void part_done(struct request *req)
 {
     struct delete_parts *parts = req->delete_parts;
     struct msg_result *result = req->call.result;
-    if (req->call.err != OK || !result->deleted.logged) {
+    if (req->call.err != OK || result->deleted.ranges_count == 0) {
         parts->next(req);
         return;
     }
     struct msg_delete_result *deleted = &result->deleted;
-    add_log_index(req, parts, result->log_index);
-    parts->origin.previous_index = result->log_index;
+    if (deleted->logged) {
+        add_log_index(req, parts, result->log_index);
+        parts->origin.previous_index = result->log_index;
+    }
     forget_ranges(parts, deleted->end_seq);
     parts->deleted_count += deleted->deleted_count;
     parts->already_deleted += deleted->already_deleted;
@@ -66,10 +70,11 @@ static void send(struct request *req)
     uint32_t count = MIN(parts->left_count, HTTP_DELETED_AT_ONCE);
     struct command command = {
         .kind = COMMAND_DELETE,
-        .flags = parts->flags | COMMAND_CLAMP, /* a channel that was forgotten meanwhile has nothing left to delete */
+        /* COMMAND_CLAMP: if the channel was forgotten meanwhile, the command deletes nothing instead of failing */
+        .flags = parts->flags | COMMAND_CLAMP,
         .delete_ = {.channel = req->channel, .ranges = parts->left, .ranges_count = count, .origin = parts->origin}};
     parts->sent_ms = clock_mono_ms();
-    if (!http_is_stopping(req->http)) /* each command has the whole time */
+    if (!http_is_stopping(req->http)) /* each command gets the full request timeout */
         req->timed_from_ms = parts->sent_ms;
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
     request_wait_calls(req, &req->call, 1, part_done);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Deletes ranges of a request's channel. A long delete is split into several commands, with pauses between them, so that
- * other requests can run. A command has at most HTTP_DELETED_AT_ONCE ranges. The state machine may delete only the first
- * of them (src/msg/apply/delete.c); the next command then has the others. */
+/* Deletes ranges of a request's channel. A long delete is split into several commands ("parts"), with pauses between
+ * them, so that other requests can run. A command has at most HTTP_DELETED_AT_ONCE ranges. The state machine may stop
+ * before the end of these ranges (src/msg/apply/delete.c); the next command then has the rest. */
 #ifndef HTTP_DELETE_PARTS_H
 #define HTTP_DELETE_PARTS_H
 
@@ -12,22 +12,23 @@ struct delete_parts {
     const struct range *ranges; /* ascending */
     uint32_t ranges_count;
     uint16_t flags;              /* enum command_flag */
-    struct delete_origin origin; /* gets the id of the request, and the name of the caller's token */
+    struct delete_origin origin; /* delete_parts_send adds the request id and the name of the caller's token */
 
-    struct range *left; /* ranges that are not known to be deleted */
+    /* delete_parts_send sets all the following fields. `left` has the ranges that are not known to be deleted yet. */
+    struct range *left;
     uint32_t left_count;
-    uint64_t *log_indexes; /* of each part */
+    uint64_t *log_indexes; /* the log index of each part; `count` of them */
     uint32_t count;
     uint64_t deleted_count, already_deleted;
-    uint64_t sent_ms; /* the last command */
+    uint64_t sent_ms; /* when the last command was sent */
     request_handler *next;
 };
 
-/* Returns true if the delete may have to read many deleted intervals. The caller then sets req->is_long, so that a worker
- * thread runs the next handlers. */
+/* Returns true if the delete may have to read many deleted ranges from the store. The caller then sets req->is_long, so
+ * that the next handlers run on a thread that may wait for the disk. */
 bool delete_parts_is_long(const struct msg_delete_request *request);
-/* Runs next when all is deleted, or a command has failed. req->call is then the call of the last command. If all commands
- * succeeded, its result has the ranges and counts of the whole delete. */
+/* Sends the commands, and runs next when all ranges are deleted or a command has failed. req->call is then the call
+ * of the last command. If all commands succeeded, its result has the ranges and counts of the whole delete. */
 void delete_parts_send(struct request *req, struct delete_parts *parts, request_handler *next);
 
 #endif

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Parses JSON request bodies and reads their members, with errors that name the member (json_fields.h). */
 #include "http/request/json_fields.h"
 
 #include <string.h>
@@ -45,7 +46,7 @@ enum err json_fields_parse(struct request *req, const struct jvalue **ret_object
 static const struct jvalue *find(const struct jvalue *object, const char *name)
 {
     const struct jvalue *value = object == NULL ? NULL : jvalue_find(object, name);
-    return value != NULL && value->kind == JVALUE_NULL ? NULL : value; /* allowed by the route */
+    return value != NULL && value->kind == JVALUE_NULL ? NULL : value; /* null counts as absent (route->takes_null) */
 }
 
 enum err json_fields_number(const struct jvalue *object, const char *name, uint64_t min, uint64_t max, uint64_t *ret,
@@ -62,6 +63,16 @@ enum err json_fields_number(const struct jvalue *object, const char *name, uint6
     if (ret_has != NULL)
         *ret_has = true;
     return OK;
+}
+
+enum err json_fields_channel_type(const struct jvalue *object, struct type_filter *ret, struct why *why)
+{
+    uint64_t type = 0;
+    bool has_type = false;
+    enum err err = json_fields_number(object, "channel_type", 0, UINT8_MAX, &type, &has_type, why);
+    if (has_type)
+        *ret = type_filter_of((int)type);
+    return err;
 }
 
 enum err json_fields_text(const struct jvalue *object, const char *name, char *ret, size_t size, struct why *why)

@@ -7,29 +7,35 @@
 #include "text/jvalue.h"
 #include "http/request/request.h"
 
-/* Parses the body, an object with the members of the route (route.h). Values have nodes down to the
- * members of objects in a list. *ret_object is NULL if there is no body.
+/* Parses the body, which must be an object with only the route's members (route.h). The tree has three levels, enough
+ * for the members of objects in a list; deeper values stay unparsed. *ret_object is NULL if there is no body.
  * Errors: ERR_BAD_JSON, ERR_TOO_LARGE, and those of json_fields_check */
 MUST_USE enum err json_fields_parse(struct request *req, const struct jvalue **ret_object, struct why *why);
-/* Refuses members that are not in `allowed` or are null, except 'payload', which can be any JSON value. A misspelt
- * name or an unset variable of a client never makes a request do more than was asked. allowed: names separated by spaces; NULL: none. Errors: ERR_BAD_PARAMETER */
+/* Refuses members that are not in `allowed`, and null members other than 'payload' (unless the route has
+ * takes_null). So a misspelt name or an unset variable in a client cannot widen a request. allowed: names separated
+ * by spaces; NULL: none. Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err json_fields_check(const struct request *req, const struct jvalue *object, const char *allowed,
                                     struct why *why);
-/* ret_has may be NULL. Errors: ERR_BAD_PARAMETER  not a whole number from min to max */
+/* Reads a number, and sets *ret_has (may be NULL) if the member is present.
+ * Errors: ERR_BAD_PARAMETER not a whole number from min to max */
 MUST_USE enum err json_fields_number(const struct jvalue *object, const char *name, uint64_t min, uint64_t max,
                                      uint64_t *ret, bool *ret_has, struct why *why);
+/* Reads the member channel_type. Errors: ERR_BAD_PARAMETER  not a whole number from 0 to 255 */
+MUST_USE enum err json_fields_channel_type(const struct jvalue *object, struct type_filter *ret, struct why *why);
 /* Copies a string of fewer than size bytes without control characters. Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err json_fields_text(const struct jvalue *object, const char *name, char *ret, size_t size,
                                    struct why *why);
 /* Errors: ERR_BAD_PARAMETER  neither true nor false */
 MUST_USE enum err json_fields_bool(const struct jvalue *object, const char *name, bool *ret, struct why *why);
-/* *ret is borrowed from the body. Errors: ERR_BAD_PARAMETER  not a string, empty, or with control characters */
+/* Reads a string that must not be empty. *ret is borrowed from the body.
+ * Errors: ERR_BAD_PARAMETER not a string, empty, or with control characters */
 MUST_USE enum err json_fields_name(const struct jvalue *object, const char *name, struct bytes *ret, struct why *why);
-/* *ret is borrowed, and may be empty. Errors: ERR_BAD_PARAMETER  not a string, too long, or with control characters */
+/* Reads a string of 0 to max bytes. *ret is borrowed from the body.
+ * Errors: ERR_BAD_PARAMETER not a string, too long, or with control characters */
 MUST_USE enum err json_fields_string(const struct jvalue *object, const char *name, size_t max, struct bytes *ret,
                                      struct why *why);
-/* Reads each field of a record that has only texts, borrowed from the body. object must not be NULL.
- * Errors: ERR_BAD_PARAMETER  not a string, too long, or with control characters */
+/* Calls json_fields_string for each field of `ret`, a struct of strings whose names and maximum sizes are in a table
+ * (struct fields). object must not be NULL. Errors: as json_fields_string */
 MUST_USE enum err json_fields_texts(const struct jvalue *object, struct fields ret, struct why *why);
 
 #endif

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Parses the headers Accept and Content-Type (media_type.h). */
 #include "http/request/media_type.h"
 
 #include <string.h>
@@ -35,11 +36,11 @@ static bool has_prefix(struct slice slice, const char *prefix)
  * because no media type used here has quoted parameters. */
 static struct slice take(const char **at, const char *end, char separator)
 {
-    const char *first = *at, *mark = memchr(first, separator, (size_t)(end - first));
-    if (mark == NULL)
-        mark = end;
-    *at = mark == end ? end : mark + 1;
-    return trim(first, (size_t)(mark - first));
+    const char *first = *at, *found_at = memchr(first, separator, (size_t)(end - first));
+    if (found_at == NULL)
+        found_at = end;
+    *at = found_at == end ? end : found_at + 1;
+    return trim(first, (size_t)(found_at - first));
 }
 
 /* Returns how closely a media range matches: 3 exactly, 2 by type, 1 any, 0 not at all. */

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Splits a request target into path segments and query, and decodes percent escapes (path.h). */
 #include "http/request/path.h"
 #include "text/number.h"
 
@@ -73,10 +74,10 @@ enum err path_parse(struct bytes target, struct arena *arena, struct path *ret, 
      * the wrong channel. */
     if (target.len > 0 && memchr(target.data, '#', target.len) != NULL)
         return why_set(why, ERR_BAD_REQUEST, "a '#' in the request target must be sent as '%%23'");
-    const uint8_t *mark = target.len == 0 ? NULL : memchr(target.data, '?', target.len);
-    if (mark != NULL) {
-        path.raw.len = (size_t)(mark - target.data);
-        path.query = bytes_of(mark + 1, target.len - path.raw.len - 1);
+    const uint8_t *separator = target.len == 0 ? NULL : memchr(target.data, '?', target.len);
+    if (separator != NULL) {
+        path.raw.len = (size_t)(separator - target.data);
+        path.query = bytes_of(separator + 1, target.len - path.raw.len - 1);
     }
     if (path.raw.len == 0 || path.raw.data[0] != '/')
         return why_set(why, ERR_BAD_REQUEST, "the request target must begin with '/'");

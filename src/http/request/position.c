@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Format: u8 version, le64 history, le32 hash of the channel, varints index and seq, then varints scan_seq
- * and scan_index unless both are 0, and le32 CRC-32C. */
+/* Encodes and decodes the positions of readers (position.h).
+ *
+ * Format: u8 version, le64 history, le32 hash of the channel, varints index and seq, then varints scan_seq and
+ * scan_index unless both are 0, and le32 CRC-32C. */
 #include "http/request/position.h"
 
 #include "base/crc.h"
@@ -9,7 +11,8 @@
 
 enum { POSITION_VERSION = 1, CRC_BYTES = 4 };
 
-/* The history is the key, so that no table of hashes serves all clusters. */
+/* Hashes the channel, with the history as the key, so that a precomputed table of hashes cannot reveal channel names in
+ * every cluster. */
 static uint32_t hash_of(struct channel channel, uint64_t history)
 {
     return (uint32_t)hash64_of_pair(history + channel.type, channel.id);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The position of a reader (msg/changes.h) as an opaque string: base64url of its numbers, a short hash of the channel
- * and a checksum. It has no name in it. It is not signed: a false position harms only the reader that made it.
- * Thread: any. */
+/* Encodes the position of a reader (msg/changes.h) as an opaque string: base64url of its numbers, a short hash of
+ * the channel and a checksum. The string does not contain the channel's name. It is not signed, because a forged
+ * position harms only the client that made it. Thread: any. */
 #ifndef HTTP_POSITION_H
 #define HTTP_POSITION_H
 
@@ -13,10 +13,11 @@ enum { POSITION_MAX_BYTES = 96 }; /* of the string */
 
 /* Appends the string, without quotes. position->history must not be 0. */
 void position_append(struct buf *buf, struct channel channel, const struct msg_position *position);
-/* Errors: ERR_BAD_POSITION  it is no position, or one of another channel */
+/* Decodes a position of this channel. Errors: ERR_BAD_POSITION not a position, or one of another channel */
 MUST_USE enum err position_parse(struct bytes text, struct channel channel, struct msg_position *ret, struct why *why);
-/* The error of an answer, after a read that was linearizable or has waited for the position's index.
- * Errors: ERR_UNKNOWN_HISTORY; ERR_BAD_POSITION  it is ahead of the slot */
+/* Returns the error, if any, that the query for changes found in the client's position. The read must have been
+ * linearizable, or have waited for the position's log index; otherwise a valid position could seem to be ahead.
+ * Errors: ERR_UNKNOWN_HISTORY the position is from before a restore; ERR_BAD_POSITION it is ahead of the slot */
 MUST_USE enum err position_check(const struct msg_change *change, struct why *why);
 
 #endif

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Parses the query string and reads its parameters, with errors that name the parameter (query.h). */
 #include "http/request/query.h"
 
 #include <string.h>
@@ -61,10 +62,10 @@ enum err query_parse(struct bytes text, const char *allowed, struct arena *arena
         start = end + 1;
         if (item.len == 0)
             continue;
-        const uint8_t *mark = memchr(item.data, '=', item.len);
-        if (mark != NULL) {
-            value = bytes_of(mark + 1, (size_t)(item.data + item.len - mark) - 1);
-            item.len = (size_t)(mark - item.data);
+        const uint8_t *separator = memchr(item.data, '=', item.len);
+        if (separator != NULL) {
+            value = bytes_of(separator + 1, (size_t)(item.data + item.len - separator) - 1);
+            item.len = (size_t)(separator - item.data);
         }
         if (!path_decode(item, true, arena, &item) || !path_decode(value, true, arena, &value))
             return why_set(why, ERR_BAD_PARAMETER, "invalid percent escape in the query");

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses the query strictly: unknown and repeated parameters are errors, so that a misspelt bound
- * never widens a delete. Thread: any. */
+/* Parses the query string of a URL strictly: unknown and repeated parameters are errors, so that a misspelt bound never
+ * widens a delete. Thread: any. */
 #ifndef HTTP_QUERY_H
 #define HTTP_QUERY_H
 
@@ -16,9 +16,8 @@ struct query {
     uint32_t count;
 };
 
-/* allowed: names separated by spaces.
- * Errors: ERR_BAD_PARAMETER  an unknown or repeated parameter, too many, an invalid escape, not
- *          UTF-8 */
+/* Splits and decodes a query string. allowed: parameter names separated by spaces.
+ * Errors: ERR_BAD_PARAMETER an unknown or repeated parameter, too many, an invalid escape, not UTF-8 */
 MUST_USE enum err query_parse(struct bytes text, const char *allowed, struct arena *arena, struct query *ret,
                               struct why *why);
 /* Sets why to "unknown <kind> '<name>'", with the allowed name that was probably meant. Returns
@@ -36,10 +35,11 @@ MUST_USE enum err query_bool(const struct query *query, const char *name, bool *
 /* Accepts at most max bytes without control characters. */
 MUST_USE enum err query_text(const struct query *query, const char *name, size_t max, struct bytes *ret,
                              struct why *why);
-/* Likewise for each field of a record that has only texts. */
+/* Reads several text parameters, as query_text does. `ret` points to a struct of strings that receives them, and to
+ * a table with the parameter name and the maximum size of each. */
 MUST_USE enum err query_texts(const struct query *query, struct fields ret, struct why *why);
-/* Accepts what times_parse does. Durations like -1h count from now_ms. Returns 1 for the time 0, which
- * means "no bound" in queries. */
+/* Accepts the formats of times_parse. Durations like -1h count from now_ms. The time 0 is returned as 1, because 0
+ * means "no bound" in store queries. */
 MUST_USE enum err query_time(const struct query *query, const char *name, uint64_t now_ms, uint64_t *ret_ms,
                              struct why *why);
 

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Parses the consistency parameters of a read, and makes the READ call that satisfies them (read_options.h). */
 #include "http/request/read_options.h"
 
 #include "text/jwrite.h"
@@ -30,8 +31,8 @@ enum err read_options_parse(struct request *req, struct read_options *ret, struc
 
 static void slice_done(struct request *req);
 
-/* The node keeps a call until its deadline, and `min_index` may be far ahead. Such a read waits in
- * short slices, so that the server can stop meanwhile. */
+/* Starts a READ call. A call cannot be cancelled, and waiting for the slot to reach `min_index` can take the whole
+ * timeout. So such a read is a series of calls of SLICE_MS each, and slice_done checks for a shutdown between them. */
 static void start_slice(struct request *req, struct read_options *options)
 {
     struct node_call *call = &req->call;
@@ -40,8 +41,8 @@ static void start_slice(struct request *req, struct read_options *options)
     call->read.max_staleness_ms = options->max_staleness_ms;
     uint64_t end_ms = clock_mono_ms() + SLICE_MS;
     if (end_ms + SLICE_MS > call->deadline_ms)
-        options->is_whole = true; /* no time for another slice */
-    if (!options->is_whole)
+        options->is_last_call = true; /* no time for another slice */
+    if (!options->is_last_call)
         call->deadline_ms = end_ms;
     request_wait_calls(req, call, 1, slice_done);
 }
@@ -50,8 +51,8 @@ static void slice_done(struct request *req)
 {
     struct read_options *options = req->state;
     const struct node_call *call = &req->call;
-    bool met_deadline = call->err != OK && clock_mono_ms() >= call->deadline_ms;
-    if (!met_deadline || options->is_whole) {
+    bool timed_out = call->err != OK && clock_mono_ms() >= call->deadline_ms;
+    if (!timed_out || options->is_last_call) {
         options->next(req);
         return;
     }
@@ -61,9 +62,9 @@ static void slice_done(struct request *req)
         reply_problem(req, ERR_DRAINING, &why);
         return;
     }
-    /* If only min_index was missing, keep waiting. Otherwise make one last call with all the time
-     * left, since each new call would have to confirm a newer index. */
-    options->is_whole = call->applied_index >= options->min_index;
+    /* While min_index is not reached, wait for another slice. Once it is, make one last call with all the time left.
+     * Each linearizable call gets a new Raft read index, so on a lagging replica short calls might never succeed. */
+    options->is_last_call = call->applied_index >= options->min_index;
     start_slice(req, options);
 }
 
@@ -71,7 +72,7 @@ void read_options_start(struct request *req, struct read_options *options, reque
 {
     assert(req->state == options);
     options->next = next;
-    options->is_whole = options->min_index == 0;
+    options->is_last_call = options->min_index == 0;
     start_slice(req, options);
 }
 

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Maps errors to HTTP statuses, and writes replies and problem bodies into the request (reply.h). The server sends
+ * them when the handler has returned. */
 #include "http/request/reply.h"
 
 #include <stdio.h>
@@ -72,6 +74,7 @@ int reply_status_of(enum err err)
     case ERR_LOCKED:
     case ERR_IO:
     case ERR_CLOSED:
+    case ERR_INTERRUPTED:
     case ERR_TIMEOUT:
     case ERR_WOULD_WAIT:
         return 500;
@@ -104,7 +107,7 @@ int reply_status_of(enum err err)
     return 500;
 }
 
-enum err reply_shown(enum err err)
+enum err reply_public_error(enum err err)
 {
     return err_kind(err) == ERR_KIND_BROKEN ? ERR_INTERNAL : err;
 }
@@ -164,7 +167,7 @@ const char *reply_detail(enum err err, const struct why *why)
 
 void reply_problem_members(struct buf *buf, enum err err, const struct why *why)
 {
-    enum err shown = reply_shown(err);
+    enum err shown = reply_public_error(err);
     jwrite_key(buf, "type");
     buf_append_string(buf, "\"urn:lethe:problem:");
     buf_append_string(buf, err_slug(shown));
@@ -175,7 +178,7 @@ void reply_problem_members(struct buf *buf, enum err err, const struct why *why)
     jwrite_member_text(buf, "code", err_slug(shown));
 }
 
-/* Parses what reply_problem_members writes, so that only that function names the members. */
+/* Writes the members as text and parses them again, so that only reply_problem_members has to list them. */
 json_t *reply_add_problem(json_t *object, enum err err, const struct why *why)
 {
     struct buf text = BUF_INIT;
@@ -222,7 +225,7 @@ void reply_problem_begin(struct request *req, enum err err, const struct why *wh
 
 void reply_problem_end(struct request *req)
 {
-    if (has_own_form(req)) /* drops the members that were added since */
+    if (has_own_form(req)) /* Such a format has no place for the members that the caller added. */
         req->out.len = req->envelope_len;
     buf_put_u8(&req->out, '}');
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes replies: the HTTP status of every error, problem bodies (RFC 9457), and common headers.
- * Bodies are written into req->out. Thread: the request's. */
+/* Writes replies: the HTTP status of every error, error bodies ("problems", RFC 9457), and common headers. Bodies are
+ * written into req->out. Thread: the request's. */
 #ifndef HTTP_REPLY_H
 #define HTTP_REPLY_H
 
@@ -10,8 +10,9 @@ struct json_t;
 
 /* Returns the HTTP status of an error. */
 int reply_status_of(enum err err);
-/* Returns the error that clients see: ERR_INTERNAL for all errors of the machine and the software. */
-enum err reply_shown(enum err err);
+/* Returns the error that clients see: err itself, or ERR_INTERNAL if err is a fault of the server's hardware or
+ * software. */
+enum err reply_public_error(enum err err);
 const char *reply_media_type(enum media media);
 /* Returns the `detail` of an error. Internal errors get a general text; their cause is only logged.
  */
@@ -19,20 +20,20 @@ const char *reply_detail(enum err err, const struct why *why);
 
 /* Finishes a handler with the body in req->out. */
 void reply_send(struct request *req, int status, enum media media);
-/* Finishes a handler with a tree of text/jtree.h as the body. */
+/* Finishes a handler with a JSON tree (text/jtree.h) as the body. Takes ownership of body. */
 void reply_json_take(struct request *req, int status, struct json_t *body);
 /* Finishes a handler with a problem. Discards the contents of req->out. */
 void reply_problem(struct request *req, enum err err, const struct why *why);
 /* Replaces a finished reply, with its headers, by a problem. */
 void reply_instead(struct request *req, enum err err, const struct why *why);
-/* The same as reply_problem in two steps. The caller may add members in between. */
+/* reply_problem in two parts, so that the caller can add members in between. */
 void reply_problem_begin(struct request *req, enum err err, const struct why *why);
 void reply_problem_end(struct request *req);
 /* Writes all members of a problem except request_id into the object that is open in buf. */
 void reply_problem_members(struct buf *buf, enum err err, const struct why *why);
-/* Adds the same members to a tree, and returns it. */
+/* Adds the members of reply_problem_members to a JSON object, and returns that object. */
 struct json_t *reply_add_problem(struct json_t *object, enum err err, const struct why *why);
-/* Finishes a handler whose call failed with a problem. */
+/* Finishes a handler with the error of a failed call as a problem. */
 void reply_call_error(struct request *req, const struct node_call *call);
 /* Finishes the handler with the first error among its calls. Returns false if all succeeded. */
 bool reply_calls_error(struct request *req);

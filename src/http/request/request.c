@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Prepares calls of the node for handlers, and records in the exchange what a handler waits for (request.h). The
+ * waiting itself is done by server/suspend.c. */
 #include "http/request/request.h"
 
 #include <string.h>
@@ -136,7 +138,8 @@ enum err request_become_reader(struct request *req, struct why *why)
 void request_stream(struct request *req, enum media media, request_stream_more *more, void *state)
 {
     reply_send(req, 200, media);
-    /* The library would send the end of a chunked body without its start. */
+    /* HEAD gets no stream. Otherwise libmicrohttpd would send the final chunk of a chunked body, although HEAD has no
+     * body. */
     if (exchange_of(req)->is_head)
         return;
     req->calls_count = 0; /* earlier calls are finished */
@@ -145,7 +148,7 @@ void request_stream(struct request *req, enum media media, request_stream_more *
     req->stream_state = state;
 }
 
-bool request_is_late(const struct request *req)
+bool request_should_yield(const struct request *req)
 {
     const struct exchange *ex = exchange_of(req);
     return ex->is_away ? clock_mono_ms() - ex->away_ms >= HTTP_AWAY_MS : clock_mono_ms() - *ex->turn_ms >= HTTP_TURN_MS;

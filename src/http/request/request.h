@@ -1,10 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One HTTP request, from its first line to its reply. It is part of its connection and is reused for the next
- * request, with its arena and buffers, so that a request needs no allocation of its own.
+/* One HTTP request as its handler sees it, from its first line to its reply. The struct is part of its connection
+ * and is reused for the next request, with its arena and buffers, so that a request needs no allocation of its own.
  *
- * A handler runs on the connection's event loop, or on a worker thread. It either sets a reply (reply.h), or calls one of
- * the request_wait functions, which name the next function to run, and returns. Thread: the
- * connection's. */
+ * Before a handler returns, it either sets a reply (reply.h), or uses one of the request_wait functions, which name the
+ * next handler to run. Most handlers wait for calls. A call (struct node_call) is an asynchronous operation that the
+ * node carries out, such as a COMMAND for a slot's Raft log, or a READ, which waits until the store is up to date. Work
+ * that would hold up the event loop runs on a worker thread: handlers of large bodies in one pool, and handlers that
+ * may wait for the disk in another (the "disk-read threads").
+ *
+ * Thread: one at a time: the connection's event loop, or the worker that runs the current handler. */
 #ifndef HTTP_REQUEST_H
 #define HTTP_REQUEST_H
 
@@ -21,7 +25,7 @@ struct route;
 
 typedef void request_handler(struct request *req);
 
-/* Result of a stream's `more` function. */
+/* Result of the function `more`, which writes the next part of a streamed reply (request_stream). */
 enum stream_next {
     STREAM_WROTE, /* req->out has data */
     STREAM_AGAIN, /* nothing was written, but there is more to read */
@@ -69,7 +73,7 @@ struct request_headers {
 struct request {
     /* the request */
     uint64_t started_us;
-    struct bytes target;       /* in arena; undecoded, and without an authority once the head is read */
+    struct bytes target;       /* in arena; not percent-decoded. request_read_head removes a leading "http://host" */
     const struct route *route; /* NULL: none found */
     struct path path;
     struct query query;
@@ -79,7 +83,7 @@ struct request {
     enum media accepts;                 /* chosen from the route's offers */
     enum body_form body_form;
     struct bytes body; /* complete body; borrowed */
-    enum err early;    /* why the server refuses the request, or ends its stream */
+    enum err early;    /* set by the server, not by a handler: why it refuses the request or ends its stream */
     struct why early_why;
 
     /* the caller, set by access.h */
@@ -89,13 +93,14 @@ struct request {
         uint32_t grants_count;
     } caller;
 
-    /* names in the path, as far as the route has them */
+    /* values of the placeholders in the route's path */
     struct channel channel;
     uint32_t slot;
-    uint64_t number; /* {message_seq} or {node_id} */
-    struct bytes name;
+    uint64_t number;   /* {message_seq} or {node_id} */
+    struct bytes name; /* any other placeholder, such as {job_id} */
 
-    /* what READ calls will read, in case another node has to do it; NULL: nothing */
+    /* The queries that request_ask has added; NULL: none. Each READ call carries them, because another node may have to
+     * answer them. */
     const struct msg_query *queries;
     uint32_t queries_count;
 
@@ -103,22 +108,24 @@ struct request {
     struct node_call call;   /* used by handlers that need a single call */
     struct node_call *calls; /* borrowed: &call, or an array in arena */
     uint32_t calls_count;
-    bool is_long;   /* set by a handler: the next ones may work for long, and leave the event loop */
-    bool is_reader; /* counted as a waiting sync or a stream */
-    /* `http.request_timeout` counts from here: the end of the body or of a wait */
+    bool is_long;   /* set by a handler: the following handlers may take long, and run on a disk-read thread */
+    bool is_reader; /* counts towards the limit on long polls and streams (request_become_reader) */
+    /* When the body was complete, or the last wait ended. `http.request_timeout` counts from this time. */
     uint64_t timed_from_ms;
-    void *state, *stream_state;        /* defined by the handler, in arena; see request_stream */
+    void *state, *stream_state;        /* defined by the handler, in arena; stream_state is set by request_stream */
     request_handler *on_end;           /* frees what `state` owns, however the request ends; NULL: nothing */
     struct delete_parts *delete_parts; /* borrowed; see delete_parts.h */
     char job[NODE_JOB_ID_BYTES];       /* the job that the request began, for the audit log; or "" */
-    uint64_t certificate_until_ms;     /* monotonic time until which it waits for a certificate; 0: not known yet */
-    const char *salt;                  /* of the job that deletes a selection; in the arena */
+    /* Monotonic time until which the request waits for a certificate of erasure, the signed proof that a delete is
+     * purged from all files; 0: not set yet. */
+    uint64_t certificate_until_ms;
+    const char *salt; /* in arena; the salt with which the selector of a delete job is hashed */
 
     /* the reply, set by reply.h */
     int status;   /* 0: not set yet */
-    enum err err; /* of a problem */
+    enum err err; /* the error, if the reply is a problem */
     enum media media;
-    const char *location, *retry_after; /* borrowed or in arena; NULL */
+    const char *location, *retry_after; /* header values, borrowed or in arena; NULL: no such header */
     bool has_applied_index;
     uint64_t applied_index;
     char etag[40]; /* including quotes; "" if there is none */
@@ -126,67 +133,78 @@ struct request {
         const char *name, *value;
     } extra[REQUEST_EXTRA_HEADERS_MAX];
     uint32_t extra_count;
-    size_t envelope_len; /* length of an error in the route's own format, without its end */
+    /* For a route with its own error format: the length of `out` after route->write_problem. reply_problem_end cuts
+     * `out` back to it, because that format has no place for further JSON members. */
+    size_t envelope_len;
 
-    /* these stay for the next request of the connection */
+    /* the following fields are kept for the next request of the connection */
     struct arena arena;
     struct buf out;
     struct http_shared *http; /* borrowed */
 };
 
-/* ---- waiting: call one of these, then return from the handler -------------------------------- */
+/* ---- preparing calls, and reading their answers ---------------------------------------------- */
 /* Initialises call with the request's deadline. */
 void request_prepare_call(struct request *req, struct node_call *call, enum node_call_kind kind, uint32_t slot);
-/* The same for a READ, with the queries of the request. */
+/* Initialises call as a READ with the queries of the request (request_ask). */
 void request_prepare_read(struct request *req, struct node_call *call, uint32_t slot,
                           enum node_consistency consistency);
 /* Adds a query to the request's READ calls, so that another node can run it if necessary. The
  * caller fills in the remaining fields. All queries of a request are sent together. */
 struct msg_query *request_ask(struct request *req, enum msg_query_kind kind);
-/* Reads the answer to query number `at` of a call that ended with OK, from this node's store or
- * from the node that ran the call. It is valid as long as the request. Returns ret->err. An event loop must not wait
- * for the disk: call this in the handler that follows the call, or else set is_long. */
+/* Gets the answer to query number `at` of a call that ended with OK, from this node's store or from the node that
+ * ran the call. The answer is valid as long as the request. Returns ret->err.
+ *
+ * This may read from the disk, which an event loop must not wait for. The handler that directly follows the call is
+ * moved to another thread when necessary. To use this function in a later handler, set is_long first. */
 MUST_USE enum err request_answer(struct request *req, const struct node_call *call, uint32_t at, struct msg_answer *ret,
                                  struct why *why);
 /* Initialises call as a COMMAND. Takes ownership of command. */
 void request_prepare_command(struct request *req, struct node_call *call, uint32_t slot, struct blob *command);
+
+/* ---- waiting: use one of these, then return from the handler --------------------------------- */
 /* Runs next when all calls have ended. calls must be in arena or &req->call. */
 void request_wait_calls(struct request *req, struct node_call *calls, uint32_t count, request_handler *next);
-/* Runs next in the next turn of the event loop, so that other requests run before. Long work is done in pieces, and
- * calls this before a piece if request_is_late. Answers of earlier calls stay valid, but req->calls_count is 0. */
+/* Runs next in the event loop's next iteration, so that other requests can run first. Split long work into pieces,
+ * and yield between two pieces if request_should_yield. Earlier answers stay valid, but req->calls_count becomes 0. */
 void request_yield(struct request *req, request_handler *next);
 /* Runs next at or shortly after wake_ms, a time of the monotonic clock. */
 void request_wait_until(struct request *req, uint64_t wake_ms, request_handler *next);
 
-/* For a change that another node has made, and that this node does not show yet: runs next again
- * shortly. Returns false after two seconds, or if the server stops; then the handler continues. */
+/* Polls for a change that was made on another node and is not visible on this node yet. Runs next after a short delay,
+ * so that it can check again, and returns true. Returns false, without waiting, if the server stops or the request has
+ * already polled for two seconds. */
 bool request_wait_seen(struct request *req, request_handler *next);
 
-/* Something that a reader waits for. */
+/* An "interest": a channel or slot whose next change a reader waits for. */
 struct request_interest {
     uint32_t slot;
     uint64_t channel; /* channel_hash; 0: any entry of the slot */
     uint64_t index;   /* the reader knows the slot up to this log index */
 };
-/* Runs next when this node has applied a message or a delete of one of the channels, or has forgotten it, at wake_ms,
- * or when the server stops, whichever is first. It can also run without a change. interests must stay valid until
- * then. In a stream next is NULL: its `more` function is called again. */
+/* Runs next as soon as one of the interests changes (a message, a delete, or a forgotten channel), wake_ms is
+ * reached, or the server stops. Spurious wake-ups are possible. interests must stay valid until then. In a stream,
+ * next is NULL, and its `more` function is called again. */
 void request_wait_changes(struct request *req, const struct request_interest *interests, uint32_t count,
                           uint64_t wake_ms, request_handler *next);
-/* The same for req->channel alone. */
+/* request_wait_changes for req->channel alone, which the reader knows up to log index `index`. */
 void request_wait_applied(struct request *req, uint64_t index, uint64_t wake_ms, request_handler *next);
-/* Memory of a request that is no stream. It counts like req->arena, but can be freed early with arena_done. */
+
+/* ---- memory, limits and streams -------------------------------------------------------------- */
+/* Returns a second arena that counts towards the memory limit like req->arena, but can be freed early with arena_done.
+ * Streams must not use it, because the server frees it after each call of `more`. */
 struct arena *request_scratch(struct request *req);
-/* Frees the body, for a request that waits for long. */
+/* Frees the body, so that a request that waits for a long time does not hold its memory. */
 void request_free_body(struct request *req);
-/* Counts the request as a waiting sync or stream until it ends. Errors: ERR_BUSY  there are too many
- */
+/* Counts the request as a reader (a long poll or a stream) until it ends.
+ * Errors: ERR_BUSY  the limit on readers is reached */
 MUST_USE enum err request_become_reader(struct request *req, struct why *why);
 /* Finishes a handler with a reply of unknown length. `more` is called whenever the client can take
  * more data; it writes into req->out, which is then empty. state is in the request's arena. */
 void request_stream(struct request *req, enum media media, request_stream_more *more, void *state);
 
-/* Whether the event loop has worked for HTTP_TURN_MS in this turn, or a worker for HTTP_AWAY_MS on this handler. */
-bool request_is_late(const struct request *req);
+/* Returns whether long work should yield now: the event loop has worked for HTTP_TURN_MS in this iteration, or a
+ * worker for HTTP_AWAY_MS in this handler. */
+bool request_should_yield(const struct request *req);
 
 #endif

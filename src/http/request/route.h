@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A row of the route table. Thread: any. */
+/* Describes one route: its method and path, its handler, who may call it, and what it accepts. The server checks a
+ * request against this before the handler runs. Thread: any. */
 #ifndef HTTP_ROUTE_H
 #define HTTP_ROUTE_H
 
@@ -23,14 +24,15 @@ struct route {
     uint16_t access;                  /* roles (tokens.h), of which one is enough, and flags (access.h); never 0 */
     uint8_t offers[ROUTE_OFFERS_MAX]; /* enum media; the first is the default */
     const char *parameters;           /* names separated by spaces; `pretty` is always allowed */
-    /* Members of a JSON body, and of each message in a batch. Any other is refused. NULL
-     * on a route of WuKongIM: others are ignored. */
+    /* Allowed members of a JSON body, and of each message in a batch, separated by spaces. Others are refused. The
+     * routes for WuKongIM clients (http/wukong) may leave this NULL, and then ignore unknown members. */
     const char *members, *message_members;
     uint8_t takes;   /* enum body_take */
-    bool takes_null; /* a member of the body that is null is absent */
+    bool takes_null; /* null members of the body count as absent, not as errors */
     bool takes_if_match, takes_idempotency_key;
-    bool is_always_served;  /* health: also while the server is stopping or overloaded */
-    bool needs_queue_space; /* refused before its body is read when the node's queue is full */
+    bool is_always_served; /* a health check: served even while the server stops or is overloaded */
+    /* if the node's queue of commands is full, the request is refused before its body is read */
+    bool needs_queue_space;
     /* Writes the members of an error and returns its status. NULL: the error follows RFC 9457. */
     int (*write_problem)(struct buf *out, enum err err, const struct why *why);
 };

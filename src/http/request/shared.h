@@ -11,22 +11,26 @@
 enum { LISTENER_MAIN, LISTENER_ADMIN, LISTENERS };
 
 struct http_shared {
-    struct node *node;           /* borrowed */
-    struct http_options options; /* of its strings, only the addresses and the prefix are valid */
-    struct mutex config_lock;    /* protects options.config and its strings */
+    struct node *node; /* borrowed */
+    /* Of its strings, only the listen addresses and the metrics prefix may be used. The others were only borrowed for
+     * http_start. */
+    struct http_options options;
+    struct mutex config_lock; /* protects options.config and its strings */
     struct access *access;
     bool has_tls;
     atomic_uint_fast64_t certificate_expiry_s; /* Unix time; 0: no TLS */
     atomic_bool is_stopping;
     struct http_stats *stats;                  /* one for each of options.threads */
-    const char *route_names[STATS_ROUTES_MAX]; /* of the counters in stats; NULL: not in use */
-    atomic_uint places;                        /* `http.max_connections`, or fewer if the process lacks descriptors */
-    atomic_uint readers_count;                 /* waiting syncs and streams */
+    const char *route_names[STATS_ROUTES_MAX]; /* the name for each entry of http_stats.routes; NULL: not in use */
+    /* `http.max_connections`, or less if the process lacks descriptors */
+    atomic_uint connection_limit;
+    atomic_uint readers_count; /* long polls and streams */
     atomic_uint connections_count[LISTENERS];
     atomic_uint_fast64_t inflight_bytes, refused_connections;
+    atomic_uint_fast64_t excess_bytes; /* the sum of excess_bytes of all addresses */
 };
 
-/* The current value of a RELOAD option of config/options.h. */
+/* Reads an option that can change while the server runs (marked RELOAD in config/options.h). */
 #define HTTP_TUNED(http, field) __atomic_load_n(&(http)->options.field, __ATOMIC_RELAXED)
 
 static inline struct node *http_node(const struct http_shared *http)

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Sends a command to every slot, HTTP_COMMAND_SLOTS_AT_ONCE at a time, and reports partial failure
+ * (slot_commands.h). */
 #include "http/request/slot_commands.h"
 
 #include "http/request/reply.h"
@@ -8,14 +10,15 @@
 struct slot_commands {
     slot_command_maker *make;
     void *outer;      /* req->state of the caller */
-    uint32_t at, end; /* the slots that have not got the command yet */
+    uint32_t at, end; /* slots from `at` to end - 1 have not been sent the command yet */
     struct node_call *calls;
     request_handler *next;
 };
 
 static void send_group(struct request *req);
 
-/* Whether some slots may have applied the command. If not, the error of the first call says all. */
+/* Replies with the error of the failed call if no slot has applied the command. Otherwise replies with
+ * ERR_OUTCOME_UNKNOWN and the number of slots that have. */
 static void refuse(struct request *req, const struct node_call *failed, uint32_t applied)
 {
     const struct slot_commands *state = req->state;
@@ -24,7 +27,7 @@ static void refuse(struct request *req, const struct node_call *failed, uint32_t
         return;
     }
     struct why why;
-    why_set(&why, ERR_OUTCOME_UNKNOWN, "%u of %u slots have done this, and slot %u has not: repeat the request (%s)",
+    why_set(&why, ERR_OUTCOME_UNKNOWN, "this was done in %u of %u slots, but not in slot %u: repeat the request (%s)",
             applied, state->end, failed->slot, failed->why.text);
     reply_problem_begin(req, ERR_OUTCOME_UNKNOWN, &why);
     jwrite_member_u64(&req->out, "slot", failed->slot);
@@ -38,8 +41,14 @@ static void group_done(struct request *req)
     uint32_t applied = state->at - req->calls_count;
     for (uint32_t i = 0; i < req->calls_count; i++) {
         struct node_call *call = &req->calls[i];
+        if (call->err == OK && call->result->has_too_many_jobs) {
+            node_call_free_result(call);
+            call->err = why_set(&call->why, ERR_CONFLICT,
+                                "a token for some channels can have at most %d running jobs: wait until one has ended",
+                                LIMITED_JOBS_MAX);
+        }
         if (call->err != OK) {
-            /* If one may have been applied, the reply must not say that nothing was. */
+            /* Prefer an error with unknown outcome, so that the reply does not claim that nothing was applied. */
             if (failed == NULL ||
                 (err_kind(call->err) == ERR_KIND_UNKNOWN && err_kind(failed->err) != ERR_KIND_UNKNOWN))
                 failed = call;
@@ -59,11 +68,16 @@ static void send_group(struct request *req)
     struct slot_commands *state = req->state;
     uint32_t count = 0;
     req->state = state->outer;
-    req->timed_from_ms = clock_mono_ms(); /* each group has the whole timeout */
-    for (; state->at < state->end && count < HTTP_COMMAND_SLOTS_AT_ONCE; state->at++) {
+    req->timed_from_ms = clock_mono_ms(); /* each batch of slots gets the full request timeout */
+    for (uint32_t most = HTTP_COMMAND_SLOTS_AT_ONCE; state->at < state->end && count < most; state->at++) {
         struct command command;
-        if (state->make(req, state->at, &command))
-            request_prepare_command(req, &state->calls[count++], state->at, command_encode(&command));
+        if (!state->make(req, state->at, &command))
+            continue;
+        request_prepare_command(req, &state->calls[count++], state->at, command_encode(&command));
+        if (state->at == 0 && (command.flags & COMMAND_LIMITED) != 0)
+            /* Send to slot 0 alone first. It decides whether a limited token (access.h) may begin another job, and
+             * after a refusal no other slot may get the command. */
+            most = 1;
     }
     if (count == 0) {
         state->next(req);

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Drives a list over several slots: starts the READ calls, calls the list's callbacks, and writes the cursor
+ * (slot_scan.h). */
 #include "http/request/slot_scan.h"
 
 #include "http/request/read_options.h"
@@ -33,17 +35,17 @@ static void prepare(struct request *req, struct slot_scan *scan, uint32_t slot)
     call->read.queries_count = 1;
 }
 
-/* Reads the slots of the group until the page is full, or the next group must be asked. */
+/* Visits the slots of the current group until the page is full, then finishes or starts the next group. */
 static void visit_group(struct request *req)
 {
     struct slot_scan *scan = req->state;
     struct why why = {.err = OK};
     while (scan->at < scan->group_end) {
         if (scan->left == 0 || req->out.len >= HTTP_REPLY_MAX_BYTES) {
-            scan->more = true; /* also at the end of a slot: later ones may have items */
+            scan->more = true; /* even if a slot has just ended, because later slots may have items */
             break;
         }
-        if (request_is_late(req)) {
+        if (request_should_yield(req)) {
             request_yield(req, visit_group);
             return;
         }
@@ -56,7 +58,7 @@ static void visit_group(struct request *req)
         bool is_full = scan->left == 0 || req->out.len >= HTTP_REPLY_MAX_BYTES;
         if (!scan->more) {
             scan->at++;
-        } else if (is_elsewhere && !is_full) { /* ask the other node for the next piece */
+        } else if (is_elsewhere && !is_full) { /* ask the other node for the slot's next items */
             prepare(req, scan, scan->at);
             request_wait_calls(req, &scan->calls[scan->at - scan->group], 1, group_asked);
             return;
@@ -87,7 +89,8 @@ void slot_scan_start(struct request *req)
         count = HTTP_LIST_SLOTS_AT_ONCE;
     scan->calls = arena_alloc(&req->arena, count * sizeof(*scan->calls));
     scan->queries = arena_zero(&req->arena, count * sizeof(*scan->queries));
-    req->is_long = true; /* slots are read one by one, also after request_yield */
+    /* the handlers read the store, so they must run on a disk-read thread, even after request_yield */
+    req->is_long = true;
     scan->group = scan->at;
     scan->group_end = scan->at + count;
     for (uint32_t slot = scan->at; slot < scan->group_end; slot++)

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Updates and sums the request counters that /metrics shows (stats.h). */
 #include "http/request/stats.h"
 
 #include "base/check.h"
@@ -12,7 +13,7 @@ void stats_add(atomic_uint_fast64_t *counter, uint64_t value)
     atomic_store_explicit(counter, before + value, memory_order_relaxed);
 }
 
-/* The struct has only counters. */
+/* Treats the struct as an array of counters. */
 void stats_sum(struct http_stats *sum, const struct http_stats *stats)
 {
     static_assert(sizeof(*sum) % sizeof(atomic_uint_fast64_t) == 0, "counters only");

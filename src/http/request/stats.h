@@ -25,19 +25,20 @@ struct stats_route {
 #define HTTP_COUNTERS(X) \
     X(received_bytes, "http_received_bytes_total", "Received bytes of request bodies.") \
     X(sent_bytes, "http_sent_bytes_total", "Sent bytes of reply bodies.") \
-    X(connections_total, "http_connections_total", "Client connections accepted.") \
     X(timeouts, "http_timeouts_total", "Connections closed because the client was too slow or idle for too long.") \
     X(unauthorized, "http_unauthorized_total", "Requests refused for lack of a valid token.") \
     X(forbidden, "http_forbidden_total", "Requests refused because the token does not allow them.")
 /* clang-format on */
 
 struct http_stats {
-    /* In the order of the route table; routes with the same name share the first. The last one counts requests without a route. */
+    /* Indexed like the route table. Routes with the same name use the entry of the first of them. The last entry
+     * counts requests without a route. */
     struct stats_route routes[STATS_ROUTES_MAX];
 #define X(field, name, help) atomic_uint_fast64_t field;
     HTTP_COUNTERS(X)
 #undef X
-    atomic_uint_fast64_t failed[ERR_COUNT]; /* replies with 5xx, by reply_shown */
+    atomic_uint_fast64_t
+        failed[ERR_COUNT]; /* replies with 5xx, by the error that the client saw (reply_public_error) */
 };
 
 void stats_add(atomic_uint_fast64_t *counter, uint64_t value);

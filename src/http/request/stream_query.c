@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Runs the queries for the next part of a stream, on this node's store or through another node (stream_query.h). */
 #include "http/request/stream_query.h"
 
 #include "http/request/internal/exchange.h"
@@ -7,7 +8,8 @@
 static void ask(struct request *req, struct stream_query *reader)
 {
     struct node_call *call = &req->call;
-    /* A stream may only send what the leader has applied. Confirming the leadership is not needed after the first time. */
+    /* NODE_LEADER reads at the leader, without confirming with a majority that it still leads. That is enough for a
+     * stream that began with a linearizable read: it only has to avoid sending data that the leader has not applied. */
     request_prepare_read(req, call, req->slot, reader->confirms ? NODE_LINEARIZABLE : NODE_LEADER);
     call->read.queries = reader->queries;
     call->read.queries_count = reader->queries_count;
@@ -16,7 +18,8 @@ static void ask(struct request *req, struct stream_query *reader)
     reader->is_asked = true;
 }
 
-/* On an event loop, fails with ERR_WOULD_WAIT instead of waiting for the disk. */
+/* Runs the queries on this node's store. On an event loop, fails with ERR_WOULD_WAIT instead of waiting for the
+ * disk. */
 static enum err read_here(struct request *req, struct stream_query *reader, struct why *why)
 {
     struct exchange *ex = exchange_of(req);
@@ -40,7 +43,7 @@ static enum err take(struct request *req, struct stream_query *reader, struct wh
         err = node_answer(http_node(req->http), call, i, &ex->part, &reader->answers[i], why);
     call->answer = NULL;
     reader->served_by = call->served_by;
-    reader->by_call = ex->part_answer != NULL; /* otherwise this node can read its own store again */
+    reader->by_call = ex->part_answer != NULL; /* after a local answer, the next part needs no call */
     return err;
 }
 

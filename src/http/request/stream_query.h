@@ -10,17 +10,20 @@ enum { STREAM_QUERIES_MAX = 2 };
 
 struct stream_query {
     bool may_forward; /* false: read only from this node's store */
-    bool confirms;    /* calls are linearizable. Otherwise the stream must have begun with such a read */
+    /* true: the READ calls are linearizable. false: they just read at the leader, which is only correct if the stream
+     * began with a linearizable read */
+    bool confirms;
     struct msg_query queries[STREAM_QUERIES_MAX];
     uint32_t queries_count;
     struct msg_answer answers[STREAM_QUERIES_MAX]; /* valid until the stream's `more` returns */
+    /* by_call: parts are read with READ calls, not directly from this node's store. is_asked: such a call is running */
     bool by_call, is_asked;
     node_id served_by; /* the node whose store was read last */
 };
 
-/* Answers reader->queries into reader->answers. If *ret_waits is set, there is no answer yet:
- * return STREAM_WAITS, and call this again the next time.
- * Errors: those of the queries and of a READ */
+/* Runs reader->queries and stores the results in reader->answers. If *ret_waits is set, there is no answer yet: the
+ * stream's `more` function must return STREAM_WAITS, and call this function again when it next runs. Errors: those of
+ * the queries and of a READ */
 MUST_USE enum err stream_query_read(struct request *req, struct stream_query *reader, bool *ret_waits, struct why *why);
 
 #endif

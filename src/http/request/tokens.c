@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tokens are 256 random bits, so a plain SHA-256 is enough and keeps the lookup in every request
- * fast. Tokens chosen by a user must have at least 16 bytes. */
+/* Parses the tokens file, looks up tokens, and generates new ones (tokens.h).
+ *
+ * Generated tokens are 256 random bits, so they need no slow password hash. A plain SHA-256 keeps the lookup in every
+ * request fast. Tokens chosen by a user must have at least 16 bytes. */
 #include "http/request/tokens.h"
 
 #include <gnutls/crypto.h>
@@ -91,7 +93,7 @@ static bool is_space(uint8_t c)
     return c == ' ' || c == '\t' || c == '\r';
 }
 
-/* Returns the next word of the line, or nothing at its end or at a comment. */
+/* Returns the next word of the line; empty at the end of the line or at a comment. */
 static struct bytes take_word(struct line *line)
 {
     size_t start = 0;

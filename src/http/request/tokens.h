@@ -39,7 +39,7 @@ enum {
 /* One role, for all channels or for those whose id has a prefix. */
 struct token_grant {
     uint8_t role;
-    bool is_limited; /* limited to type and prefix */
+    bool is_limited; /* applies only to channels with this type and prefix */
     uint8_t type;
     struct bytes prefix; /* of the channel id */
 };
@@ -62,12 +62,12 @@ const char *token_role_names(unsigned roles, struct arena *arena);
  * Errors: ERR_BAD_CONFIG  why has file:line and the reason; a file without tokens is an error too
  *         ERR_NOT_FOUND, ERR_IO, ERR_TOO_LARGE  the file cannot be read */
 MUST_USE enum err tokens_load(const char *path, struct tokens **ret_tokens, struct why *why);
-/* The same from memory. path is only used in errors. */
+/* Like tokens_load, for text in memory. path is only used in errors. */
 MUST_USE enum err tokens_parse(const char *path, struct bytes text, struct tokens **ret_tokens, struct why *why);
-void tokens_free(struct tokens *tokens); /* may be NULL */
+void tokens_free(struct tokens *tokens); /* tokens may be NULL */
 uint32_t tokens_count(const struct tokens *tokens);
 
-/* Returns the token of an Authorization header, "Bearer xyz", borrowed from it, or nothing. */
+/* Returns the token of an Authorization header, "Bearer xyz", borrowed from it. Empty for any other form. */
 struct bytes token_of_header(const char *header);
 /* SHA-256. */
 void token_hash(struct bytes token, uint8_t ret_hash[TOKEN_HASH_BYTES]);
@@ -79,8 +79,8 @@ const struct token *tokens_find(const struct tokens *tokens, const uint8_t hash[
  * Errors: ERR_BAD_PARAMETER  the name or the roles are invalid */
 MUST_USE enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TEXT_SIZE], struct buf *line,
                              struct why *why);
-/* Appends the line for an existing token.
- * Errors: ERR_BAD_PARAMETER  the same, or the token is too short or has invalid characters */
+/* Appends the line of the file for an existing token.
+ * Errors: ERR_BAD_PARAMETER the name or the roles are invalid, or the token is too short or has invalid characters */
 MUST_USE enum err token_make_line(const char *name, const char *roles, struct bytes token, struct buf *line,
                                   struct why *why);
 

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Accepts connections for all event loops. The first loop listens and passes each new connection to
- * the loop with the fewest.
+/* Accepts connections for all event loops. The first loop listens and passes each new connection to the loop with
+ * the fewest.
  *
- * One client address can have three quarters of the places of `http.listen`. When the listener has no
- * free place, or none for this address, a new connection takes that of the longest idle one (connection.c). If
- * none is idle, HTTP_OPERATOR_CONNECTIONS more are accepted. They are served if a place is free by the
- * time of their request, or if they ask for the node's health, metrics or administration; others get
- * 503. Above that, or when accept() fails for lack of descriptors or memory, the loop stops listening
- * for a moment, and new clients wait in the kernel's queue. */
+ * One client address may use three quarters of the connection limit of `http.listen`. When the listener or the
+ * address is at its limit, a new connection replaces the longest idle one (connection.c). If none is idle, up to
+ * HTTP_OPERATOR_CONNECTIONS extra connections are accepted. A request on an extra connection gets 503, unless it is
+ * for health, metrics or administration, or the count has dropped below the limit by then.
+ *
+ * When the extra connections are used up too, or accept() fails for lack of descriptors or memory, the loop stops
+ * listening for a moment, and new clients wait in the kernel's queue. */
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -22,22 +23,22 @@
 
 enum { ACCEPT_PAUSE_MS = 100 };
 
-/* The places of a listener. */
-static uint32_t places(const struct http *http, int listener)
+/* Returns the connection limit of a listener, not counting extra connections. */
+static uint32_t connection_limit(const struct http *http, int listener)
 {
-    return listener == LISTENER_ADMIN ? HTTP_OPERATOR_CONNECTIONS : atomic_load(&http->shared.places);
+    return listener == LISTENER_ADMIN ? HTTP_OPERATOR_CONNECTIONS : atomic_load(&http->shared.connection_limit);
 }
 
 bool acceptor_is_crowded(struct http *http, int listener, const struct address *address)
 {
-    uint32_t max = places(http, listener);
+    uint32_t max = connection_limit(http, listener);
     return atomic_load(&http->shared.connections_count[listener]) > max ||
            (listener == LISTENER_MAIN && atomic_load(&address->connections) > address_share(max));
 }
 
 bool acceptor_is_full(struct http *http, int listener)
 {
-    return atomic_load(&http->shared.connections_count[listener]) >= places(http, listener);
+    return atomic_load(&http->shared.connections_count[listener]) >= connection_limit(http, listener);
 }
 
 void acceptor_release(struct loop *loop, int listener, struct address *address)
@@ -68,12 +69,13 @@ static void watch_listeners(struct loop *loop, bool watch)
         watch_listener(loop, i, watch);
 }
 
-/* Sets is_full before checking again. acceptor_release does the opposite, so a free place is never
- * missed. */
-static bool has_room(struct http *http, int index)
+/* Returns whether the listener can accept another connection. Sets is_full and then checks the count again;
+ * acceptor_release lowers the count and then checks is_full. So if a connection closes at the same time, either this
+ * function sees the lower count, or acceptor_release wakes the first loop. */
+static bool can_accept(struct http *http, int index)
 {
     struct listener *listener = &http->listeners[index];
-    uint32_t max = places(http, index) + HTTP_OPERATOR_CONNECTIONS;
+    uint32_t max = connection_limit(http, index) + HTTP_OPERATOR_CONNECTIONS;
     if (atomic_load(&http->shared.connections_count[index]) < max)
         return true;
     atomic_store(&listener->is_full, true);
@@ -83,7 +85,8 @@ static bool has_room(struct http *http, int index)
     return true;
 }
 
-/* Returns the loop with the fewest connections, or, if one has to make room, with the most idle ones. */
+/* Returns the loop with the fewest connections. If is_crowded, returns the loop with the most idle connections
+ * instead, so that it can close one. */
 static struct loop *choose_loop(struct http *http, bool is_crowded)
 {
     struct loop *ret = &http->loops[0];
@@ -96,7 +99,7 @@ static struct loop *choose_loop(struct http *http, bool is_crowded)
     return ret;
 }
 
-/* Returns whether accepting can continue. */
+/* Handles an error of accept(). Returns whether the caller should try the next connection. */
 static bool accept_failed(struct loop *loop, int fault)
 {
     struct http *http = loop->http;
@@ -107,15 +110,15 @@ static bool accept_failed(struct loop *loop, int fault)
         http->accept_again_ms = loop->now_ms + ACCEPT_PAUSE_MS;
         watch_listeners(loop, false);
     }
-    /* The client disconnected before it was accepted. */
+    /* These errors concern only one client, or none. */
     return fault == ECONNABORTED || fault == EINTR || fault == EPROTO;
 }
 
-/* The most connections from one address. Those above its share are for operators (see above). */
+/* Returns the most connections that one address may have, including the extra ones for operators. 0: no limit */
 static uint32_t max_per_address(const struct http *http, int listener)
 {
     uint32_t max = HTTP_TUNED(&http->shared, max_connections_per_address);
-    uint32_t share = (uint32_t)address_share(places(http, listener)) + HTTP_OPERATOR_CONNECTIONS;
+    uint32_t share = (uint32_t)address_share(connection_limit(http, listener)) + HTTP_OPERATOR_CONNECTIONS;
     if (listener == LISTENER_ADMIN)
         return 0;
     return max == 0 || max > share ? share : max;
@@ -123,7 +126,7 @@ static uint32_t max_per_address(const struct http *http, int listener)
 
 /* Closes a connection from an address that has reached its limit, without a reply to save
  * resources. */
-static void turn_away(struct http *http, struct accepted *accepted)
+static void reject(struct http *http, struct accepted *accepted)
 {
     char remote[LISTEN_REMOTE_SIZE];
     listen_print_remote((struct sockaddr *)&accepted->address, remote);
@@ -134,14 +137,16 @@ static void turn_away(struct http *http, struct accepted *accepted)
     free(accepted);
 }
 
-/* Otherwise the kernel takes several MB of a stream for a client that does not read. */
+/* Limits the unsent data of a socket. Otherwise the kernel buffers several MB of a stream for a client that does not
+ * read. */
 static void limit_unsent(int fd)
 {
     int bytes = HTTP_UNSENT_BYTES;
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes));
 }
 
-/* Otherwise the kernel needs a quarter of an hour to give up a tail whose client has lost its network. */
+/* Limits how long sent data may stay unacknowledged. Otherwise the kernel needs 15 minutes to close a tail whose
+ * client has lost its network. */
 static void limit_unacknowledged(const struct http *http, int fd)
 {
     unsigned time_ms = (unsigned)http->shared.options.reply_timeout_ms;
@@ -166,7 +171,7 @@ static bool accept_one(struct loop *loop, int index)
     accepted->client = address_limits_add(&http->address_limits, address_key_of((struct sockaddr *)&accepted->address),
                                           max_per_address(http, index));
     if (accepted->client == NULL) {
-        turn_away(http, accepted);
+        reject(http, accepted);
         return true;
     }
     atomic_fetch_add(&http->shared.connections_count[index], 1);
@@ -184,7 +189,7 @@ void acceptor_accept(struct loop *loop, enum source source)
 {
     int index = (int)source - SOURCE_LISTENER;
     for (int i = 0; i < HTTP_ACCEPTS_PER_TURN; i++) {
-        if (!has_room(loop->http, index)) {
+        if (!can_accept(loop->http, index)) {
             watch_listener(loop, index, false);
             return;
         }
@@ -193,8 +198,8 @@ void acceptor_accept(struct loop *loop, enum source source)
     }
 }
 
-/* Closes the listeners when the server stops, after accepting the clients that have connected already, if there is
- * room: they may have sent a request. Resumes accepting when there is room again. */
+/* Resumes accepting once a listener is below its limit again. When the server stops, closes the listeners instead.
+ * Clients in the kernel's queue are accepted first, within the limit, because they may have sent a request. */
 void acceptor_update(struct loop *loop)
 {
     struct http *http = loop->http;
@@ -202,7 +207,7 @@ void acceptor_update(struct loop *loop)
         for (int i = 0; i < LISTENERS; i++) {
             if (http->listeners[i].fd < 0)
                 continue;
-            while (has_room(http, i) && accept_one(loop, i))
+            while (can_accept(http, i) && accept_one(loop, i))
                 continue;
             watch_listener(loop, i, false);
             close(http->listeners[i].fd);
@@ -212,7 +217,7 @@ void acceptor_update(struct loop *loop)
         return;
     }
     for (int i = 0; i < LISTENERS; i++) {
-        if (!http->listeners[i].is_watched && loop->now_ms >= http->accept_again_ms && has_room(http, i)) {
+        if (!http->listeners[i].is_watched && loop->now_ms >= http->accept_again_ms && can_accept(http, i)) {
             atomic_store(&http->listeners[i].is_full, false);
             watch_listener(loop, i, true);
         }

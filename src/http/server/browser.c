@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Protects a node without tokens from requests that a foreign web page makes a browser send. browser.h has the
+ * rules. */
 #include "http/server/browser.h"
 
 #include <arpa/inet.h>
@@ -12,8 +14,8 @@
 
 enum { HOST_NAME_SIZE = 256 };
 
-/* Copies the host name of "name:port" without the port and a dot at its end. Returns false for an IP
- * address, and for a name that is too long. */
+/* Copies the host name of "name:port", without the port and without a trailing dot. Returns false for an IP address,
+ * and for a name that is too long. */
 static bool name_of(const char *authority, char ret_name[HOST_NAME_SIZE])
 {
     struct in_addr address;
@@ -33,7 +35,7 @@ static bool has_name(const char *authority, const char *name)
     return name_of(authority, other) && strcasecmp(other, name) == 0;
 }
 
-/* The names by which this node and the other members are configured. */
+/* Returns whether name is the host of the HTTP or cluster address of any node. */
 static bool is_member(const struct http *http, const char *name)
 {
     struct node_cluster *cluster = alloc(sizeof(*cluster));
@@ -55,7 +57,8 @@ static bool is_origin(const struct cors *cors, const char *name)
     return false;
 }
 
-/* A name without a dot, such as `localhost` or the name of a container, cannot be registered. */
+/* Returns whether a Host header is safe from DNS rebinding: an IP address, a configured name, or a name without a
+ * dot (`localhost`, a container), which an attacker cannot register. */
 static bool is_known_host(const struct http *http, const char *host)
 {
     char name[HOST_NAME_SIZE];
@@ -84,13 +87,12 @@ enum err browser_check(const struct http *http, const struct request *req, struc
     const struct request_headers *headers = &req->headers;
     if (http->access.path != NULL || req->route == NULL || (req->route->access & ACCESS_ANY_HOST) != 0)
         return OK;
-    if (!MUTANT(any_host) && !is_known_host(http, headers->host))
+    if (!is_known_host(http, headers->host))
         return why_set(why, ERR_FORBIDDEN,
                        "the host name '%.100s' is unknown; use an IP address, or add the name to "
                        "'http.cors_origins', as in http://%.100s",
                        headers->host, headers->host);
-    if (MUTANT(any_site) || strcmp(req->route->method, "GET") == 0 || is_same_origin(headers) ||
-        cors_allows(&http->cors, req))
+    if (strcmp(req->route->method, "GET") == 0 || is_same_origin(headers) || cors_allows(&http->cors, req))
         return OK;
     return why_set(why, ERR_FORBIDDEN,
                    "web pages of the origin '%.100s' may not send this; 'http.cors_origins' can allow it",

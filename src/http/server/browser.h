@@ -12,7 +12,7 @@
 
 #include "http/request/request.h"
 
-/* Call it when the head was read. Errors: ERR_FORBIDDEN */
+/* Applies these rules to a request whose headers were read. Errors: ERR_FORBIDDEN */
 MUST_USE enum err browser_check(const struct http *http, const struct request *req, struct why *why);
 
 #endif

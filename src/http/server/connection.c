@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Connections of an event loop: their deadlines, and room for new ones. */
+/* The connections of an event loop. Opens and frees them in the callbacks of libmicrohttpd ("the library"), enforces
+ * their deadlines, and closes idle ones when the server is at its connection limit. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -38,13 +39,13 @@ void connection_end_idle(struct connection *connection)
 void connection_become_idle(struct connection *connection)
 {
     struct loop *loop = connection->loop;
-    connection_end_idle(connection); /* the head of its request was never complete */
+    connection_end_idle(connection); /* still in the list if the headers were never complete */
     connection->idle_since_ms = loop->now_ms;
     list_append(&loop->idle, &connection->idle_link);
     atomic_fetch_add(&loop->idle_count, 1);
 }
 
-/* Ends a connection. The library notices it in its next turn, and cleans up. */
+/* Shuts down the socket. The library notices this in its next run, and frees the connection. */
 static void disconnect(struct connection *connection)
 {
     connection_end_idle(connection);
@@ -56,11 +57,11 @@ static void disconnect(struct connection *connection)
     shutdown(connection->fd, SHUT_RDWR);
 }
 
-void connection_make_room(struct loop *loop)
+void connection_evict_idle(struct loop *loop)
 {
     LIST_EACH (item, &loop->idle) {
         struct connection *connection = CONTAINER_OF(item, struct connection, idle_link);
-        if (loop->now_ms < connection->idle_since_ms + HTTP_IDLE_LEAST_MS)
+        if (loop->now_ms < connection->idle_since_ms + HTTP_MIN_IDLE_MS)
             return;
         if (acceptor_is_crowded(loop->http, connection->exchange.listener, connection->exchange.address))
             disconnect(connection);
@@ -73,13 +74,13 @@ static void end_abandoned(struct connection *connection)
     watch_hurry(&connection->loop->watch, &connection->exchange);
 }
 
-/* The library does not watch a suspended connection, so a reader whose client is gone would keep its place. */
+/* The library does not poll a suspended connection, so without this a reader whose client is gone would stay open. */
 void connection_watch_client(struct connection *connection)
 {
     struct epoll_event event = {.events = EPOLLRDHUP | EPOLLONESHOT, .data.ptr = connection};
     if (connection->has_hung_up)
         end_abandoned(connection);
-    else if (!connection->is_watched) /* after an error, the next wait tries again */
+    else if (!connection->is_watched) /* if epoll_ctl fails, the reader's next wait tries again */
         connection->is_watched = epoll_ctl(connection->loop->hangups_fd, EPOLL_CTL_ADD, connection->fd, &event) == 0;
 }
 
@@ -152,7 +153,6 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     connection->exchange.mailbox = &loop->mailbox;
     connection->exchange.turn_ms = &loop->now_ms;
     connection_set_deadline(&connection->exchange, loop->http->shared.options.header_timeout_ms);
-    stats_add(&loop->stats->connections_total, 1);
     list_append(&loop->connections, &connection->link);
     list_init(&connection->idle_link);
     connection_become_idle(connection);
@@ -173,7 +173,7 @@ void connection_on_change(void *cls, struct MHD_Connection *handle, void **socke
     connection_end_idle(connection);
     list_remove(&connection->link);
     connection->daemon->connections_count--;
-    if (connection->is_watched) /* it fails only if the socket is closed, which has the same effect */
+    if (connection->is_watched) /* can fail only for a closed socket, which epoll has removed already */
         (void)epoll_ctl(loop->hangups_fd, EPOLL_CTL_DEL, connection->fd, NULL);
     exchange_done(&connection->exchange);
     if (!connection->is_closing)
@@ -184,13 +184,13 @@ void connection_on_change(void *cls, struct MHD_Connection *handle, void **socke
 }
 
 /* The library calls connection_on_change during MHD_add_connection, or later, or never if it fails and closes the
- * socket. A later failure shows when the number of the socket is used again. */
+ * socket. Such a late failure is noticed when the descriptor number is reused: loop->opening then still has it. */
 void connection_add(struct loop *loop, struct accepted *accepted)
 {
     accepted->daemon = daemon_choose(loop);
     accepted->daemon->connections_count++;
-    daemon_mark(accepted->daemon);
-    struct accepted copy = *accepted; /* open_connection frees it */
+    daemon_schedule(accepted->daemon);
+    struct accepted copy = *accepted; /* open_connection frees accepted */
     connection_forget(loop, take_opening(loop, copy.fd));
     list_append(&loop->opening, &accepted->link);
     if (MHD_add_connection(copy.daemon->handle, copy.fd, (struct sockaddr *)&copy.address, copy.address_len) !=
@@ -199,5 +199,5 @@ void connection_add(struct loop *loop, struct accepted *accepted)
         connection_forget(loop, take_opening(loop, copy.fd));
     }
     if (copy.is_extra)
-        connection_make_room(loop);
+        connection_evict_idle(loop);
 }

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Chooses the CORS headers of a reply from the request's Origin and `http.cors_origins` (cors.h). */
 #include "http/server/cors.h"
 
 #include <stdlib.h>
@@ -57,7 +58,7 @@ uint32_t cors_headers(const struct cors *cors, const struct request *req, struct
     uint32_t count = 0;
     if (cors->count == 0)
         return 0;
-    if (!cors->is_any) /* needed in every reply, so that a cache does not serve it to another origin */
+    if (!cors->is_any) /* Every reply needs Vary, so that a cache does not serve it to another origin. */
         ret[count++] = (struct cors_header){"Vary", "Origin"};
     const char *origin = allowed(cors, req);
     if (origin == NULL)

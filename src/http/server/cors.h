@@ -22,12 +22,12 @@ struct cors_header {
     const char *name, *value; /* borrowed from the request, or static strings */
 };
 
-/* origins must be valid, as described in http.h. */
+/* Copies the allowed origins, the values of `http.cors_origins`, which must be valid. */
 void cors_init(struct cors *cors, const char *const *origins, uint32_t count);
 void cors_done(struct cors *cors);
 /* Returns whether pages of the request's origin may send requests. */
 bool cors_allows(const struct cors *cors, const struct request *req);
-/* Returns the number of headers to add to the reply of req. Call it after the status is set. */
+/* Fills ret with the CORS headers for the reply to req, and returns their number. Call it after the status is set. */
 uint32_t cors_headers(const struct cors *cors, const struct request *req, struct cors_header ret[CORS_HEADERS_MAX]);
 
 #endif

@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The instances of libmicrohttpd of one event loop.
+/* The instances of libmicrohttpd ("daemons") of one event loop.
  *
- * To resume one connection, a daemon looks at all its suspended connections. Every send is resumed once, and every
- * waiting reader is suspended. So a daemon gets only HTTP_DAEMON_CONNECTIONS connections, and a loop runs only the
- * daemons that have work. The first one needs no second epoll_wait. While it is the only one, it runs in every turn. */
+ * To resume one connection, a daemon scans all its suspended connections. Every request that sends a message is
+ * suspended and resumed once, and all waiting readers stay suspended, so one large daemon would be slow. Each daemon
+ * therefore gets at most HTTP_DAEMON_CONNECTIONS connections, and a loop runs only the daemons that have work.
+ *
+ * The first daemon is registered directly in the loop's epoll descriptor, which saves a second epoll_wait. While
+ * there are no others, it runs in every turn. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -89,30 +92,30 @@ struct daemon *daemon_choose(struct loop *loop)
         if (daemon->connections_count < HTTP_DAEMON_CONNECTIONS)
             return daemon;
     }
-    if (daemon_start(loop, &why) != OK) /* the last one then has more connections */
+    if (daemon_start(loop, &why) != OK) /* after an error, the last daemon takes the connection anyway */
         log_every(1000, LOG_LEVEL_WARN, "http", "cannot add an instance of the HTTP library", "why=%s",
                   LOG_QUOTED(why.text));
     return CONTAINER_OF(loop->daemons.previous, struct daemon, link);
 }
 
-void daemon_mark(struct daemon *daemon)
+void daemon_schedule(struct daemon *daemon)
 {
     if (list_is_empty(&daemon->busy_link))
         list_append(&daemon->loop->busy_daemons, &daemon->busy_link);
 }
 
-void daemons_mark_ready(struct loop *loop)
+void daemons_schedule_ready(struct loop *loop)
 {
     struct epoll_event events[HTTP_MAX_CONNECTIONS / HTTP_DAEMON_CONNECTIONS];
     int count = epoll_wait(loop->daemons_fd, events, ARRAY_LEN(events), 0);
     for (int i = 0; i < count; i++)
-        daemon_mark(events[i].data.ptr);
+        daemon_schedule(events[i].data.ptr);
 }
 
 void daemons_run(struct loop *loop)
 {
     if (loop->daemons.next == loop->daemons.previous)
-        daemon_mark(CONTAINER_OF(loop->daemons.next, struct daemon, link));
+        daemon_schedule(CONTAINER_OF(loop->daemons.next, struct daemon, link));
     if (list_is_empty(&loop->busy_daemons))
         return;
     struct list *last = loop->busy_daemons.previous;
@@ -124,6 +127,6 @@ void daemons_run(struct loop *loop)
         if (MHD_run(daemon->handle) != MHD_YES)
             log_every(1000, LOG_LEVEL_ERROR, "http", "the HTTP library reports an error");
         if (MHD_get_timeout(daemon->handle, &timeout) == MHD_YES && timeout == 0)
-            daemon_mark(daemon);
+            daemon_schedule(daemon);
     }
 }

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One request, from its first line to the end of the reply. Its stages: NEW (headers were read) -> BODY, or DISCARD after
- * an error (the body is still read, so that the client sees the reply) -> WAITING, as often as the handler needs ->
- * REPLIED. Long work is done by another thread (worker.c); the connection is suspended meanwhile, and the stage is
- * AWAY. */
+/* Drives one request through the callbacks of libmicrohttpd, from its first line to the end of the reply.
+ *
+ * The stages are NEW (the headers were read), then BODY, then WAITING each time that a handler waits, then REPLIED.
+ * After an error, DISCARD takes the place of BODY: the body is still read, so that the client sees the reply. During
+ * long work on another thread (worker.c), the stage is AWAY and the connection is suspended. */
 #include <string.h>
 
 #include "http/request/reply.h"
@@ -62,7 +63,7 @@ static void count_request(struct loop *loop, const struct request *req, uint64_t
         stats_add(&route->buckets[bucket], 1);
     stats_add(&route->by_class[req->status / 100 - 1], 1);
     if (req->status >= 500)
-        stats_add(&stats->failed[reply_shown(req->err)], 1);
+        stats_add(&stats->failed[reply_public_error(req->err)], 1);
     stats_add(&stats->unauthorized, req->status == 401);
     stats_add(&stats->forbidden, req->status == 403);
     stats_add(&route->sum_us, took_us);
@@ -125,8 +126,8 @@ static void refuse_run(struct request *req)
     reply_problem(req, req->early, &req->early_why);
 }
 
-/* A connection that found no free place is only served if there is one by now. */
-static enum err check_place(struct exchange *ex, struct why *why)
+/* Refuses a client request on a connection that was accepted above the limit, if the server is still above it. */
+static enum err check_connection_limit(struct exchange *ex, struct why *why)
 {
     struct connection *connection = connection_with(ex);
     if (!connection->is_extra || route_is_for_operators(ex->req.route))
@@ -151,7 +152,7 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
     if (err == OK)
         err = browser_check(loop_of(ex)->http, &ex->req, &ex->req.early_why);
     if (err == OK)
-        err = check_place(ex, &ex->req.early_why);
+        err = check_connection_limit(ex, &ex->req.early_why);
     if (err == OK && http_is_stopping(ex->req.http) && !request_is_always_served(&ex->req))
         err = why_set(&ex->req.early_why, ERR_DRAINING, "the server is stopping");
     /* Refuse the request before its body is read, while that is still cheap. */
@@ -161,11 +162,11 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
     if (err == OK && !request_is_always_served(&ex->req))
         err = inflight_take(ex, 0, &ex->req.early_why);
     ex->req.early = err;
-    ex->must_close |= err != OK && connection_with(ex)->is_extra; /* its place is for operators */
+    ex->must_close |= err != OK && connection_with(ex)->is_extra; /* extra connections are reserved for operators */
     ex->stage = err == OK ? REQUEST_BODY : REQUEST_DISCARD;
     connection_set_deadline(ex, ex->req.http->options.body_timeout_ms);
     bool has_body = ex->req.headers.is_chunked || ex->req.headers.content_length > 0;
-    ex->max_discarded_bytes = err == ERR_UNAUTHORIZED ? HTTP_MAX_STRANGER_BYTES : HTTP_MAX_DISCARDED_BYTES;
+    ex->max_discarded_bytes = err == ERR_UNAUTHORIZED ? HTTP_MAX_ANONYMOUS_BYTES : HTTP_MAX_DISCARDED_BYTES;
     if (err != OK && (ex->must_close || (has_body && (ex->req.headers.expects_continue ||
                                                       ex->req.headers.content_length > ex->max_discarded_bytes)))) {
         ex->must_close = true;
@@ -182,8 +183,9 @@ static void discard_body(struct exchange *ex, enum err err)
     inflight_set(ex, 0);
 }
 
-/* Makes room for a part of the body. Growing in steps would copy a large body several times, and other requests would
- * wait for it. But a client could announce more than it sends, so the rest gets room only after the first part. */
+/* Reserves memory for the whole Content-Length once BODY_FIRST_BYTES have arrived. Growing the buffer gradually
+ * would copy a large body several times and delay other requests. Reserving at the start would let a client claim
+ * memory without sending anything. */
 static void reserve_body(struct exchange *ex, size_t len)
 {
     struct buf *body = &ex->body_buf;
@@ -194,15 +196,15 @@ static void reserve_body(struct exchange *ex, size_t len)
         buf_reserve(body, (size_t)whole - body->len);
 }
 
-/* Waits after each BODY_STEP_BYTES of a body, or a client that sends large ones without a pause would keep this thread
- * busy, and slow down all others. */
+/* Suspends the connection briefly after each BODY_STEP_BYTES of a body. Otherwise a client that keeps sending large
+ * bodies would occupy this event loop and slow down all others. */
 static void pause_body(struct exchange *ex, size_t len)
 {
     if (ex->received_bytes / BODY_STEP_BYTES == (ex->received_bytes - len) / BODY_STEP_BYTES ||
         ex->received_bytes == ex->req.headers.content_length)
         return;
     MHD_suspend_connection(connection_with(ex)->handle);
-    ex->wake_ms = clock_mono_ms() + BODY_PAUSE_MS; /* the turn may have begun earlier than that */
+    ex->wake_ms = clock_mono_ms() + BODY_PAUSE_MS; /* loop->now_ms may be so old that the pause would already be over */
     list_append(&loop_of(ex)->sleepers, &ex->wake_link);
 }
 
@@ -244,8 +246,8 @@ static enum MHD_Result on_body_end(struct exchange *ex)
     return run(ex, ex->req.early == OK ? ex->req.route->run : refuse_run);
 }
 
-/* Checks again what may have changed while the request waited. Answers other than those of READ calls
- * belong to the next handler, which must then run. */
+/* Checks the token and the memory limit again after a wait. Returns false if the request must be refused. Memory is
+ * checked only after READ calls: after other calls the next handler must run, because it frees their results. */
 static bool can_continue(struct exchange *ex)
 {
     if (ex->req.is_reader)

@@ -1,8 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* libmicrohttpd 1.0 refuses folded lines, NULs and line ends other than CR LF. Older versions accept them, and pass on
- * names and values without them. There the size of the head is compared with the size that these names and values have
- * in the usual form, "Name: value" CR LF. Two faults can cancel out in that sum, so the distances between the strings
- * must fit, too. They are only compared, and can only make a head suspect (docs/decisions.md). */
+/* Reads and checks the head of a request: its request line and headers (head.h).
+ *
+ * libmicrohttpd 1.0 refuses folded lines, NULs and line ends other than CR LF. An older version (an "old library")
+ * accepts these faults, and hides them by stripping them from the names and values. Two checks reveal them:
+ *
+ * 1. The head must have the size that its names and values would have in the usual form, "Name: value" CR LF.
+ * 2. Two faults can cancel out in that sum. But the strings point into the received head, so their addresses must also
+ *    be spaced as in the usual form. The addresses are only compared, never used to read memory (docs/decisions.md). */
 #include "http/server/head.h"
 
 #include <microhttpd.h>
@@ -19,8 +23,8 @@ enum { BLANK = 1, COLON = 1, LINE_END = 2 };
 
 struct head {
     struct exchange *ex;
-    size_t usual_size; /* of the lines so far */
-    uintptr_t next;    /* where the next line begins, if the library has left the head in one piece */
+    size_t usual_size; /* size of the lines so far in the usual form */
+    uintptr_t next;    /* expected address of the next line: right after the CR LF of the previous one */
     bool is_malformed, has_gap;
 };
 
@@ -123,7 +127,8 @@ static void keep_header(struct request_headers *headers, const char *name, const
     }
 }
 
-/* Letters, digits and these signs (RFC 9110, 5.6.2). A blank before the colon is the usual trick. */
+/* Returns whether text is a valid header name (RFC 9110, 5.6.2). This refuses a blank before the colon, a common way
+ * to smuggle requests. */
 static bool is_token(const char *text)
 {
     static const char allowed[] = "!#$%&'*+-.^_`|~0123456789abcdefghijklmnopqrstuvwxyz"
@@ -144,14 +149,15 @@ static bool extends(const char *name, const char *start)
     return strncasecmp(name, start, strlen(start)) == 0 && name[strlen(start)] != '\0';
 }
 
-/* An old library appends a folded line to the name, and then does not find the length of the body. */
+/* Returns whether the name is Content-Length or Transfer-Encoding with more text after it. An old library appends a
+ * folded line to the name, and then does not find the length of the body. */
 static bool hides_framing(const char *name)
 {
     return extends(name, "Content-Length") || extends(name, "Transfer-Encoding");
 }
 
-/* Blanks at the end are not part of a value (RFC 9110, 5.5), but an old library keeps them. It also does not decode
- * "chunked ", so that value must stay as it is. */
+/* Returns value without trailing blanks (RFC 9110, 5.5), which an old library keeps. Transfer-Encoding is not
+ * trimmed: that library does not decode "chunked ", so the value must be refused. */
 static const char *trim(struct exchange *ex, const char *name, const char *value, size_t len)
 {
     size_t kept = len;
@@ -187,8 +193,10 @@ static bool is_good_target(struct bytes target)
     return true;
 }
 
-/* A head of another size may be valid, with more or fewer blanks after a colon, but nothing after it is trusted. If
- * it is larger or has a gap, a NUL may have cut its target or a value, so it must not change anything. */
+/* Guards against a malformed head that an old library has accepted (see the top of this file). A head that is
+ * smaller than usual, for example without a blank after a colon, is served. A head that is larger, or has a gap
+ * between its strings, may only have extra blanks; but a NUL may also have cut off the target or a value. So it is
+ * served only for GET and HEAD. In both cases the connection is closed after the reply. */
 static enum err check_size(const struct head *head, const char *method, struct why *why)
 {
     const union MHD_ConnectionInfo *info =
@@ -204,6 +212,7 @@ static enum err check_size(const struct head *head, const char *method, struct w
     return OK;
 }
 
+/* Checks the headers Host, Content-Length and Transfer-Encoding. is_old: the request is HTTP/1.0. */
 static enum err check_framing(const struct request_headers *headers, bool is_old, struct why *why)
 {
     if (headers->hosts_count > 1 || (headers->hosts_count == 0 && !is_old))
@@ -229,7 +238,7 @@ enum err head_read(struct exchange *ex, const char *method, const char *version,
                        "the headers must be lines 'Name: value' that end with CR LF, without "
                        "folded lines, control characters, or a blank before the colon");
     bool is_old = strcmp(version, "HTTP/1.0") == 0;
-    /* Only the library sees the lines between chunks, and every version accepts some invalid ones. */
+    /* Close after a chunked body: only the library sees the chunk headers, and every version accepts invalid ones. */
     ex->must_close |= ex->req.headers.is_chunked;
     enum err err = check_framing(&ex->req.headers, is_old, why);
     if (err == OK && !head_library_is_strict())

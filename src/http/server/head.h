@@ -1,18 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks of a request's head that the library leaves out (RFC 9112). A proxy in front of the server
- * may read a malformed head differently, so that the body of one request becomes the next request
- * ("request smuggling"). Thread: the connection's. */
+/* Checks of a request's head that libmicrohttpd ("the library") leaves out (RFC 9112). A proxy in front of the server
+ * may read a malformed head differently, so that the body of one request becomes the next request ("request
+ * smuggling"). Thread: the connection's. */
 #ifndef HTTP_HEAD_H
 #define HTTP_HEAD_H
 
 #include "http/request/internal/exchange.h"
 
-/* Returns whether the loaded library can refuse malformed lines itself. It must then be told to. Thread: any */
+/* Returns whether the loaded library can refuse malformed lines itself, with MHD_OPTION_STRICT_FOR_CLIENT. Thread:
+ * any */
 bool head_library_is_strict(void);
 
-/* Reads the headers into ex->req.headers. Sets ex->must_close if a proxy may see the end of the request elsewhere.
- * Errors: ERR_BAD_REQUEST    the head is malformed, or its Host, Content-Length or
- *                            Transfer-Encoding are
+/* Reads the headers into ex->req.headers. Sets ex->must_close if a proxy might disagree with this server about where
+ * the request ends.
+ * Errors: ERR_BAD_REQUEST    a malformed head, or an invalid Host, Content-Length or Transfer-Encoding
  *         ERR_NOT_SUPPORTED  the body has an unknown transfer coding
  * After an error it is unknown where the next request begins: the connection must be closed. */
 MUST_USE enum err head_read(struct exchange *ex, const char *method, const char *version, struct why *why);

@@ -13,12 +13,13 @@
 #include "http/server/server.h"
 #include "sys/clock.h"
 
-/* Runs on the node's thread, so it only marks readers and wakes loops. */
-static void on_news(void *arg, const struct node_news *news, uint32_t count)
+/* Called by the node after it has applied entries. Runs on the node's thread, so it only queues the affected readers
+ * and wakes the loops. Also wakes loops that have finished calls in their mailbox. */
+static void on_notification(void *arg, const struct node_notification *notifications, uint32_t count)
 {
     struct http *http = arg;
     for (uint32_t i = 0; i < http->loops_count; i++)
-        if (count > 0 && watch_notify(&http->loops[i].watch, news, count))
+        if (count > 0 && watch_notify(&http->loops[i].watch, notifications, count))
             mailbox_wake(&http->loops[i].mailbox);
         else
             mailbox_deliver(&http->loops[i].mailbox);
@@ -44,14 +45,14 @@ static void wake_all(struct http *http)
 /* Joins all threads and frees everything. */
 static void end(struct http *http)
 {
-    node_on_news(http->shared.node, NULL, NULL);
+    node_set_listener(http->shared.node, NULL, NULL);
     atomic_store(&http->must_end, true);
     wake_all(http);
     for (uint32_t i = 0; i < http->loops_count; i++)
         thread_join(&http->loops[i].thread);
     worker_stop(&http->worker);
-    worker_stop(&http->readers);
-    for (int i = 0; i < LISTENERS; i++) /* no loop is left to be woken */
+    worker_stop(&http->read_threads);
+    for (int i = 0; i < LISTENERS; i++) /* so that acceptor_release does not wake a closed loop */
         atomic_store(&http->listeners[i].is_full, false);
     for (uint32_t i = 0; i < http->loops_count; i++)
         loop_close(&http->loops[i]);
@@ -69,7 +70,7 @@ static void end(struct http *http)
     free(http);
 }
 
-/* Routes with the same name share their counters. */
+/* Assigns each route its counters. Routes with the same name share them. */
 static void name_stats(struct http *http)
 {
     for (uint32_t i = 0; i < routes_count; i++) {
@@ -101,7 +102,7 @@ static struct http *new_http(const struct http_options *options, struct node *no
     mutex_init(&http->shared.config_lock);
     http_show_config(http, options->config, options->config_count);
     worker_init(&http->worker, suspend_work);
-    worker_init(&http->readers, suspend_read);
+    worker_init(&http->read_threads, suspend_read);
     cors_init(&http->cors, (const char *const *)options->cors_origins.items, options->cors_origins.count);
     http->shared.options.cors_origins = (struct config_list){0};
     http->shared.options.tokens_file = NULL; /* access and tls have copies of the paths */
@@ -115,7 +116,7 @@ enum err http_start(const struct http_options *options, struct node *node, struc
     if (options_has_tls(options) != (options->tls_key != NULL && options->tls_key[0] != '\0'))
         return why_set(why, ERR_BAD_CONFIG, "'http.tls.certificate' and 'http.tls.key' must be set together");
     struct http *http = new_http(options, node);
-    atomic_store(&http->shared.places, listen_raise_limit(options->max_connections));
+    atomic_store(&http->shared.connection_limit, listen_raise_limit(options->max_connections));
     enum err err = access_init(&http->access, options->tokens_file, why);
     if (err == OK && http->shared.has_tls)
         err = tls_open(options->tls_certificate, options->tls_key, &http->tls, why);
@@ -133,11 +134,11 @@ enum err http_start(const struct http_options *options, struct node *node, struc
         err = loop_open(http, &http->loops[i], why);
     }
     if (err == OK)
-        node_on_news(node, on_news, http);
+        node_set_listener(node, on_notification, http);
     if (err == OK)
         err = worker_start(&http->worker, "work", (options->threads + 1) / 2);
     if (err == OK)
-        err = worker_start(&http->readers, "page", MIN(options->threads * HTTP_READ_THREADS, WORKER_THREADS_MAX));
+        err = worker_start(&http->read_threads, "page", MIN(options->threads * HTTP_READ_THREADS, WORKER_THREADS_MAX));
     for (uint32_t i = 0; err == OK && i < options->threads; i++) {
         char name[THREAD_NAME_SIZE];
         snprintf(name, sizeof(name), "http-%u", i);
@@ -168,11 +169,11 @@ enum err http_reload_certificate(struct http *http, struct why *why)
 void http_tune(struct http *http, const struct http_options *options)
 {
     options_assert(options);
-    atomic_store(&http->shared.places, listen_raise_limit(options->max_connections));
+    atomic_store(&http->shared.connection_limit, listen_raise_limit(options->max_connections));
     struct http_options *to = &http->shared.options;
     const struct http_options *from = options;
     CONFIG_TABLE(CONFIG_SKIP, CONFIG_TUNE, CONFIG_SKIP)
-    wake_all(http); /* there may now be room for waiting clients */
+    wake_all(http); /* a higher limit may let the acceptor resume */
 }
 
 void http_show_config(struct http *http, const struct http_config_value *values, uint32_t count)

@@ -9,8 +9,8 @@
 
 /* Sets the number of bytes that this request uses, regardless of the limit. 0: it has ended. */
 void inflight_set(struct exchange *ex, uint64_t bytes);
-/* Lets the request use at least this many bytes in total, and counts them. 0: only checks whether any memory is left.
- * After an error, nothing has changed.
+/* Raises the memory that is counted for the request to `bytes`, if the limit allows that; never lowers it. With 0, only
+ * checks whether any memory is left. After an error, nothing has changed.
  * Errors: ERR_BUSY  other requests leave too little */
 MUST_USE enum err inflight_take(struct exchange *ex, uint64_t bytes, struct why *why);
 

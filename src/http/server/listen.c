@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Opens the listening sockets, formats socket addresses, and raises the limit of open files (listen.h). */
 #include "http/server/listen.h"
 
 #include <arpa/inet.h>
@@ -86,7 +87,8 @@ enum err listen_open(const char *option, const char *listen_text, int *ret_fd, c
         fd = try_listen(info);
     int listen_errno = errno;
     freeaddrinfo(found);
-    if (fd < 0 && listen_errno == EAFNOSUPPORT && strcmp(host, "::") == 0) { /* all interfaces, but there is no IPv6 */
+    /* "::" means all interfaces; without IPv6, use those of IPv4 */
+    if (fd < 0 && listen_errno == EAFNOSUPPORT && strcmp(host, "::") == 0) {
         char any[sizeof("0.0.0.0:") + sizeof(port)];
         snprintf(any, sizeof(any), "0.0.0.0:%s", port);
         return listen_open(option, any, ret_fd, ret_address, why);

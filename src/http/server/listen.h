@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Listening sockets. The server opens them itself, not through the library, so that errors have a
- * reason and port 0 works. */
+/* Listening sockets. The server opens them itself, not through libmicrohttpd, so that it can report why listening
+ * failed, and which port it got for port 0. */
 #ifndef HTTP_LISTEN_H
 #define HTTP_LISTEN_H
 
@@ -18,8 +18,8 @@ MUST_USE enum err listen_open(const char *option, const char *listen_text, int *
                               char ret_address[LISTEN_ADDRESS_SIZE], struct why *why);
 /* Writes a client's address, like "127.0.0.1:40312" or "[::1]:40312", or "-" if it is unknown. */
 void listen_print_remote(const struct sockaddr *address, char ret_text[LISTEN_REMOTE_SIZE]);
-/* Raises the process's limit of open files, as far as the system allows. Returns how many of these connections it
- * has room for, and logs a warning if they are fewer. */
+/* Raises the process's limit of open files as far as the system allows. Returns how many connections that limit
+ * permits, at most max_connections, and logs a warning if they are fewer. */
 uint32_t listen_raise_limit(uint32_t max_connections);
 
 #endif

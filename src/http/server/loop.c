@@ -1,29 +1,28 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An HTTP server on libmicrohttpd 0.9.75 or 1.0, with a few event loops that each serve their own
- * connections.
+/* An HTTP server on libmicrohttpd (MHD) 0.9.75 or 1.0, with a few event loops that each serve their own connections.
  *
- * A loop is a thread with MHD daemons in external polling mode (daemon.c). It waits for their epoll
- * descriptors and for its mailbox, and then calls MHD_run, which never blocks. A connection is only
- * used by its loop, so it needs no lock. Answers of the node arrive through the mailbox. The loop
- * then resumes the connection itself, which saves the wake-up that the library would send. The
- * first loop also accepts new connections (acceptor.c).
+ * A loop is a thread with MHD daemons in external polling mode (daemon.c). It waits for their epoll descriptors and
+ * for its mailbox, a queue through which other threads hand work to it. Then it runs MHD_run, which never blocks. A
+ * connection is only used by its loop, so it needs no lock. When the node has finished the operations that a request
+ * waits for, the request returns through the mailbox. The loop resumes the connection on its own thread, so MHD need
+ * not wake the loop. The first loop also accepts new connections (acceptor.c).
  *
- * Properties of the library that this code depends on:
+ * Properties of MHD that this code depends on:
  *
- * - Its internal polling hangs if one epoll_wait returns exactly 128 events: it waits again without
- *   a timeout. MHD_run uses timeout 0, so it cannot hang.
- * - It passes paths decoded and cut at a NUL. The server therefore takes the undecoded target from
- *   the log callback and decodes it itself.
- * - A suspended connection has no timeout and does not notice that the client disconnected. This is
- *   safe because a request only waits for calls of the node, which end by their deadline, or for a
- *   time. A daemon must not be stopped while a connection is suspended. After
- *   MHD_resume_connection, the library reads from the socket before it calls the handler. If the
- *   client has disconnected, the handler is never called, and exchange_on_end must free the answers.
+ * - Its internal polling hangs if one epoll_wait returns exactly 128 events: it waits again without a timeout.
+ *   MHD_run uses timeout 0, so it cannot hang.
+ * - It passes paths decoded and cut at a NUL. Only MHD_OPTION_URI_LOG_CALLBACK gets the undecoded target, so the
+ *   server takes it from there and decodes it itself.
+ * - A suspended connection has no timeout, and does not notice that the client disconnected. This is safe because
+ *   every wait ends: an operation of the node has a deadline, and a sleep has a wake-up time.
+ * - A daemon must not be stopped while a connection is suspended.
+ * - After MHD_resume_connection, MHD reads from the socket before it runs the handler. If the client has
+ *   disconnected, the handler never runs, so exchange_on_end must free the results of the node's operations.
  * - MHD_get_timeout must be called before waiting. It returns 0 if there is more to do at once.
- * - Its timeout only counts inactivity, so a client that sends one byte per minute could stay
- *   forever. Every connection therefore has an absolute deadline for its current step. The loop
- *   shuts down sockets that miss it, and the library then cleans up. Deadlines are based on the
- *   time when the loop's turn began. */
+ * - Its timeout only counts inactivity, so a client that sends one byte per minute could stay forever. Every
+ *   connection therefore has an absolute deadline for its current stage. The loop shuts down sockets that miss it,
+ *   and MHD then cleans up. A deadline is computed from loop->now_ms, the time that the loop read
+ *   at the start of its current turn. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -37,7 +36,7 @@ enum {
     SWEEP_EVERY_MS = 250,
     EVENTS_MAX = 64,
     END_POLL_MS = 2,
-    END_IDLE_MS = 200 /* see is_in_use */
+    END_IDLE_MS = 200 /* at shutdown, how long a connection must have been idle; see is_in_use */
 };
 
 static void take_mail(struct loop *loop)
@@ -45,12 +44,14 @@ static void take_mail(struct loop *loop)
     struct mailbox_item *next = mailbox_take(&loop->mailbox);
     while (next != NULL) {
         struct mailbox_item *item = next;
-        next = item->next; /* the owner may free the item at any time */
+        next = item->next; /* read it first: once the item is handled, it may be freed or queued again */
         if (item->kind == MAIL_ACCEPTED) {
             connection_add(loop, CONTAINER_OF(item, struct accepted, item));
             continue;
         }
         struct exchange *ex = CONTAINER_OF(item, struct exchange, done);
+        /* MAIL_WORKED: a worker thread has run a handler of the request. The connection's deadline runs again. If
+         * the handler has begun a wait, the connection stays suspended. */
         if (item->kind == MAIL_WORKED)
             connection_set_deadline(ex, connection_with(ex)->left_ms);
         if (item->kind == MAIL_WORKED && ex->stage == REQUEST_AWAY && ex->waits)
@@ -60,7 +61,8 @@ static void take_mail(struct loop *loop)
     }
 }
 
-/* Waits for the next event, at most until next_ms (0: without a limit). */
+/* Waits for events until next_ms (0: no limit), and handles them. Does not wait if has_more is set or the mailbox is
+ * not empty. */
 static void poll_sources(struct loop *loop, bool has_more, uint64_t next_ms)
 {
     struct epoll_event events[EVENTS_MAX];
@@ -74,13 +76,13 @@ static void poll_sources(struct loop *loop, bool has_more, uint64_t next_ms)
         if (events[i].data.u64 >= SOURCE_LISTENER)
             acceptor_accept(loop, (enum source)events[i].data.u64);
         else if (events[i].data.u64 == SOURCE_DAEMONS)
-            daemons_mark_ready(loop);
+            daemons_schedule_ready(loop);
         else if (events[i].data.u64 == SOURCE_DAEMON)
-            daemon_mark(CONTAINER_OF(loop->daemons.next, struct daemon, link));
+            daemon_schedule(CONTAINER_OF(loop->daemons.next, struct daemon, link));
 }
 
-/* Does not wait while the library has more to do. The listeners are still polled once per
- * millisecond. */
+/* Sleeps until an event or the next timer. While a daemon has work left, the loop does not sleep, but still checks
+ * for events, at most once per millisecond, so that new connections are still accepted. */
 static void wait_for_work(struct loop *loop)
 {
     bool has_more = !list_is_empty(&loop->busy_daemons);
@@ -88,7 +90,8 @@ static void wait_for_work(struct loop *loop)
         return;
     loop->polled_ms = loop->now_ms;
     uint64_t next_ms = watch_next_ms(&loop->watch, suspend_next_ms(loop));
-    /* A call that is in its last step does not wake the loop again. */
+    /* At shutdown, the loop ends when no request waits (mailbox.waiting is 0). Other threads decrement that count
+     * after they have woken the loop, so no wake-up follows. Check the count every END_POLL_MS. */
     if (atomic_load(&loop->http->must_end))
         next_ms = loop->now_ms + END_POLL_MS;
     if (loop == loop->http->loops)
@@ -110,9 +113,9 @@ static bool is_in_use(const struct loop *loop)
     return loop->now_ms < latest->idle_since_ms + END_IDLE_MS;
 }
 
-/* Returns whether the loop can end: no connection may be suspended when the daemon is stopped. The
- * order of the checks matters, because the end of a call pushes its item before it decrements
- * `waiting`. */
+/* Returns whether the loop can end. That requires that no request waits, because a daemon must not be stopped while a
+ * connection is suspended. `waiting` is checked before the mailbox. A thread pushes a request into the mailbox before
+ * it decrements `waiting`, so the other order could miss the request. */
 static bool is_over(struct loop *loop)
 {
     return atomic_load(&loop->http->must_end) && atomic_load(&loop->mailbox.waiting) == 0 &&
@@ -123,19 +126,20 @@ static bool is_over(struct loop *loop)
 void loop_run(void *arg)
 {
     struct loop *loop = arg;
-    thread_never_preempt(); /* all requests wait for the node loop, so one request must not interrupt it */
+    /* when this thread wakes up, it must not take the CPU from the node loop, on which all requests depend */
+    thread_never_preempt();
     tls_serve(loop->http->tls);
-    bool is_door = loop == loop->http->loops;
+    bool is_acceptor = loop == loop->http->loops;
     do {
         loop->now_ms = clock_mono_ms();
-        if (is_door)
+        if (is_acceptor)
             acceptor_update(loop);
         take_mail(loop);
         suspend_wake(loop);
         watch_walk(&loop->watch, loop->now_ms, suspend_end);
         if (loop->now_ms >= loop->next_sweep_ms || http_is_stopping(&loop->http->shared)) {
             connection_close_late(loop);
-            connection_make_room(loop);
+            connection_evict_idle(loop);
             suspend_refuse_late(loop);
             loop->next_sweep_ms = loop->now_ms + SWEEP_EVERY_MS;
         }
@@ -147,7 +151,7 @@ void loop_run(void *arg)
     } while (true);
 }
 
-static bool watch(struct loop *loop, enum source source, int fd, uint32_t events)
+static bool add_source(struct loop *loop, enum source source, int fd, uint32_t events)
 {
     struct epoll_event event = {.events = events, .data.u64 = source};
     return epoll_ctl(loop->poll_fd, EPOLL_CTL_ADD, fd, &event) == 0;
@@ -174,8 +178,8 @@ enum err loop_open(struct http *http, struct loop *loop, struct why *why)
     enum err err = mailbox_init(&loop->mailbox, why);
     if (err != OK)
         return err;
-    if (!watch(loop, SOURCE_DAEMONS, loop->daemons_fd, EPOLLIN) ||
-        !watch(loop, SOURCE_MAILBOX, loop->mailbox.fd, EPOLLIN | EPOLLET))
+    if (!add_source(loop, SOURCE_DAEMONS, loop->daemons_fd, EPOLLIN) ||
+        !add_source(loop, SOURCE_MAILBOX, loop->mailbox.fd, EPOLLIN | EPOLLET))
         return why_set(why, ERR_IO, "cannot watch an event descriptor: %s", strerror(errno));
     return daemon_start(loop, why);
 }
@@ -183,7 +187,7 @@ enum err loop_open(struct http *http, struct loop *loop, struct why *why)
 void loop_close(struct loop *loop)
 {
     struct mailbox_item *next = mailbox_take(&loop->mailbox);
-    while (next != NULL) { /* accepted after this loop had ended */
+    while (next != NULL) { /* connections that were accepted after this loop had ended */
         assert(next->kind == MAIL_ACCEPTED);
         struct accepted *accepted = CONTAINER_OF(next, struct accepted, item);
         next = next->next;

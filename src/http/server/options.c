@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Defaults and limits of the options in http.h. */
+/* Defaults and assertions for struct http_options (http.h). */
 #include "http/server/options.h"
 
 #include <string.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the options in http.h. Thread: any. */
+/* Helpers for struct http_options (http.h), used when the server starts or reloads. Thread: any. */
 #ifndef HTTP_OPTIONS_H
 #define HTTP_OPTIONS_H
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Replies: their headers, and the bytes of small replies, large replies and streams. */
+/* Passes finished replies to libmicrohttpd, with their headers. A small reply is passed as one buffer; large replies
+ * and streams are passed through callbacks, as fast as the client reads. */
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -26,7 +27,8 @@ bool request_can_be_refused(const struct request *req)
            (strcmp(req->route->method, "GET") == 0 || (req->route->access & ROLE_READ) != 0);
 }
 
-/* A NULL value adds nothing. The library fails without memory, and for line breaks, which the server never sends. */
+/* Adds a header, unless value is NULL. Returns false if the library fails, which it does only without memory, or for
+ * a line break in the value. */
 static bool add_header(struct MHD_Response *response, const char *name, const char *value)
 {
     if (value == NULL || MHD_add_response_header(response, name, value) == MHD_YES)
@@ -35,7 +37,7 @@ static bool add_header(struct MHD_Response *response, const char *name, const ch
     return false;
 }
 
-/* Returns whether the response has all its headers. */
+/* Adds all headers of the reply. Returns false if one could not be added. */
 static bool add_headers(struct exchange *ex, struct MHD_Response *response)
 {
     char number[DIGITS_SIZE];
@@ -109,16 +111,17 @@ enum stream_next response_write_part(struct exchange *ex)
     buf_clear(&ex->req.out);
     ex->streamed = 0;
     ex->waits = false;
+    /* If access is withdrawn, a raw download is broken off, so that it does not look complete. */
     if (access_check_again(&ex->req, &why) != OK)
-        return ex->req.media == MEDIA_RAW ? STREAM_BREAKS
-                                          : STREAM_ENDS; /* curl must not take a cut file for complete */
+        return ex->req.media == MEDIA_RAW ? STREAM_BREAKS : STREAM_ENDS;
     enum stream_next ret = STREAM_WAITS;
     if (http_is_stopping(ex->req.http) || inflight_take(ex, 0, &why) == OK) {
         ret = ex->stream_more(&ex->req);
     } else {
         uint32_t calls_count = ex->req.calls_count;
         request_wait_changes(&ex->req, NULL, 0, clock_mono_ms() + HTTP_MEMORY_PAUSE_MS, NULL);
-        ex->req.calls_count = calls_count; /* the stream has not taken their answers yet */
+        /* request_wait_changes has cleared the count, but the stream still needs the results of these calls */
+        ex->req.calls_count = calls_count;
     }
     exchange_end_part(ex);
     if (ret == STREAM_WAITS && ex->req.out.capacity > HTTP_KEPT_BYTES)
@@ -141,8 +144,8 @@ static ssize_t read_stream(void *cls, uint64_t position, char *to, size_t max)
             suspend_for_worker(ex);
             return 0;
         }
-        if (!ex->has_part && request_is_late(&ex->req)) {
-            ex->wake_ms = 1; /* in the next turn */
+        if (!ex->has_part && request_should_yield(&ex->req)) {
+            ex->wake_ms = 1; /* a time in the past: resume in the next turn */
             connection_set_deadline(ex, 0);
             MHD_suspend_connection(connection_with(ex)->handle);
             list_append(&loop_of(ex)->sleepers, &ex->wake_link);
@@ -165,7 +168,7 @@ static ssize_t read_stream(void *cls, uint64_t position, char *to, size_t max)
             else
                 suspend_for_changes(ex);
             return 0;
-        case STREAM_ENDS: /* the client must still take the end */
+        case STREAM_ENDS: /* the client still has to read the last chunk */
             connection_extend_deadline(ex, 0, ex->req.http->options.reply_timeout_ms);
             return MHD_CONTENT_READER_END_OF_STREAM;
         case STREAM_BREAKS:
@@ -188,7 +191,7 @@ static struct MHD_Response *new_response(struct exchange *ex)
         ex->req.out.len, ex->req.out.len == 0 ? (void *)(uintptr_t)"" : ex->req.out.data, MHD_RESPMEM_PERSISTENT);
 }
 
-/* A reply for which there is no memory is dropped, and the client told to retry. */
+/* Replaces the reply to a read by a 503 if it would exceed the memory limit. */
 static void limit_reply(struct exchange *ex)
 {
     struct why why;
@@ -196,7 +199,7 @@ static void limit_reply(struct exchange *ex)
         reply_instead(&ex->req, ERR_BUSY, &why);
 }
 
-/* In a terminal, the next prompt then begins on its own line. */
+/* Ends a JSON reply with a newline, so that a shell prompt after it begins on its own line. */
 static void end_line(struct request *req)
 {
     bool is_json = req->media == MEDIA_JSON || req->media == MEDIA_PROBLEM;
@@ -204,11 +207,12 @@ static void end_line(struct request *req)
         buf_put_u8(&req->out, '\n');
 }
 
-/* A browser's EventSource never connects again after a status other than 200, but does after an empty stream. */
+/* Turns a 503 or 504 for a browser's EventSource into an empty stream. A browser never reconnects after a status other
+ * than 200, but it does after an empty stream. */
 static void keep_event_source(struct exchange *ex)
 {
-    bool is_passing = ex->req.status == 503 || ex->req.status == 504;
-    if (!is_passing || ex->req.accepts != MEDIA_EVENTS || ex->req.headers.accept == NULL ||
+    bool is_temporary = ex->req.status == 503 || ex->req.status == 504;
+    if (!is_temporary || ex->req.accepts != MEDIA_EVENTS || ex->req.headers.accept == NULL ||
         strcasecmp(ex->req.headers.accept, reply_media_type(MEDIA_EVENTS)) != 0)
         return;
     buf_clear(&ex->req.out);
@@ -236,7 +240,8 @@ enum MHD_Result response_queue(struct exchange *ex)
     inflight_set(ex, exchange_memory(ex));
     ex->stage = REQUEST_REPLIED;
     connection_set_deadline(ex, ex->req.http->options.reply_timeout_ms);
-    /* No reply is better than one without a header: without Lethe-Next-Cursor, a list would seem complete. */
+    /* If a header could not be added, close the connection instead of replying. For example, without Lethe-Next-Cursor
+     * a list would seem complete. */
     enum MHD_Result ret =
         is_complete ? MHD_queue_response(connection_with(ex)->handle, (unsigned)ex->req.status, response) : MHD_NO;
     MHD_destroy_response(response);

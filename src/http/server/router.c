@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Finds the route of a request in the table of routes.c, and checks the token, path, query and headers against it,
+ * before the handler runs (router.h). */
 #include "http/server/router.h"
 
 #include <stdio.h>
@@ -14,8 +16,9 @@
 #define CHANNEL_HINT                                                                                                   \
     "; the path of a channel is /v1/channels/{channel_type}/{channel_id}, as in /v1/channels/2/room/messages"
 
-/* Returns whether a path segment matches one part of a pattern, which has len bytes. "{name}suffix"
- * matches every longer segment with that suffix, and sets *name and its *value. */
+/* Returns whether a segment of the path matches `part` (len bytes), the corresponding segment of a route's pattern.
+ * A literal must be equal. "{name}" matches anything. "{name}suffix" matches non-empty text followed by suffix. For
+ * a placeholder, sets *name to its name and *value to the text that it matched. */
 static bool segment_fits(const char *part, size_t len, struct bytes segment, struct bytes *name, struct bytes *value)
 {
     if (len == 0 || part[0] != '{')
@@ -29,7 +32,8 @@ static bool segment_fits(const char *part, size_t len, struct bytes segment, str
     return suffix_len == 0 || memcmp(segment.data + value->len, suffix, suffix_len) == 0;
 }
 
-/* Matches path against pattern. Calls on_name for each name in the pattern. */
+/* Returns whether path matches pattern. If on_name is not NULL, calls it for each {placeholder}, and stops at its
+ * first error, which is stored in *ret_err. */
 static bool path_fits(const char *pattern, const struct path *path,
                       enum err (*on_name)(struct request *req, struct bytes name, struct bytes value, struct why *why),
                       struct request *req, enum err *ret_err, struct why *why)
@@ -134,6 +138,7 @@ static enum err read_slot(struct request *req, struct bytes value, struct why *w
     return OK;
 }
 
+/* Reads {node_id}. Any number is accepted here; the handler replies 404 if no node has that id. */
 static enum err read_node_id(struct request *req, struct bytes value, struct why *why)
 {
     if (!number_parse(value, HTTP_MAX_INTEGER, &req->number))
@@ -141,7 +146,7 @@ static enum err read_node_id(struct request *req, struct bytes value, struct why
     return OK;
 }
 
-/* A name that a message can have as its sender. */
+/* Reads {from_uid}, with the same rules as for the sender of a message. */
 static enum err read_from_uid(struct request *req, struct bytes value, struct why *why)
 {
     if (value.len == 0 || value.len > MESSAGE_FROM_UID_MAX_BYTES)
@@ -153,7 +158,7 @@ static enum err read_from_uid(struct request *req, struct bytes value, struct wh
     return OK;
 }
 
-static enum err read_name(struct request *req, struct bytes name, struct bytes value, struct why *why)
+static enum err read_placeholder(struct request *req, struct bytes name, struct bytes value, struct why *why)
 {
     static const struct {
         const char *name;
@@ -164,15 +169,15 @@ static enum err read_name(struct request *req, struct bytes name, struct bytes v
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         if (bytes_is_equal(name, bytes_of_string(rows[i].name)))
             return rows[i].read(req, value, why);
-    req->name = value; /* the id of a job, a delete, ... */
+    req->name = value; /* any other placeholder, such as the id of a job or a delete */
     return OK;
 }
 
 /* Sets channel, slot, number and name of req from its path. */
-static enum err read_names(struct request *req, const struct route *route, struct why *why)
+static enum err read_placeholders(struct request *req, const struct route *route, struct why *why)
 {
     enum err err = OK;
-    bool fits = path_fits(route->path, &req->path, read_name, req, &err, why);
+    bool fits = path_fits(route->path, &req->path, read_placeholder, req, &err, why);
     assert(fits);
     return err;
 }
@@ -186,7 +191,8 @@ void request_set_id(struct request *req)
     if (parent != NULL && !req->headers.has_two_traceparents)
         (void)origin_read_traceparent(bytes_of_string(parent), req->trace);
     const char *id = req->headers.request_id;
-    /* The deletes of a job have its id as their request id, and its certificate counts them. */
+    /* Each delete record stores a request id. A job stores its job id there, and the certificate of erasure counts
+     * the records with that id. So a client's id that looks like a job id is replaced: it could falsify the count. */
     size_t prefix_len = strlen(USER_JOBS_PREFIX);
     bool is_of_job = id != NULL && strlen(id) == prefix_len + 16 && strncmp(id, USER_JOBS_PREFIX, prefix_len) == 0;
     if (id != NULL && origin_is_id(bytes_of_string(id)) && !is_of_job) {
@@ -202,7 +208,7 @@ void request_set_id(struct request *req)
     req->id[2 * sizeof(random)] = '\0';
 }
 
-/* Returns what to add to the error for a path or a method that has no route. */
+/* Returns a hint to append to the error for an unknown path or method, or "". */
 static const char *route_hint(const struct path *path)
 {
     if (path->count < 3 || !bytes_is_equal(path->segments[0], bytes_of_string("v1")))
@@ -232,7 +238,8 @@ static enum err find_route(struct request *req, const char *method, struct why *
     return OK;
 }
 
-/* Replaces the error of the query if it has a member of the route's body. */
+/* Improves the error for an invalid query if the client put a member of the JSON body there. Always returns
+ * ERR_BAD_PARAMETER. */
 static enum err explain_query(struct request *req, const char *allowed, struct why *why)
 {
     struct buf names = BUF_INIT;
@@ -291,7 +298,9 @@ static enum err check_body_head(struct request *req, struct why *why)
                    (takes & TAKES_RAW) != 0 ? "; if the whole body is the payload, application/octet-stream" : "");
 }
 
-/* A header that promises safety must not be ignored. Reads and PUT can be repeated without a key. */
+/* Refuses If-Match, If-None-Match and Idempotency-Key where the route does not support them: ignoring them would
+ * make the client believe that it is protected. GET is not checked. PUT, and routes that only read, are idempotent,
+ * so they accept any Idempotency-Key. */
 static enum err check_conditions(const struct request *req, struct why *why)
 {
     const struct route *route = req->route;
@@ -315,7 +324,7 @@ static enum err check_conditions(const struct request *req, struct why *why)
 enum err request_read_head(struct request *req, const char *method, struct why *why)
 {
     enum err err = OK;
-    /* A proxy may have checked the other one. */
+    /* With two Content-Type headers, a proxy may have checked a different one than this server uses. */
     if (req->headers.has_two_types)
         err = why_set(why, ERR_BAD_REQUEST, "'Content-Type' must not be repeated");
     if (err == OK && req->target.len > HTTP_MAX_TARGET_BYTES)
@@ -326,11 +335,11 @@ enum err request_read_head(struct request *req, const char *method, struct why *
         err = find_route(req, method, why);
     if (err != OK || req->route == NULL)
         return err;
-    err = access_check(req, why); /* before anything else is checked */
+    err = access_check(req, why); /* before the query, the placeholders and the body are checked */
     if (err == OK)
         err = read_query(req, why);
     if (err == OK)
-        err = read_names(req, req->route, why);
+        err = read_placeholders(req, req->route, why);
     if (err == OK && req->channel.id.len > 0)
         err = access_check_channel(req, req->channel, why);
     if (err != OK)

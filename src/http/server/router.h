@@ -10,12 +10,12 @@
 const struct route *routes_find_path(const struct path *path);
 /* Returns the route with the same path and this method, or NULL. */
 const struct route *routes_find_method(const struct route *path_route, const char *method);
-/* Returns whether the route is for monitoring or administration. These have places and memory of
- * their own, so that they work when clients use up everything else. route may be NULL. */
+/* Returns whether the route is for monitoring or administration. Such routes have reserved connections and memory,
+ * so that they work when clients have used up the rest. route may be NULL. */
 bool route_is_for_operators(const struct route *route);
 /* Returns the methods of a path, for example "GET, HEAD, OPTIONS", in arena. */
 const char *routes_allow(const struct route *path_route, struct arena *arena);
-/* Takes the ids of the request from its headers, or makes one. */
+/* Sets req->id from X-Request-Id, or to a random id, and req->trace from traceparent. */
 void request_set_id(struct request *req);
 /* Reads target, method and headers: finds the route, checks access, and parses the path and the query. Everything that
  * can be checked without the body is checked here. After an error, the fields read so far are set. */

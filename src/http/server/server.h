@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Internal state of the server, shared by the files of this folder. Thread: the event loop's, unless stated otherwise. */
+/* Internal state of the HTTP server, shared by the files of this directory. Here "the library" is libmicrohttpd, and
+ * a "daemon" is one instance of it. Thread: the event loop's, unless stated otherwise. */
 #ifndef HTTP_SERVER_H
 #define HTTP_SERVER_H
 
@@ -26,11 +27,11 @@ enum source { SOURCE_DAEMON, SOURCE_DAEMONS, SOURCE_MAILBOX, SOURCE_LISTENER, SO
 struct accepted {
     struct mailbox_item item;
     struct list link; /* in loop->opening */
-    int fd;           /* owned, until the library has it */
+    int fd;           /* owned until it is passed to the library */
     struct sockaddr_storage address;
     socklen_t address_len;
-    struct address *client; /* a reference */
-    struct daemon *daemon;  /* that counts it; NULL: none yet */
+    struct address *client; /* counters of the client's address; holds a reference */
+    struct daemon *daemon;  /* the daemon that will serve the connection; NULL: not chosen yet */
     int listener;           /* index in http->listeners */
     bool is_extra;          /* see struct connection */
 };
@@ -39,7 +40,7 @@ struct accepted {
 struct listener {
     int fd; /* owned; -1: closed */
     bool is_watched;
-    atomic_bool is_full; /* wake the first loop when a connection ends */
+    atomic_bool is_full; /* at its limit, so not accepting; whoever closes a connection must wake the first loop */
 };
 
 /* An instance of the library, with some of the connections of a loop. */
@@ -52,41 +53,44 @@ struct daemon {
 
 struct connection {
     unsigned magic;
-    struct list link;      /* in loop->connections, unless it waits in loop->watch */
-    struct list idle_link; /* in loop->idle, until the head of a request is complete */
+    struct list link;      /* in loop->connections, except while its request waits in loop->watch */
+    struct list idle_link; /* in loop->idle while waiting for the headers of the next request */
     uint64_t idle_since_ms;
     struct loop *loop;             /* borrowed */
     struct daemon *daemon;         /* borrowed */
     struct MHD_Connection *handle; /* borrowed */
     int fd;                        /* borrowed from the library */
-    uint64_t deadline_ms;          /* 0: none */
-    uint64_t left_ms;              /* of the deadline, when the request went to a worker */
+    uint64_t deadline_ms;          /* monotonic time at which the connection is closed; 0: never */
+    uint64_t left_ms;              /* time that was left until the deadline when the request went to a worker */
     char remote[LISTEN_REMOTE_SIZE];
-    bool is_extra;   /* accepted when all places were taken: only for health and operators, unless one is free now */
+    /* Accepted above the connection limit. While the listener or the client's address is still above its limit, the
+     * connection serves only monitoring and admin requests. */
+    bool is_extra;
     bool is_closing; /* no longer counted; the library is about to close it */
-    bool is_watched; /* by loop->hangups_fd */
+    bool is_watched; /* the socket is registered in loop->hangups_fd */
     bool has_hung_up;
     struct exchange exchange;
 };
 
 struct loop {
-    struct http *http;                 /* borrowed */
-    struct list daemons, busy_daemons; /* see daemon.c */
+    struct http *http; /* borrowed */
+    /* All daemons of the loop, and those that are scheduled to run. daemon.c explains why there are several */
+    struct list daemons, busy_daemons;
     struct thread thread;
     int poll_fd;    /* owned; -1: none */
-    int daemons_fd; /* likewise; epoll of all daemons but the first */
-    int hangups_fd; /* likewise; epoll of the sockets of readers */
+    int daemons_fd; /* owned; epoll descriptor for all daemons but the first */
+    int hangups_fd; /* owned; epoll descriptor that reports disconnects of waiting readers */
     struct mailbox mailbox;
-    uint64_t now_ms; /* when this turn began, or when its wait ended */
+    uint64_t now_ms; /* monotonic time; updated at the start of each turn and after epoll_wait */
     uint64_t next_sweep_ms, polled_ms;
-    struct list connections, sleepers; /* sleepers: requests that wait for a time */
+    struct list connections, sleepers; /* sleepers: requests that wait until their wake_ms */
     struct list idle;                  /* connections without a request, longest idle first */
     atomic_uint idle_count;            /* read by the accepting loop */
     struct watch watch;
-    /* Connections whose requests have calls to start, oldest first, linked through `done`. */
+    /* Requests that have calls to start, oldest first. The list's items are the `done` fields of their exchanges. */
     struct mailbox_item *to_start, **to_start_end;
     uint32_t to_start_count;
-    struct list opening;           /* given to the library, which has not started them yet */
+    struct list opening;           /* connections passed to the library, which has not reported them as started yet */
     atomic_uint connections_count; /* assigned to this loop; read by the accepting loop */
     atomic_uint requests;          /* requests that have begun and not ended */
     struct http_stats *stats;      /* in http->shared */
@@ -97,16 +101,16 @@ struct http {
     struct http_shared shared;
     char prefix[HTTP_PREFIX_MAX_BYTES + 1];
     char address[LISTEN_ADDRESS_SIZE], admin_address[LISTEN_ADDRESS_SIZE];
-    uint8_t stats_of_route[STATS_ROUTES_MAX]; /* index of the counters of each route */
+    uint8_t stats_of_route[STATS_ROUTES_MAX]; /* for each route, its index in http_stats.routes */
     struct access access;
     struct cors cors;
     struct tls *tls; /* owned; NULL: plain HTTP */
     struct loop *loops;
     uint32_t loops_count;
-    struct worker worker;  /* for large bodies, which need only the processor */
-    struct worker readers; /* for reads that can wait for the disk */
+    struct worker worker;       /* threads for CPU-bound work on large bodies */
+    struct worker read_threads; /* threads for reads that may wait for the disk */
     atomic_bool has_closed_listeners, must_end;
-    uint64_t end_ms; /* what is still open then is closed; set before must_end */
+    uint64_t end_ms; /* at shutdown, remaining connections are closed at this time; set before must_end */
     struct address_limits address_limits;
 
     struct listener listeners[LISTENERS];
@@ -124,8 +128,8 @@ static inline struct loop *loop_of(struct exchange *ex)
 }
 
 /* ---- loop.c ---------------------------------------------------------------------------------- */
-/* Errors: ERR_IO  no descriptor is available, or the library does not start. Call loop_close even
- *          after an error. */
+/* Creates the descriptors and the first daemon of a loop. Call loop_close even after an error.
+ * Errors: ERR_IO no descriptor is available, or the library does not start */
 MUST_USE enum err loop_open(struct http *http, struct loop *loop, struct why *why);
 void loop_run(void *loop);          /* thread function; returns when the server stops and nothing is open */
 void loop_close(struct loop *loop); /* call after the loop's thread has ended, or if it never ran */
@@ -134,61 +138,70 @@ void loop_close(struct loop *loop); /* call after the loop's thread has ended, o
 /* Starts one more daemon for the loop. Errors: ERR_IO */
 MUST_USE enum err daemon_start(struct loop *loop, struct why *why);
 void daemons_stop(struct loop *loop);
-struct daemon *daemon_choose(struct loop *loop); /* for a new connection */
-/* Makes the daemon run in this turn or the next. Call it after a connection was added, resumed or closed. */
-void daemon_mark(struct daemon *daemon);
-void daemons_mark_ready(struct loop *loop); /* call when daemons_fd is readable */
-/* Runs the marked daemons. Those that have more to do stay in loop->busy_daemons. */
+struct daemon *daemon_choose(struct loop *loop); /* returns the daemon for a new connection */
+/* Schedules the daemon to run in this turn or the next. Call it after a connection was added, resumed or closed. */
+void daemon_schedule(struct daemon *daemon);
+void daemons_schedule_ready(struct loop *loop); /* call when daemons_fd is readable */
+/* Runs the scheduled daemons. Those that have more to do stay in loop->busy_daemons. */
 void daemons_run(struct loop *loop);
 
 /* ---- connection.c ---------------------------------------------------------------------------- */
-/* Serves a new connection, which must be counted already. Takes ownership of accepted. */
+/* Starts to serve a new connection that the acceptor has already counted. Takes ownership of accepted. */
 void connection_add(struct loop *loop, struct accepted *accepted);
-/* Uncounts and frees a connection that was never served. Does not close its socket. accepted can be NULL. */
+/* Frees a connection that was never served, and subtracts it from the connection counts. Does not close its socket.
+ * accepted can be NULL. */
 void connection_forget(struct loop *loop, struct accepted *accepted);
-/* Closes the connection after this time, unless the deadline changes. 0: never */
+/* Sets the deadline, at which the connection is closed, to timeout_ms from now. 0 removes the deadline. */
 void connection_set_deadline(struct exchange *ex, uint64_t timeout_ms);
-/* Moves the deadline when bytes arrive or leave. It is never further away than timeout_ms, so a
- * client that stops is disconnected after that time, and a client that is too slow soon as well. */
+/* Extends the deadline in proportion to the bytes that were received or sent, to at most timeout_ms from now. A
+ * client that stops is disconnected after timeout_ms, and one below HTTP_MIN_BYTES_PER_S somewhat later. */
 void connection_extend_deadline(struct exchange *ex, uint64_t bytes, uint64_t timeout_ms);
-/* Between requests a connection is idle, and can be closed to make room for others. */
+/* These mark the start and the end of the time between requests. An idle connection may be closed to make room for a
+ * new connection. */
 void connection_become_idle(struct connection *connection);
 void connection_end_idle(struct connection *connection);
-/* While a listener has more connections than places, or an address more than its share, the longest idle ones end. */
-void connection_make_room(struct loop *loop);
-/* Call it when a reader begins to wait: its wait then ends if the client is gone. */
+/* Closes idle connections, longest idle first, while their listener or client address is above its limit. */
+void connection_evict_idle(struct loop *loop);
+/* Watches for a disconnect of the client, which then ends the wait. Call it when a reader begins to wait. */
 void connection_watch_client(struct connection *connection);
-void connection_close_late(struct loop *loop); /* also readers whose client is gone */
+/* Closes connections that are past their deadline, and those whose waiting client has disconnected */
+void connection_close_late(struct loop *loop);
 
 /* ---- suspend.c ------------------------------------------------------------------------------- */
-/* The request waits, for calls or for a time (wake_ms). Its connection must be suspended. */
+/* Starts the wait that the handler asked for: for calls, for changes, or until wake_ms. The connection must be
+ * suspended. */
 void suspend_wait(struct exchange *ex);
-/* Starts the calls of the request with those of others, at the latest at the end of the turn. Its connection must be suspended. */
+/* Queues the calls of the request. They are started together with those of other requests, at the latest at the end
+ * of the turn. The connection must be suspended. */
 void suspend_for_calls(struct exchange *ex);
-/* The request waits as request_wait_changes has noted. Its connection must be suspended. */
+/* Starts the wait for a change in a channel or slot that request_wait_changes has set up. The connection must be
+ * suspended. */
 void suspend_for_changes(struct exchange *ex);
-/* Suspends the connection and gives the request to a worker. The deadline of a stream stands still meanwhile: it is for
- * the client. */
+/* Suspends the connection and passes the request to a worker thread. The deadline of a stream is paused meanwhile,
+ * because the delay is not the client's fault. */
 void suspend_for_worker(struct exchange *ex);
-/* Starts all planned calls together, so that the node wakes up only once for them. */
+/* Starts all queued calls together, so that the node wakes up only once for them. */
 void suspend_start_calls(struct loop *loop);
 void suspend_end(struct exchange *ex); /* continues a request whose wait is over */
-void suspend_wake(struct loop *loop);  /* ends the waits whose time has come */
-/* Returns when the loop must run again: for the next sleeping request or the next sweep. 0: never */
+void suspend_wake(struct loop *loop);  /* resumes the requests whose wake_ms has passed */
+/* Returns when the loop must run again: for the next sleeping request or the next check of deadlines. 0: never */
 uint64_t suspend_next_ms(const struct loop *loop);
-/* Runs the next handler of a request, or writes the next part of a stream. Thread: a worker's */
+/* Continues a request on a worker thread: runs the handler that the request has set for its next step, or writes the
+ * next part of its stream. thread: the worker's index. */
 void suspend_work(struct exchange *ex, uint32_t thread);
-void suspend_read(struct exchange *ex, uint32_t thread); /* the same on a reader, which the node watches */
-/* Answers the requests of all loops that have waited for a reader for `http.request_timeout`. */
+/* Like suspend_work, but on a disk-read thread (http->read_threads). The node monitors these threads for stalls. */
+void suspend_read(struct exchange *ex, uint32_t thread);
+/* Replies 503 to every request, of any loop, that has waited `http.request_timeout` for a disk-read thread. */
 void suspend_refuse_late(struct loop *loop);
 
 /* ---- response.c ------------------------------------------------------------------------------ */
 /* Writes the next part of a stream. While memory is short, the stream waits. Thread: the loop's or a worker's */
 enum stream_next response_write_part(struct exchange *ex);
-void response_indent(struct exchange *ex); /* if the client wants it. Thread: as above */
-/* Counts bytes of ex->req.out that were passed on, and moves the deadline. */
+void response_indent(struct exchange *ex); /* indents JSON for `?pretty`. Thread: as above */
+/* Returns whether the route is a health check, which is served even during shutdown or overload. */
 bool request_is_always_served(const struct request *req);
-/* Whether the request can get 503 now. One that changed something cannot; its reply is small. */
+/* Returns whether the reply may be replaced by a 503 to save memory. Only the reply to a read may: a request that may
+ * have changed something must report its result, and that reply is small anyway. */
 bool request_can_be_refused(const struct request *req);
 
 /* ---- acceptor.c: called by the first loop ---------------------------------------------------- */
@@ -196,12 +209,12 @@ void acceptor_update(struct loop *loop);                     /* call once per tu
 void acceptor_accept(struct loop *loop, enum source source); /* call when a listener is readable */
 /* Returns the earlier of next_ms (0: never) and the time when accepting can resume. */
 uint64_t acceptor_next_ms(const struct loop *loop, uint64_t next_ms);
-/* Returns whether a listener has more connections than places, or more from this address than its share. Idle ones
- * then make room. Thread: any */
+/* Returns whether the listener has more connections than its limit, or this address more than three quarters of that
+ * limit. Idle connections are then closed. Thread: any */
 bool acceptor_is_crowded(struct http *http, int listener, const struct address *address);
-/* Returns whether all places of a listener are taken. Thread: any */
+/* Returns whether the listener has reached its connection limit. Thread: any */
 bool acceptor_is_full(struct http *http, int listener);
-/* Uncounts a connection that ended or could not be opened. Thread: any loop. */
+/* Subtracts a connection that ended, or could not be opened, from the connection counts. Thread: any loop. */
 void acceptor_release(struct loop *loop, int listener, struct address *address);
 
 #endif

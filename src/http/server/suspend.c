@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests that wait: for calls of the node, for a time, or for a worker. The library's connection is suspended
- * meanwhile. Answers arrive through the mailbox of the loop. */
+/* Requests that wait: for calls (struct node_call, the node's asynchronous operations), for a change in a channel,
+ * for a timer, or for a worker thread. Their libmicrohttpd connection is suspended meanwhile. Other threads return a
+ * request to its event loop through the loop's mailbox. */
 #include <string.h>
 
 #include "http/request/reply.h"
@@ -9,7 +10,7 @@
 #include "http/server/server.h"
 #include "sys/clock.h"
 
-/* After the last call, the request can continue and end at any time. */
+/* Counts one call as ended. After the last one, the request returns to its loop and may be freed at any time. */
 static void end_call(struct exchange *ex)
 {
     if (atomic_fetch_sub(&ex->open_calls, 1) == 1)
@@ -24,7 +25,8 @@ static void on_call_done(struct node_call *call, void *arg)
     end_call(ex);
 }
 
-/* Calls for operators, such as those about a job, only ask if the method is GET. */
+/* Returns whether the call may change something. An admin call, such as one about a job, counts as a write unless
+ * the HTTP method is GET. */
 static bool may_write(const struct request *req, const struct node_call *call)
 {
     return call->kind == NODE_CALL_COMMAND || (call->kind != NODE_CALL_READ && strcmp(req->route->method, "GET") != 0);
@@ -32,6 +34,8 @@ static bool may_write(const struct request *req, const struct node_call *call)
 
 static void start_calls(struct exchange *ex)
 {
+    /* Count one call too many until the end_call below, so that the request cannot return to its loop before all its
+     * calls are started. */
     atomic_store(&ex->open_calls, ex->req.calls_count + 1);
     atomic_fetch_add(&ex->mailbox->waiting, 1);
     for (uint32_t i = 0; i < ex->req.calls_count; i++) {
@@ -74,7 +78,8 @@ void suspend_for_calls(struct exchange *ex)
 
 void suspend_for_changes(struct exchange *ex)
 {
-    list_remove(&connection_with(ex)->link); /* it has no deadline, so sweeps need not look at it */
+    /* Take the connection off the list that connection_close_late checks: this wait has its own time limit. */
+    list_remove(&connection_with(ex)->link);
     watch_add(&loop_of(ex)->watch, ex);
     connection_watch_client(connection_with(ex));
 }
@@ -101,7 +106,7 @@ void suspend_for_worker(struct exchange *ex)
     MHD_suspend_connection(connection_with(ex)->handle);
     atomic_fetch_add(&ex->mailbox->waiting, 1);
     struct http *http = connection->loop->http;
-    worker_push(ex->req.is_long || ex->needs_disk ? &http->readers : &http->worker, ex);
+    worker_push(ex->req.is_long || ex->needs_disk ? &http->read_threads : &http->worker, ex);
 }
 
 static void work(struct exchange *ex)
@@ -130,17 +135,18 @@ void suspend_work(struct exchange *ex, uint32_t thread)
 
 void suspend_read(struct exchange *ex, uint32_t thread)
 {
-    _Static_assert((int)WORKER_THREADS_MAX <= (int)NODE_READERS_MAX, "the node watches each reader");
-    node_watch_reader(ex->req.http->node, thread);
+    _Static_assert((int)WORKER_THREADS_MAX <= (int)NODE_READ_THREADS_MAX, "the node watches each read thread");
+    node_watch_read_thread(ex->req.http->node, thread);
     work(ex);
 }
 
-/* Takes the place of the next handler of a request that has written nothing. */
+/* Replies with 503. Replaces the next handler of a request that timed out in the queue of the disk-read threads. */
 static void refuse_late(struct request *req)
 {
     struct why why;
     for (uint32_t i = 0; i < req->calls_count; i++)
-        if (req->calls[i].kind != NODE_CALL_READ) /* see exchange_keep_answers */
+        /* answers to reads are freed with the request; see exchange_keep_answers */
+        if (req->calls[i].kind != NODE_CALL_READ)
             node_call_free_result(&req->calls[i]);
     enum err err = why_set(&why, ERR_BUSY, "all threads that read from the disk were busy until the timeout");
     reply_instead(req, err, &why);
@@ -149,7 +155,7 @@ static void refuse_late(struct request *req)
 void suspend_refuse_late(struct loop *loop)
 {
     struct list late;
-    worker_take_late(&loop->http->readers, HTTP_TUNED(&loop->http->shared, request_timeout_ms), &late);
+    worker_take_late(&loop->http->read_threads, HTTP_TUNED(&loop->http->shared, request_timeout_ms), &late);
     for (struct list *item = list_first(&late); item != NULL; item = list_first(&late)) {
         struct exchange *ex = CONTAINER_OF(item, struct exchange, wake_link);
         list_remove(item);
@@ -163,10 +169,10 @@ void suspend_end(struct exchange *ex)
     if (list_is_empty(&connection_with(ex)->link))
         list_append(&loop_of(ex)->connections, &connection_with(ex)->link);
     MHD_resume_connection(connection_with(ex)->handle);
-    daemon_mark(connection_with(ex)->daemon);
+    daemon_schedule(connection_with(ex)->daemon);
 }
 
-/* Resumes the requests whose time has come. A stream may then sleep again, until the next turn. */
+/* Resumes the sleeping requests whose wake_ms has come, or all of them at shutdown. */
 void suspend_wake(struct loop *loop)
 {
     struct list *item = loop->sleepers.next, *last = loop->sleepers.previous;

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A handshake uses its certificate until it ends, but the library does not report that end. Every
- * connection has an absolute deadline for its first header, which includes the handshake. A
- * certificate replaced more than RETIRED_MS ago is therefore unused and can be freed. */
+/* Loads and replaces the server's TLS certificate (tls.h).
+ *
+ * A handshake uses its certificate until it ends, but the library does not report that end. Every connection has an
+ * absolute deadline for its first header, which includes the handshake. A certificate replaced more than RETIRED_MS
+ * ago is therefore unused and can be freed. */
 #include "http/server/tls.h"
 
 #include <gnutls/x509.h>
@@ -121,7 +123,8 @@ static enum err parse_pair(struct pair *pair, const char *certificate, const cha
     return err == OK ? read_expiry(pair, certificate, why) : err;
 }
 
-/* in_use: NULL at the start. */
+/* Reads a certificate and its key. Refuses to replace a valid certificate (in_use) with an expired one. At startup
+ * (in_use is NULL), or if in_use has expired too, an expired certificate only causes a warning. */
 static enum err load_pair(const char *certificate, const char *key, const struct pair *in_use, struct pair **ret_pair,
                           struct why *why)
 {
@@ -227,8 +230,8 @@ void tls_serve(struct tls *tls)
     served = tls;
 }
 
-/* The callback has no user argument. It runs on the thread of the connection's loop, which called
- * tls_serve. */
+/* GnuTLS passes no user argument to this callback, so it finds its struct tls in the thread-local `served`. The
+ * connection's loop has set that with tls_serve. */
 int tls_on_handshake(gnutls_session_t session, const gnutls_datum_t *authorities, int authorities_count,
                      const gnutls_pk_algorithm_t *algorithms, int algorithms_count, gnutls_pcert_st **ret_chain,
                      unsigned *ret_chain_len, gnutls_privkey_t *ret_key)

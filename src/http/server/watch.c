@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Readers wait for topics: a channel, or any entry of a slot. When the node has applied entries, its thread looks up
- * their channels here, and wakes the loop only if a reader waits for one of them. So idle readers cost a send nothing
- * but this lookup. If the node cannot tell the channels, all readers of the slot are woken. */
+/* Wakes waiting readers (tails, `channels:sync`, the feed) when their data changes.
+ *
+ * A reader waits for topics: a channel, or any entry of a slot. When the node has applied entries, its thread looks
+ * up their channels here, and wakes the event loop only if a reader waits for one of them. So idle readers add only
+ * this lookup to the cost of a send. If the node does not know which channels changed, all readers of the slot are
+ * woken. */
 #include "http/server/watch.h"
 
 #include <stdlib.h>
@@ -11,9 +14,10 @@
 #include "http/server/inflight.h"
 
 enum {
-    TOPIC_BYTES = 96,       /* with its entry in the map. They count for the reader that has added it */
-    NEWS_EVERY_MS = 2,      /* the readers of a busy channel get several messages at once */
-    DEADLINES_EVERY_MS = 20 /* the loop does not wake up for each of them */
+    TOPIC_BYTES = 96, /* memory of a topic and its map entry, charged to the reader that added it */
+    /* minimum time between wake-ups, so that readers of a busy channel get several messages at once */
+    CHANGES_EVERY_MS = 2,
+    DEADLINES_EVERY_MS = 20 /* timeouts are handled in batches, at most this often */
 };
 
 struct topic {
@@ -22,11 +26,11 @@ struct topic {
     struct list waiters;
 };
 
-/* One interest of a waiting reader. */
+/* Links a waiting reader to one topic. */
 struct waiter {
     struct list link;
     struct topic *topic;
-    struct exchange *ex; /* its interests are in the order of its waiters */
+    struct exchange *ex; /* ex->waiters[i] belongs to ex->interests[i] */
 };
 
 struct lookup {
@@ -67,7 +71,7 @@ bool watch_is_empty(const struct watch *watch)
     return list_is_empty(&watch->readers);
 }
 
-/* ---- with the lock --------------------------------------------------------------------------- */
+/* ---- functions that need the lock held ------------------------------------------------------- */
 static void make_due(struct watch *watch, struct exchange *ex)
 {
     if (list_is_empty(&ex->due_link))
@@ -92,16 +96,16 @@ static void wake_channel(void *arg, uint64_t channel, uint64_t index)
     wake_topic(lookup->watch, map_find_u64(lookup->watch->topics, key_of(lookup->slot, channel)), index);
 }
 
-static void wake_slot(struct watch *watch, struct node_news news)
+static void wake_slot(struct watch *watch, struct node_notification notification)
 {
-    struct lookup lookup = {watch, news.slot};
-    if (list_is_empty(&watch->slots[news.slot]))
+    struct lookup lookup = {watch, notification.slot};
+    if (list_is_empty(&watch->slots[notification.slot]))
         return;
-    wake_channel(&lookup, 0, news.through);
-    if (node_visit_changed(http_node(watch->http), news, wake_channel, &lookup))
+    wake_channel(&lookup, 0, notification.through);
+    if (node_visit_changed(http_node(watch->http), notification, wake_channel, &lookup))
         return;
-    LIST_EACH (item, &watch->slots[news.slot])
-        wake_topic(watch, CONTAINER_OF(item, struct topic, link), news.through);
+    LIST_EACH (item, &watch->slots[notification.slot])
+        wake_topic(watch, CONTAINER_OF(item, struct topic, link), notification.through);
 }
 
 static void add_waiter(struct watch *watch, struct waiter *waiter, const struct request_interest *interest)
@@ -131,13 +135,13 @@ static void remove_waiter(struct watch *watch, struct waiter *waiter)
     free(topic);
 }
 
-/* ---- without it ------------------------------------------------------------------------------ */
-bool watch_notify(struct watch *watch, const struct node_news *news, uint32_t count)
+/* ---- functions that take the lock themselves ------------------------------------------------- */
+bool watch_notify(struct watch *watch, const struct node_notification *notifications, uint32_t count)
 {
     mutex_lock(&watch->lock);
     bool had_due = atomic_load(&watch->has_due);
     for (uint32_t i = 0; i < count; i++)
-        wake_slot(watch, news[i]);
+        wake_slot(watch, notifications[i]);
     bool must_wake = !had_due && atomic_load(&watch->has_due);
     mutex_unlock(&watch->lock);
     return must_wake;
@@ -148,23 +152,6 @@ void watch_hurry(struct watch *watch, struct exchange *ex)
     mutex_lock(&watch->lock);
     make_due(watch, ex);
     mutex_unlock(&watch->lock);
-}
-
-/* Clears the hash at arg if it is that of the channel. */
-static void strike_out(void *arg, uint64_t channel, uint64_t index)
-{
-    uint64_t *wanted = arg;
-    (void)index;
-    if (*wanted == channel)
-        *wanted = 0;
-}
-
-/* Whether the node may have reported a change between the reader's read and now. */
-static bool has_missed(struct node *node, const struct request_interest *interest)
-{
-    struct node_news news = {interest->slot, interest->index, node_applied_index(node, interest->slot)};
-    uint64_t wanted = interest->channel;
-    return news.through > news.after && (!node_visit_changed(node, news, strike_out, &wanted) || wanted == 0);
 }
 
 void watch_add(struct watch *watch, struct exchange *ex)
@@ -182,8 +169,13 @@ void watch_add(struct watch *watch, struct exchange *ex)
     mutex_unlock(&watch->lock);
     inflight_set(ex, exchange_memory(ex));
     bool is_due = access_is_outdated(&ex->req);
-    for (uint32_t i = 0; i < ex->interests_count && !is_due; i++)
-        is_due = has_missed(http_node(watch->http), &ex->interests[i]);
+    struct node *node = http_node(watch->http);
+    for (uint32_t i = 0; i < ex->interests_count && !is_due; i++) {
+        const struct request_interest *interest = &ex->interests[i];
+        node_subscribe(node, interest->slot, ex->wake_ms);
+        /* catch a change between the reader's last read and the start of this wait */
+        is_due = node_has_changed(node, interest->slot, interest->channel, interest->index);
+    }
     if (is_due)
         watch_hurry(watch, ex);
 }
@@ -212,13 +204,13 @@ static struct exchange *first_due(struct watch *watch)
     return first == NULL ? NULL : CONTAINER_OF(first, struct exchange, due_link);
 }
 
-/* Returns the time of the next walk; 0: none. */
+/* Returns when watch_walk next has work to do; 0: never. */
 static uint64_t due_ms(struct watch *watch)
 {
     const struct heap_node *first = heap_peek(&watch->deadlines);
     if (first == NULL)
         return 0;
-    return atomic_load(&watch->has_due) ? watch->walked_ms + NEWS_EVERY_MS
+    return atomic_load(&watch->has_due) ? watch->walked_ms + CHANGES_EVERY_MS
                                         : MAX(first->key, watch->walked_ms + DEADLINES_EVERY_MS);
 }
 

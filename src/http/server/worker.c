@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* A thread pool for handlers that must not run on an event loop (worker.h). Its queue is sorted by body size. */
 #include "http/server/worker.h"
 
 #include <stdio.h>
@@ -6,8 +7,8 @@
 #include "sys/clock.h"
 
 enum {
-    NICE = 10,          /* short requests come first */
-    WAITS_MOST_MS = 200 /* no other request overtakes one that has waited for longer */
+    NICE = 10,            /* lower priority than the event loops, which serve the short requests */
+    OVERTAKE_MAX_MS = 200 /* a request that has been queued for this long is not overtaken any more */
 };
 
 static struct exchange *request_at(struct list *item)
@@ -20,7 +21,7 @@ static uint64_t size_of(const struct exchange *ex)
     return ex->stream_more != NULL ? UINT64_MAX : ex->req.body.len;
 }
 
-/* Returns NULL when the thread must end. */
+/* Waits for the next request and removes it from the queue. Returns NULL when the thread must end. */
 static struct exchange *take(struct worker *worker)
 {
     struct list *first;
@@ -82,7 +83,7 @@ void worker_push(struct worker *worker, struct exchange *ex)
     ex->away_ms = clock_mono_ms();
     struct list *before = worker->requests.previous;
     while (before != &worker->requests && size_of(request_at(before)) > size_of(ex) &&
-           ex->away_ms - request_at(before)->away_ms < WAITS_MOST_MS)
+           ex->away_ms - request_at(before)->away_ms < OVERTAKE_MAX_MS)
         before = before->previous;
     list_append(before->next, &ex->wake_link);
     cond_signal(&worker->changed);

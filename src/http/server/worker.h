@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Threads that do the long work of all event loops, so that other connections need not wait. Requests with small bodies
- * come first, and parts of streams last. After 200 ms in the queue, a request is no longer overtaken. The threads
- * have a lower priority, so that short requests run first. */
+/* A pool of threads that run the slow handlers of all event loops, so that other connections need not wait. In its
+ * queue, requests with small bodies come first, and parts of streams last. After 200 ms in the queue, a request is no
+ * longer overtaken. The threads have a lower scheduling priority than the event loops, which serve the short
+ * requests. */
 #ifndef HTTP_WORKER_H
 #define HTTP_WORKER_H
 
@@ -11,16 +12,16 @@
 
 enum { WORKER_THREADS_MAX = HTTP_MAX_THREADS / 2 };
 
-/* Called on one of the threads, with its number. */
+/* Does the work of a request. Called on a thread of the pool, with that thread's number. */
 typedef void worker_function(struct exchange *ex, uint32_t thread);
 
 struct worker {
     struct mutex lock;   /* protects the next three */
-    struct cond changed; /* signalled after a change */
+    struct cond changed; /* signalled when requests or must_end change */
     struct list requests;
     bool must_end;
     worker_function *run;
-    atomic_uint started; /* threads that have taken their number */
+    atomic_uint started; /* number of started threads; gives each thread its number */
     struct thread threads[WORKER_THREADS_MAX];
 };
 
@@ -29,10 +30,10 @@ void worker_init(struct worker *worker, worker_function *run);
 MUST_USE enum err worker_start(struct worker *worker, const char *kind, uint32_t count);
 /* Waits until the threads have ended. No request may be left. */
 void worker_stop(struct worker *worker);
-/* Runs worker->run(ex) soon. Until then, ex belongs to the worker. Thread: any */
+/* Queues the request for worker->run. The caller must not use ex until it is back in the loop's mailbox. Thread: any */
 void worker_push(struct worker *worker, struct exchange *ex);
-/* Moves the requests that were pushed at least ms ago to *ret, except parts of streams and those that have written.
- * They are linked by wake_link, and belong to the caller. Thread: any */
+/* Moves the requests that have been queued for at least ms to *ret, except streams and requests that may have
+ * changed data. They are linked by wake_link, and belong to the caller. Thread: any */
 void worker_take_late(struct worker *worker, uint64_t ms, struct list *ret);
 
 #endif

@@ -1,19 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-// The status page. It uses the public API of this node (see /openapi.json). Only a token is stored, in
-// this tab. Text from the server is always inserted as text, never as HTML. Times are in UTC.
-//
-// What is shown is in the address, so that it can be shared: #slots/5, #nodes/3, #channels/2/room-1 and
-// #channels/2/room-1/from/100.
+// The status page. It uses the public API of this node (see /openapi.json). It stores only a token, in this tab, and
+// the theme. Text from the server is always inserted as text, never as HTML. Times are in UTC. The URL fragment says
+// what is shown, so that it can be shared: #slots/5, #nodes/3, #channels/2/room-1 and #channels/2/room-1/from/100.
 "use strict";
 
 const POLL_MS = 2000;
 const HISTORY = 90; // points per chart
-const MINUTE = 31; // samples of the metrics
+const MINUTE = 31; // samples of the metrics that span a minute
 const $ = (id) => document.getElementById(id);
 const state = {
-  view: "overview", words: [], paused: false, timer: 0, // words: of the address, after the view
+  view: "overview", words: [], paused: false, timer: 0, // words: the URL fragment's parts after the view
   cluster: null, slots: [], alarms: [], updated: 0, problem: null, isLocal: false, asksConsumers: false,
   samples: [], history: {}, sent: new Map(),
+  totals: null, totalsDue: 0, purged: new Map(), progress: new Map(),
 };
 
 // ---- requests ---------------------------------------------------------------------------------------
@@ -32,7 +31,10 @@ async function ask(path, options) {
   const abort = new AbortController();
   const timer = setTimeout(() => abort.abort(), 8000);
   try {
-    const reply = await fetch(path, { headers, signal: abort.signal, cache: "no-store" });
+    const sent = options && options.post ? { method: "POST", body: JSON.stringify(options.post) } : {};
+    if (sent.body) headers.set("Content-Type", "application/json");
+    const reply = await fetch(path, { ...sent, headers, signal: abort.signal, cache: "no-store" });
+    if (reply.ok && options && options.asFile) return await reply.blob();
     const isJson = (reply.headers.get("Content-Type") || "").includes("json");
     const body = isJson ? await reply.json() : await reply.text();
     if (!reply.ok) throw new Problem(reply.status, isJson ? body : null);
@@ -42,7 +44,8 @@ async function ask(path, options) {
   }
 }
 
-// Without a leader, this node's own data is better than nothing. drawView says so.
+// Requests a path. After a 503, such as for a slot without a leader, falls back to this node's own data; drawView then
+// shows a warning.
 async function read(path) {
   try {
     return await ask(path);
@@ -114,11 +117,13 @@ function ago(ms) {
   if (ms < 120000) return Math.round(ms / 1000) + " s";
   return ms < 7200000 ? Math.round(ms / 60000) + " min" : Math.round(ms / 3600000) + " h";
 }
-const plural = (n, word) => count(n) + " " + word + (n === 1 ? "" : "s");
+const counted = (n, word) => [count(n), word + (n === 1 ? "" : "s")];
+const plural = (n, word) => counted(n, word).join(" ");
 
 // ---- metrics ---------------------------------------------------------------------------
-// Sums each metric over all labels; errors and durations of requests also by status and limit. Streams are left
-// out of the durations, because they last as long as the client wants. The prefix of the names is configurable.
+// Parses /metrics and sums each metric over all labels. Also sums the 5xx replies, and the latency buckets by bound.
+// Tails are left out of the latencies, because they last as long as the client wants. The prefix of the names is
+// configurable, so it is derived from a known metric.
 function parseMetrics(text) {
   const sums = new Map(), durations = new Map();
   const add = (map, key, value) => map.set(key, (map.get(key) || 0) + value);
@@ -138,7 +143,7 @@ function parseMetrics(text) {
   return { at: performance.now(), durations, get: (name) => sums.get(prefix + name) };
 }
 
-// of: the value since the last sample; null if it is unknown
+// of: a function that returns the value since the last sample, or null if it is unknown
 const CHARTS = [
   { key: "appends", title: "Messages sent", unit: "/s", of: perSecond("messages_appended_total") },
   { key: "deleted", title: "Messages deleted", unit: "/s", of: perSecond("messages_deleted_total") },
@@ -177,7 +182,7 @@ function remember(metrics) {
   }
 }
 
-// Errors and the 99th percentile of the requests since the oldest sample, and the free disk space.
+// Returns the figures for free disk space, and for errors and the 99th percentile of latency since the oldest sample.
 function service() {
   const now = state.samples.at(-1), back = state.samples.length - 1;
   const free = now.get("disk_free_bytes"), total = now.get("disk_total_bytes");
@@ -233,7 +238,7 @@ function slotState(slot) {
   return slot.degraded ? "warn" : "ok";
 }
 
-// The same rule as that of `lethectl status`.
+// Shows the overall health, by the same rule as `lethectl status`.
 function drawHealth() {
   const slots = state.cluster.slots, degraded = Math.max(slots.degraded, state.slots.filter((s) => s.degraded).length), nodesIn = (name) => state.cluster.nodes.filter((n) => n.state === name).length;
   const down = nodesIn("down"), draining = nodesIn("draining");
@@ -245,7 +250,8 @@ function drawHealth() {
     : draining ? [plural(draining, "node") + " draining", "warn"] : ["healthy", "ok"];
   $("health").textContent = text;
   $("health").className = "pill " + level;
-  $("cluster-id").textContent = state.cluster.cluster_id;
+  // hide the default id
+  $("cluster-id").textContent = state.cluster.cluster_id === "lethe" ? "" : state.cluster.cluster_id;
   $("served").textContent = "Lethe " + state.cluster.version + ", served by node " + state.cluster.served_by + ".";
 }
 
@@ -264,7 +270,7 @@ function nodeCard(node) {
       el("dt", {}, "last contact"), el("dd", {}, node.self ? "–" : node.last_contact_ms === null ? "never" : ago(node.last_contact_ms) + " ago")));
 }
 
-// What is known about all replicas. Only the leader of a slot knows how far the others are.
+// Sorts all slots and replicas by their state. Only the leader of a slot knows how far the others are.
 function judge() {
   const found = { total: 0, current: 0, leaderless: [], unseen: [], missing: [], behind: [], down: new Map() };
   for (const node of state.cluster.nodes) found.total += node.slots;
@@ -280,6 +286,20 @@ function judge() {
   return found;
 }
 
+// Updates the totals of the overview. Counting reads every channel, so it is repeated only after 30 s, or after 100
+// times its duration if that is longer.
+async function updateTotals() {
+  const began = performance.now();
+  if (began < state.totalsDue) return;
+  state.totalsDue = Infinity;
+  const unknown = (name) => (problem) => [["unknown", name + ": " + problem.message]];
+  const stored = await ask("/v1/messages:count", { post: { all: true } }).then(
+    (found) => [counted(found.messages, "message"), [bytes(found.bytes), "size of the messages"]], unknown("messages"));
+  state.totalsDue = performance.now() + Math.max(30000, 100 * (performance.now() - began));
+  state.totals = stored.concat(await oldestUnpurged().catch(unknown("oldest unpurged delete")));
+  drawOverview();
+}
+
 function drawOverview() {
   const { nodes, slots } = state.cluster, found = judge();
   const sum = (f) => state.slots.reduce((total, slot) => total + f(slot), 0), up = nodes.filter((n) => n.state === "up").length;
@@ -287,9 +307,9 @@ function drawOverview() {
     [count(up) + " of " + count(nodes.length), "nodes up", up < nodes.length],
     [count(slots.with_leader) + " of " + count(slots.total), "slots with a leader", slots.with_leader < slots.total],
     [count(found.current) + " of " + count(found.total), found.leaderless.length + found.unseen.length ? "replicas known to be up to date" : "replicas up to date", found.current < found.total],
-    [count(sum((s) => s.channels)), "channels"],
-    [count(sum((s) => s.delete_log_count)), "delete records"],
-  ]));
+    ]));
+  fill("totals", facts([...(state.totals || [["–", "messages"]]),
+    counted(sum((s) => s.channels), "channel"), counted(sum((s) => s.delete_log_count), "delete record")]));
   fill("service", facts(service()));
   fill("nodes", nodes.map(nodeCard));
   drawCharts();
@@ -423,7 +443,7 @@ function moveInGrid(event) {
 }
 
 // ---- deletes --------------------------------------------------------------------------------------------
-const DELETES_SHOWN = 60;
+const DELETES_SHOWN = 25;
 
 // Returns the newest deletes of all slots, from the longest period that fits into one reply.
 async function newestDeletes(filter = "limit=1000") {
@@ -444,15 +464,89 @@ function rangesText(record) {
   return texts.join(", ") + (record.ranges.length > 4 ? " and " + (record.ranges.length - 4) + " more" : "");
 }
 
-// Whether a node has confirmed that it has applied a delete.
-function applicationOf(record, slot, node) {
-  const replica = slot && slot.replicas.find((r) => r.node === node.id);
-  if (replica && replica.applied_index !== null && replica.applied_index >= record.log_index) return ["applied", "✓ applied"];
-  if (!replica && slot && slot.view === "leader") return ["", "no replica"];
-  return ["pending", node.state === "down" ? "unknown: down" : "pending"];
+// Returns the time of the oldest delete that a replica has not purged, in the form that facts() takes. A slot purges
+// its deletes in the order of its log, so a binary search finds the first one. state.purged remembers how far each slot
+// is known to be purged.
+async function oldestUnpurged() {
+  const found = await newestDeletes(), open = new Map();
+  for (const record of found.deletes.sort((a, b) => a.log_index - b.log_index))
+    if (record.log_index > (state.purged.get(record.slot) || 0)) open.set(record.slot, [...(open.get(record.slot) || []), record]);
+  let oldest = Infinity;
+  for (const [slot, records] of open) {
+    let low = 0, high = records.length;
+    while (low < high && records[low].deleted_at < oldest) {
+      const middle = (low + high) >> 1;
+      if ((await ask("/v1/deletes/" + records[middle].delete_id)).purged_everywhere) {
+        state.purged.set(slot, records[middle].log_index);
+        low = middle + 1;
+      } else high = middle;
+    }
+    if (low < records.length) oldest = Math.min(oldest, records[low].deleted_at);
+  }
+  const scope = found.since === "year" ? "" : " (only " + (found.more ? "some " : "") + "deletes of the last " + found.since + " were checked)";
+  return [[oldest === Infinity ? "none" : time(oldest) + " UTC", "oldest unpurged delete" + scope]];
 }
 
-// What of the deleted messages this node has not purged yet. After a start, the number and the size can be unknown.
+// The progress of a delete or a job is {applied, purged, confirmed, waits}: which steps are done, and texts that say
+// what the remaining steps wait for.
+const STEPS = ["applied", "purged", "confirmed"];
+const consumersOf = (status) => status.confirmed_everywhere === null ? ["slot 0, which has the list of consumers"]
+  : (status.consumers || []).filter((consumer) => consumer.state === "pending").map((consumer) => "consumer " + consumer.name);
+
+// Groups [node, reason] pairs into texts like "node 3 (node down)" and "nodes 1, 2 (next purge)".
+function nodesByReason(pairs) {
+  const nodes = new Map();
+  for (const [node, reason] of pairs) nodes.set(reason, (nodes.get(reason) || new Set()).add(node));
+  return [...nodes].map(([reason, ids]) =>
+    (ids.size === 1 ? "node " : "nodes ") + [...ids].sort((a, b) => a - b).join(", ") + " (" + reason.replaceAll("_", " ") + ")");
+}
+
+async function progressOfDelete(id) {
+  const status = await ask("/v1/deletes/" + id), purged = status.purged_everywhere, applied = purged || status.applied_everywhere;
+  const late = status.replicas.filter((replica) => replica.state !== "purged" && (applied || replica.state !== "applied"));
+  const reasonOf = (replica) => replica.blocked_by.join(", ") || (replica.state === "applied" ? "next purge" : replica.state);
+  return { applied, purged, confirmed: status.confirmed_everywhere,
+    waits: nodesByReason(late.map((replica) => [replica.node, reasonOf(replica)])).concat(consumersOf(status)) };
+}
+
+async function progressOfJob(job) {
+  const applied = job.state === "done", status = await ask("/v1/jobs/" + job.id + (applied ? "?wait_for=purged&wait=1ms" : ""));
+  const late = status.items.flatMap((item) => item.nodes).filter((node) => node.result === "pending" && node.reason);
+  return { messages: status.messages, applied, purged: status.purged_everywhere, confirmed: status.confirmed_everywhere,
+    waits: [...nodesByReason(late.map((node) => [node.node, node.reason])), (status.detail || "").replace(/^waits for /, ""), ...consumersOf(status)].filter(Boolean) };
+}
+
+// Returns the progress of each item, as a map by id. Each costs a request, so state.progress caches it: for a minute
+// once all steps are done, otherwise long enough to keep below about 15 requests per second.
+async function progressOfAll(items, idOf, progressOf) {
+  for (const [id, progress] of state.progress) if (performance.now() > progress.expires) state.progress.delete(id);
+  return new Map(await Promise.all(items.map(async (item) => {
+    const id = idOf(item);
+    const progress = state.progress.get(id) || await progressOf(item).catch((problem) => ({ waits: ["unknown: " + problem.message] }));
+    progress.expires ??= performance.now() + (STEPS.every((step) => progress[step]) ? 60000 : 70 * items.length);
+    state.progress.set(id, progress);
+    return [id, progress];
+  })));
+}
+
+function stepsOf(progress) {
+  const next = STEPS.findIndex((step) => !progress[step]), done = next < 0 ? STEPS.length : next;
+  return el("ol", { class: "steps" }, STEPS.map((step, i) => el("li", { class: i < done ? "done" : i === done ? "next" : "later",
+    "aria-label": (i < done ? "" : "not yet ") + step }, step)));
+}
+
+// Saves the reply byte for byte: `lethectl certificate verify` accepts no other form.
+async function saveCertificate(list, id) {
+  const address = URL.createObjectURL(await ask(list + id + "/certificate", { asFile: true }));
+  el("a", { href: address, download: "certificate-" + id + ".json" }).click();
+  setTimeout(() => URL.revokeObjectURL(address), 60000);
+}
+
+const certificateButton = (list, id, progress) => !progress.purged ? "" : el("button", { type: "button", class: "small", "data-key": "save-" + id,
+  "aria-label": "Download the certificate of " + id, on: { click: () => saveCertificate(list, id).catch(complain) } }, "Download");
+
+// Returns a sentence about the deleted messages that this node has not purged yet. After a restart, their number and
+// size can be unknown.
 function filesText() {
   if (state.samples.length === 0) return "";
   const now = state.samples.at(-1), messages = now.get("erasure_pending_messages"), size = now.get("erasure_pending_bytes");
@@ -461,7 +555,7 @@ function filesText() {
     plural(messages, "deleted message") + (size === undefined ? "" : " (" + bytes(size) + ")")) + ", which it removes by erasure.deadline.";
 }
 
-// It needs a leader in every slot, so the view does not wait for it.
+// Draws the consumers. The request needs a leader in every slot and can be slow, so the caller does not await it.
 async function drawConsumers() {
   if (state.asksConsumers) return;
   state.asksConsumers = true;
@@ -482,23 +576,21 @@ async function drawConsumers() {
 
 async function drawDeletes() {
   drawConsumers();
-  const found = await newestDeletes(), nodes = state.cluster.nodes;
-  const slots = new Map(state.slots.map((slot) => [slot.slot, slot]));
-  const shown = found.deletes.slice(0, DELETES_SHOWN).map((record) =>
-    ({ record, cells: nodes.map((node) => applicationOf(record, slots.get(record.slot), node)) }));
-  const pending = shown.filter((row) => row.cells.some((cell) => cell[0] === "pending")).length;
+  const found = await newestDeletes(), shown = found.deletes.slice(0, DELETES_SHOWN);
+  const progressById = await progressOfAll(shown, (d) => d.delete_id, (d) => progressOfDelete(d.delete_id));
+  const progressOf = (d) => progressById.get(d.delete_id);
   $("deletes-note").textContent = shown.length === 0 ? "" :
     "The newest " + count(shown.length) + " of " + (found.more ? "more than " : "") + plural(found.deletes.length, "delete") +
-    " in the last " + found.since + ". " + (pending === 0 ? "All replicas have applied them."
-      : count(pending) + (pending === 1 ? " is" : " are") + " pending: not all nodes have confirmed yet that they have applied " + (pending === 1 ? "it." : "them.")) + filesText();
-  fill("matrix", table([
-    { name: "Delete", of: (row) => row.record.delete_id },
-    ...nodes.map((node, i) => ({ name: "Node " + node.id, class: "cell", of: (row) =>
-      el("td", { class: "cell " + row.cells[i][0] }, row.cells[i][1]) })),
-    { name: "Time (UTC)", of: (row) => time(row.record.deleted_at) },
-    { name: "Channel", class: "wrap", of: (row) => channelLink(row.record) },
-    { name: "Seqs", class: "wrap", of: (row) => rangesText(row.record) },
-    { name: "Messages", class: "num", of: (row) => messagesText([row.record]) },
+    " in the last " + found.since + "." + filesText();
+  const twoLines = (first, second) => el("div", {}, first, el("div", { class: "muted" }, second));
+  fill("deletes", table([
+    { name: "Delete", of: (d) => twoLines(d.delete_id, time(d.deleted_at) + " UTC") },
+    { name: "Messages", class: "wrap", of: (d) => twoLines(channelLink(d),
+      (d.replaced_version ? messagesText([d]) : plural(d.deleted_count, "message")) + ", seq " + rangesText(d)) },
+    { name: "Reason", class: "wrap", of: (d) => twoLines(d.reason || "–", d.operator) },
+    { name: "State", of: (d) => stepsOf(progressOf(d)) },
+    { name: "Waits for", class: "wrap", of: (d) => progressOf(d).waits.map((text) => el("div", {}, text)) },
+    { name: "Certificate", of: (d) => certificateButton("/v1/deletes/", d.delete_id, progressOf(d)) },
   ], shown, "No deletes in the last year."));
 }
 
@@ -553,8 +645,8 @@ function decodePayload(message) {
   return [...data.slice(0, 256)].map((b) => b.toString(16).padStart(2, "0")).join(" ") + (data.length > 256 ? " …" : "");
 }
 
-// Where a seq begins in a picture that is 1000 wide. All skipped ranges are equally wide: a restore skips a million
-// seqs, beside which nothing else could be seen.
+// Returns a function that maps a seq to its x coordinate in a picture 1000 wide. Skipped ranges get a fixed width: a
+// restore skips a million seqs, beside which nothing else could be seen.
 function placeOf(info) {
   const gap = Math.min(40, 300 / Math.max(1, info.skipped.length));
   const skipped = (seq, { start_seq: start, end_seq: end }) => Math.min(Math.max(0, seq - start), end - start + 1);
@@ -603,7 +695,7 @@ function pageItems(page, isLast) {
   return items;
 }
 
-// The channel of the address: [type, id], and the seq from, before or after which the page begins.
+// Draws the channel of the URL fragment: type/id, optionally followed by from, before or after, and a seq.
 async function drawChannel() {
   const [type, id, side, at] = state.words;
   if (id === undefined) { fill("channel", $("channel-list").querySelector("a") ? empty("Select a channel.") : null); return; }
@@ -611,7 +703,7 @@ async function drawChannel() {
   const isPlaced = ["from", "before", "after"].includes(side) && /^[0-9]+$/.test(at);
   const [info, page, deletes] = await Promise.all([
     read(path), read(path + "/messages?limit=20" + (isPlaced ? "&" + (side === "from" ? "start" : side) + "_seq=" + at : "")),
-    read(path + "/deletes?limit=1000")]);
+    read(path + "/deletes?all=true&limit=1000")]);
   const ranges = deletes.deletes.flatMap((d) => d.replaced_version ? [] : d.ranges).concat(page.deleted);
   const seqs = page.messages.map((m) => m.message_seq), first = seqs.length ? seqs[0] : 0, last = seqs.length ? seqs.at(-1) : 0;
   const go = (name, where, usable) => el("button", { type: "button", "data-key": "go-" + name, disabled: !usable,
@@ -635,8 +727,8 @@ async function drawChannel() {
 }
 
 // ---- audit, jobs --------------------------------------------------------------------------------------------
-// A job that deletes the messages of a user makes one delete or more per channel, with its id as their request. These
-// become one row.
+// Groups delete records into rows. A job that deletes by user or selector makes at least one delete per channel, with
+// the job id as the request id; these become one row.
 function rowsOf(deletes) {
   const rows = new Map();
   for (const record of deletes) {
@@ -670,31 +762,21 @@ async function drawAudit() {
   ], rowsOf(found.deletes), "No matching deletes."), found.more ? el("p", { class: "muted" }, "Only 500 deletes" + (found.since ? " of the last " + found.since : "") + " are shown. Narrow the filter.") : null);
 }
 
-// What a job has done or waits for. Only a single job has items, which name the nodes that have not applied its deletes.
-async function detailOf(job) {
-  if (job.kind !== "delete_messages") return job.detail || "";
-  const { messages, detail, items } = job.state === "running" ? await ask("/v1/jobs/" + job.id) : { ...job, items: [] };
-  const blockers = new Set(items.flatMap((item) => item.nodes).filter((node) => node.result === "pending" && node.reason)
-    .map((node) => "node " + node.node + " (" + node.reason + ")"));
-  return [plural(messages, "message") + " deleted", blockers.size ? "waits for " + [...blockers].join(", ") : "", detail]
-    .filter(Boolean).join("; ");
-}
-
 async function drawJobs() {
   try {
     const { jobs } = await ask("/v1/jobs");
-    const details = new Map(await Promise.all(jobs.map(async (job) =>
-      [job, await detailOf(job).catch((problem) => problem.message)])));
+    const progressById = await progressOfAll(jobs.filter((job) => job.kind === "delete_messages" && ["queued", "running", "done"].includes(job.state)),
+      (job) => job.id, progressOfJob);
+    const detailOf = (job, progress) => [job.kind === "delete_messages" ? plural(progress?.messages ?? job.messages, "message") + " deleted" : "",
+      !progress ? job.detail : progress.waits.length ? "waits for " + progress.waits.join(", ") : ""].filter(Boolean).join("; ");
     fill("jobs", table([
-      { name: "Job", of: (j) => j.id }, { name: "Kind", of: (j) => j.kind }, { name: "State", of: (j) => j.state },
-      { name: "Progress", of: (j) => {
-        const bar = el("progress", { max: 1, "aria-label": "job " + j.id });
-        bar.value = j.progress || 0;
-        return bar;
-      } },
+      { name: "Job", of: (j) => el("div", {}, j.id, el("div", { class: "muted" }, j.kind)) },
+      { name: "State", of: (j) => j.state + (j.eta_ms ? ", " + ago(j.eta_ms) + " left" : "") },
+      { name: "Progress", of: (j) => progressById.has(j.id) ? stepsOf(progressById.get(j.id))
+        : el("progress", { max: 1, value: j.progress || 0, "aria-label": "job " + j.id }) },
       { name: "Started (UTC)", of: (j) => j.started_at ? time(j.started_at) : "" },
-      { name: "Time left", class: "num", of: (j) => j.eta_ms ? ago(j.eta_ms) : "" },
-      { name: "Detail", class: "wrap", of: (j) => details.get(j) },
+      { name: "Detail", class: "wrap", of: (j) => detailOf(j, progressById.get(j.id)) },
+      { name: "Certificate", of: (j) => progressById.has(j.id) ? certificateButton("/v1/jobs/", j.id, progressById.get(j.id)) : "" },
     ], jobs, "No jobs."));
   } catch (problem) {
     fill("jobs", empty(problem.code === "not_supported" ? "This version has no jobs." : problem.message));
@@ -703,13 +785,13 @@ async function drawJobs() {
 
 // ---- updates and navigation ------------------------------------------------------------------------------------------------
 const VIEWS = {
-  overview: { draw: () => { drawOverview(); return drawAlarms(); }, live: true },
+  overview: { draw: () => { drawOverview(); updateTotals(); return drawAlarms(); }, live: true },
   nodes: { draw: drawNode, live: true, of: "overview" },
   slots: { draw: drawSlots, live: true }, deletes: { draw: drawDeletes, live: true },
   channels: { draw: drawChannel, open: findChannels }, audit: { draw: drawAudit }, jobs: { draw: drawJobs, live: true },
 };
 
-// An error of one view: the state of the cluster is still known.
+// Shows an error in the banner. The rest of the page stays valid.
 function complain(problem) {
   state.problem = problem;
   $("banner").textContent = problem.status === 401 || problem.status === 403
@@ -717,7 +799,7 @@ function complain(problem) {
   $("banner").hidden = false;
 }
 
-// The state of the cluster is unknown: what is shown is old.
+// Shows that the state of the cluster could not be fetched, and greys out the old figures.
 function loseContact(problem) {
   const node = state.cluster ? "Node " + state.cluster.served_by : "This node";
   complain(problem);
@@ -774,10 +856,10 @@ async function refresh() {
   if (!state.paused && !document.hidden) state.timer = setTimeout(refresh, POLL_MS);
 }
 
-// Reads the address: the view, and what it shows.
+// Parses the URL fragment into state.view and state.words.
 function readAddress() {
   let words = location.hash.slice(1).split("/");
-  try { words = words.map(decodeURIComponent); } catch (_) { words = []; } // not an address of this page
+  try { words = words.map(decodeURIComponent); } catch (_) { words = []; } // invalid percent escape
   state.view = Object.hasOwn(VIEWS, words[0]) ? words[0] : "overview";
   state.words = words.slice(1);
 }
@@ -821,6 +903,7 @@ function start() {
     if (choice === "ok" && $("token-value").value) sessionStorage.setItem("lethe-token", $("token-value").value);
     if (choice === "clear") sessionStorage.removeItem("lethe-token");
     $("token-value").value = "";
+    state.totalsDue = 0;
     refresh();
   });
   $("slot-grid").addEventListener("keydown", moveInGrid);

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Translates between WuKongIM's formats and Lethe's: errors, channel ids and messages (wukong.h). Also has its
+ * health route. */
 #include "http/wukong/wukong.h"
 
 #include <string.h>
@@ -36,7 +38,7 @@ enum err wukong_parse(struct request *req, const struct jvalue **ret, struct why
 }
 
 /* ---- channels ----------------------------------------------------------------------------------- */
-/* Returns the rest of an id that begins with "uid@" or ends with "@uid", or nothing. */
+/* For an id "uid@other" or "other@uid", returns "other". Empty for any other id. */
 static struct bytes other_half(struct bytes id, struct bytes uid)
 {
     if (uid.len == 0 || id.len <= uid.len + 1)

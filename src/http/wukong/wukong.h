@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Shared parts of WuKongIM's routes: bodies, channel names, messages and errors. Thread: the
- * request's. */
+/* Helpers for the routes that are compatible with WuKongIM: parse its bodies, map its channel ids to Lethe's, and
+ * write messages in its format. Thread: the request's. */
 #ifndef HTTP_WUKONG_H
 #define HTTP_WUKONG_H
 
@@ -15,11 +15,11 @@ MUST_USE enum err wukong_parse(struct request *req, const struct jvalue **ret, s
  * "uid1@uid2", with the uid that has the larger CRC-32 first, so that both get the same id.
  * Otherwise, or if uid is empty, it is id itself. The result is in arena or borrowed. */
 struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id, struct arena *arena);
-/* Sets req->channel and req->slot from the members channel_id, channel_type and uid_name.
- * Errors: ERR_BAD_PARAMETER, ERR_BAD_CHANNEL, ERR_FORBIDDEN */
+/* Sets req->channel and req->slot from the members channel_id, channel_type and the one named by uid_name, and
+ * checks the caller's access. Errors: ERR_BAD_PARAMETER, ERR_BAD_CHANNEL, ERR_FORBIDDEN */
 MUST_USE enum err wukong_channel(struct request *req, const struct jvalue *object, const char *uid_name,
                                  struct why *why);
-/* The same from the query. */
+/* Like wukong_channel, from the query parameters channel_id, channel_type and login_uid. */
 MUST_USE enum err wukong_channel_of_query(struct request *req, struct why *why);
 void wukong_write_message(struct request *req, const struct msg_message *message);
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* WuKongIM's routes about messages. Intended differences from WuKongIM: a send is answered after
- * its commit, `more` is exact, and every read is linearizable. */
+/* The WuKongIM-compatible routes that send, read and delete messages. Intended differences from WuKongIM: a send is
+ * answered after its commit, `more` is set only if there are more messages, and every read is linearizable. */
 #include <string.h>
 
 #include "http/request/access.h"
@@ -39,7 +39,8 @@ static enum err read_header(const struct jvalue *object, struct message_body *me
     return OK;
 }
 
-/* WuKongIM keeps these messages out of the channel's history. Storing them would show them to every member. */
+/* Refuses no_persist, sync_once and subscribers. WuKongIM keeps such messages out of the channel's history, whereas
+ * Lethe would store them and show them to every member. */
 static enum err check_audience(const struct jvalue *object, const struct message_body *message, struct why *why)
 {
     const struct jvalue *list = jvalue_find(object, "subscribers");
@@ -182,8 +183,9 @@ static void sync_read(struct request *req)
                state->query.descending);
 }
 
-/* Pulling up: seqs in [start, end), where end 0 means no end. Pulling down: seqs in (end, start],
- * where start 0 means the newest message. If both are 0: the newest messages. */
+/* Converts WuKongIM's seq window into a page query. Pulling up (pull_mode 1): seqs in [start, end), where end 0
+ * means no end. Pulling down: seqs in (end, start], where start 0 means the newest message. If both are 0: the
+ * newest messages. */
 static void set_window(struct sync_state *state)
 {
     struct msg_page_query *query = &state->query;
@@ -316,9 +318,9 @@ static void range_resolved(struct request *req)
     delete_parts_send(req, &state->parts, range_done);
 }
 
-/* The member has two names. */
-static enum err read_edge(const struct jvalue *object, const char *name, const char *other, uint64_t *ret,
-                          struct why *why)
+/* Reads a bound of the range from the member `name` or its alias `other`. If both are present, they must be equal. */
+static enum err read_bound(const struct jvalue *object, const char *name, const char *other, uint64_t *ret,
+                           struct why *why)
 {
     uint64_t second = 0;
     enum err err = json_fields_number(object, name, 0, HTTP_MAX_INTEGER, ret, NULL, why);
@@ -346,9 +348,9 @@ void wukong_delete_range_run(struct request *req)
         err = json_fields_string(object, "login_uid", MESSAGE_FROM_UID_MAX_BYTES, &state->parts.origin.operator_name,
                                  &why);
     if (err == OK)
-        err = read_edge(object, "start_msg_seq", "start_message_seq", &state->range.start, &why);
+        err = read_bound(object, "start_msg_seq", "start_message_seq", &state->range.start, &why);
     if (err == OK)
-        err = read_edge(object, "end_msg_seq", "end_message_seq", &state->range.end, &why);
+        err = read_bound(object, "end_msg_seq", "end_message_seq", &state->range.end, &why);
     if (err == OK && state->range.start > state->range.end)
         err =
             why_set(&why, ERR_BAD_RANGE, "'start_msg_seq' is %llu, but must not be above 'end_msg_seq', which is %llu",

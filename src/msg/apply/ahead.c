@@ -1,23 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lookups before a command is applied, in the caches that apply uses.
+/*
+ * Makes the lookups of a command before it is applied, so that applying it finds their results in the caches.
  *
- * Heads and the rows of users have caches of their own. Most other lookups of an append find nothing: `absent` remembers
- * the ids of such dedup rows and rows of users, so that apply does not look again. Invariant: a row that is in `absent`
- * is neither in the store nor in the open batch. An id may replace another one at any time. */
+ * head.c caches the heads of channels, and users.c the user rows that exist. This file adds msg->absent, a cache of
+ * the ids of dedup rows and user rows that do not exist, because most lookups of an append find nothing. That cache
+ * is direct-mapped: a new id may evict another at any time. Invariant: a row in `absent` is neither in the store nor
+ * in the open batch.
+ */
 #include <stdlib.h>
 
 #include "msg/apply/users.h"
 
-enum { ABSENT_PLACES = 1 << 15 }; /* 512 KiB */
+enum { ABSENT_CELLS = 1 << 15 }; /* 512 KiB */
 
-static struct hash128 *place_of(const struct msg *msg, struct hash128 id)
+static struct hash128 *cell_of(const struct msg *msg, struct hash128 id)
 {
-    return &msg->absent[id.low % ABSENT_PLACES];
+    return &msg->absent[id.low % ABSENT_CELLS];
 }
 
 bool absent_has(const struct msg *msg, struct hash128 id)
 {
-    return msg->absent != NULL && hash128_is_equal(*place_of(msg, id), id);
+    return msg->absent != NULL && hash128_is_equal(*cell_of(msg, id), id);
 }
 
 void absent_add(struct msg *msg, struct hash128 id)
@@ -25,14 +28,14 @@ void absent_add(struct msg *msg, struct hash128 id)
     if (!msg->is_ahead)
         return;
     if (msg->absent == NULL)
-        msg->absent = alloc_array(ABSENT_PLACES, sizeof(*msg->absent));
-    *place_of(msg, id) = id;
+        msg->absent = alloc_array(ABSENT_CELLS, sizeof(*msg->absent));
+    *cell_of(msg, id) = id;
 }
 
 void absent_remove(struct msg *msg, struct hash128 id)
 {
-    if (absent_has(msg, id) && !MUTANT(absent_after_write))
-        *place_of(msg, id) = (struct hash128){0};
+    if (absent_has(msg, id))
+        *cell_of(msg, id) = (struct hash128){0};
 }
 
 void absent_forget(struct msg *msg)
@@ -47,8 +50,11 @@ static void add_missing(struct msg_missing *missing, struct msg_missing_message 
     missing->messages[missing->count++] = message;
 }
 
-/* Continues after a lookup that would wait, so that all of them can be repeated at the same time. */
-static enum err look_at_append(struct msg *msg, struct slot *slot, const struct command_append *append,
+/*
+ * Makes the lookups of an append. Collects all those that would wait for the disk, so that they can be read in
+ * parallel.
+ */
+static enum err look_up_append(struct msg *msg, struct slot *slot, const struct command_append *append,
                                struct msg_missing *missing, struct why *why)
 {
     users_begin_entry(msg);
@@ -63,7 +69,7 @@ static enum err look_at_append(struct msg *msg, struct slot *slot, const struct 
             enum err err = head_err;
             if (err == OK && part->originals != NULL)
                 err = original_look_up(msg, head, seq_base, &part->messages[m], &part->originals[m], &found, why);
-            if (err == OK && found.result.seq == 0) /* a seq that is used needs no other row */
+            if (err == OK && found.result.seq == 0) /* otherwise original_look_up has already decided the result */
                 err = append_look_up_message(msg, slot, head, &part->messages[m], &hit, why);
             if (err == ERR_WOULD_WAIT)
                 add_missing(missing, (struct msg_missing_message){p, m, head_err == OK && part->originals == NULL});
@@ -74,7 +80,7 @@ static enum err look_at_append(struct msg *msg, struct slot *slot, const struct 
     return OK;
 }
 
-static enum err look_at_command(struct msg *msg, uint32_t id, struct bytes encoded, struct msg_missing *missing,
+static enum err look_up_command(struct msg *msg, uint32_t id, struct bytes encoded, struct msg_missing *missing,
                                 struct why *why)
 {
     struct slot *slot;
@@ -82,14 +88,17 @@ static enum err look_at_command(struct msg *msg, uint32_t id, struct bytes encod
     enum err err = slot_open(msg, id, &slot, why);
     if (err != OK || encoded.len == 0)
         return err;
-    if (command_kind_of(encoded) != COMMAND_APPEND)
+    uint8_t kind = command_kind_of(encoded);
+    /* Other commands are rare. For them, only try to read the rows that they need, without filling these caches. */
+    if (kind != COMMAND_APPEND && kind != COMMAND_DELETE)
         return msg_check_needed(msg, id, encoded, why);
     arena_clear(&msg->arena);
     err = command_decode(encoded, &msg->arena, &command, why);
     if (err != OK)
         return err;
     msg->is_ahead = true;
-    err = look_at_append(msg, slot, &command.append, missing, why);
+    err = kind == COMMAND_APPEND ? look_up_append(msg, slot, &command.append, missing, why)
+                                 : delete_check(msg, slot, &command, why);
     msg->is_ahead = false;
     return err == OK ? heads_trim(msg, why) : err;
 }
@@ -99,7 +108,7 @@ enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes encoded, st
     assert(msg->touched_count == 0);
     ret->count = 0;
     bool was_forbidden = store_forbid_waiting(true);
-    enum err err = look_at_command(msg, slot, encoded, ret, why);
+    enum err err = look_up_command(msg, slot, encoded, ret, why);
     bool would_wait = store_would_have_waited();
     store_forbid_waiting(was_forbidden);
     if (!would_wait || err == ERR_DISK_FAILED)

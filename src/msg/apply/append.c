@@ -4,32 +4,33 @@
  * An entry has one or more parts. Each part has messages for one channel. All changes of an entry must be in
  * one batch, so it is applied in two phases:
  *
- *   look_up   reads the heads of all parts, and the dedup rows of all messages with a client_msg_no. This may
- *             write the open batch of earlier entries.
- *   settle    stores the messages. It reads nothing and cannot fail.
+ *   look_up   reads each part's head (head.c), and the dedup rows of all messages with a client_msg_no. A read may
+ *             first have to write the open batch, so no change of this entry may be in that batch yet.
+ *   settle    decides the result of each message, and stores the messages. It reads nothing and cannot fail.
  *
- * An imported message that is not new has the result that original.c gives it. Otherwise its result is, in this order:
- *   1. If its client_msg_no is known: the first result again, or CLIENT_MSG_NO_REUSED if the stored message has another payload.
- *      This comes first so that a retry has the same result, whatever condition it carries. If it names a new seq,
- *      this applies only if the first message is deleted or edited, and not older: a history can have a client_msg_no twice.
- *   2. CHANNEL_EMPTY if its part expects a message in the channel, and there is none.
- *      SEQ_MISMATCH if the last seq before its part is not the expected one, or the channel had another number
- *      of deletes, or the message names a seq that is not the next one.
- *   3. TIMESTAMP_TOO_EARLY or TIMESTAMP_IN_FUTURE if it has such an original time. With an import mark and no seq, a time
- *      that is too early becomes that of the last message.
- *   4. USER_BLOCKED if its user may not send (users.c). An imported message becomes a hole instead.
- *   5. It is stored.
+ * An imported message can bring its *original* seq and time from its source. If the channel is already past that seq
+ * or import position, original.c decides the result. For any other message, the first case that matches decides:
+ *   1. The client_msg_no is known: the result of the first request, or CLIENT_MSG_NO_REUSED if the payload differs.
+ *      This comes first so that a retry has the same result, whatever its conditions. An imported channel can contain
+ *      a client_msg_no twice, so an imported message can be exempt from this rule (original_is_new).
+ *   2. CHANNEL_EMPTY if the part expects a message in the channel, and there is none.
+ *      SEQ_MISMATCH if the channel's last seq or delete version is not the expected one, or the message has an
+ *      original seq that is not the next one.
+ *   3. TIMESTAMP_TOO_EARLY or TIMESTAMP_IN_FUTURE if the original time is out of bounds. If the message has an import
+ *      position and no seq, a time that is too early is raised to that of the last message instead.
+ *   4. USER_BLOCKED if the sender is blocked (users.c). An imported message becomes a hole (a deleted seq) instead.
+ *   5. The message is stored.
  *
  * In an atomic command, one error prevents all messages from being stored. The others then fail with
  * BATCH_FAILED, except duplicates of stored messages, which keep their result.
  *
- * After a restore, the first message of a channel gets a seq above the base of the slot: the channel may have existed
- * before, unknown to the backup. So does that of a forgotten channel (forget.c). Until then its last seq is 0, also for
- * conditions.
+ * A restore loses the channels that were created after the backup. So that their seqs are not used again, a channel
+ * that is created after a restore begins above the slot's seq base. A channel with the name of a forgotten one also
+ * begins higher (forget.c). Until its first message, such a channel has the last seq 0, also for expected_last_seq.
  *
- * The timestamp is the original one, or the time of the command. If the last message of the channel is later, because a clock was
- * ahead, it is one millisecond more than that one. So timestamps never decrease within a channel, and do not
- * depend on the clock of the replica. */
+ * A message with an original timestamp keeps it (but see case 3). Any other message gets the time of the command or, if
+ * the channel's last message is later because a clock was ahead, the time of that message plus 1 ms. So timestamps
+ * never decrease within a channel, and do not depend on the clock of the replica. */
 #include <string.h>
 
 #include "msg/apply/expiry.h"
@@ -38,16 +39,20 @@
 
 struct plan_part {
     struct head *head;
-    uint64_t seq_base;                /* if the channel has used no seq, it begins above this one */
-    enum err mismatch;                /* not OK: what the part expects of the channel does not hold */
-    struct msg_append_result refusal; /* see original_is_settled */
+    uint64_t seq_base; /* the seq after which the channel begins, if it is new */
+    enum err mismatch; /* the error if a condition of the part does not hold, otherwise OK */
+    /* The result of this part's first message whose original seq was refused. Later messages of the part whose
+     * original seq is new get the same result (original_is_settled). */
+    struct msg_append_result refusal;
 };
 
 struct plan {
     struct plan_part *parts;
     struct dedup_hit *hits;           /* one per message; NULL: no message has a client_msg_no */
-    struct original_found *originals; /* one per message; NULL: no part has originals */
-    struct map *tails;                /* owned; head -> the interval of its last hole in this entry. With originals */
+    struct original_found *originals; /* one per message; NULL: the command imports nothing */
+    /* Maps a channel (struct head *) to the deleted range that holds the last hole that this entry has added to it.
+     * Owned; the map may be NULL. */
+    struct map *tails;
     uint32_t messages_count;
     uint32_t named_count;              /* messages with a client_msg_no */
     struct msg_append_result *results; /* in the entry's result, or in msg->arena */
@@ -77,7 +82,7 @@ enum err append_look_up_channel(struct msg *msg, struct slot *slot, struct chann
     enum err err = head_get(msg, slot, channel, ret_head, why);
     *ret_seq_base = slot->state.seq_base;
     if (err == OK && (*ret_head)->last_seq == 0 && slot->state.forgotten != 0)
-        err = msg_get_seq_base(msg, slot->id, channel, slot->state.seq_base, ret_seq_base, why);
+        err = forget_seq_base(msg, slot->id, channel, slot->state.name_key, slot->state.seq_base, ret_seq_base, why);
     return err;
 }
 
@@ -113,13 +118,10 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
     return err;
 }
 
-static uint64_t timestamp_for(const struct head *head, uint64_t last_ms, const struct command_original *original,
-                              uint64_t time_ms)
+static uint64_t timestamp_for(uint64_t last_ms, const struct command_original *original, uint64_t time_ms)
 {
     if (original->timestamp_ms != 0)
-        return original->mark.count != 0 ? MAX(original->timestamp_ms, last_ms) : original->timestamp_ms;
-    if (MUTANT(apply_clock))
-        time_ms += (uintptr_t)head % 1000; /* differs between replicas, as their clocks do */
+        return original->import_position.count != 0 ? MAX(original->timestamp_ms, last_ms) : original->timestamp_ms;
     return time_ms >= last_ms ? time_ms : last_ms + 1;
 }
 
@@ -140,14 +142,15 @@ static bool is_forgotten(const struct slot *slot, const struct plan_part *part)
     return part->head->last_seq == 0 && part->seq_base != slot->state.seq_base;
 }
 
-/* *tail becomes the interval of the seqs that a new channel skips. */
+/* Writes the row of a new channel. If the channel's first seq is not 1 (see part->seq_base), also stores the skipped
+ * seqs before it as a deleted range, and sets *tail to that range. */
 static void begin_channel(struct msg *msg, struct slot *slot, const struct plan_part *part, const struct entry *entry,
                           struct row_deleted *tail)
 {
     struct head *head = part->head;
     bool skips = head->last_seq == 0 && part->seq_base != 0;
-    if (is_forgotten(slot, part) && !MUTANT(import_fills_reborn))
-        head->row.import_mark = (struct import_mark){entry->command->time_ms, 1};
+    if (is_forgotten(slot, part)) /* the old import position is lost: all earlier times count as imported */
+        head->row.import_position = (struct import_position){entry->command->time_ms, 1};
     if (skips)
         delete_add_hole(msg, slot, head, part->seq_base, true, tail);
     if (!head->exists)
@@ -156,12 +159,14 @@ static void begin_channel(struct msg *msg, struct slot *slot, const struct plan_
         head_put_row(msg, slot, head, entry->index);
 }
 
-/* max_idle spares a channel for some time after created_ms. An original time that would keep it for less restarts this
- * time, because later messages may follow. Returns whether the row has changed. */
-static bool spare_import(const struct slot *slot, struct head *head, const struct command_original *original,
-                         uint64_t time_ms)
+/* Keeps the retention limit max_idle from deleting a channel while old messages are being imported into it. A
+ * channel does not count as idle within MSG_IMPORT_MS after created_ms, or within max_idle if that is shorter. So if
+ * the message's original timestamp is too old to keep the channel alive, this sets created_ms to time_ms. Returns
+ * whether it has changed head->row. */
+static bool protect_import(const struct slot *slot, struct head *head, const struct command_original *original,
+                           uint64_t time_ms)
 {
-    if (original->timestamp_ms == 0 || time_ms <= head->row.created_ms || MUTANT(long_import_is_idle))
+    if (original->timestamp_ms == 0 || time_ms <= head->row.created_ms)
         return false;
     uint64_t idle_ms = limits_in_force(slot, head).max_idle_ms;
     if (idle_ms == 0 || time_ms - original->timestamp_ms <= idle_ms - MIN(idle_ms, MSG_IMPORT_MS))
@@ -181,7 +186,7 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
     begin_channel(msg, slot, part, entry, tail);
     delete_add_hole(msg, slot, head, hole->end_seq, hole->is_skipped, tail);
     head->last_timestamp_ms = MAX(head->last_timestamp_ms, hole->timestamp_ms);
-    (void)spare_import(slot, head, hole, entry->command->time_ms);
+    (void)protect_import(slot, head, hole, entry->command->time_ms);
     head_put_row(msg, slot, head, entry->index);
     plan->results[position].seq = hole->end_seq;
 }
@@ -193,16 +198,17 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     struct head *head = part->head;
     if (head->last_seq == 0)
         begin_channel(msg, slot, part, entry, &(struct row_deleted){0});
-    if (spare_import(slot, head, original, entry->command->time_ms))
+    if (protect_import(slot, head, original, entry->command->time_ms))
         head_put_row(msg, slot, head, entry->index);
     struct row_message row = {
         .message_id = message_id_of(slot->id, entry->index, position),
-        .timestamp_ms = timestamp_for(head, head->last_timestamp_ms, original, entry->command->time_ms),
+        .timestamp_ms = timestamp_for(head->last_timestamp_ms, original, entry->command->time_ms),
         .body = *message,
     };
     if (message->edits > 0)
         row.body.edited_ms = MAX(message->edited_ms, row.timestamp_ms);
-    if (message->expire_s > 0 && original->timestamp_ms != 0) /* a later timestamp must not prolong its life */
+    /* if the timestamp was raised, keep the original expiry time */
+    if (message->expire_s > 0 && original->timestamp_ms != 0)
         row.body.expire_s -= (uint32_t)MIN((row.timestamp_ms - original->timestamp_ms) / 1000, message->expire_s - 1);
     uint64_t seq = head->last_seq + 1;
     struct hash128 hash = row_message_hash(slot->id, head->channel, seq, &row);
@@ -223,19 +229,20 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     result->log_index = entry->index;
 }
 
-/* A hole may begin within the deleted seqs at the end of its channel. */
+/* Returns whether the original seq, if there is one, is the channel's next seq. If the channel ends in a deleted
+ * range, an imported hole may also begin inside that range, provided that the hole extends it. */
 static bool is_next(const struct plan_part *part, const struct command_original *original,
                     const struct original_found *found)
 {
     uint64_t last_seq = part->head->last_seq == 0 ? part->seq_base : part->head->last_seq;
     bool overlaps = found->tail.end == last_seq && found->tail.start <= original->seq && original->seq <= last_seq &&
                     last_seq < original->end_seq;
-    return original->seq == 0 || original->seq == last_seq + 1 || overlaps ||
-           (MUTANT(import_ignores_seq) && original->end_seq == 0);
+    return original->seq == 0 || original->seq == last_seq + 1 || overlaps;
 }
 
-/* Sets the result if the message cannot have its original seq or time after a message of the time last_ms. */
-static enum err judge_original(const struct entry *entry, const struct plan *plan, const struct plan_part *part,
+/* Checks the original seq and time of a message, and sets its result on an error. last_ms is the timestamp of the
+ * previous message. */
+static enum err check_original(const struct entry *entry, const struct plan *plan, const struct plan_part *part,
                                const struct command_original *original, uint32_t position, uint64_t last_ms)
 {
     struct msg_append_result *result = &plan->results[position];
@@ -247,7 +254,7 @@ static enum err judge_original(const struct entry *entry, const struct plan *pla
     else if (!is_next(part, original, found))
         result->err = ERR_SEQ_MISMATCH;
     else
-        original_check_time(original, original->seq == 0 && original->mark.count != 0 ? 0 : last_ms,
+        original_check_time(original, original->seq == 0 && original->import_position.count != 0 ? 0 : last_ms,
                             entry->command->time_ms, result);
     return result->err;
 }
@@ -259,14 +266,14 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
     struct msg_append_result *result = &plan->results[position];
     if (plan->originals != NULL && original_is_settled(original, &plan->originals[position], &part->refusal, result))
         return;
-    if (original_mark_refuses(part->head, is_forgotten(slot, part), original, entry->command->time_ms, result))
+    if (original_position_refuses(part->head, is_forgotten(slot, part), original, entry->command->time_ms, result))
         return;
     struct dedup_hit *hit = is_named(message) ? &plan->hits[position] : NULL;
-    if (hit != NULL && !(part->mismatch != OK && MUTANT(condition_first))) {
+    if (hit != NULL) {
         if (!hit->found && plan->named_count > 1) /* the same client_msg_no may be earlier in this command */
             dedup_find_fresh(msg, message, hit);
         if (hit->found && original_is_new(original, hit)) {
-            hit = NULL; /* the dedup row stays that of the first message */
+            hit = NULL; /* keep the dedup row of the first message */
         } else if (hit->reused) {
             result->err = ERR_CLIENT_MSG_NO_REUSED;
             return;
@@ -279,9 +286,9 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
         result->err = part->mismatch;
         return;
     }
-    if (judge_original(entry, plan, part, original, position, part->head->last_timestamp_ms) != OK)
+    if (check_original(entry, plan, part, original, position, part->head->last_timestamp_ms) != OK)
         return;
-    /* Last, so that a request that cannot succeed does not tell who is blocked. */
+    /* Checked last, so that a request that fails anyway does not reveal who is blocked. */
     bool is_blocked = user_is_blocked(slot, message->from_uid);
     if (is_blocked && !command_original_is_import(original)) {
         result->err = ERR_USER_BLOCKED;
@@ -291,7 +298,7 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
         store_hole(msg, slot, part, entry, plan, original, position);
         return;
     }
-    if (is_blocked && !MUTANT(import_ignores_block)) {
+    if (is_blocked) {
         const struct command_original hole = original_hole(part->head, part->seq_base, original->timestamp_ms);
         store_hole(msg, slot, part, entry, plan, &hole, position);
         result->deleted = true;
@@ -307,8 +314,7 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
 
 static enum err check_conditions(const struct command_part *part, const struct head *head)
 {
-    uint64_t deleted_count = MUTANT(deleted_message_counts) ? 0 : head->row.deleted_count;
-    if (part->expects_message && head->last_seq == deleted_count)
+    if (part->expects_message && head->last_seq == head->row.deleted_count)
         return ERR_CHANNEL_EMPTY;
     bool is_changed = (part->has_expected_last_seq && part->expected_last_seq != head->last_seq) ||
                       (part->has_expected_delete_version && part->expected_delete_version != head->row.delete_version);
@@ -324,17 +330,17 @@ static void settle(struct msg *msg, struct slot *slot, const struct entry *entry
         struct plan_part *planned = &plan->parts[p];
         planned->mismatch = check_conditions(part, planned->head);
         struct head *head = planned->head;
-        bool has_new_mark = false;
+        bool has_new_position = false;
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
             const struct command_original *original = original_of(part, m);
             settle_message(msg, slot, entry, plan, planned, &part->messages[m], original, position);
-            if (original->mark.count != 0 && plan->results[position].err == OK && head->exists &&
-                import_mark_is_after(original->mark, head->row.import_mark)) {
-                head->row.import_mark = original->mark;
-                has_new_mark = true;
+            if (original->import_position.count != 0 && plan->results[position].err == OK && head->exists &&
+                import_position_is_after(original->import_position, head->row.import_position)) {
+                head->row.import_position = original->import_position;
+                has_new_position = true;
             }
         }
-        if (has_new_mark)
+        if (has_new_position)
             head_put_row(msg, slot, head, entry->index);
     }
 }
@@ -350,11 +356,13 @@ static bool is_reused_inside(struct map *seen, struct hash128 id, const struct m
     return first != NULL && !bytes_is_equal(first->payload, message->payload);
 }
 
-/* Sets the error of each message, apart from blocks. Returns false if one of them has an error. */
-static bool judge_atomic(const struct entry *entry, const struct plan *plan)
+/*
+ * Checks the messages of an atomic append, except for blocked users, and sets their errors. Returns false on any error.
+ */
+static bool check_atomic(const struct entry *entry, const struct plan *plan)
 {
     const struct command_append *append = &entry->command->append;
-    bool fine = true;
+    bool is_valid = true;
     uint32_t position = 0;
     struct map *seen = plan->named_count > 1 ? map_new() : NULL;
     for (uint32_t p = 0; p < append->parts_count; p++) {
@@ -370,30 +378,30 @@ static bool judge_atomic(const struct entry *entry, const struct plan *plan)
             enum err err = reused ? ERR_CLIENT_MSG_NO_REUSED : known ? OK : mismatch;
             plan->results[position].err = err;
             if (err == OK && !known)
-                err = judge_original(entry, plan, &plan->parts[p], original_of(part, m), position, last_ms);
+                err = check_original(entry, plan, &plan->parts[p], original_of(part, m), position, last_ms);
             if (err == OK && !known)
-                last_ms = timestamp_for(head, last_ms, original_of(part, m), entry->command->time_ms);
-            fine = fine && err == OK;
+                last_ms = timestamp_for(last_ms, original_of(part, m), entry->command->time_ms);
+            is_valid = is_valid && err == OK;
         }
     }
     map_free(seen, NULL);
-    return fine;
+    return is_valid;
 }
 
-/* Likewise, for blocks. A retry has the result of the first request. */
-static bool judge_blocks(const struct slot *slot, const struct command_append *append, const struct plan *plan)
+/* Sets ERR_USER_BLOCKED for messages of blocked users, and returns false if there is one. Retries are not refused. */
+static bool check_blocks(const struct slot *slot, const struct command_append *append, const struct plan *plan)
 {
-    bool fine = true;
+    bool is_valid = true;
     for (uint32_t p = 0, position = 0; p < append->parts_count; p++) {
         for (uint32_t m = 0; m < append->parts[p].messages_count; m++, position++) {
             bool is_retry = plan->hits != NULL && plan->hits[position].found;
             if (!is_retry && user_is_blocked(slot, append->parts[p].messages[m].from_uid)) {
                 plan->results[position].err = ERR_USER_BLOCKED;
-                fine = false;
+                is_valid = false;
             }
         }
     }
-    return fine;
+    return is_valid;
 }
 
 static void fail_atomic(uint32_t slot, const struct plan *plan)
@@ -421,14 +429,17 @@ static void set_channel_states(const struct command_append *append, const struct
         }
 }
 
-/* Marks payloads in the Raft log to which no delete will lead. A duplicate of a stored text is purged with that text. */
-static void mark_unstored(struct msg *msg, uint32_t slot, const struct entry *entry, const struct plan *plan)
+/* Writes a purge marker if the entry has a payload that was not stored. Such a payload stays in the Raft log, and no
+ * delete would ever cause its purge. A duplicate needs no marker while the first message still has this payload:
+ * deleting that message will purge both copies. It does need a marker if that message is already deleted or edited. */
+static void purge_unstored(struct msg *msg, uint32_t slot, const struct entry *entry, const struct plan *plan)
 {
     bool has_unstored = false;
     for (const struct msg_append_result *one = plan->results; one < plan->results + plan->messages_count; one++)
-        has_unstored |= one->err != OK || one->deleted || (one->edited && !MUTANT(retry_of_edited_stays));
-    if (has_unstored && !MUTANT(unstored_stays))
-        store_put_mark(msg->batch, slot, STORE_SLOT_REMAINS, (struct row_mark){entry->index, entry->command->time_ms});
+        has_unstored |= one->err != OK || one->deleted || one->edited;
+    if (has_unstored)
+        store_put_purge_marker(msg->batch, slot, STORE_SLOT_REMAINS,
+                               (struct row_purge_marker){entry->index, entry->command->time_ms});
 }
 
 enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
@@ -451,12 +462,12 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
         return err;
     bool atomic = (entry->command->flags & COMMAND_ATOMIC) != 0;
     plan.tails = plan.originals != NULL ? map_new() : NULL;
-    if (atomic && !(judge_atomic(entry, &plan) && judge_blocks(slot, append, &plan)))
+    if (atomic && !(check_atomic(entry, &plan) && check_blocks(slot, append, &plan)))
         fail_atomic(slot->id, &plan);
     else
         settle(msg, slot, entry, &plan);
     map_free(plan.tails, NULL);
-    mark_unstored(msg, slot->id, entry, &plan);
+    purge_unstored(msg, slot->id, entry, &plan);
     if (entry->result != NULL) {
         set_channel_states(append, &plan);
         entry->result->appends = plan.results;
@@ -488,5 +499,5 @@ bool append_is_acceptable(struct msg *reader, struct slot *slot, const struct co
     for (uint32_t i = 0; ret && plan.hits != NULL && i < plan.messages_count; i++)
         ret = !plan.hits[i].found;
     plan.results = arena_zero(&reader->arena, plan.messages_count * sizeof(*plan.results));
-    return ret && judge_atomic(&(struct entry){.command = command}, &plan);
+    return ret && check_atomic(&(struct entry){.command = command}, &plan);
 }

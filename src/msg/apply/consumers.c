@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* CONSUMER creates a consumer, moves its cursor, or removes it. All consumers are one value of slot 0, so they are in
- * the digest, in installs and in backups. The value stays when the last one is removed: a delta cannot remove a value.
+/* Applies CONSUMER, the command that creates a consumer, moves its cursor, or removes it.
  *
- * Nothing else depends on this value. A consumer that is gone keeps no record and no message. */
+ * All consumers are stored in one value of slot 0, so the digest, installs and backups cover them. The value stays
+ * when the last consumer is removed, because a delta cannot remove a slot value. No other state depends on the
+ * consumers: delete records and messages are removed even if a consumer has not read them. */
 #include <string.h>
 
 #include "msg/apply/state.h"
 
-/* *ret_stored is the encoded value, in arena; empty: there has never been a consumer. */
+/* Reads the consumers into arena. *ret_stored is their encoded value, which is empty if the slot has none yet. */
 static enum err read_value(struct store *store, uint32_t slot, struct arena *arena, struct consumers *ret,
                            struct bytes *ret_stored, struct why *why)
 {
@@ -33,19 +34,21 @@ enum err msg_list_consumers(struct msg *msg, struct arena *arena, struct consume
     return read_value(msg->store, 0, arena, ret, &stored, why);
 }
 
-/* No index goes back: requests of workers and retries arrive in any order. */
+/* Raises each log index of the stored cursor to that in `stated`, the consumer as the request describes it. Never
+ * lowers an index, because confirmations can arrive in any order. */
 static void move_cursor(struct consumer *stored, const struct consumer *stated, struct arena *arena)
 {
     uint32_t count = MAX(stored->slots_count, stated->slots_count);
     uint64_t *indexes = arena_alloc(arena, count * sizeof(*indexes));
     for (uint32_t slot = 0; slot < count; slot++) {
-        uint64_t old = MUTANT(consumer_goes_back) ? 0 : consumer_confirmed(stored, stored->cluster, slot);
+        uint64_t old = consumer_confirmed(stored, stored->cluster, slot);
         indexes[slot] = MAX(old, consumer_confirmed(stated, stated->cluster, slot));
     }
     stored->indexes = indexes;
     stored->slots_count = count;
 }
 
+/* Adds a consumer with all fields zero at the position `at`, and returns it. */
 static struct consumer_state *insert(struct consumers *consumers, uint32_t at, struct arena *arena)
 {
     struct consumer_state *items = arena_zero(arena, (consumers->count + 1) * sizeof(*items));
@@ -56,8 +59,19 @@ static struct consumer_state *insert(struct consumers *consumers, uint32_t at, s
     return &items[at];
 }
 
-/* Returns the result for the client. */
-static enum err change(struct consumers *consumers, const struct entry *entry, struct arena *arena)
+/* Whether a limit forbids another consumer: the limit of the cluster or, if a limited token has sent the command,
+ * the limit for one owner. */
+static bool is_full(const struct consumers *consumers, const struct command *command)
+{
+    uint32_t owned = 0;
+    for (uint32_t i = 0; i < consumers->count; i++)
+        owned += bytes_is_equal(consumers->items[i].stated.owner, command->consumer.stated.owner);
+    return consumers->count == CONSUMERS_MAX ||
+           ((command->flags & COMMAND_LIMITED) != 0 && owned >= LIMITED_CONSUMERS_MAX);
+}
+
+/* Carries out the command of the entry on the list in memory. */
+static enum consumer_outcome change(struct consumers *consumers, const struct entry *entry, struct arena *arena)
 {
     const struct command_consumer *command = &entry->command->consumer;
     struct consumer stated = command->stated;
@@ -67,29 +81,35 @@ static enum err change(struct consumers *consumers, const struct entry *entry, s
         at++;
     bool exists = at < consumers->count && bytes_is_equal(consumers->items[at].stated.name, stated.name);
     struct consumer_state *item = exists ? &consumers->items[at] : NULL;
-    enum err err = exists ? consumer_check_same(&item->stated, &stated) : OK;
-    if (err != OK || (command->removes && !exists))
-        return err;
-    if (command->removes) {
-        memmove(item, item + 1, (--consumers->count - at) * sizeof(*item));
-        return OK;
-    }
-    if (exists && item->stated.owner.len > 0)
+    enum consumer_outcome outcome = exists ? consumer_check_same(&item->stated, &stated) : CONSUMER_ACCEPTED;
+    if (outcome != CONSUMER_ACCEPTED)
+        return outcome;
+    if (exists && item->stated.owner.len > 0) /* the first owner stays */
         stated.owner = item->stated.owner;
-    bool has_begun = exists && (item->stated.cluster == stated.cluster || MUTANT(consumer_never_restarts));
-    if (command->since_index != 0) {
-        if (!has_begun || (item->since_index != command->since_index && !MUTANT(consumer_any_life)))
-            return ERR_NOT_FOUND;
+    bool is_current = exists && item->stated.cluster == stated.cluster; /* false after a restore */
+
+    switch (command->action) {
+    case CONSUMER_CREATE:
+        if (is_current) /* the request was repeated */
+            break;
+        if (!exists && is_full(consumers, entry->command))
+            return CONSUMER_TOO_MANY;
+        item = exists ? item : insert(consumers, at, arena);
+        *item = (struct consumer_state){stated, entry->index, .created_ms = time_ms, .updated_ms = time_ms};
+        break;
+    case CONSUMER_CONFIRM:
+        if (!is_current || item->since_index != command->since_index)
+            return CONSUMER_OTHER_CURSOR;
         move_cursor(&item->stated, &stated, arena);
         item->stated.owner = stated.owner;
         item->updated_ms = time_ms;
-    } else if (!has_begun) {
-        if (!exists && consumers->count == CONSUMERS_MAX)
-            return ERR_TOO_LARGE;
-        item = exists ? item : insert(consumers, at, arena);
-        *item = (struct consumer_state){stated, entry->index, .created_ms = time_ms, .updated_ms = time_ms};
+        break;
+    case CONSUMER_REMOVE:
+        if (exists)
+            memmove(item, item + 1, (--consumers->count - at) * sizeof(*item));
+        break;
     }
-    return OK;
+    return CONSUMER_ACCEPTED;
 }
 
 enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
@@ -101,10 +121,12 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
         err = read_value(msg->store, slot->id, &msg->arena, &consumers, &stored, why);
     if (err != OK)
         return err;
-    enum err result = change(&consumers, entry, &msg->arena);
+    enum consumer_outcome outcome = change(&consumers, entry, &msg->arena);
     if (entry->result != NULL)
-        entry->result->consumer_err = result;
-    if (consumers.run_last + 1 != entry->index && !MUTANT(consumer_skips_entries))
+        entry->result->consumer_outcome = outcome;
+    /* Record the latest unbroken sequence of CONSUMER entries, (run_after, run_last]. A cursor that moves only over
+     * such entries need not be stored; otherwise each confirmation would cause another. */
+    if (consumers.run_last + 1 != entry->index)
         consumers.run_after = entry->index - 1;
     consumers.run_last = entry->index;
 

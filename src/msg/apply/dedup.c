@@ -1,17 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Deduplication of messages with a client_msg_no.
+/*
+ * Deduplication of messages with a client_msg_no.
  *
  * Such a message has a dedup row (seq, log index, position) with the key (generation, channel, hash of from_uid and
  * client_msg_no). Deleting the message does not remove the row. A retry of a deleted message therefore stores nothing,
- * and its result is `duplicate` and `deleted`. The row must not tell what was deleted, so the payload of a retry is
- * compared with the stored message. After a delete or an edit, any payload counts as a retry.
+ * and its result is `duplicate` and `deleted`. The row must reveal nothing about a deleted payload, so the payload of a
+ * retry is compared with the stored message instead. After a delete or an edit, any payload counts as a retry.
  *
- * New rows belong to the newest generation. A lookup searches all live generations, newest first. The command
- * DEDUP_GENERATION starts a new generation. It drops a generation if the next one started at least one window
- * before the time of the command, because all rows of the dropped one are then older than the window.
+ * Rows expire in groups, called generations. New rows belong to the newest generation, and a lookup searches all live
+ * generations, newest first. The command DEDUP_GENERATION starts a new generation. It also drops each generation whose
+ * successor started at least one dedup window ago, because all its rows are then older than the window.
  *
- * `fresh` holds the rows that only the open batch has. So a retry soon after the first try does not cause a
- * write of the batch. */
+ * msg->fresh holds the rows that are only in the open batch, so that an early retry does not force a write of the
+ * batch.
+ */
 #include <string.h>
 
 #include "msg/apply/state.h"
@@ -21,7 +23,7 @@ struct fresh_dedup {
     struct hash128 payload;
 };
 
-/* Stored messages are compared by this hash, too: the result must not depend on what is in the open batch. */
+/* Payloads are always compared by this hash, so that the result does not depend on whether the batch was written. */
 static struct hash128 payload_hash(struct bytes payload)
 {
     return hash128_of(payload, MSG_KEY_REQUEST);
@@ -55,10 +57,7 @@ static void put_row(struct msg *msg, struct slot *slot, struct channel channel, 
 void dedup_put(struct msg *msg, struct slot *slot, struct channel channel, struct hash128 id, struct bytes payload,
                const struct row_dedup *row)
 {
-    struct row_dedup stored = *row;
-    if (MUTANT(dedup_keeps_hash))
-        stored.timestamp_ms = payload_hash(payload).low & INT64_MAX;
-    put_row(msg, slot, channel, id, &stored);
+    put_row(msg, slot, channel, id, row);
     if (msg->fresh == NULL)
         msg->fresh = map_new();
     struct fresh_dedup *fresh = arena_alloc(&msg->fresh_arena, sizeof(*fresh));
@@ -92,10 +91,12 @@ static enum err find_stored(struct msg *msg, struct slot *slot, struct channel c
     return OK;
 }
 
-/* Only generations that began before the last FORGET can have rows of forgotten channels. */
+/*
+ * Searches the dedup rows of forgotten channels. Only generations that began before the last FORGET can have such rows.
+ */
 static enum err find_forgotten(struct msg *msg, struct slot *slot, struct dedup_hit *ret, struct why *why)
 {
-    if (slot->state.forgotten <= slot->state.generations[0].id || MUTANT(forget_loses_retries))
+    if (slot->state.forgotten <= slot->state.generations[0].id)
         return OK;
     enum err err = find_stored(msg, slot, CHANNEL_FORGOTTEN, ret, why);
     ret->deleted = ret->found;
@@ -110,20 +111,13 @@ static enum err find_deleted(struct msg *msg, struct head *head, struct dedup_hi
         if (err != OK)
             return err;
     }
-    if (head->row.deleted_count == 0)
-        return OK;
-    struct row_deleted interval;
-    enum err err =
-        store_find_deleted_before(msg->store, msg->snapshot, head->slot, head->channel, hit->row.seq, &interval);
-    if (err == ERR_NOT_FOUND)
-        return OK;
-    if (err != OK)
-        return why_set(why, err, "cannot read a deleted interval of slot %u", head->slot);
-    hit->deleted = interval.end >= hit->row.seq;
-    return OK;
+    enum err err = rows_find_deleted_range(head_rows(msg, head), hit->row.seq, &(struct row_deleted){0});
+    hit->deleted = err == OK;
+    return err == OK || err == ERR_NOT_FOUND ? OK
+                                             : why_set(why, err, "cannot read a deleted range of slot %u", head->slot);
 }
 
-/* Sets hit->reused and hit->edited. The message of the row is stored, and not deleted. */
+/* Sets hit->reused and hit->edited. The message of the dedup row must be in the store, and not deleted. */
 static enum err compare_payload(struct msg *msg, const struct head *head, struct bytes payload, struct dedup_hit *hit,
                                 struct why *why)
 {
@@ -144,7 +138,9 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
     *ret = (struct dedup_hit){.id = row_dedup_id(head->channel, message->from_uid, message->client_msg_no)};
     dedup_find_fresh(msg, message, ret);
     if (ret->found)
-        return OK; /* a delete or an edit of its message would have written the batch */
+        /* The row is in the open batch, so its message is unchanged: a delete or an edit would have written the batch
+         * first. */
+        return OK;
     if (absent_has(msg, ret->id))
         return OK;
     enum err err = find_stored(msg, slot, head->channel, ret, why);
@@ -156,8 +152,6 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
         err = compare_payload(msg, head, message->payload, ret, why);
     if (err == OK && !ret->found)
         absent_add(msg, ret->id);
-    if (MUTANT(dedup_dies) && ret->deleted)
-        *ret = (struct dedup_hit){.id = ret->id};
     return err;
 }
 
@@ -194,8 +188,8 @@ static uint64_t drop_generations(struct msg *msg, struct slot *slot, uint64_t be
 
 enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
-    /* The open batch and `fresh` may have rows of a generation that is dropped. New generations are rare, so
-     * the cost of a write does not matter. */
+    /* Write the open batch first, because it and msg->fresh may have rows of a generation that is about to be dropped.
+     * New generations are rare, so the cost does not matter. */
     enum err err = msg_apply_flush(msg, why);
     if (err != OK)
         return err;
@@ -206,13 +200,14 @@ enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct
     uint64_t removed = 0;
     if (time_ms >= window_ms)
         removed = drop_generations(msg, slot, time_ms - window_ms);
-    if (removed > 0 && !MUTANT(expired_records_stay))
-        store_put_mark(msg->batch, slot->id, STORE_SLOT_EXPIRED, (struct row_mark){entry->index, time_ms});
-    /* At the maximum the newest generation continues: its rows are kept longer than the window. */
+    if (removed > 0)
+        store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_EXPIRED,
+                               (struct row_purge_marker){entry->index, time_ms});
+    /* At MSG_GENERATIONS_MAX, no generation starts. The newest continues, and its rows outlive the window. */
     if (slot->state.generations_count < MSG_GENERATIONS_MAX)
         slot->state.generations[slot->state.generations_count++] =
             (struct generation){.id = entry->index, .started_ms = time_ms};
-    /* All have started by now, also those that got their time from clocks that were ahead. */
+    /* No generation can have started in the future. Correct start times that came from a clock that was ahead. */
     for (uint32_t i = 0; i < slot->state.generations_count; i++)
         slot->state.generations[i].started_ms = MIN(slot->state.generations[i].started_ms, time_ms);
     put_generations(msg, slot, old_hash);

@@ -1,128 +1,134 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The ids of the dedup rows of a generation, in memory. Nearly all sends are no retries, and each would search all
- * generations in all levels of the store. With these sets it reads nothing.
+/*
+ * In-memory sets of the ids of dedup rows, one for each generation. Few sends are retries. Without the sets, every send
+ * would search each generation in all levels of the store; with them, most sends read nothing.
  *
- * A set has a print of each id, 32 bits of a hash, in a table with linear probing. It exists only if it has all ids of
- * its generation. So it begins with the first row, and a generation from before a start or an install has none.
+ * A set is a hash table of 32-bit fingerprints with linear probing. It is only useful if it has all ids of its
+ * generation, so it is created with the generation's first row. A generation from before a restart or an install has no
+ * set.
  *
- * The sets count as a part of the cache of heads. They take at most a quarter of it, because a missing head costs more
- * reads than a missing id. A table that cannot grow becomes a Bloom filter of the same size. The filter takes any number of
- * ids: with ten times those of the table, one send in seven reads the store. */
+ * The sets share their memory with the cache of channel heads (head.c). They take at most a quarter, because a
+ * missing head costs more reads than a missing id. A table that cannot grow becomes a Bloom filter of the same size,
+ * which holds any number of ids: with ten times as many ids as the table could hold, one send in seven reads the store.
+ */
 #include <stdlib.h>
 
 #include "msg/apply/state.h"
 
-enum { PLACES_LEAST = 16, FILTER_PROBES = 3 };
+enum { CELLS_MIN = 16, FILTER_PROBES = 3 };
 
 struct dedup_ids {
-    uint64_t count, places_count; /* places_count is a power of two */
+    uint64_t count, cells_count; /* cells_count is a power of two */
     bool is_filter;
-    uint32_t places[]; /* of a table: prints, 0 is free; of a filter: its bits */
+    uint32_t cells[]; /* a table: fingerprints, 0 is free. A Bloom filter: its bits */
 };
 
-/* The key is secret, so that a client cannot choose ids that share a place. */
-static uint32_t print_of(const struct msg *msg, struct hash128 id)
+/* Returns a fingerprint that is not 0. The hash key is secret, so that a client cannot choose ids that collide. */
+static uint32_t fingerprint_of(const struct msg *msg, struct hash128 id)
 {
     return (uint32_t)hash64_of(bytes_of(&id, sizeof(id)), msg->ids_key) | 1;
 }
 
-/* The place that has the print, or else the free one for it. */
-static uint32_t *place_of(struct dedup_ids *ids, uint32_t print)
+/* Returns the cell that holds the fingerprint, or else the free cell where it belongs. */
+static uint32_t *cell_of(struct dedup_ids *ids, uint32_t fingerprint)
 {
-    uint64_t mask = ids->places_count - 1, at = print >> 1 & mask;
-    while (ids->places[at] != 0 && ids->places[at] != print)
+    uint64_t mask = ids->cells_count - 1, at = fingerprint >> 1 & mask;
+    while (ids->cells[at] != 0 && ids->cells[at] != fingerprint)
         at = (at + 1) & mask;
-    return &ids->places[at];
+    return &ids->cells[at];
 }
 
-/* A bit of the filter. In one of half the size it is the same, without the highest bit of its number. */
-static uint64_t bit_of(const struct dedup_ids *ids, uint32_t print, uint64_t probe)
+/* Returns which bit of the Bloom filter the given probe tests for this fingerprint. Halving the filter only drops the
+ * highest bit of the result, so a filter can be shrunk by ORing its halves. */
+static uint64_t bit_of(const struct dedup_ids *ids, uint32_t fingerprint, uint64_t probe)
 {
-    return ((print * UINT64_C(0x9e3779b97f4a7c15) >> 32) + probe * print) & (32 * ids->places_count - 1);
+    return ((fingerprint * UINT64_C(0x9e3779b97f4a7c15) >> 32) + probe * fingerprint) & (32 * ids->cells_count - 1);
 }
 
-static void ids_put(struct dedup_ids *ids, uint32_t print)
+static void ids_put(struct dedup_ids *ids, uint32_t fingerprint)
 {
     ids->count++;
     if (!ids->is_filter)
-        *place_of(ids, print) = print;
+        *cell_of(ids, fingerprint) = fingerprint;
     for (uint64_t probe = 0; ids->is_filter && probe < FILTER_PROBES; probe++) {
-        uint64_t bit = bit_of(ids, print, probe);
-        ids->places[bit / 32] |= UINT32_C(1) << bit % 32;
+        uint64_t bit = bit_of(ids, fingerprint, probe);
+        ids->cells[bit / 32] |= UINT32_C(1) << bit % 32;
     }
 }
 
-static bool ids_lack(struct dedup_ids *ids, uint32_t print)
+static bool ids_lack(struct dedup_ids *ids, uint32_t fingerprint)
 {
     if (!ids->is_filter)
-        return *place_of(ids, print) == 0;
+        return *cell_of(ids, fingerprint) == 0;
     for (uint64_t probe = 0; probe < FILTER_PROBES; probe++) {
-        uint64_t bit = bit_of(ids, print, probe);
-        if ((ids->places[bit / 32] >> bit % 32 & 1) == 0)
+        uint64_t bit = bit_of(ids, fingerprint, probe);
+        if ((ids->cells[bit / 32] >> bit % 32 & 1) == 0)
             return true;
     }
     return false;
 }
 
-static uint64_t bytes_for(uint64_t places_count)
+static uint64_t bytes_for(uint64_t cells_count)
 {
-    return sizeof(struct dedup_ids) + places_count * sizeof(uint32_t);
+    return sizeof(struct dedup_ids) + cells_count * sizeof(uint32_t);
 }
 
 static void ids_free(struct msg *msg, struct dedup_ids *ids)
 {
     if (ids == NULL)
         return;
-    msg->ids_bytes -= bytes_for(ids->places_count);
-    atomic_fetch_sub(&msg->heads_bytes, bytes_for(ids->places_count));
+    msg->ids_bytes -= bytes_for(ids->cells_count);
+    atomic_fetch_sub(&msg->heads_bytes, bytes_for(ids->cells_count));
     free(ids);
 }
 
-static struct dedup_ids *ids_new(struct msg *msg, uint64_t places_count, bool is_filter)
+static struct dedup_ids *ids_new(struct msg *msg, uint64_t cells_count, bool is_filter)
 {
-    uint64_t bytes = bytes_for(places_count);
+    uint64_t bytes = bytes_for(cells_count);
     struct dedup_ids *ids = alloc_zero(bytes);
-    ids->places_count = places_count;
+    ids->cells_count = cells_count;
     ids->is_filter = is_filter;
     msg->ids_bytes += bytes;
     atomic_fetch_add(&msg->heads_bytes, bytes);
     return ids;
 }
 
-/* Replaces a set. A filter can only become a smaller filter. */
-static struct dedup_ids *ids_rebuild(struct msg *msg, struct dedup_ids *old, uint64_t places_count, bool is_filter)
+/*
+ * Copies a set into a new one of the given size and kind, and frees the old one. A filter can only become a smaller
+ * filter.
+ */
+static struct dedup_ids *ids_rebuild(struct msg *msg, struct dedup_ids *old, uint64_t cells_count, bool is_filter)
 {
-    assert(!old->is_filter || (is_filter && places_count < old->places_count));
-    struct dedup_ids *ids = ids_new(msg, places_count, is_filter);
-    for (uint64_t i = 0; i < (MUTANT(dedup_ids_cut_off) ? MIN(places_count, old->places_count) : old->places_count);
-         i++) {
+    assert(!old->is_filter || (is_filter && cells_count < old->cells_count));
+    struct dedup_ids *ids = ids_new(msg, cells_count, is_filter);
+    for (uint64_t i = 0; i < old->cells_count; i++)
         if (old->is_filter)
-            ids->places[i & (places_count - 1)] |= old->places[i];
-        else if (old->places[i] != 0)
-            ids_put(ids, old->places[i]);
-    }
+            ids->cells[i & (cells_count - 1)] |= old->cells[i];
+        else if (old->cells[i] != 0)
+            ids_put(ids, old->cells[i]);
     ids_free(msg, old);
     return ids;
 }
 
-static bool has_room(const struct msg *msg, uint64_t bytes)
+static bool has_memory(const struct msg *msg, uint64_t bytes)
 {
     return msg->ids_bytes + bytes <= msg->heads_max_bytes / 4;
 }
 
-/* Whether the newest set of the slot can get this size, for which it needs more_bytes. The largest set gives up half of its
- * memory for that, unless it would become the smaller one. Otherwise the oldest generation would keep all memory. */
-static bool make_room(struct msg *msg, struct slot *slot, uint64_t places_count, uint64_t more_bytes)
+/* Returns whether more_bytes are available, which the slot's newest set needs to grow to cells_count. If memory is
+ * short, it first halves the slot's largest set, so that old generations cannot keep all memory. It does not shrink a
+ * set below cells_count. */
+static bool reclaim_memory(struct msg *msg, struct slot *slot, uint64_t cells_count, uint64_t more_bytes)
 {
-    if (has_room(msg, more_bytes))
+    if (has_memory(msg, more_bytes))
         return true;
     struct dedup_ids **largest = NULL;
     for (struct dedup_ids **at = slot->ids; at < slot->ids + slot->state.generations_count; at++)
-        if (*at != NULL && (largest == NULL || (*at)->places_count > (*largest)->places_count))
+        if (*at != NULL && (largest == NULL || (*at)->cells_count > (*largest)->cells_count))
             largest = at;
-    if (largest != NULL && (*largest)->places_count / 2 >= places_count)
-        *largest = ids_rebuild(msg, *largest, (*largest)->places_count / 2, true);
-    return has_room(msg, more_bytes);
+    if (largest != NULL && (*largest)->cells_count / 2 >= cells_count)
+        *largest = ids_rebuild(msg, *largest, (*largest)->cells_count / 2, true);
+    return has_memory(msg, more_bytes);
 }
 
 void dedup_ids_add(struct msg *msg, struct slot *slot, struct hash128 id)
@@ -130,24 +136,24 @@ void dedup_ids_add(struct msg *msg, struct slot *slot, struct hash128 id)
     uint32_t newest = slot->state.generations_count - 1;
     struct dedup_ids *ids = slot->ids[newest];
     if (ids == NULL) {
-        bool is_first = slot->state.generations[newest].rows == 0 || MUTANT(dedup_ids_in_part);
-        if (!is_first || !make_room(msg, slot, PLACES_LEAST, bytes_for(PLACES_LEAST)))
+        bool is_first = slot->state.generations[newest].rows == 0;
+        if (!is_first || !reclaim_memory(msg, slot, CELLS_MIN, bytes_for(CELLS_MIN)))
             return;
-        ids = ids_new(msg, PLACES_LEAST, false);
-    } else if (!ids->is_filter && ids->count >= ids->places_count / 4 * 3) {
-        uint64_t places_count = ids->places_count;
-        if (make_room(msg, slot, 2 * places_count, places_count * sizeof(uint32_t)))
-            ids = ids_rebuild(msg, ids, 2 * places_count, false);
+        ids = ids_new(msg, CELLS_MIN, false);
+    } else if (!ids->is_filter && ids->count >= ids->cells_count / 4 * 3) {
+        uint64_t cells_count = ids->cells_count;
+        if (reclaim_memory(msg, slot, 2 * cells_count, cells_count * sizeof(uint32_t)))
+            ids = ids_rebuild(msg, ids, 2 * cells_count, false);
         else
-            ids = ids_rebuild(msg, ids, places_count, true);
+            ids = ids_rebuild(msg, ids, cells_count, true);
     }
     slot->ids[newest] = ids;
-    ids_put(ids, print_of(msg, id));
+    ids_put(ids, fingerprint_of(msg, id));
 }
 
 bool dedup_ids_lack(const struct msg *msg, const struct slot *slot, uint32_t generation, struct hash128 id)
 {
-    return slot->ids[generation] != NULL && ids_lack(slot->ids[generation], print_of(msg, id));
+    return slot->ids[generation] != NULL && ids_lack(slot->ids[generation], fingerprint_of(msg, id));
 }
 
 void dedup_ids_drop(struct msg *msg, struct slot *slot, uint32_t count)

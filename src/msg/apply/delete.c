@@ -1,86 +1,120 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* DELETE: removes messages of one channel. Their seqs are never used again.
+/* Applies DELETE, which removes ranges of messages from one channel. Their seqs are never used again.
  *
- * For each range, the deleted intervals that overlap or touch it are merged with it into one new interval,
- * the fence, and the message rows are removed. A fence stores the running totals of the channel before its
- * start and at its end. They come from the old interval at that edge, or from one message row. The bytes and
- * the digest of the removed messages are a difference of totals: deleting 10,000 messages reads two rows and
- * writes one range tombstone. The totals do not have edits, so each edited message adds a step (edit.c).
+ * A delete first reads all that it needs and computes its changes (struct removal), and then adds them to the batch.
+ * So an error never leaves half a delete. It removes the message rows, stores deleted ranges in their place, updates
+ * the channel row, and adds a record to the delete log. Stored deleted ranges never overlap or touch: a new range is
+ * merged with its neighbours, and replaces them.
  *
- * The command also writes the channel row and one delete record. The channel row stores last_seq, which must
- * not decrease when the newest messages are deleted.
+ * The deleted messages are not read. Each message row has the running totals (bytes and digest) of its channel, and
+ * a deleted range keeps the totals at both of its edges. The difference between the totals at the end of a range and
+ * those before its start is what the delete removes. So deleting 10,000 messages reads two rows. Only edited
+ * messages are visited one by one, because an edit does not update the totals (edit.c).
  *
- * All rows are read before the first change is added to the batch, so an error or a write of the open batch
- * never leaves half a delete. Ranges ascend, so only the last fence can touch the next range. Deleting the same
- * range again changes no interval, and adds a record with deleted_count 0.
- *
- * Other slots wait while a command is applied, so one command does a limited number of steps. If that is not
- * enough, it deletes only the first part of its ranges. Its record and its result have that part, and the caller
- * sends another command for the others. */
+ * Other slots wait while a command is applied, so its work is limited to STEPS_MAX. If that is not enough, the command
+ * deletes only the first part of its ranges. Its record and its result name that part, and the caller sends another
+ * command for the rest. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "msg/apply/expiry.h"
 
-/* All replicas must use the same values. */
+/* Work is counted in steps: one for each stored deleted range that is visited. All replicas must use the same values. */
 enum {
     STEPS_MAX = 10000,  /* about 5 ms */
-    STEPS_OF_RANGE = 10 /* one that has messages: two rows are read, and at least two written */
+    STEPS_OF_RANGE = 10 /* steps for a range that has messages: two rows are read, and at least two are written */
 };
 
+enum outcome {
+    DELETE_BEYOND_LAST, /* refused: a range ends after the last seq, and the command has no COMMAND_CLAMP */
+    DELETE_NOTHING,     /* no range begins at or before the last seq, or the command is outdated (is_outdated) */
+    DELETE_REPEATED,    /* all seqs were deleted before, and no record is needed; nothing is written */
+    DELETE_LOGGED,      /* the changes and a record are written */
+    DELETE_OUTCOMES
+};
+
+/* What the client learns of each outcome. */
+static const struct {
+    enum err err;
+    bool has_counts; /* the result has the ranges, and the numbers of their messages */
+} outcomes[DELETE_OUTCOMES] = {
+    [DELETE_BEYOND_LAST] = {ERR_END_BEYOND_LAST, false},
+    [DELETE_NOTHING] = {OK, false},
+    [DELETE_REPEATED] = {OK, true},
+    [DELETE_LOGGED] = {OK, true},
+};
+
+/* The changes of one delete. All arrays are ascending, and in msg->arena. */
 struct removal {
-    struct row_deleted *fences; /* merged intervals, ascending */
-    uint32_t fences_count;
-    struct range *gone; /* ranges that have messages */
-    uint32_t gone_count;
-    uint64_t *dropped_starts; /* of old intervals that a fence replaces */
-    struct hash128 *dropped_hashes;
-    size_t dropped_count, dropped_capacity;
-    struct hash128 dropped_digest; /* of messages in these intervals */
-    uint64_t dropped_bytes;
+    /* The command's ranges, joined where they touch. They are cut off at the last seq, and where the steps run out. */
+    struct range *ranges;
+    uint32_t ranges_count;
+    struct range *live; /* those of `ranges` that still have messages */
+    uint32_t live_count;
+    struct row_deleted *merged; /* the deleted ranges to store */
+    uint32_t merged_count;
+
+    /* The stored deleted ranges that `merged` replaces. */
+    uint64_t *old_starts;
+    uint32_t old_count, old_capacity;
+    struct hash128 old_rows_hash; /* the sum of their row_deleted_hash */
+    struct totals old_totals;     /* size and hash of the messages that those ranges once held */
+
+    struct edits edits;
     uint64_t deleted_count, already_deleted, deleted_bytes;
     uint32_t steps;
-    struct edits edits;
 };
 
-/* The ranges of the command, cut at last_seq. Ranges that touch are joined. */
-struct normal {
-    struct range *ranges;
-    uint32_t count;
+/* A new deleted range, while it is merged with its neighbours. */
+struct merge {
+    struct row_deleted row;
+    bool has_before_start, has_at_end; /* whether row.before_start and row.at_end were copied from a neighbour */
 };
 
-static enum err normalise(const struct entry *entry, const struct head *head, struct arena *arena, struct normal *ret,
-                          bool *ret_beyond, struct why *why)
+/* Adds to *sum the size and hash of the messages that a deleted range once held. */
+static void add_totals(struct totals *sum, const struct row_deleted *row)
 {
-    const struct command_delete *delete_ = &entry->command->delete_;
-    bool clamp = (entry->command->flags & COMMAND_CLAMP) != 0;
-    ret->ranges = arena_alloc(arena, (delete_->ranges_count + 1) * sizeof(*ret->ranges));
-    ret->count = 0;
-    *ret_beyond = false;
+    sum->bytes += row->at_end.bytes - row->before_start.bytes;
+    sum->digest = hash128_add(sum->digest, hash128_sub(row->at_end.digest, row->before_start.digest));
+}
+
+/* ---- computing the changes: these functions only read ------------------------------------------ */
+
+/* Fills removal->ranges from the command. Errors: ERR_BAD_FORMAT  a range is empty, or the ranges do not ascend */
+static enum err take_ranges(struct msg *msg, const struct head *head, const struct command_delete *command,
+                            struct removal *removal, struct why *why)
+{
+    struct range *ranges = removal->ranges = arena_alloc(&msg->arena, (command->ranges_count + 1) * sizeof(*ranges));
     uint64_t previous_end = 0;
-    for (uint32_t i = 0; i < delete_->ranges_count; i++) {
-        struct range range = delete_->ranges[i];
-        if (range.start == 0 || range.start > range.end || range.start <= previous_end) {
+    for (uint32_t i = 0; i < command->ranges_count; i++) {
+        struct range range = command->ranges[i];
+        if (range.start <= previous_end || range.start > range.end) {
             return why_set(why, ERR_BAD_FORMAT, "invalid range %" PRIu64 "-%" PRIu64 " in a delete", range.start,
                            range.end);
         }
         previous_end = range.end;
-        if (range.end > head->last_seq) {
-            *ret_beyond = *ret_beyond || !clamp;
-            range.end = head->last_seq;
-        }
+        range.end = MIN(range.end, head->last_seq);
         if (range.start > range.end)
             continue;
-        if (ret->count > 0 && ret->ranges[ret->count - 1].end + 1 == range.start)
-            ret->ranges[ret->count - 1].end = range.end;
+        if (removal->ranges_count > 0 && ranges[removal->ranges_count - 1].end + 1 == range.start)
+            ranges[removal->ranges_count - 1].end = range.end;
         else
-            ret->ranges[ret->count++] = range;
+            ranges[removal->ranges_count++] = range;
     }
     return OK;
 }
 
-/* The totals at seq, from the message after it. */
-static enum err read_totals_after(struct msg *msg, const struct head *head, uint64_t seq, struct totals *ret)
+/* Whether the command must be refused because it ends after the last seq. Its ranges must ascend. */
+static bool is_beyond_last(const struct head *head, const struct command *command)
+{
+    const struct command_delete *delete_ = &command->delete_;
+    return (command->flags & COMMAND_CLAMP) == 0 && delete_->ranges_count > 0 &&
+           delete_->ranges[delete_->ranges_count - 1].end > head->last_seq;
+}
+
+/* Computes the running totals at seq without reading its row: takes the totals of the next message, and subtracts
+ * that message as it was before any edit. */
+static enum err derive_totals(struct msg *msg, const struct head *head, uint64_t seq, struct totals *ret)
 {
     struct row_message next;
     enum err err = store_get_message(msg->store, msg->snapshot, head->slot, head->channel, seq + 1, &msg->value, &next);
@@ -92,24 +126,21 @@ static enum err read_totals_after(struct msg *msg, const struct head *head, uint
     return err;
 }
 
+/* Reads the running totals of the channel at seq, which is 0 or in no deleted range. */
 static enum err read_totals(struct msg *msg, const struct head *head, uint64_t seq, struct totals *ret, struct why *why)
 {
-    if (seq == 0) {
-        *ret = (struct totals){0};
-        return OK;
-    }
-    if (seq == head->last_seq) {
-        *ret = head->totals;
+    if (seq == 0 || seq == head->last_seq) {
+        *ret = seq == 0 ? (struct totals){0} : head->totals;
         return OK;
     }
     struct row_message row;
     enum err err = store_get_message(msg->store, msg->snapshot, head->slot, head->channel, seq, &msg->value, &row);
-    if (err == ERR_CORRUPT && read_totals_after(msg, head, seq, ret) == OK) {
+    if (err == ERR_CORRUPT && derive_totals(msg, head, seq, ret) == OK) {
         msg->has_passed_damage = true;
-        return OK; /* a damaged message can be deleted */
+        return OK; /* the row at seq is damaged, but must not prevent the delete */
     }
     if (err != OK) {
-        /* A seq is in a row or in a deleted interval. If it is in neither, the slot is damaged. */
+        /* A missing row is damage too: every seq has a message row or is in a deleted range. */
         return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
                        "cannot read message %" PRIu64 " of channel %u/'%.*s' in slot %u", seq, head->channel.type,
                        (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
@@ -118,133 +149,160 @@ static enum err read_totals(struct msg *msg, const struct head *head, uint64_t s
     return OK;
 }
 
-static void drop_interval(struct removal *removal, const struct head *head, const struct row_deleted *old)
+/* Notes that a stored deleted range is to be replaced. */
+static void replace_old(struct msg *msg, const struct head *head, const struct row_deleted *old,
+                        struct removal *removal)
 {
-    if (removal->dropped_count == removal->dropped_capacity) {
-        removal->dropped_capacity = removal->dropped_capacity * 2 + 16;
-        removal->dropped_starts =
-            alloc_resize(removal->dropped_starts, removal->dropped_capacity, sizeof(*removal->dropped_starts));
-        removal->dropped_hashes =
-            alloc_resize(removal->dropped_hashes, removal->dropped_capacity, sizeof(*removal->dropped_hashes));
-    }
-    removal->dropped_starts[removal->dropped_count] = old->start;
-    removal->dropped_hashes[removal->dropped_count] = row_deleted_hash(head->slot, head->channel, old);
-    removal->dropped_count++;
-    removal->dropped_digest =
-        hash128_add(removal->dropped_digest, hash128_sub(old->at_end.digest, old->before_start.digest));
-    removal->dropped_bytes += old->at_end.bytes - old->before_start.bytes;
+    if (removal->old_count == removal->old_capacity)
+        removal->old_starts = arena_grow(&msg->arena, removal->old_starts, removal->old_count, &removal->old_capacity,
+                                         sizeof(*removal->old_starts));
+    removal->old_starts[removal->old_count++] = old->start;
+    removal->old_rows_hash = hash128_add(removal->old_rows_hash, row_deleted_hash(head->slot, head->channel, old));
+    add_totals(&removal->old_totals, old);
 }
 
-/* Merges the old intervals that overlap or touch *range into *fence. Sets *ret_has_start or *ret_has_end if an
- * old interval has the totals of that edge. Ends *range early if there are too many. */
-static void merge_old(const struct head *head, struct range *range, struct intervals *intervals, uint64_t skip_through,
-                      struct row_deleted *fence, bool *ret_has_start, bool *ret_has_end, struct removal *removal)
+/* Extends a new deleted range over a neighbour, which overlaps or touches it. */
+static void absorb(struct merge *merge, const struct row_deleted *neighbour)
 {
-    bool found = intervals_reach(intervals, range->start - 1);
-    while (found && intervals->at.start <= range->end + 1) {
-        const struct row_deleted *old = &intervals->at;
-        bool is_merged = old->start <= skip_through; /* with the previous range */
-        if (!is_merged && ++removal->steps >= STEPS_MAX && old->end >= range->start && old->end < range->end)
-            range->end = fence->end = old->end;
-        removal->already_deleted += range_overlap(*range, (struct range){old->start, old->end});
-        if (!is_merged) {
-            drop_interval(removal, head, old);
-            if (old->start <= fence->start) {
-                fence->start = old->start;
-                fence->before_start = old->before_start;
-                *ret_has_start = true;
-            }
-            if (old->end >= fence->end) {
-                fence->end = old->end;
-                fence->at_end = old->at_end;
-                *ret_has_end = true;
-            }
+    if (neighbour->start <= merge->row.start) {
+        merge->row.start = neighbour->start;
+        merge->row.before_start = neighbour->before_start;
+        merge->has_before_start = true;
+    }
+    if (neighbour->end >= merge->row.end) {
+        merge->row.end = neighbour->end;
+        merge->row.at_end = neighbour->at_end;
+        merge->has_at_end = true;
+    }
+}
+
+/* Computes the deleted range for *range, which has messages, and adds it to removal->merged. `stored` iterates over
+ * the stored deleted ranges. Lowers range->end if the steps run out. */
+static enum err merge_range(struct msg *msg, const struct head *head, struct range *range,
+                            struct deleted_ranges *stored, struct removal *removal, struct why *why)
+{
+    struct merge merge = {.row = {.start = range->start, .end = range->end}};
+    /* The ranges ascend, so of the earlier results only the last can touch this range. */
+    uint64_t merged_to = removal->merged_count > 0 ? removal->merged[removal->merged_count - 1].end : 0;
+    uint64_t already_deleted = 0;
+    if (removal->merged_count > 0 && merged_to + 1 >= range->start)
+        absorb(&merge, &removal->merged[--removal->merged_count]);
+
+    bool has_old = deleted_ranges_reach(stored, range->start - 1);
+    while (has_old && stored->at.start <= range->end + 1) {
+        const struct row_deleted *old = &stored->at;
+        if (old->start > merged_to) { /* otherwise `old` was already merged with an earlier range of the command */
+            if (++removal->steps >= STEPS_MAX && old->end >= range->start && old->end < range->end)
+                range->end = merge.row.end = old->end;
+            replace_old(msg, head, old, removal);
+            absorb(&merge, old);
         }
-        if (old->end > range->end)
-            return; /* the next range may overlap it, too */
-        found = intervals_reach(intervals, old->end + 1);
+        already_deleted += range_overlap(*range, (struct range){old->start, old->end});
+        /* If `old` ends after *range, keep the iterator there: the next range of the command may overlap `old` too. */
+        has_old = old->end <= range->end && deleted_ranges_reach(stored, old->end + 1);
     }
-}
 
-/* Whether all seqs of range are deleted already. */
-static bool is_deleted(struct intervals *intervals, struct range range)
-{
-    return intervals_reach(intervals, range.start - 1) && intervals->at.start <= range.start &&
-           intervals->at.end >= range.end;
-}
-
-/* Ends *ret_range early if it has too many old intervals. */
-static enum err merge_range(struct msg *msg, const struct head *head, struct range *ret_range,
-                            struct intervals *intervals, struct removal *removal, struct why *why)
-{
-    struct range range = *ret_range;
-    if (is_deleted(intervals, range)) {
-        removal->steps++;
-        removal->already_deleted += range.end - range.start + 1;
-        return OK;
-    }
-    removal->steps += STEPS_OF_RANGE;
-    struct row_deleted *last = removal->fences_count > 0 ? &removal->fences[removal->fences_count - 1] : NULL;
-    struct row_deleted fence = {.start = range.start, .end = range.end};
-    bool has_start = false, has_end = false, joins = false;
-    uint64_t already_before = removal->already_deleted;
-    if (last != NULL && last->end + 1 >= range.start) {
-        joins = true;
-        has_start = true;
-        fence.start = last->start;
-        fence.before_start = last->before_start;
-        if (last->end >= range.end) {
-            fence.end = last->end;
-            fence.at_end = last->at_end;
-            has_end = true;
-        }
-    }
     enum err err = OK;
-    merge_old(head, &range, intervals, last != NULL ? last->end : 0, &fence, &has_start, &has_end, removal);
-    if (err == OK && !has_start)
-        err = read_totals(msg, head, fence.start - 1, &fence.before_start, why);
-    if (err == OK && !has_end)
-        err = read_totals(msg, head, fence.end, &fence.at_end, why);
-    if (err != OK)
-        return err;
-    uint64_t already = removal->already_deleted - already_before;
-    removal->deleted_count += range.end - range.start + 1 - already;
-    removal->fences[joins ? removal->fences_count - 1 : removal->fences_count++] = fence;
-    removal->gone[removal->gone_count++] = *ret_range = range;
-    return OK;
+    if (!merge.has_before_start)
+        err = read_totals(msg, head, merge.row.start - 1, &merge.row.before_start, why);
+    if (err == OK && !merge.has_at_end)
+        err = read_totals(msg, head, merge.row.end, &merge.row.at_end, why);
+    removal->already_deleted += already_deleted;
+    removal->deleted_count += range->end - range->start + 1 - already_deleted;
+    removal->merged[removal->merged_count++] = merge.row;
+    removal->live[removal->live_count++] = *range;
+    return err;
 }
 
-/* Removes the old intervals that the fences replace. */
-static void remove_old(struct msg *msg, struct slot *slot, const struct head *head, const struct removal *removal)
+static bool is_all_deleted(struct deleted_ranges *stored, struct range range)
 {
-    size_t at = 0;
-    for (uint32_t i = 0; i < removal->fences_count; i++) {
-        size_t first = at;
-        while (at < removal->dropped_count && removal->dropped_starts[at] <= removal->fences[i].end)
-            slot_sub(slot, removal->dropped_hashes[at++]);
-        store_remove_deleted(msg->batch, slot->id, head->channel, &removal->dropped_starts[first], at - first);
-    }
+    return deleted_ranges_reach(stored, range.start - 1) && stored->at.start <= range.start &&
+           stored->at.end >= range.end;
 }
 
-static void put_fences(struct msg *msg, struct slot *slot, struct head *head, struct removal *removal)
+/* Computes the other fields of *removal from removal->ranges, which must not be empty. Shortens removal->ranges if
+ * the steps run out. */
+static enum err compute_changes(struct msg *msg, const struct head *head, struct removal *removal, struct why *why)
 {
-    struct hash128 gone = {0};
-    uint64_t bytes = 0;
-    remove_old(msg, slot, head, removal);
-    for (uint32_t i = 0; i < removal->fences_count; i++) {
-        const struct row_deleted *fence = &removal->fences[i];
-        if (!MUTANT(delete_no_fence))
-            store_put_deleted(msg->batch, slot->id, head->channel, fence);
-        slot_add(slot, row_deleted_hash(slot->id, head->channel, fence));
-        gone = hash128_add(gone, hash128_sub(fence->at_end.digest, fence->before_start.digest));
-        bytes += fence->at_end.bytes - fence->before_start.bytes;
-        if (fence->start == 1)
-            head->first_deleted_end = fence->end;
+    struct range *ranges = removal->ranges;
+    struct deleted_ranges stored;
+    uint32_t count = removal->ranges_count, done = 0;
+    enum err err = edits_find(msg, head, ranges, &count, STEPS_MAX / 2, &removal->edits, why);
+    removal->merged = arena_alloc(&msg->arena, count * sizeof(*removal->merged));
+    removal->live = arena_alloc(&msg->arena, count * sizeof(*removal->live));
+    deleted_ranges_open(&stored, head_rows(msg, head), (struct range){ranges[0].start - 1, ranges[count - 1].end + 1});
+    for (; err == OK && done < count && removal->steps < STEPS_MAX; done++) {
+        if (is_all_deleted(&stored, ranges[done])) {
+            removal->steps++;
+            removal->already_deleted += ranges[done].end - ranges[done].start + 1;
+        } else {
+            removal->steps += STEPS_OF_RANGE;
+            err = merge_range(msg, head, &ranges[done], &stored, removal, why);
+        }
+        /* Skipped seqs are stored as deleted ranges, but they never had a message. */
+        removal->already_deleted -= skipped_in(head->row.skipped, ranges[done]);
     }
-    slot_sub(slot, hash128_sub(gone, removal->dropped_digest));
-    removal->deleted_bytes = bytes - removal->dropped_bytes;
+    removal->ranges_count = done;
+    enum err closed = deleted_ranges_close(&stored);
+    if (err == OK && closed != OK)
+        err = why_set(why, closed, "cannot read the deleted ranges of slot %u", head->slot);
+    return err;
+}
+
+/* Whether retention planned this delete for a state that no longer holds: an idle channel has a new message, the
+ * limits have changed, or other deletes have shrunk the channel, so that this delete would remove more than the
+ * limits require. */
+static bool is_outdated(const struct slot *slot, const struct head *head, const struct command *command)
+{
+    if ((command->flags & COMMAND_PLANNED) == 0)
+        return false;
+    const struct command_limits *planned = &command->delete_.planned_for;
+    struct retention now = limits_in_force(slot, head);
+    if (planned->last_seq != 0 && head->last_seq > planned->last_seq)
+        return true;
+    return head->last_seq - head->row.deleted_count < planned->messages ||
+           head->totals.bytes - head->row.deleted_bytes < planned->bytes || now.max_age_ms != planned->max_age_ms ||
+           now.max_messages != planned->max_messages || now.max_bytes != planned->max_bytes ||
+           now.max_idle_ms != planned->max_idle_ms;
+}
+
+/* Whether the delete needs a delete record. It does if it removes a message, and in two other cases:
+ * - It is an erase. An erase causes a purge even of messages deleted before, and its certificate needs the record.
+ * - It continues a request that was split into several commands. Each such record points to the previous one
+ *   (previous_index), so that all can be found from the last. */
+static bool needs_record(const struct command *command, const struct removal *removal)
+{
+    return removal->deleted_count > 0 || (command->flags & COMMAND_ERASE) != 0 ||
+           command->delete_.origin.previous_index != 0;
+}
+
+/* ---- writing the changes ----------------------------------------------------------------------- */
+
+/* Replaces the old deleted ranges with the merged ranges. Updates the digest, head->row and removal->deleted_bytes. */
+static void put_merged(struct msg *msg, struct slot *slot, struct head *head, struct removal *removal)
+{
+    struct totals totals = {0};
+    for (uint32_t i = 0, old = 0; i < removal->merged_count; i++) {
+        uint32_t first = old;
+        while (old < removal->old_count && removal->old_starts[old] <= removal->merged[i].end)
+            old++;
+        if (old > first)
+            store_remove_deleted(msg->batch, slot->id, head->channel, &removal->old_starts[first], old - first);
+    }
+    for (const struct row_deleted *row = removal->merged; row < removal->merged + removal->merged_count; row++) {
+        store_put_deleted(msg->batch, slot->id, head->channel, row);
+        slot_add(slot, row_deleted_hash(slot->id, head->channel, row));
+        add_totals(&totals, row);
+        row_channel_note_deleted_range(&head->row, row);
+    }
+    slot_sub(slot, removal->old_rows_hash);
+    slot_sub(slot, hash128_sub(totals.digest, removal->old_totals.digest)); /* the messages that are deleted now */
+    removal->deleted_bytes = totals.bytes - removal->old_totals.bytes;
     head->row.deleted_bytes += removal->deleted_bytes;
     head->row.deleted_count += removal->deleted_count;
+    /* A FORGET that is under way (forget.c) must start again: the messages deleted now may have dedup rows that its
+     * scan has already passed. */
+    head->row.forgotten = (struct forget_progress){0};
     head->deleted_batch_no = msg->batch_no;
 }
 
@@ -257,129 +315,93 @@ void delete_put_record(struct msg *msg, struct slot *slot, const struct row_dele
     slot->state_changed = true;
 }
 
-static void put_record(struct msg *msg, struct slot *slot, const struct head *head, const struct entry *entry,
-                       const struct normal *normal, const struct removal *removal)
+static void write_changes(struct msg *msg, struct slot *slot, struct head *head, const struct entry *entry,
+                          struct removal *removal)
 {
-    const struct command_delete *delete_ = &entry->command->delete_;
-    struct row_delete_record record = {.log_index = entry->index,
-                                       .deleted_at_ms = entry->command->time_ms,
-                                       .channel = head->channel,
-                                       .ranges = normal->ranges,
-                                       .ranges_count = normal->count,
-                                       .deleted_count = removal->deleted_count,
-                                       .already_deleted = removal->already_deleted,
-                                       .origin = delete_->origin};
+    const struct command *command = entry->command;
+    put_merged(msg, slot, head, removal);
+    removal->deleted_bytes +=
+        edits_remove(msg, slot, head, &removal->edits, removal->ranges[removal->ranges_count - 1].end);
+    for (uint32_t i = 0; i < removal->live_count; i++)
+        store_remove_messages(msg->batch, slot->id, head->channel, removal->live[i].start, removal->live[i].end);
+    head->row.delete_version++;
+    head_put_row(msg, slot, head, entry->index);
+    const struct row_delete_record record = {.log_index = entry->index,
+                                             .deleted_at_ms = command->time_ms,
+                                             .channel = head->channel,
+                                             .ranges = removal->ranges,
+                                             .ranges_count = removal->ranges_count,
+                                             .deleted_count = removal->deleted_count,
+                                             .already_deleted = removal->already_deleted,
+                                             .origin = command->delete_.origin};
     delete_put_record(msg, slot, &record);
+    if ((command->flags & COMMAND_ERASE) != 0)
+        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
 }
 
-static void set_result(const struct entry *entry, const struct head *head, const struct normal *normal,
-                       const struct removal *removal, bool logged, enum err verdict)
+static void set_result(const struct entry *entry, const struct head *head, const struct removal *removal,
+                       enum outcome outcome)
 {
     if (entry->result == NULL)
         return;
     struct msg_delete_result *ret = &entry->result->deleted;
-    ret->err = verdict;
-    ret->logged = logged;
+    ret->err = outcomes[outcome].err;
+    ret->logged = outcome == DELETE_LOGGED;
     ret->first_seq = head_first_seq(head);
     ret->last_seq = head->last_seq;
     ret->deleted_at_ms = entry->command->time_ms;
-    if (!logged)
+    if (!outcomes[outcome].has_counts)
         return;
-    struct range *ranges = arena_alloc(&entry->result->arena, normal->count * sizeof(*normal->ranges));
-    memcpy(ranges, normal->ranges, normal->count * sizeof(*ranges));
-    ret->ranges = ranges;
-    ret->ranges_count = normal->count;
+    struct range *ranges = arena_alloc(&entry->result->arena, removal->ranges_count * sizeof(*ranges));
+    ret->ranges = memcpy(ranges, removal->ranges, removal->ranges_count * sizeof(*ranges));
+    ret->ranges_count = removal->ranges_count;
     ret->start_seq = ranges[0].start;
-    ret->end_seq = ranges[normal->count - 1].end;
+    ret->end_seq = ranges[removal->ranges_count - 1].end;
     ret->deleted_count = removal->deleted_count;
     ret->already_deleted = removal->already_deleted;
     ret->deleted_bytes = removal->deleted_bytes;
 }
 
-/* Merges the ranges with the deleted intervals of the channel. If that takes too many steps, *ret_count and the
- * last of these ranges become smaller. Only reads. */
-static enum err merge_ranges(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *ret_count,
-                             struct removal *removal, struct why *why)
-{
-    struct intervals intervals = {0};
-    uint32_t count = *ret_count, done = 0;
-    enum err err = edits_find(msg, head, ranges, &count, STEPS_MAX / 2, &removal->edits, why);
-    removal->fences = arena_alloc(&msg->arena, count * sizeof(*removal->fences));
-    removal->gone = arena_alloc(&msg->arena, count * sizeof(*removal->gone));
-    if (head->row.deleted_count > 0) {
-        /* The first interval is found at its start. A search from its end would pass the removed rows in it. */
-        uint64_t from = ranges[0].start > head->first_deleted_end + 1 ? ranges[0].start - 1 : 1;
-        intervals_open(&intervals, msg->store, msg->snapshot, head->slot, head->channel,
-                       (struct range){from, ranges[count - 1].end + 1});
-    }
-    while (err == OK && done < count && removal->steps < STEPS_MAX)
-        err = merge_range(msg, head, &ranges[done++], &intervals, removal, why);
-    *ret_count = done;
-    enum err closed = intervals_close(&intervals);
-    return err != OK || closed == OK ? err
-                                     : why_set(why, closed, "cannot read the deleted intervals of slot %u", head->slot);
-}
-
-static enum err remove_ranges(struct msg *msg, struct slot *slot, struct head *head, const struct entry *entry,
-                              struct normal *normal, struct removal *removal, struct why *why)
-{
-    enum err err = merge_ranges(msg, head, normal->ranges, &normal->count, removal, why);
-    if (err != OK)
-        return err;
-    put_fences(msg, slot, head, removal);
-    removal->deleted_bytes += edits_remove(msg, slot, head, &removal->edits, normal->ranges[normal->count - 1].end);
-    head->row.delete_version++;
-    for (uint32_t i = 0; i < normal->count; i++)
-        removal->already_deleted -= skipped_in(head->row.skipped, normal->ranges[i]);
-    for (uint32_t i = 0; i < removal->gone_count; i++)
-        store_remove_messages(msg->batch, slot->id, head->channel, removal->gone[i].start, removal->gone[i].end);
-    head_put_row(msg, slot, head, entry->index);
-    put_record(msg, slot, head, entry, normal, removal);
-    return OK;
-}
-
-/* A limit may have been lifted since a delete was planned, and other deletes may have left fewer messages. If the channel
- * has not shrunk, the delete leaves at least what it was planned to leave. A channel with a new message is not idle. */
-static bool is_outdated(const struct slot *slot, const struct head *head, const struct entry *entry)
-{
-    if ((entry->command->flags & COMMAND_PLANNED) == 0 || MUTANT(planned_anyway))
-        return false;
-    const struct command_limits *planned = &entry->command->delete_.planned_for;
-    struct retention now = limits_in_force(slot, head);
-    if (planned->last_seq != 0 && head->last_seq > planned->last_seq && !MUTANT(idle_beats_send))
-        return true;
-    return head->last_seq - head->row.deleted_count < planned->messages ||
-           head->totals.bytes - head->row.deleted_bytes < planned->bytes || now.max_age_ms != planned->max_age_ms ||
-           now.max_messages != planned->max_messages || now.max_bytes != planned->max_bytes ||
-           now.max_idle_ms != planned->max_idle_ms;
-}
+/* ---- entry points ------------------------------------------------------------------------------ */
 
 enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
-    struct head *head;
-    enum err err = head_get(msg, slot, entry->command->delete_.channel, &head, why);
-    if (err != OK)
-        return err;
-    struct normal normal;
+    const struct command *command = entry->command;
     struct removal removal = {0};
-    bool beyond;
-    err = normalise(entry, head, &msg->arena, &normal, &beyond, why);
+    struct head *head;
+    enum err err = head_get(msg, slot, command->delete_.channel, &head, why);
+    if (err == OK)
+        err = take_ranges(msg, head, &command->delete_, &removal, why);
     if (err != OK)
         return err;
-    if (beyond || normal.count == 0 || is_outdated(slot, head, entry)) {
-        set_result(entry, head, &normal, &removal, false, beyond ? ERR_END_BEYOND_LAST : OK);
-        return OK;
+    enum outcome outcome = DELETE_NOTHING;
+    if (is_beyond_last(head, command)) {
+        outcome = DELETE_BEYOND_LAST;
+    } else if (removal.ranges_count > 0 && !is_outdated(slot, head, command)) {
+        if (head_is_changed(msg, head)) /* reads do not see the rows in the open batch */
+            err = msg_apply_flush(msg, why);
+        if (err == OK)
+            err = compute_changes(msg, head, &removal, why);
+        if (err != OK)
+            return err;
+        outcome = needs_record(command, &removal) ? DELETE_LOGGED : DELETE_REPEATED;
     }
-    if (head_is_changed(msg, head))
-        err = msg_apply_flush(msg, why);
+    if (outcome == DELETE_LOGGED)
+        write_changes(msg, slot, head, entry, &removal);
+    set_result(entry, head, &removal, outcome);
+    return OK;
+}
+
+enum err delete_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why)
+{
+    struct removal removal = {0};
+    struct head *head;
+    enum err err = head_get(reader, slot, command->delete_.channel, &head, why);
     if (err == OK)
-        err = remove_ranges(msg, slot, head, entry, &normal, &removal, why);
-    if (err == OK && (entry->command->flags & COMMAND_ERASE) != 0)
-        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
-    if (err == OK)
-        set_result(entry, head, &normal, &removal, true, OK);
-    free(removal.dropped_starts);
-    free(removal.dropped_hashes);
+        err = take_ranges(reader, head, &command->delete_, &removal, why);
+    if (err == OK && !is_beyond_last(head, command) && removal.ranges_count > 0)
+        err = compute_changes(reader, head, &removal, why);
+    reader->has_passed_damage = false; /* delete_apply reports the damage */
     return err;
 }
 
@@ -390,38 +412,18 @@ bool msg_has_passed_damage(struct msg *msg)
     return ret;
 }
 
-enum err delete_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why)
-{
-    struct head *head;
-    enum err err = head_get(reader, slot, command->delete_.channel, &head, why);
-    if (err != OK)
-        return err;
-    struct entry entry = {.command = command};
-    struct normal normal;
-    struct removal removal = {0};
-    bool beyond;
-    err = normalise(&entry, head, &reader->arena, &normal, &beyond, why);
-    if (err == OK && !beyond && normal.count > 0)
-        err = merge_ranges(reader, head, normal.ranges, &normal.count, &removal, why);
-    free(removal.dropped_starts);
-    free(removal.dropped_hashes);
-    return err;
-}
-
 void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint64_t end, bool is_skipped,
                      struct row_deleted *tail)
 {
     struct range hole = {head->last_seq + 1, end};
-    struct removal removal = {.fences = tail, .fences_count = 1, .deleted_count = end - head->last_seq};
+    struct removal removal = {.merged = tail, .merged_count = 1, .deleted_count = end - head->last_seq};
     assert(hole.start <= hole.end);
     if (head->last_seq > 0 && tail->end == head->last_seq)
-        drop_interval(&removal, head, tail);
+        replace_old(msg, head, tail, &removal);
     else
         *tail = (struct row_deleted){.start = hole.start, .before_start = head->totals, .at_end = head->totals};
     tail->end = head->last_seq = end;
-    put_fences(msg, slot, head, &removal);
-    free(removal.dropped_starts);
-    free(removal.dropped_hashes);
+    put_merged(msg, slot, head, &removal);
     struct bytes old = head->row.skipped;
     if (is_skipped && skipped_count(old) < SKIPPED_RANGES_MAX) {
         head->row.skipped = skipped_add(old, hole);

@@ -1,26 +1,29 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* EDIT: replaces the payload of a message. The old one is deleted: the edit has a delete record, which leads purges,
- * certificates, readers and restores to it.
+/*
+ * EDIT: replaces the payload of a message. The old payload counts as deleted: the edit writes a delete record, from
+ * which purges, certificates, readers and restores learn of it.
  *
- * The message row is written again, with a new salt. Its running totals stay, because later rows continue them. What the
- * message now has more than the totals say is its excess. The index of edited messages has a copy of it, so that a delete
- * need not read messages, and tells deltas and readers which messages have changed.
+ * The message row is written again, with a new salt. Its running totals (struct totals) do not change, because later
+ * rows build on them. The difference between the new size and hash and those counted in the totals is the message's
+ * "excess". The index of edited messages has a copy of the excess, so that a delete need not read messages. Deltas
+ * and readers also use this index to find edited messages.
  *
- * The result is, in this order:
- *   1. SEQ_NOT_FOUND or SEQ_DELETED if there is no message.
- *   2. A duplicate if the last edit has replaced the expected version with this payload.
- *   3. USER_BLOCKED if the user of the message may not send.
- *   4. VERSION_MISMATCH if the message has another version. So a late retry cannot bring a replaced payload back.
- *   5. The payload is replaced. */
+ * The first case that applies gives the result:
+ * 1. SEQ_NOT_FOUND or SEQ_DELETED if there is no message.
+ * 2. A duplicate if the last edit has replaced the expected version with this payload.
+ * 3. VERSION_MISMATCH if the message has another version. So a late retry cannot bring a replaced payload back.
+ * 4. USER_BLOCKED if the sender of the message is blocked.
+ * 5. The payload is replaced.
+ */
 #include <string.h>
 
 #include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 
-/* The message of an edit. */
+/* The message that an edit changes. */
 struct target {
     struct head *head;
-    struct row_message row; /* in msg->value; zero: there is none */
+    struct row_message row; /* points into msg->value; zero: the message does not exist */
     struct msg_edit_result result;
 };
 
@@ -31,7 +34,7 @@ static enum err read_fault(const struct head *head, enum err err, uint64_t seq, 
                    (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
 }
 
-/* Sets the result for the first two cases. May write the open batch. */
+/* Reads the message, and sets the result if it does not exist or the edit is a duplicate. May write the open batch. */
 static enum err look_up(struct msg *msg, struct slot *slot, const struct command_edit *edit, struct target *ret,
                         struct why *why)
 {
@@ -42,14 +45,11 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
         err = msg_apply_flush(msg, why);
     if (err != OK || edit->seq > head->last_seq)
         return err;
-    struct row_deleted interval;
-    err = head->row.deleted_count == 0
-              ? ERR_NOT_FOUND
-              : store_find_deleted_before(msg->store, msg->snapshot, slot->id, head->channel, edit->seq, &interval);
+    err = rows_find_deleted_range(head_rows(msg, head), edit->seq, &(struct row_deleted){0});
     ret->result.err = ERR_SEQ_DELETED;
-    if (err == OK && interval.end >= edit->seq)
+    if (err == OK)
         return OK;
-    if (err == OK || err == ERR_NOT_FOUND)
+    if (err == ERR_NOT_FOUND)
         err = store_get_message(msg->store, msg->snapshot, slot->id, head->channel, edit->seq, &msg->value, &ret->row);
     if (err != OK)
         return read_fault(head, err, edit->seq, why);
@@ -62,11 +62,11 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
     return OK;
 }
 
-static void judge(struct msg_edit_result *result, const struct command_edit *edit, bool is_blocked)
+static void check_conditions(struct msg_edit_result *result, const struct command_edit *edit, bool is_blocked)
 {
     if (result->err != OK || result->duplicate)
         return;
-    if (result->version != edit->expected_version && !MUTANT(edit_any_version))
+    if (result->version != edit->expected_version)
         result->err = ERR_VERSION_MISMATCH;
     else if (is_blocked)
         result->err = ERR_USER_BLOCKED;
@@ -99,7 +99,7 @@ static void replace(struct msg *msg, struct slot *slot, const struct entry *entr
     head->deleted_batch_no = msg->batch_no;
     head_put_row(msg, slot, head, entry->index);
     if (retention_is_exceeded(head->totals.bytes - head->row.deleted_bytes, limits_in_force(slot, head).max_bytes))
-        expiry_look_again(msg, slot->id, head->channel);
+        expiry_check_now(msg, slot->id, head->channel);
     target->result = (struct msg_edit_result){
         .version = message_version(&row.body), .edited_ms = row.body.edited_ms, .delete_index = entry->index};
 }
@@ -129,15 +129,18 @@ enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entr
     if (err != OK)
         return err;
     struct msg_edit_result *result = &target.result;
-    judge(result, edit, user_is_blocked(slot, target.row.body.from_uid));
+    check_conditions(result, edit, user_is_blocked(slot, target.row.body.from_uid));
     if (result->err == OK && !result->duplicate) {
         replace(msg, slot, entry, &target);
         put_record(msg, slot, entry, &target.row);
     }
-    /* No delete record leads to the payload of a refused edit. That of a duplicate is purged with its message. */
-    if (result->err != OK && !MUTANT(refused_edit_stays))
-        store_put_mark(msg->batch, slot->id, STORE_SLOT_REMAINS,
-                       (struct row_mark){entry->index, entry->command->time_ms});
+    /*
+     * A refused edit has no delete record, so schedule a purge of its payload from the Raft log. The payload of a
+     * duplicate is purged when its message is deleted.
+     */
+    if (result->err != OK)
+        store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
+                               (struct row_purge_marker){entry->index, entry->command->time_ms});
     if ((entry->command->flags & COMMAND_ERASE) != 0 && result->delete_index > slot->state.erase)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, result->delete_index);
     if (entry->result != NULL)
@@ -150,7 +153,7 @@ enum err edit_check(struct msg *reader, struct slot *slot, const struct command_
 {
     struct target target;
     enum err err = look_up(reader, slot, edit, &target, why);
-    judge(&target.result, edit, false);
+    check_conditions(&target.result, edit, false);
     bool changes = err == OK && target.result.err == OK && !target.result.duplicate;
     *ret_sender = changes ? target.row.body.from_uid : BYTES_NONE;
     return err;
@@ -158,7 +161,9 @@ enum err edit_check(struct msg *reader, struct slot *slot, const struct command_
 
 /* ---- deletes of edited messages ---------------------------------------------------------------- */
 
-/* Adds the edits from ranges[*at] on, until one is between the ranges. Moves *at to the range after that one. */
+/* Adds the edited messages in ranges[*at] and later ranges to *edits. If it meets an edited message between two ranges,
+ * it returns with *at set to the next range, so that the caller can seek there. If *edits reaches count_max, it cuts
+ * the ranges off after that message, by lowering *count and the end of the last range. */
 static enum err add_edits(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *count, uint32_t *at,
                           uint32_t count_max, struct edits *edits)
 {
@@ -203,8 +208,7 @@ uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, con
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < edits->count && edits->items[i].seq <= last_seq; i++) {
         store_remove_edit(msg->batch, slot->id, head->channel, edits->items[i].seq);
-        if (!MUTANT(delete_keeps_excess))
-            slot_sub(slot, edits->items[i].excess.digest);
+        slot_sub(slot, edits->items[i].excess.digest);
         bytes += edits->items[i].excess.bytes;
         head->row.edited_count--;
     }

@@ -1,9 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* RULES replaces the retention rules, which are one value of the slot. DROP_TTLS removes rows from the index of ttls.
+/*
+ * Applies RULES, which replaces the retention rules of a slot, and DROP_TTLS, which removes rows from the ttl index.
+ * Also queues notifications for this node's retention scheduler (node/upkeep/expiry.c).
  *
- * No row says when a channel is due: the leader keeps that in memory (node/upkeep/expiry.c). It learns of the few
- * changes that make a channel due earlier: a message with a ttl, the only message of a channel, a message that exceeds
- * a size, new limits, and new rules. A delete makes nothing due earlier. */
+ * No row stores when a channel is due for a retention check: the scheduler on the leader keeps that in memory. The
+ * scheduler is notified of the few changes that can make a channel due earlier: a message with a ttl, a message in
+ * an empty channel, a message that exceeds a size limit, new limits, and new rules. A delete never makes a channel
+ * due earlier.
+ */
 #include "msg/apply/expiry.h"
 
 #include <stdlib.h>
@@ -11,8 +15,8 @@
 #include "msg/retention.h"
 #include "store/ttl.h"
 
-/* ---- changes for the leader -------------------------------------------------------------------- */
-/* Those of one batch. */
+/* ---- notifications for the leader -------------------------------------------------------------- */
+/* The notifications of one written batch. */
 struct due_notes {
     struct due_notes *next;
     struct buf encoded;
@@ -83,9 +87,9 @@ struct retention limits_in_force(const struct slot *slot, const struct head *hea
     return retention_of(&slot->rules, head->channel, own_limits(&head->row));
 }
 
-static uint64_t look_ms(uint64_t timestamp_ms, uint64_t age_ms)
+static uint64_t due_ms_for(uint64_t timestamp_ms, uint64_t age_ms)
 {
-    return age_ms == 0 ? MSG_NEVER : retention_ripe_ms(timestamp_ms, age_ms);
+    return age_ms == 0 ? MSG_NEVER : retention_due_ms(timestamp_ms, age_ms);
 }
 
 void expiry_add_message(struct msg *msg, const struct slot *slot, const struct head *head, uint64_t seq,
@@ -93,24 +97,24 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
 {
     if (row->body.expire_s == 0 && slot->rules.count == 0 && head->row.retention.len == 0)
         return;
-    struct msg_due due = {head->channel, look_ms(row->timestamp_ms, row->body.expire_s * UINT64_C(1000)), MSG_NEVER};
+    struct msg_due due = {head->channel, due_ms_for(row->timestamp_ms, row->body.expire_s * UINT64_C(1000)), MSG_NEVER};
     struct retention limits = limits_in_force(slot, head);
     uint64_t count = head->last_seq - head->row.deleted_count;
     store_put_ttl(msg->batch, slot->id, head->channel, seq, row);
     if (row->body.expire_s != 0)
         due.ttl_from_ms = message_expires_ms(&row->body, row->timestamp_ms);
     if (count == 1) {
-        due.due_ms = MIN(due.due_ms, look_ms(row->timestamp_ms, limits.max_age_ms));
-        due.due_ms = MIN(due.due_ms, look_ms(row->timestamp_ms, limits.max_idle_ms));
+        due.due_ms = MIN(due.due_ms, due_ms_for(row->timestamp_ms, limits.max_age_ms));
+        due.due_ms = MIN(due.due_ms, due_ms_for(row->timestamp_ms, limits.max_idle_ms));
     }
     if (retention_is_exceeded(count, limits.max_messages) ||
         retention_is_exceeded(head->totals.bytes - head->row.deleted_bytes, limits.max_bytes))
         due.due_ms = 0;
-    if (due.due_ms != MSG_NEVER && !MUTANT(expiry_misses_sends))
+    if (due.due_ms != MSG_NEVER)
         note(msg, slot->id, due);
 }
 
-void expiry_look_again(struct msg *msg, uint32_t slot, struct channel channel)
+void expiry_check_now(struct msg *msg, uint32_t slot, struct channel channel)
 {
     note(msg, slot, (struct msg_due){channel, 0, MSG_NEVER});
 }
@@ -144,15 +148,15 @@ static void rules_put(struct msg *msg, struct slot *slot, const struct retention
     bool is_valid = retention_rules_decode(buf_bytes(&value), &slot->rules_arena, &slot->rules);
     assert(is_valid);
     buf_done(&value);
-    expiry_look_again(msg, slot->id, (struct channel){0});
+    expiry_check_now(msg, slot->id, (struct channel){0});
 }
 
 void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
 {
     const struct command_rules *command = &entry->command->rules;
     uint64_t revision = command->rules.revision;
-    bool fits = command->is_copy ? revision > slot->rules.revision || MUTANT(rules_go_back)
-                                 : slot->id == 0 && revision == slot->rules.revision + 1;
+    bool fits =
+        command->is_copy ? revision > slot->rules.revision : slot->id == 0 && revision == slot->rules.revision + 1;
     if (fits)
         rules_put(msg, slot, &command->rules);
     if (entry->result != NULL)

@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg: rules, the index of ttls, and the changes that msg_take_due reports.
+/* Private header of src/msg: retention rules, the ttl index (the messages that have their own expiry time), and
+ * notifications. A notification tells the leader, through msg_take_due, that a channel is "due": it must be checked for
+ * expired messages.
  * Thread: the apply thread, except rules_read and own_limits. */
 #ifndef MSG_APPLY_EXPIRY_H
 #define MSG_APPLY_EXPIRY_H
 
 #include "msg/apply/state.h"
 
-/* *ret is in arena. */
+/* Reads the retention rules of a slot into arena. */
 MUST_USE enum err rules_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                              struct arena *arena, struct retention_rules *ret, struct why *why);
 void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry);
@@ -15,11 +17,14 @@ void drop_ttls_apply(struct msg *msg, const struct slot *slot, const struct entr
 struct retention own_limits(const struct row_channel *row);
 struct retention limits_in_force(const struct slot *slot, const struct head *head);
 
-/* Call it when the head includes the new message. */
+/* Adds a new message to the ttl index, and notifies the leader if the message brings the channel's next retention check
+ * forward. `head` must already include the message. */
 void expiry_add_message(struct msg *msg, const struct slot *slot, const struct head *head, uint64_t seq,
                         const struct row_message *row);
-void expiry_look_again(struct msg *msg, uint32_t slot, struct channel channel);
-void expiry_publish(struct msg *msg); /* the open batch is written */
+/* Notifies the leader that the channel is due for a check now. An empty id stands for all channels of the slot. */
+void expiry_check_now(struct msg *msg, uint32_t slot, struct channel channel);
+/* Passes the notifications of the open batch to msg_take_due. Call it after the batch was written. */
+void expiry_publish(struct msg *msg);
 void expiry_done(struct msg *msg);
 
 #endif

@@ -1,35 +1,45 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* FORGET: removes a channel that has no messages, so that no row has its name.
+/*
+ * FORGET: removes a channel that has no messages, so that no row contains its name.
  *
- *   delete records   stay, with a trace of the channel in place of its name (struct channel_trace).
- *   dedup rows       stay until they expire, as rows of CHANNEL_FORGOTTEN: a retry must not store its message again.
- *   rows of users    are removed. Their keys begin with the user, so the command lists them (query/forgets.c). The list
- *                    is complete as long as the channel has no new message and no new delete.
- *   rows of ttls     are removed.
- *   the channel row  and its one deleted interval are removed. The last seq goes to the table of forgotten seqs, and a
- *                    last delete record says that the channel has ended. It also makes the purge due.
+ * - Delete records stay, with a struct channel_trace in place of the name.
+ * - Dedup rows stay until they expire, as rows of CHANNEL_FORGOTTEN: a retry must not store its message again.
+ * - User rows are removed. Their keys begin with the user, so the command lists the users (query/forgets.c). The list
+ *   is complete as long as the channel has no new message and no new delete.
+ * - The rows in the ttl index are removed.
+ * - The channel row and its single deleted range are removed. The last seq is kept in the table of forgotten seqs
+ *   (see below). A last delete record says that the channel is gone, and causes a purge.
  *
- * One command changes a limited number of rows. If that is not enough, the channel stays for now, and the caller sends
- * another command. Each state in between is valid, also if a new message then keeps the channel.
+ * One command changes a limited number of rows. If more are left, the channel stays, and the caller sends another
+ * command. The channel row stores the progress, so the next command does not step over the removed rows again. Each
+ * intermediate state is valid, even if a new message then keeps the channel alive.
  *
- * The table of forgotten seqs has the highest last seq for each short hash of a name. Its entries are stored as deleted
- * intervals of CHANNEL_FORGOTTEN, [hash, hash + seq], so digests, installs and backups have them like other rows. */
+ * The table of forgotten seqs keeps a reused name from reusing seqs. It maps the short hash of a name
+ * (row_short_hash) to the highest last seq of the forgotten channels with that hash. Its entries are stored as
+ * deleted ranges [hash, hash + seq] of CHANNEL_FORGOTTEN, so digests, installs and backups cover them like other
+ * rows. The hash has a secret key, so a client cannot raise the first seq of another client's channel on purpose, by
+ * forgetting a name with the same hash.
+ */
 #include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 #include "store/raw.h"
 #include "store/ttl.h"
 
-enum { FORGET_STEPS_MAX = 2000, RANGES_PER_STEP = 50 }; /* all replicas must use the same values */
+/* The work of one command is limited to FORGET_STEPS_MAX steps. A step is one changed row, or BLOCKS_PER_STEP index
+ * rows of a delete record. All replicas must use the same values. */
+enum { FORGET_STEPS_MAX = 2000, BLOCKS_PER_STEP = 10 };
 
 struct forget {
     struct msg *msg;
     struct slot *slot;
     struct channel channel;
     struct channel_trace trace;
+    uint64_t name_key;
+    struct forget_progress at;
     uint64_t steps;
 };
 
-/* ---- the table of seqs ------------------------------------------------------------------------ */
+/* ---- the table of forgotten seqs -------------------------------------------------------------- */
 
 static struct row_deleted table_row(uint32_t hash, uint64_t seq)
 {
@@ -50,7 +60,7 @@ static enum err raise_seq(struct msg *msg, struct slot *slot, uint32_t hash, uin
 {
     uint64_t old_seq;
     enum err err = read_seq(msg, slot->id, hash, &old_seq, why);
-    if (err != OK || seq <= old_seq || MUTANT(forget_reuses_seqs))
+    if (err != OK || seq <= old_seq)
         return err;
     struct row_deleted old = table_row(hash, old_seq), row = table_row(hash, seq);
     if (old_seq > 0)
@@ -60,12 +70,14 @@ static enum err raise_seq(struct msg *msg, struct slot *slot, uint32_t hash, uin
     return OK;
 }
 
-enum err msg_get_seq_base(struct msg *msg, uint32_t slot, struct channel channel, uint64_t slot_base, uint64_t *ret,
-                          struct why *why)
+enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel, uint64_t name_key, uint64_t slot_base,
+                         uint64_t *ret, struct why *why)
 {
     uint64_t seq;
-    enum err err = read_seq(msg, slot, channel_short_hash(channel), &seq, why);
-    /* A sum, because the channel may have begun again after the backup that a restore has used. */
+    enum err err = read_seq(msg, slot, row_short_hash(channel, name_key), &seq, why);
+    /* slot_base is the number of seqs that restores have skipped. Add it to `seq`, because after the backup was taken,
+     * the name may have been reused with seqs above `seq`. If the sum could get too large, use the higher of the
+     * two. */
     *ret = seq > SEQ_BASE_MAX / 2 ? MAX(seq, slot_base) : seq + slot_base;
     return err;
 }
@@ -79,26 +91,28 @@ static void put_record(struct msg *msg, struct slot *slot, const struct row_dele
     slot->state.delete_records++;
 }
 
-static enum err hide_records(struct forget *forget)
+static enum err anonymize_records(struct forget *forget)
 {
     struct msg *msg = forget->msg;
     struct slot *slot = forget->slot;
-    struct store_iter *iter =
-        store_iter_delete_log(msg->store, msg->snapshot, slot->id, &forget->channel, 0, UINT64_MAX);
-    while (forget->steps < FORGET_STEPS_MAX && store_iter_next(iter) && !MUTANT(forget_keeps_name)) {
+    struct store_iter *iter = store_iter_delete_log(msg->store, msg->snapshot, slot->id, &forget->channel,
+                                                    forget->at.record_index + 1, UINT64_MAX);
+    while (forget->steps < FORGET_STEPS_MAX && store_iter_next(iter)) {
         struct row_delete_record record = *store_iter_delete_record(iter);
+        uint64_t blocks = store_count_delete_blocks(&record);
         store_remove_delete_record(msg->batch, slot->id, &record);
         slot_sub(slot, row_delete_record_hash(slot->id, &record));
         slot->state.delete_records--;
         record.channel.id = BYTES_NONE;
         record.trace = forget->trace;
         put_record(msg, slot, &record);
-        forget->steps += 1 + record.ranges_count / RANGES_PER_STEP;
+        forget->at.record_index = record.log_index;
+        forget->steps += 1 + blocks / BLOCKS_PER_STEP;
     }
     return store_iter_done(iter);
 }
 
-static void hide_retry(struct forget *forget, struct generation *generation, const struct store_row *old)
+static void anonymize_dedup_row(struct forget *forget, struct generation *generation, const struct store_row *old)
 {
     struct slot *slot = forget->slot;
     struct hash128 id = old->dedup_id;
@@ -108,19 +122,25 @@ static void hide_retry(struct forget *forget, struct generation *generation, con
     store_put_dedup(forget->msg->batch, slot->id, generation->id, CHANNEL_FORGOTTEN, id, &old->dedup);
     generation->digest = hash128_add(generation->digest, change);
     slot_add(slot, change);
+    forget->at.generation = generation->id;
+    forget->at.id = id;
 }
 
-static enum err hide_retries(struct forget *forget, struct generation *generation)
+static enum err anonymize_dedup_rows(struct forget *forget, struct generation *generation)
 {
     struct store_raw_range range = {
         .family = STORE_DEDUP, .slot = forget->slot->id, .channel = &forget->channel, .generation = generation->id};
+    if (generation->id < forget->at.generation)
+        return OK;
+    if (generation->id == forget->at.generation)
+        range.from_id = forget->at.id;
     struct store_raw *raw = store_raw_open(forget->msg->store, forget->msg->snapshot, &range);
     enum err err = OK;
     for (; err == OK && forget->steps < FORGET_STEPS_MAX && store_raw_next(raw); forget->steps++) {
         struct store_row row;
         err = store_row_decode(STORE_DEDUP, store_raw_key(raw), store_raw_value(raw), NULL, &row);
         if (err == OK)
-            hide_retry(forget, generation, &row);
+            anonymize_dedup_row(forget, generation, &row);
     }
     enum err done = store_raw_done(raw);
     return err == OK ? done : err;
@@ -148,14 +168,17 @@ static bool note_row(void *has_row, const struct row_ttl *row)
     return false;
 }
 
-/* Most channels have none, and need no range tombstone. Damaged rows are removed like others. */
+/*
+ * Removes the channel's rows from the ttl index, including damaged ones. It first checks for a row, because most
+ * channels have none and a range tombstone is costly.
+ */
 static enum err remove_ttls(struct forget *forget)
 {
     struct msg *msg = forget->msg;
     bool has_row = false;
     enum err err =
         store_visit_ttls(msg->store, msg->snapshot, forget->slot->id, &forget->channel, 0, note_row, &has_row);
-    if ((has_row || err == ERR_CORRUPT) && !MUTANT(forget_keeps_ttls))
+    if (has_row || err == ERR_CORRUPT)
         store_remove_ttls(msg->batch, forget->slot->id, forget->channel);
     return err == ERR_CORRUPT ? OK : err;
 }
@@ -176,19 +199,20 @@ static enum err remove_channel(struct forget *forget, const struct head *head)
     store_remove_channel(msg->batch, slot->id, head->channel);
     slot->state.channels--;
     enum err err = remove_ttls(forget);
-    return err == OK ? raise_seq(msg, slot, forget->trace.hash, head->last_seq, NULL) : err;
+    return err == OK ? raise_seq(msg, slot, row_short_hash(head->channel, forget->name_key), head->last_seq, NULL)
+                     : err;
 }
 
-/* *ret_is_gone: the channel row is removed. */
+/* Removes the name from as many rows as one command may change. Sets *ret_is_gone if it has removed the channel row. */
 static enum err change_rows(struct forget *forget, const struct head *head, const struct command_forget *command,
                             bool *ret_is_gone)
 {
     struct slot_state *state = &forget->slot->state;
-    enum err err = hide_records(forget);
+    enum err err = anonymize_records(forget);
     for (uint32_t i = 0; err == OK && i < state->generations_count; i++)
-        err = state->generations[i].rows == 0 ? OK : hide_retries(forget, &state->generations[i]);
+        err = state->generations[i].rows == 0 ? OK : anonymize_dedup_rows(forget, &state->generations[i]);
     if (forget->steps >= FORGET_STEPS_MAX)
-        return err; /* the rows of users stay, because a job finds the channel by them */
+        return err; /* keep the user rows until the end, because a job finds the channel through them */
     for (uint32_t i = 0; err == OK && i < command->users_count; i++)
         err = remove_user(forget, command->users[i]);
     *ret_is_gone = !command->has_more_users;
@@ -218,9 +242,9 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     struct head *head;
     enum err err = head_get(msg, slot, command->channel, &head, why);
     if (err != OK || !head->exists || head->row.log_index > command->planned_at ||
-        (head->row.deleted_count != head->last_seq && !MUTANT(forget_with_messages)))
+        head->row.deleted_count != head->last_seq)
         return err;
-    err = msg_apply_flush(msg, why); /* what it reads may be in the open batch */
+    err = msg_apply_flush(msg, why); /* the rows to read may be in the open batch */
     if (err != OK)
         return err;
     bool is_gone = false;
@@ -228,15 +252,22 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     struct forget forget = {.msg = msg,
                             .slot = slot,
                             .channel = head->channel,
-                            .trace = {.number = head->row.number, .hash = channel_short_hash(head->channel)}};
+                            .at = head->row.forgotten,
+                            .trace = {.number = head->row.number},
+                            .name_key = slot->state.forgotten == 0 ? command->name_key : slot->state.name_key};
     err = change_rows(&forget, head, command, &is_gone);
     if (err != OK) {
-        store_batch_clear(msg->batch); /* nothing else is in it */
+        store_batch_clear(msg->batch); /* the batch has only this entry's changes */
         *slot = before;
         return why_set(why, err, "cannot read the rows of a channel to forget in slot %u", slot->id);
     }
+    head->row.forgotten = forget.at;
     if (is_gone)
         put_last_record(&forget, head, entry);
+    else /* keep the row's log index, so that commands with the same planned_at still apply */
+        head_put_row(msg, slot, head, head->row.log_index);
+    if (slot->state.forgotten == 0)
+        slot_put_index(msg, slot, STORE_SLOT_NAME_KEY, &slot->state.name_key, forget.name_key);
     slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.forgotten, entry->index);
     if ((entry->command->flags & COMMAND_ERASE) != 0)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
@@ -253,7 +284,7 @@ enum err forget_check(struct msg *reader, struct slot *slot, const struct comman
     enum err err = slot_read_state(reader->store, reader->snapshot, slot->id, &slot->state, why);
     if (err == OK)
         err = rules_read(reader->store, reader->snapshot, slot->id, &reader->arena, &slot->rules, why);
-    reader->batch = store_batch_new(reader->store); /* it is never written */
+    reader->batch = store_batch_new(reader->store); /* this batch is never written */
     if (err == OK)
         err = forget_apply(reader, slot, &(struct entry){.index = UINT64_MAX, .command = command}, why);
     store_batch_free(reader->batch);

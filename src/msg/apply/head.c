@@ -1,15 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The cache of channel heads.
+/*
+ * The cache of channel heads.
  *
- * A head has what an append needs of a channel: the last seq, the last timestamp and the running totals. The
- * heads of recently used channels are in memory, so that an append reads no row. Other heads are loaded from
- * the channel row, the last deleted interval and the last message row; the one with the highest seq counts.
- * The channel row is written at each delete, so last_seq does not decrease when the newest messages are
- * deleted.
+ * A head is the state of a channel that an append needs: the last seq, the last timestamp and the running totals. The
+ * heads of recently used channels are in memory, so that an append reads no row. Other heads are loaded from the
+ * channel row, and from the last message if it is newer than that row. Each delete writes the channel row, so last_seq
+ * does not decrease when the newest messages are deleted.
  *
- * Invariant: if the open batch changes rows of a channel, the head of that channel is in the cache. Loading a
- * head therefore never misses changes of the open batch. heads_trim writes the batch before it removes such a
- * head. It runs only between entries, so an entry can keep pointers to heads. */
+ * Invariant: if the open batch changes rows of a channel, the head of that channel is in the cache. Loading a head
+ * therefore never misses changes of the open batch. heads_trim writes the batch before it evicts such a head. It runs
+ * only between entries, so an entry can keep pointers to heads.
+ */
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,7 +18,7 @@
 
 enum {
     HEAD_KEY_MAX = 4 + 1 + CHANNEL_ID_MAX_BYTES,
-    HEAD_OVERHEAD_BYTES = 96 /* its entry in the map, and what the allocator rounds up */
+    HEAD_OVERHEAD_BYTES = 96 /* estimate for a head's map entry and the allocator's padding */
 };
 
 static struct bytes head_key(uint32_t slot, struct channel channel, uint8_t space[HEAD_KEY_MAX])
@@ -40,8 +41,13 @@ void head_touch(struct msg *msg, struct head *head)
 
 uint64_t head_first_seq(const struct head *head)
 {
-    uint64_t first = head->first_deleted_end + 1;
+    uint64_t first = head->row.first_deleted_end + 1;
     return first > head->last_seq ? 0 : first;
+}
+
+struct channel_rows head_rows(const struct msg *msg, const struct head *head)
+{
+    return (struct channel_rows){msg->store, msg->snapshot, head->slot, head->channel, &head->row};
 }
 
 static enum err read_fault(const struct head *head, enum err err, const char *what, struct why *why)
@@ -68,59 +74,26 @@ static enum err load_row(struct msg *msg, struct head *head, struct why *why)
     head->row.retention.data = head->retention;
     struct bytes skipped = head->row.skipped;
     head->row.skipped = skipped.len == 0 ? BYTES_NONE : bytes_of(alloc_copy(skipped.data, skipped.len), skipped.len);
-    if (!MUTANT(seq_from_rows)) {
-        head->last_seq = head->row.last_seq;
-        head->last_timestamp_ms = head->row.last_timestamp_ms;
-        head->totals = head->row.totals_at_last;
-    }
+    head->last_seq = head->row.last_seq;
+    head->last_timestamp_ms = head->row.last_timestamp_ms;
+    head->totals = head->row.totals_at_last;
     return OK;
 }
 
-static enum err load_intervals(struct msg *msg, struct head *head, struct why *why)
-{
-    struct row_deleted interval;
-    enum err err =
-        store_find_deleted_before(msg->store, msg->snapshot, head->slot, head->channel, MSG_SEQ_MAX, &interval);
-    if (err == ERR_NOT_FOUND)
-        return OK;
-    if (err != OK)
-        return read_fault(head, err, "last deleted interval", why);
-    if (!MUTANT(seq_from_rows) && interval.end > head->last_seq) {
-        head->last_seq = interval.end;
-        head->totals = interval.at_end;
-    }
-    if (interval.start != 1) {
-        err = store_find_deleted_before(msg->store, msg->snapshot, head->slot, head->channel, 1, &interval);
-        if (err == ERR_NOT_FOUND)
-            return OK;
-        if (err != OK)
-            return read_fault(head, err, "first deleted interval", why);
-    }
-    head->first_deleted_end = interval.end;
-    return OK;
-}
-
-/* Also detects a batch that was written in part: its rows are above the applied index. */
+/*
+ * Updates head from the last message, if that is newer than the channel row. Returns ERR_CORRUPT if the message is
+ * above the applied index, which means that a batch was written only in part.
+ */
 static enum err load_last_message(struct msg *msg, const struct slot *slot, struct head *head, struct why *why)
 {
-    struct store_iter *iter =
-        store_iter_messages(msg->store, msg->snapshot, head->slot, head->channel, 0, MSG_SEQ_MAX, true);
-    if (head->row.deleted_count > 0)
-        store_iter_expect_removed(iter);
-    uint64_t index = 0;
-    if (store_iter_next(iter)) {
-        const struct row_message *row = store_iter_message(iter);
-        index = message_id_log_index(row->message_id);
-        if (store_iter_seq(iter) > head->last_seq) {
-            head->last_seq = store_iter_seq(iter);
-            head->last_timestamp_ms = row->timestamp_ms;
-            head->totals = row->totals;
-        }
-    }
-    enum err err = store_iter_done(iter);
+    struct found_message last;
+    enum err err = rows_find_newest(head_rows(msg, head), &msg->value, &last);
     if (err != OK)
-        return read_fault(head, err, "last message", why);
-    return index <= slot->applied.index
+        return err == ERR_NOT_FOUND ? OK : read_fault(head, err, "last message", why);
+    head->last_seq = last.seq;
+    head->last_timestamp_ms = last.timestamp_ms;
+    head->totals = last.totals;
+    return message_id_log_index(last.message_id) <= slot->applied.index
                ? OK
                : read_fault(head, ERR_CORRUPT, "last message (it is above the applied index)", why);
 }
@@ -135,11 +108,7 @@ void head_free(void *value)
 static enum err head_load(struct msg *msg, const struct slot *slot, struct head *head, struct why *why)
 {
     enum err err = load_row(msg, head, why);
-    if (err != OK || !head->exists)
-        return err;
-    if (head->row.deleted_count > 0)
-        err = load_intervals(msg, head, why);
-    return err == OK ? load_last_message(msg, slot, head, why) : err;
+    return err == OK && head->exists ? load_last_message(msg, slot, head, why) : err;
 }
 
 /* One thread writes the counters, so they need no atomic addition. */
@@ -192,7 +161,8 @@ void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_
         slot_sub(slot, head->row_hash);
     } else {
         head->exists = true;
-        /* One entry creates at most ENTRY_MESSAGES_MAX channels, and the count rises with each. */
+        /* The number is unique: an entry creates at most ENTRY_MESSAGES_MAX channels, and state.channels differs for
+         * each of them. */
         head->row.number = message_id_of(0, index, (uint32_t)(slot->state.channels % ENTRY_MESSAGES_MAX));
         slot->state.channels++;
         slot->state_changed = true;

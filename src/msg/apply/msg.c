@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Applies log entries to the open batch.
+/* Creates the state machine, and applies log entries by passing each command to the file that implements it.
  *
  * Entries of all slots add their changes to one open batch. msg_apply_flush writes it, without sync, as one
  * WriteBatch together with the applied index and the digest of each slot that it changes. Invariants:
@@ -7,15 +7,15 @@
  *     while an entry is applied does so before the first change of that entry.
  *   - The state in memory (slots, heads, fresh dedup rows) is that after the last entry applied. The state in
  *     the store is that after the last flush.
- *   - An entry never reads a row from the store that the open batch changes. Heads have the changes of
- *     appends, `fresh` has new dedup rows, and all other code writes the batch first. */
+ *   - An entry never reads a row from the store that the open batch changes. It finds the changes of appends in the
+ *   cache of heads (head.c), and new dedup rows in msg->fresh. For any other row, it writes the batch first. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 
-enum { MEMORY_BYTES = 64 << 20, USER_MARKS_MAX_BYTES = 64 << 20, BATCH_MAX_BYTES = 4 * 1024 * 1024 };
+enum { MEMORY_BYTES = 64 << 20, USER_FILTER_MAX_BYTES = 64 << 20, BATCH_MAX_BYTES = 4 * 1024 * 1024 };
 
 struct msg *msg_new(const struct msg_options *options)
 {
@@ -26,8 +26,8 @@ struct msg *msg_new(const struct msg_options *options)
     msg->store = options->store;
     msg->slot_count = options->slot_count;
     uint64_t memory_bytes = options->memory_bytes != 0 ? options->memory_bytes : MEMORY_BYTES;
-    uint64_t marks_bytes = MIN(memory_bytes / 8, (uint64_t)USER_MARKS_MAX_BYTES);
-    msg->heads_max_bytes = memory_bytes - marks_bytes;
+    uint64_t filter_bytes = MIN(memory_bytes / 8, (uint64_t)USER_FILTER_MAX_BYTES);
+    msg->heads_max_bytes = memory_bytes - filter_bytes;
     msg->batch_max_bytes = options->batch_max_bytes != 0 ? options->batch_max_bytes : BATCH_MAX_BYTES;
     msg->slots = alloc_array(msg->slot_count, sizeof(*msg->slots));
     msg->touched_slots = alloc_array(msg->slot_count, sizeof(*msg->touched_slots));
@@ -35,12 +35,13 @@ struct msg *msg_new(const struct msg_options *options)
     msg->batch_no = 1;
     msg->recent = recent_new(msg->slot_count, options->recent_changes);
     memcpy(&msg->ids_key, store_identity(msg->store)->starts[0], sizeof(msg->ids_key));
+    msg->jobs = job_index_new(msg->slot_count);
     msg->heads = map_new();
     list_init(&msg->heads_lru);
     arena_init(&msg->fresh_arena);
     arena_init(&msg->arena);
     arena_init(&msg->users_arena);
-    msg->user_marks = user_marks_new(msg->store, marks_bytes);
+    msg->user_filter = user_filter_new(msg->store, filter_bytes);
     store_value_init(&msg->value);
     return msg;
 }
@@ -53,6 +54,7 @@ void msg_free(struct msg *msg)
         slot_free(msg, msg->slots[i]);
     free(msg->slots);
     free(msg->touched_slots);
+    job_index_free(msg->jobs);
     recent_free(msg->recent);
     expiry_done(msg);
     store_batch_free(msg->batch);
@@ -63,7 +65,7 @@ void msg_free(struct msg *msg)
     arena_done(&msg->arena);
     users_forget(msg);
     arena_done(&msg->users_arena);
-    free(msg->user_marks);
+    free(msg->user_filter);
     store_value_done(&msg->value);
     free(msg);
 }
@@ -72,11 +74,6 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
 {
     if (msg->touched_count == 0)
         return OK;
-    if (MUTANT(split_batch)) {
-        enum err first = store_write_applied(msg->store, msg->batch, why);
-        if (first != OK)
-            return first;
-    }
     struct arena arena;
     arena_init(&arena);
     for (uint32_t i = 0; i < msg->touched_count; i++) {
@@ -159,7 +156,7 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
     if (err == OK)
         err = finish_entry(msg, slot, entry->index, entry->term, why);
     if (err == OK && entry->command->kind == COMMAND_FORGET)
-        err = msg_apply_flush(msg, why); /* no cache has its changes */
+        err = msg_apply_flush(msg, why); /* later entries can see a FORGET only in the store */
     if (err != OK) {
         msg_result_free(entry->result);
         return err;
@@ -183,11 +180,6 @@ enum err msg_apply(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t t
     if (err == OK) {
         struct entry entry = {.index = index, .term = term, .command = &decoded};
         err = apply_decoded(msg, slot, &entry, ret_result, why);
-    }
-    if (MUTANT(skip_unknown) && err == ERR_WRONG_FORMAT) {
-        if (ret_result != NULL)
-            *ret_result = msg_result_new(0);
-        return finish_entry(msg, slot, index, term, why);
     }
     return err;
 }

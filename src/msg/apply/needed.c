@@ -1,38 +1,50 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the rows that a command needs, on any thread. It reads as the functions that apply commands do, but in a
- * state machine of its own that never writes. All rows are from one snapshot, because entries are applied meanwhile: rows
- * of different states could seem to be damaged. */
+/* Reads the rows that a command will need, on any thread: to load them into the store's cache, and to find damage
+ * before the command is logged. It runs the lookups of the apply functions on a temporary struct msg, called `reader`,
+ * which never writes. The reader uses one snapshot, because the apply thread continues meanwhile, and rows of different
+ * states could look inconsistent. */
 #include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 
-/* The end of a job removes the rows of its users. */
+/* Reads the rows that a USER_DELETION command needs: those of its jobs, and for END the user rows that it removes. */
 static enum err check_job(struct msg *reader, uint32_t slot, const struct command_user_deletion *command,
                           struct why *why)
 {
     struct user_deletions jobs;
     if (command->step == USER_DELETION_BEGIN)
         return OK;
-    enum err err = user_deletions_read(reader->store, reader->snapshot, slot, &reader->arena, &jobs, why);
+    enum err err =
+        user_deletions_find(reader, reader->snapshot, slot, user_deletion_filter(command), &reader->arena, &jobs, why);
     for (uint32_t i = 0; err == OK && command->step == USER_DELETION_END && i < jobs.count; i++) {
-        if (jobs.rows[i].state != USER_DELETION_RUNNING || !bytes_is_equal(jobs.rows[i].job, command->job))
+        if (jobs.rows[i].state != USER_DELETION_RUNNING)
             continue;
-        struct store_batch *batch = store_batch_new(reader->store); /* it is never written */
+        struct store_batch *batch = store_batch_new(reader->store); /* this batch is never written */
         err = user_channels_remove(reader->store, batch, slot, &jobs.rows[i], &(struct hash128){0}, why);
         store_batch_free(batch);
     }
     return err;
 }
 
-static enum err check_floor(struct msg *reader, uint32_t slot, uint64_t floor, struct why *why)
+static enum err check_floor(struct msg *reader, uint32_t slot, const struct command_raise_floor *command,
+                            struct why *why)
 {
-    struct user_deletions jobs;
-    struct store_iter *iter = store_iter_delete_log(reader->store, reader->snapshot, slot, NULL, 0, floor);
-    while (store_iter_next(iter))
-        continue;
-    enum err err = store_iter_done(iter);
+    struct slot_state state;
+    enum err err = slot_read_state(reader->store, reader->snapshot, slot, &state, why);
+    if (err != OK)
+        return err;
+    struct floor floor = floor_raised(state.floor, command, UINT64_MAX);
+    for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
+        struct range range = floor_part(state.floor, floor, part);
+        struct store_iter *iter =
+            store_iter_delete_log(reader->store, reader->snapshot, slot, NULL, range.start, range.end);
+        while (store_iter_next(iter))
+            continue;
+        err = store_iter_done(iter);
+    }
     if (err != OK)
         return why_set(why, err, "cannot read the delete log of slot %u", slot);
-    return user_deletions_read(reader->store, reader->snapshot, slot, &reader->arena, &jobs, why);
+    struct job_filter due = {.kind = JOBS_DUE, .floor = floor.requested};
+    return user_deletions_find(reader, reader->snapshot, slot, due, &reader->arena, &(struct user_deletions){0}, why);
 }
 
 static enum err check_command(struct msg *reader, uint32_t id, const struct command *command, struct why *why)
@@ -56,7 +68,7 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
     case COMMAND_EDIT:
         return edit_check(reader, &slot, &command->edit, &(struct bytes){0}, why);
     case COMMAND_RAISE_FLOOR:
-        return check_floor(reader, id, command->raise_floor.floor, why);
+        return check_floor(reader, id, &command->raise_floor, why);
     case COMMAND_DEDUP_GENERATION:
     case COMMAND_CHECK:
     case COMMAND_MEMBERS:
@@ -67,9 +79,13 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
     return OK;
 }
 
-static void reader_open(struct msg *ret, struct store *store)
+static void reader_open(struct msg *ret, const struct msg *msg)
 {
-    *ret = (struct msg){.store = store, .snapshot = store_snapshot_new(store), .heads = map_new(), .batch_no = 1};
+    *ret = (struct msg){.store = msg->store,
+                        .snapshot = store_snapshot_new(msg->store),
+                        .jobs = msg->jobs,
+                        .heads = map_new(),
+                        .batch_no = 1};
     list_init(&ret->heads_lru);
     arena_init(&ret->arena);
     arena_init(&ret->users_arena);
@@ -94,7 +110,7 @@ enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes encoded, 
     enum err err = command_decode(encoded, &arena, &command, why);
     if (err == OK) {
         struct msg reader;
-        reader_open(&reader, msg->store);
+        reader_open(&reader, msg);
         err = check_command(&reader, slot, &command, why);
         reader_close(&reader);
     }
@@ -106,8 +122,12 @@ static enum err read_message(struct msg *reader, struct slot *slot, const struct
                              struct msg_missing_message missing, struct why *why)
 {
     const struct command_part *part = &append->parts[missing.part];
-    /* In place of a cached head, one with which no lookup is left out. */
-    struct head cached = {.slot = slot->id, .channel = part->channel, .exists = true, .row.deleted_count = 1};
+    /* A substitute for the head in the apply thread's cache, which this thread must not use. With these values, the
+     * lookups below skip no read. */
+    struct head cached = {.slot = slot->id,
+                          .channel = part->channel,
+                          .exists = true,
+                          .row = {.deleted_count = 1, .last_seq = MSG_SEQ_MAX}};
     struct head *head = &cached;
     struct dedup_hit hit;
     struct original_found found = {0};
@@ -121,7 +141,7 @@ static enum err read_message(struct msg *reader, struct slot *slot, const struct
     return append_look_up_message(reader, slot, head, &part->messages[missing.message], &hit, why);
 }
 
-/* Reads what slot_open reads after the state. */
+/* Reads the rows that slot_open needs after slot_read_state. */
 static enum err read_slot(struct msg *reader, uint32_t slot, struct why *why)
 {
     struct user_deletions jobs;
@@ -129,7 +149,10 @@ static enum err read_slot(struct msg *reader, uint32_t slot, struct why *why)
     if (err != OK)
         return why_set(why, err, "cannot read the applied index of slot %u", slot);
     err = rules_read(reader->store, reader->snapshot, slot, &reader->arena, &(struct retention_rules){0}, why);
-    return err == OK ? user_deletions_read(reader->store, reader->snapshot, slot, &reader->arena, &jobs, why) : err;
+    /* This filter matches no job. But if the job index does not cover the slot yet, user_deletions_find reads all jobs,
+     * as slot_open will. */
+    const struct job_filter none = {.kind = JOBS_WITH_ID};
+    return err == OK ? user_deletions_find(reader, reader->snapshot, slot, none, &reader->arena, &jobs, why) : err;
 }
 
 enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, const struct msg_missing *missing,
@@ -138,7 +161,7 @@ enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, co
     struct msg reader;
     struct command command;
     struct slot slot = {.id = id, .applied = {.index = UINT64_MAX}};
-    reader_open(&reader, msg->store);
+    reader_open(&reader, msg);
     enum err err = slot_read_state(reader.store, reader.snapshot, id, &slot.state, why);
     if (err == OK && missing->count == 0)
         err = read_slot(&reader, id, why);
@@ -153,7 +176,7 @@ enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, co
     return err;
 }
 
-/* A block refuses only what would be stored otherwise. */
+/* Returns whether all messages of an append are from blocked users, and would be stored if they were not. */
 static bool is_blocked(struct msg *msg, uint32_t slot, const struct command *command)
 {
     const struct command_append *append = &command->append;
@@ -162,7 +185,7 @@ static bool is_blocked(struct msg *msg, uint32_t slot, const struct command *com
         depends_on_rows |= part->originals != NULL || part->has_expected_last_seq ||
                            part->has_expected_delete_version || part->expects_message;
         for (uint32_t m = 0; m < part->messages_count; m++) {
-            if (!user_is_known_blocked(msg, slot, part->messages[m].from_uid))
+            if (!job_index_blocks(msg->jobs, slot, part->messages[m].from_uid))
                 return false;
             depends_on_rows |= part->messages[m].client_msg_no.len > 0;
         }
@@ -170,7 +193,7 @@ static bool is_blocked(struct msg *msg, uint32_t slot, const struct command *com
     if (!depends_on_rows)
         return true;
     struct msg reader;
-    reader_open(&reader, msg->store);
+    reader_open(&reader, msg);
     bool ret = append_is_acceptable(&reader, &(struct slot){.id = slot, .applied = {.index = UINT64_MAX}}, command);
     reader_close(&reader);
     return ret;
@@ -180,10 +203,10 @@ static bool is_edit_blocked(struct msg *msg, uint32_t slot, const struct command
 {
     struct msg reader;
     struct bytes sender;
-    reader_open(&reader, msg->store);
+    reader_open(&reader, msg);
     enum err err =
         edit_check(&reader, &(struct slot){.id = slot, .applied = {.index = UINT64_MAX}}, edit, &sender, NULL);
-    bool ret = err == OK && !store_would_have_waited() && user_is_known_blocked(msg, slot, sender);
+    bool ret = err == OK && !store_would_have_waited() && job_index_blocks(msg->jobs, slot, sender);
     reader_close(&reader);
     return ret;
 }
@@ -191,7 +214,7 @@ static bool is_edit_blocked(struct msg *msg, uint32_t slot, const struct command
 bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded)
 {
     uint8_t kind = command_kind_of(encoded);
-    if (!users_have_blocks(msg) || (kind != COMMAND_APPEND && kind != COMMAND_EDIT))
+    if (!job_index_has_blocks(msg->jobs) || (kind != COMMAND_APPEND && kind != COMMAND_EDIT))
         return false;
     struct arena arena;
     struct command command;

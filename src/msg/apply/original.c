@@ -1,25 +1,29 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Imported messages, and the holes between them (struct command_original).
+/*
+ * Decides whether an imported message is new. Such a message keeps its original time or seq (struct command_original).
+ * A "hole" is an imported range of seqs without messages.
  *
- * An import adds only what comes after the end of a channel. That end never goes back, and no delete moves it. So nothing is
- * stored twice or returns after its delete, at any age and without a dedup row.
+ * An import adds only messages that come after the end of a channel. That end never moves back, not even with a delete.
+ * So no message is stored twice or returns after its delete, however old it is, and no dedup row is needed.
  *
- * For the history of another system, the end is the import mark of the channel row. A message whose mark is not after it is
- * a duplicate. Any other one gets the next seq, and its mark becomes that of the channel. Ordinary sends do not move the
- * mark, so a later export can follow them. A forgotten channel has lost its mark: its name takes no import, and if a send
- * uses the name again, all earlier times count as imported.
+ * In an import from another system, the end is the channel's import position (struct import_position). A message whose
+ * position is not after it is a duplicate. Any other message gets the next seq, and advances the import position.
+ * Ordinary sends do not move it, so a later import can follow them. A forgotten channel has lost its import position,
+ * so imports into its name are refused. If a send uses the name again, all earlier times count as already imported.
  *
- * For the copy of a channel of Lethe, the end is the last seq. A message whose seq is not above it has this result:
+ * In a copy of a Lethe channel, the end is the last seq. For a message at or below it, the result depends on what the
+ * channel has at that seq:
+ * - The same message: a duplicate.
+ * - A later version: a duplicate with `edited`.
+ * - A deleted message: a duplicate with `deleted`; but SEQ_TAKEN if the new message is later than the channel's last
+ *   timestamp.
+ * - Another message: SEQ_TAKEN.
+ * - A skipped seq: SEQ_SKIPPED. It is unknown whether a forgotten channel or a history lost in a restore has used the
+ *   seq, so the message is neither stored nor reported as a duplicate.
  *
- *   it has the same message   a duplicate
- *   it has a later version    a duplicate that is edited
- *   it is deleted             a duplicate that is deleted
- *   it has another message    SEQ_TAKEN. So does a deleted seq, if the new message is later than all that the channel had
- *   it is skipped             SEQ_SKIPPED. A forgotten channel or a lost history may have used it, but need not have.
- *                             So the message is neither stored nor called known.
- *
- * A hole adds seqs to the deleted intervals, and never removes a message. It has no delete record: no replica, reader or
- * backup has had its messages. The imported message of a blocked user becomes a hole, too. */
+ * A hole adds seqs to the deleted ranges, and never removes a message. It needs no delete record, because no replica,
+ * reader or backup has had its messages. The imported message of a blocked user also becomes a hole.
+ */
 #include "msg/apply/state.h"
 
 const struct command_original *original_of(const struct command_part *part, uint32_t message)
@@ -31,9 +35,9 @@ const struct command_original *original_of(const struct command_part *part, uint
 enum err original_check_time(const struct command_original *original, uint64_t last_ms, uint64_t now_ms,
                              struct msg_append_result *ret)
 {
-    if (original->timestamp_ms > now_ms && !MUTANT(original_in_future))
+    if (original->timestamp_ms > now_ms)
         *ret = (struct msg_append_result){.err = ERR_TIMESTAMP_IN_FUTURE, .timestamp_ms = now_ms};
-    else if (original->timestamp_ms != 0 && original->timestamp_ms < last_ms && !MUTANT(original_time_falls))
+    else if (original->timestamp_ms != 0 && original->timestamp_ms < last_ms)
         *ret = (struct msg_append_result){.err = ERR_TIMESTAMP_TOO_EARLY, .timestamp_ms = last_ms};
     return ret->err;
 }
@@ -41,7 +45,7 @@ enum err original_check_time(const struct command_original *original, uint64_t l
 bool original_is_new(const struct command_original *original, const struct dedup_hit *hit)
 {
     if (original->seq == 0)
-        return original->mark.count != 0 && hit->reused;
+        return original->import_position.count != 0 && hit->reused;
     return original->timestamp_ms > hit->row.timestamp_ms || (!hit->deleted && !hit->edited);
 }
 
@@ -51,42 +55,43 @@ struct command_original original_hole(const struct head *head, uint64_t seq_base
     return (struct command_original){.timestamp_ms = timestamp_ms, .seq = seq, .end_seq = seq};
 }
 
-bool original_mark_refuses(const struct head *head, bool is_forgotten, const struct command_original *original,
-                           uint64_t now_ms, struct msg_append_result *ret)
+bool original_position_refuses(const struct head *head, bool is_forgotten, const struct command_original *original,
+                               uint64_t now_ms, struct msg_append_result *ret)
 {
-    if (original->mark.count == 0)
+    if (original->import_position.count == 0)
         return false;
-    if (original->mark.time_ms > now_ms)
+    if (original->import_position.time_ms > now_ms)
         *ret = (struct msg_append_result){.err = ERR_TIMESTAMP_IN_FUTURE, .timestamp_ms = now_ms};
-    else if (original->seq == 0 && is_forgotten && !MUTANT(import_fills_forgotten))
+    else if (original->seq == 0 && is_forgotten)
         *ret = (struct msg_append_result){.err = ERR_SEQ_SKIPPED, .seq = 1};
-    else if (original->seq == 0 && !import_mark_is_after(original->mark, head->row.import_mark) &&
-             !MUTANT(import_ignores_mark))
-        *ret = (struct msg_append_result){.duplicate = true, .edited = true}; /* its text may be one that is gone */
+    else if (original->seq == 0 && !import_position_is_after(original->import_position, head->row.import_position))
+        /* Set `edited`, so that purge_unstored (append.c) schedules a purge of the payload. */
+        *ret = (struct msg_append_result){.duplicate = true, .edited = true};
     return ret->err != OK || ret->duplicate;
 }
 
-/* ret->end is below seq if no interval has it. */
-static enum err read_interval(struct msg *msg, const struct head *head, uint64_t seq, struct row_deleted *ret,
-                              struct why *why)
+/* Reads the deleted range that contains seq. *ret is zero if seq is not deleted. */
+static enum err read_deleted_range(struct msg *msg, const struct head *head, uint64_t seq, struct row_deleted *ret,
+                                   struct why *why)
 {
-    enum err err = head->row.deleted_count == 0
-                       ? ERR_NOT_FOUND
-                       : store_find_deleted_before(msg->store, msg->snapshot, head->slot, head->channel, seq, ret);
+    enum err err = rows_find_deleted_range(head_rows(msg, head), seq, ret);
     if (err == ERR_NOT_FOUND)
         *ret = (struct row_deleted){0};
     else if (err != OK)
-        return why_set(why, err, "cannot read a deleted interval of slot %u", head->slot);
+        return why_set(why, err, "cannot read a deleted range of slot %u", head->slot);
     return OK;
 }
 
 static enum err look_up_hole(struct msg *msg, const struct head *head, const struct command_original *hole,
                              struct original_found *ret, struct why *why)
 {
-    if (hole->seq > head->last_seq) /* only a write of the channel row ends a channel with an interval */
-        return head->row.last_seq < head->last_seq ? OK : read_interval(msg, head, head->last_seq, &ret->tail, why);
-    enum err err = read_interval(msg, head, hole->seq, &ret->tail, why);
-    if (ret->tail.end < MIN(hole->end_seq, head->last_seq) && !MUTANT(hole_hides_messages))
+    /* The hole is new: find the deleted range at the channel's end. There is none if a message was stored after the
+     * channel row, because each delete writes that row. */
+    if (hole->seq > head->last_seq)
+        return head->row.last_seq < head->last_seq ? OK
+                                                   : read_deleted_range(msg, head, head->last_seq, &ret->tail, why);
+    enum err err = read_deleted_range(msg, head, hole->seq, &ret->tail, why);
+    if (ret->tail.end < MIN(hole->end_seq, head->last_seq))
         ret->result = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = MAX(hole->seq, ret->tail.end + 1)};
     else if (hole->end_seq <= head->last_seq)
         ret->result = (struct msg_append_result){.seq = hole->end_seq, .duplicate = true};
@@ -97,19 +102,18 @@ static enum err compare(struct msg *msg, const struct head *head, const struct m
                         const struct command_original *original, struct msg_append_result *ret, struct why *why)
 {
     struct row_message row;
-    struct row_deleted interval = {.end = head->first_deleted_end};
+    struct row_deleted deleted_range = {.end = head->row.first_deleted_end};
     enum err err = ERR_NOT_FOUND;
-    if (original->seq > interval.end) /* first the message: a search for an interval costs much more */
+    if (original->seq > deleted_range.end) /* try the message first: searching for a deleted range costs much more */
         err = store_get_message(msg->store, msg->snapshot, head->slot, head->channel, original->seq, &msg->value, &row);
-    enum err searched = err == ERR_NOT_FOUND && original->seq > interval.end
-                            ? read_interval(msg, head, original->seq, &interval, why)
+    enum err searched = err == ERR_NOT_FOUND && original->seq > deleted_range.end
+                            ? read_deleted_range(msg, head, original->seq, &deleted_range, why)
                             : OK;
     if (searched != OK)
         return searched;
-    if (original->seq <= interval.end) {
-        *ret = (struct msg_append_result){
-            .seq = original->seq, .duplicate = true, .deleted = !MUTANT(import_leaves_no_mark)};
-        if (original->timestamp_ms > head->last_timestamp_ms && !MUTANT(new_message_is_deleted))
+    if (original->seq <= deleted_range.end) {
+        *ret = (struct msg_append_result){.seq = original->seq, .duplicate = true, .deleted = true};
+        if (original->timestamp_ms > head->last_timestamp_ms)
             *ret = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = original->seq, .deleted = ret->deleted};
         return OK;
     }
@@ -123,18 +127,20 @@ static enum err compare(struct msg *msg, const struct head *head, const struct m
         bytes_is_equal(row.body.client_msg_no, message->client_msg_no) && row.body.expire_s == message->expire_s &&
         (is_edited || (row.body.edits == message->edits && bytes_is_equal(row.body.payload, message->payload)));
     *ret = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = original->seq, .edited = is_edited};
-    if (is_same || MUTANT(other_message_is_known))
+    if (is_same)
         *ret = (struct msg_append_result){.seq = original->seq,
                                           .message_id = row.message_id,
                                           .timestamp_ms = row.timestamp_ms,
                                           .log_index = message_id_log_index(row.message_id),
                                           .duplicate = true,
-                                          .edited = is_edited && !MUTANT(import_leaves_no_mark)};
+                                          .edited = is_edited};
     return OK;
 }
 
-/* Notes a time that is too early, if a deleted or replaced text may have had it. The channel row has the last timestamp
- * at the last delete or edit. The times of skipped seqs are unknown. */
+/* For an imported message with neither a seq nor an import position. If its timestamp is before that of the channel's
+ * last message, and the message may be one that was deleted or edited, sets *ret to the refusal, with `deleted`. That
+ * is possible if the timestamp is at most the one in the channel row, which each delete and edit writes. If the channel
+ * has skipped seqs, it is possible for any timestamp. */
 static void look_up_time(const struct head *head, const struct command_original *original,
                          struct msg_append_result *ret)
 {
@@ -153,7 +159,7 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
     bool is_hole = original->end_seq != 0;
     *ret = (struct original_found){0};
     if (seq == 0) {
-        if (original->mark.count == 0)
+        if (original->import_position.count == 0)
             look_up_time(head, original, &ret->result);
         return OK;
     }
@@ -175,7 +181,7 @@ bool original_is_settled(const struct command_original *original, const struct o
 {
     if (original->seq == 0)
         return false;
-    if (found->result.err != OK && refusal->err == OK && !MUTANT(import_joins_others))
+    if (found->result.err != OK && refusal->err == OK)
         *refusal = found->result;
     *ret = found->result.seq != 0 ? found->result : *refusal;
     return ret->seq != 0;

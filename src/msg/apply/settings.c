@@ -1,57 +1,119 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* RAISE_FLOOR removes old delete records, and user deletions that have ended. SET_RETENTION stores the limits of a channel in its row. MEMBERS
- * stores the table of the cluster's members as a value of slot 0, if it is based on the current revision. */
+/*
+ * Applies three small commands. RAISE_FLOOR removes old delete records and ended jobs. SET_RETENTION stores the limits
+ * of a channel in its row. MEMBERS stores the member table in slot 0, if the command expects the current revision.
+ */
 #include <string.h>
 
 #include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 
-enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
+static void floor_fields(struct codec *codec, struct floor *floor)
 {
-    uint64_t floor = entry->command->raise_floor.floor;
-    if (floor > entry->index)
-        floor = entry->index; /* later records do not exist yet */
-    uint64_t removed = 0;
-    if (floor > slot->state.floor) {
-        enum err err = msg_apply_flush(msg, why); /* records may be in the open batch */
-        if (err != OK)
-            return err;
-        struct user_deletions jobs;
-        err = user_deletions_read(msg->store, NULL, slot->id, &msg->arena, &jobs, why);
-        if (err != OK)
-            return err;
-        struct store_iter *iter = store_iter_delete_log(msg->store, NULL, slot->id, NULL, 0, floor);
-        struct hash128 gone = {0};
-        struct map *counted = map_new();
+    CODEC_NUMBERS(codec, &floor->index, &floor->requested, &floor->kept_count);
+    codec_check(codec, floor->requested <= floor->index);
+}
+
+bool floor_decode(struct bytes value, struct floor *ret)
+{
+    struct codec codec = codec_reader(value, NULL);
+    *ret = (struct floor){0};
+    if (value.len != 0)
+        floor_fields(&codec, ret);
+    return codec_is_done(&codec);
+}
+
+static void put_floor(struct msg *msg, struct slot *slot, struct floor floor)
+{
+    struct buf buf = BUF_INIT;
+    struct codec codec = codec_writer(&buf);
+    if (slot->state.floor.index != 0)
+        floor_fields(&codec, &slot->state.floor);
+    slot_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_FLOOR, buf_bytes(&buf)));
+    buf_clear(&buf);
+    floor_fields(&codec, &floor);
+    slot_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_FLOOR, buf_bytes(&buf)));
+    store_put_slot_value(msg->batch, slot->id, STORE_SLOT_FLOOR, buf_bytes(&buf));
+    buf_done(&buf);
+    slot->state.floor = floor;
+}
+
+struct floor floor_raised(struct floor old, const struct command_raise_floor *command, uint64_t index)
+{
+    uint64_t floor = MIN(command->floor, index); /* later records do not exist yet */
+    uint64_t requested = command->keeps_from == 0 ? floor : MIN(floor, command->keeps_from - 1);
+    return (struct floor){MAX(old.index, floor), MAX(old.requested, requested), old.kept_count};
+}
+
+bool floor_removes(struct floor floor, const struct row_delete_record *record)
+{
+    return record->log_index <= (delete_is_requested(&record->origin) ? floor.requested : floor.index);
+}
+
+struct range floor_part(struct floor old, struct floor raised, int part)
+{
+    return part == 0 ? (struct range){old.requested + 1, MIN(raised.requested, old.index)}
+                     : (struct range){old.index + 1, raised.index};
+}
+
+static enum err remove_records(struct msg *msg, struct slot *slot, struct floor floor, uint64_t index,
+                               uint64_t *ret_removed, struct why *why)
+{
+    struct user_deletions jobs;
+    struct job_filter due = {.kind = JOBS_DUE, .floor = floor.requested};
+    enum err err = msg_apply_flush(msg, why); /* records may be in the open batch */
+    if (err == OK)
+        err = user_deletions_find(msg, NULL, slot->id, due, &msg->arena, &jobs, why);
+    if (err != OK)
+        return err;
+    struct hash128 gone = {0};
+    struct map *counted = map_new();
+    for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
+        struct range range = floor_part(slot->state.floor, floor, part);
+        struct store_iter *iter = store_iter_delete_log(msg->store, NULL, slot->id, NULL, range.start, range.end);
         while (store_iter_next(iter)) {
             const struct row_delete_record *record = store_iter_delete_record(iter);
+            if (!floor_removes(floor, record)) {
+                floor.kept_count++;
+                continue;
+            }
             gone = hash128_add(gone, row_delete_record_hash(slot->id, record));
             store_remove_delete_record(msg->batch, slot->id, record);
-            user_deletions_count(msg, slot, &jobs, record, counted);
-            removed++;
+            if (delete_is_requested(&record->origin))
+                user_deletions_count(msg, slot, &jobs, record, counted);
+            floor.kept_count -= part == 0;
+            ++*ret_removed;
         }
         err = store_iter_done(iter);
-        if (err != OK)
-            why_set(why, err, "cannot read the delete log of slot %u", slot->id);
-        else
-            err = user_deletions_collect(msg->store, msg->batch, slot->id, floor, slot->jobs, &gone, why);
-        if (err == OK)
-            user_deletions_put_counts(msg, slot, &jobs, counted, entry->index);
-        map_free(counted, NULL);
-        if (err != OK) {
-            store_batch_clear(msg->batch); /* nothing else is in it */
-            return err;
-        }
-        slot_sub(slot, gone);
-        slot_put_index(msg, slot, STORE_SLOT_FLOOR, &slot->state.floor, floor);
-        slot->state.delete_records -= removed;
-        slot->state_changed = true;
     }
-    if (entry->result != NULL) {
-        entry->result->floor = slot->state.floor;
+    if (err == OK) {
+        gone = hash128_add(gone, user_deletions_collect(msg->batch, slot->id, floor.requested, &jobs, msg->jobs));
+        user_deletions_put_counts(msg, slot, &jobs, counted, index);
+    }
+    map_free(counted, NULL);
+    if (err != OK) {
+        store_batch_clear(msg->batch); /* the batch has only this entry's changes */
+        return why_set(why, err, "cannot read the delete log of slot %u", slot->id);
+    }
+    slot_sub(slot, gone);
+    put_floor(msg, slot, floor);
+    slot->state.delete_records -= *ret_removed;
+    slot->state_changed = true;
+    return OK;
+}
+
+enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
+{
+    struct floor old = slot->state.floor, floor = floor_raised(old, &entry->command->raise_floor, entry->index);
+    uint64_t removed = 0;
+    enum err err = OK;
+    if (floor.index > old.index || floor.requested > old.requested)
+        err = remove_records(msg, slot, floor, entry->index, &removed, why);
+    if (err == OK && entry->result != NULL) {
+        entry->result->floor = floor.index;
         entry->result->removed = removed;
     }
-    return OK;
+    return err;
 }
 
 enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
@@ -76,7 +138,7 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
     head->row.retention = none ? BYTES_NONE : bytes_of(head->retention, MSG_RETENTION_BYTES);
     head_put_row(msg, slot, head, entry->index);
     if (!none)
-        expiry_look_again(msg, slot->id, head->channel);
+        expiry_check_now(msg, slot->id, head->channel);
     return OK;
 }
 

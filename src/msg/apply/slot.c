@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The state of a slot beside its rows. It is stored as a few values of the slot:
+/* Loads and stores the state of a slot that does not belong to a channel. It consists of these values:
  *
- *   FLOOR        the log index up to which delete records were collected, le64. Absent: 0.
+ *   FLOOR        up to which log index delete records were removed (struct floor). Absent: 0.
  *   GENERATIONS  the live dedup generations. Absent: only generation 0, which exists before the first
  *                DEDUP_GENERATION command.
  *   MEMBERS      slot 0 only: the revision, le64, and the table of the cluster's members
@@ -9,14 +9,13 @@
  *   ERASE        the log index of the last delete that asked for an immediate purge, le64. Absent: 0.
  *   SEQ_BASE     the first message of a channel gets the seq after this one, le64. A restore raises it. Absent: 0.
  *   FORGOTTEN    the log index of the last FORGET that changed rows, le64. Absent: 0.
- *   CONSUMERS    slot 0: the named readers of the feed (consumers.c). Absent: there never was one.
- *   RULES        the retention rules (expiry.c). Absent: there never was one.
+ *   CONSUMERS    slot 0: the named readers of the feed (consumers.c). Absent: none was ever created.
+ *   RULES        the retention rules (expiry.c). Absent: none was ever set.
  *   STATE        counts, and the digest of each dedup generation, so that a generation can be dropped
  *                without reading its rows. Absent: zeros.
  *
- * The digest of the slot includes all but STATE. They are written with the command that
- * changes them. STATE is derived from rows and written once per batch;
- * msg_recompute compares STATE with the rows. */
+ * The digest of the slot includes all values except STATE, and each is written by the command that changes it. STATE is
+ * derived from the rows and written once per batch; msg_recompute compares it with the rows. */
 #include <stdlib.h>
 
 #include "msg/apply/expiry.h"
@@ -40,7 +39,8 @@ void slot_free(struct msg *msg, struct slot *slot)
     if (slot != NULL) {
         dedup_ids_drop(msg, slot, MSG_GENERATIONS_MAX);
         map_free(slot->subjects, free);
-        map_free(slot->jobs, free);
+        map_free(slot->operators, free);
+        job_index_clear(msg->jobs, slot->id);
         arena_done(&slot->rules_arena);
         free(slot);
     }
@@ -133,7 +133,7 @@ static enum err bad_value(uint32_t slot, const char *name, struct why *why)
     return why_set(why, ERR_CORRUPT, "slot %u has a damaged '%s' value", slot, name);
 }
 
-/* A value that may be absent: then *ret is empty. */
+/* Reads a value of a slot. *ret is empty if the value is absent. */
 static enum err read_value(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                            enum store_slot_key key, struct store_value *value, struct bytes *ret, struct why *why)
 {
@@ -145,7 +145,7 @@ static enum err read_value(struct store *store, const struct store_snapshot *sna
     return err == OK ? OK : why_set(why, err, "cannot read value %d of slot %u", (int)key, slot);
 }
 
-/* 0: there is none. */
+/* Reads a le64 value of a slot. *ret is 0 if the value is absent. */
 static enum err read_index(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                            enum store_slot_key key, const char *name, struct store_value *value, uint64_t *ret,
                            struct why *why)
@@ -181,7 +181,9 @@ enum err slot_read_state(struct store *store, const struct store_snapshot *snaps
     struct store_value value;
     store_value_init(&value);
     struct bytes bytes;
-    enum err err = read_index(store, snapshot, slot, STORE_SLOT_FLOOR, "floor", &value, &row.floor, why);
+    enum err err = read_value(store, snapshot, slot, STORE_SLOT_FLOOR, &value, &bytes, why);
+    if (err == OK && !floor_decode(bytes, &row.floor))
+        err = bad_value(slot, "floor", why);
     if (err == OK)
         err = read_index(store, snapshot, slot, STORE_SLOT_ERASE, "erase", &value, &row.erase, why);
     if (err == OK)
@@ -190,6 +192,8 @@ enum err slot_read_state(struct store *store, const struct store_snapshot *snaps
         err = bad_value(slot, "seq base", why);
     if (err == OK)
         err = read_index(store, snapshot, slot, STORE_SLOT_FORGOTTEN, "forgotten", &value, &row.forgotten, why);
+    if (err == OK && row.forgotten != 0)
+        err = read_index(store, snapshot, slot, STORE_SLOT_NAME_KEY, "name key", &value, &row.name_key, why);
     if (err == OK)
         err = read_value(store, snapshot, slot, STORE_SLOT_GENERATIONS, &value, &bytes, why);
     if (err == OK)
@@ -254,9 +258,7 @@ void slot_forget(struct msg *msg, uint32_t id)
     heads_forget(msg, id);
     recent_begin(msg->recent, id, 0);
     users_forget(msg);
-    if (!MUTANT(absent_after_install))
-        absent_forget(msg);
-    users_forget_blocks(msg, id);
+    absent_forget(msg);
     slot_free(msg, msg->slots[id]);
     msg->slots[id] = NULL;
 }

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg: the open batch, the state of slots, and the cache of channel heads.
+/* Private header of src/msg: the in-memory state of the state machine, and the functions that the files in apply/
+ * share. The state consists of the open batch (changes that are applied but not yet written to the store), the loaded
+ * slots, and the cache of channel heads (struct head). A function named *_check runs on a `reader`: a temporary struct
+ * msg that only reads a snapshot (needed.c).
  * Thread: the apply thread owns the mutable part of struct msg. */
 #ifndef MSG_APPLY_STATE_H
 #define MSG_APPLY_STATE_H
@@ -10,16 +13,14 @@
 #include "msg/recent.h"
 #include "wire/command.h"
 
-/* The highest seq: clients may use signed 64-bit integers. */
-#define MSG_SEQ_MAX ((uint64_t)INT64_MAX)
 #define SEQ_BASE_MAX (MSG_SEQ_MAX / 2)
 
 enum {
-    MSG_GENERATIONS_MAX = 64, /* live dedup generations of a slot; a lookup searches all of them */
+    MSG_GENERATIONS_MAX = 64, /* dedup generations that a slot can have at one time; a lookup searches all of them */
     MSG_RETENTION_BYTES = 24  /* three le64: max_age_ms, max_messages, max_bytes */
 };
 
-/* Keys of hashes: constants of the format. */
+/* Hash keys. They are part of the stored format and must not change. */
 #define MSG_KEY_SLOT_VALUE 0x4c53564c4c544801ull
 #define MSG_KEY_REQUEST 0x4c53564c4c544802ull
 
@@ -31,13 +32,23 @@ struct generation {
     struct hash128 digest; /* the sum of their hashes */
 };
 
+/* The slot value STORE_SLOT_FLOOR: which records the delete log still has. Records of deletes that a client has
+ * requested can be kept longer than those of expiries and edits. Readers and deltas need all records, so they use
+ * `index`. */
+struct floor {
+    uint64_t index;      /* above this log index, the delete log is complete */
+    uint64_t requested;  /* above this log index, it has the records of all requested deletes. At most `index` */
+    uint64_t kept_count; /* number of records with a log index in (requested, index] */
+};
+
 struct slot_state {
-    uint64_t floor;     /* delete records up to this log index were collected */
+    struct floor floor;
     uint64_t erase;     /* deletes up to this log index are to be purged now */
     uint64_t seq_base;  /* the first message of a channel gets the seq after this one */
     uint64_t forgotten; /* log index of the last FORGET that changed rows; 0: none */
+    uint64_t name_key;  /* secret key for row_short_hash of forgotten names; set by the first FORGET */
     uint64_t channels, delete_records;
-    uint64_t members_revision; /* of the value MEMBERS; 0: there is none */
+    uint64_t members_revision; /* revision of the member table; 0: there is none */
     struct hash128 members_hash;
     struct generation generations[MSG_GENERATIONS_MAX]; /* oldest first; at least one */
     uint32_t generations_count;
@@ -48,45 +59,49 @@ struct dedup_ids; /* dedup_ids.c */
 
 struct slot {
     uint32_t id;
-    struct row_applied applied;                 /* as of the last entry applied, the open batch included */
-    struct slot_state state;                    /* likewise */
-    bool is_touched;                            /* by the open batch */
-    bool state_changed;                         /* STORE_SLOT_STATE is to be written with the open batch */
-    struct map *subjects;                       /* owned; users.c: users with a job or a block; NULL: none */
-    struct map *jobs;                           /* owned; users.c: the log index of each job, by its id; NULL: none */
-    struct dedup_ids *ids[MSG_GENERATIONS_MAX]; /* owned; of state.generations; NULL: the store must be read */
-    struct retention_rules rules;               /* in rules_arena */
-    struct arena rules_arena;                   /* owned */
+    struct row_applied applied; /* as of the last entry applied, the open batch included */
+    struct slot_state state;    /* also includes the open batch */
+    bool is_touched;            /* the open batch has an entry of this slot */
+    bool state_changed;         /* STORE_SLOT_STATE is to be written with the open batch */
+    /* owned; from_uid -> the running jobs that delete this user's messages (struct subject, users.c); may be NULL */
+    struct map *subjects;
+    struct map *operators;  /* owned; operator name -> the running jobs that this operator began (struct subject) */
+    struct job_index *jobs; /* borrowed from msg. NULL in needed.c, whose lookups treat no user as blocked */
+    /* owned; for each generation, the ids of its dedup rows (dedup_ids.c); NULL: unknown, so lookups read the store */
+    struct dedup_ids *ids[MSG_GENERATIONS_MAX];
+    struct retention_rules rules; /* in rules_arena */
+    struct arena rules_arena;     /* owned */
 };
 
 /* ---- heads ------------------------------------------------------------------------------------ */
-/* What an append needs of a channel. In memory, so that it reads no row. */
+/* The state of a channel that an append needs. It is cached, so that an append reads no row. */
 struct head {
     struct list lru; /* must be first; the list ends with the most recently used head */
     uint32_t slot;
-    uint32_t bytes;         /* its part of msg->heads_bytes */
+    uint32_t bytes;         /* memory used; counted in msg->heads_bytes */
     struct channel channel; /* id points into id_bytes */
-    bool exists;            /* it has a channel row */
-    struct row_channel row; /* as stored; retention points into this struct, skipped is owned */
+    bool exists;            /* the channel has a channel row */
+    /* as stored, except that row.retention points to `retention` below, and row.skipped is owned */
+    struct row_channel row;
     struct hash128 row_hash;
     uint8_t retention[MSG_RETENTION_BYTES];
-    uint64_t last_seq, last_timestamp_ms; /* now */
-    struct totals totals;                 /* running totals at last_seq */
-    uint64_t first_deleted_end;           /* end of the interval that starts at 1; 0: none */
+    uint64_t last_seq, last_timestamp_ms; /* current values; those in `row` can be older */
+    struct totals totals;                 /* size and hash of all messages up to last_seq */
     uint64_t batch_no;                    /* msg->batch_no when rows of this channel last changed */
-    uint64_t deleted_batch_no;            /* likewise for its deleted intervals, or a message that was edited */
+    uint64_t deleted_batch_no;            /* msg->batch_no at the channel's last delete, hole or edit */
     uint8_t id_bytes[];
 };
 
-struct fresh_dedup; /* a dedup row that only the open batch has */
+struct fresh_dedup; /* a dedup row that is in the open batch, but not yet in the store */
 
 struct msg {
     struct store *store;                   /* borrowed */
-    const struct store_snapshot *snapshot; /* borrowed; of needed.c. NULL: reads the newest rows */
+    const struct store_snapshot *snapshot; /* borrowed; set only in needed.c. NULL: read the newest rows */
     uint32_t slot_count;
     uint64_t heads_max_bytes;
     uint64_t batch_max_bytes;
-    struct recent *recent; /* owned. NULL: not kept */
+    struct recent *recent;  /* owned; the latest changes of each slot (recent.h). NULL: they are not recorded */
+    struct job_index *jobs; /* owned; in needed.c borrowed */
 
     /* Only for the apply thread: */
     struct slot **slots;     /* owned; NULL: not loaded yet */
@@ -96,32 +111,36 @@ struct msg {
     uint64_t batch_no;         /* number of the open batch */
     struct map *heads;         /* owned; slot + channel -> struct head */
     struct list heads_lru;
-    atomic_uint_fast64_t heads_bytes, head_hits, head_misses; /* Thread: any reads */
-    struct map *fresh;                                        /* owned; dedup id -> struct fresh_dedup; NULL: none */
-    struct arena fresh_arena;                                 /* owned; cleared with the open batch */
-    struct arena arena;                                       /* owned; cleared before each entry */
-    struct store_value value;                                 /* owned; the row that was read last */
-    bool has_passed_damage;                                   /* msg_has_passed_damage */
+    atomic_uint_fast64_t heads_bytes, head_hits, head_misses; /* statistics of `heads`; any thread may read them */
+    struct map *fresh;        /* owned; dedup id -> dedup row in the open batch; NULL: none */
+    struct arena fresh_arena; /* owned; cleared with the open batch */
+    struct arena arena;       /* owned; cleared before each entry */
+    struct store_value value; /* owned; the row that was read last */
+    bool has_passed_damage; /* an entry was applied in spite of a damaged row; msg_has_passed_damage clears this flag */
 
     /* expiry.c */
-    struct buf open_notes;           /* owned; of the open batch */
-    struct due_notes *_Atomic notes; /* owned; of written batches. Thread: any */
+    struct buf open_notes;           /* owned; notifications for msg_take_due from the open batch */
+    struct due_notes *_Atomic notes; /* owned; notifications from batches that were written. Thread: any */
     atomic_bool keeps_notes;
 
     /* ahead.c */
-    struct hash128 *absent; /* owned; NULL: it is empty */
-    bool is_ahead;          /* in msg_look_ahead */
+    struct hash128 *absent; /* owned; cache of the ids of dedup rows and user rows that do not exist; may be NULL */
+    bool is_ahead;          /* msg_look_ahead is running */
 
-    uint64_t ids_key, ids_bytes; /* dedup_ids.c; the bytes are also in heads_bytes */
+    /* dedup_ids.c: the secret key of its fingerprints, and the memory of its sets, which heads_bytes includes */
+    uint64_t ids_key, ids_bytes;
 
     /* users.c */
-    struct user_marks *user_marks;   /* owned. Thread: any reads. NULL: not kept */
-    struct map *known_users;         /* owned; hash -> struct known_user; NULL: none */
-    struct known_user *last_known;   /* in users_arena */
+    /* owned; cache of the (channel, user) pairs that have a user row. Any thread may read it. NULL: there is no
+     * cache */
+    struct user_filter *user_filter;
+    struct map *known_users; /* owned; hash of (channel, user) -> its recently read or written user row; NULL: none */
+    struct known_user *last_known;   /* the newest of known_users, which form a list; in users_arena */
     struct arena users_arena;        /* owned */
-    uint64_t users_batch_no;         /* batch_no when a row was written */
-    uint64_t users_removed_batch_no; /* likewise: removed */
-    /* In this entry, other messages of this user in this channel change no row. NULL: not known */
+    uint64_t users_batch_no;         /* batch_no at the last write of a user row */
+    uint64_t users_removed_batch_no; /* batch_no at the last removal of user rows */
+    /* The channel and the user that this entry has handled last. Their user row needs no further change in this entry.
+     * settled_head NULL: there is no such pair. */
     const struct head *settled_head;
     struct bytes settled_user;
 };
@@ -140,14 +159,18 @@ void slot_touch(struct msg *msg, struct slot *slot);
 void slot_add(struct slot *slot, struct hash128 hash);
 void slot_sub(struct slot *slot, struct hash128 hash);
 struct bytes slot_encode_generations(const struct slot_state *state, struct arena *arena);
-struct bytes slot_encode_counts(const struct slot_state *state, struct arena *arena); /* STATE */
-/* Changes FLOOR or ERASE, whose value is at `at`, to index. */
+/* returns the value of STORE_SLOT_STATE */
+struct bytes slot_encode_counts(const struct slot_state *state, struct arena *arena);
+/*
+ * Writes `index` as the slot value `key` (such as ERASE), and updates the digest and the cached copy *at.
+ */
 void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key, uint64_t *at, uint64_t index);
 struct hash128 slot_value_hash(uint32_t slot, enum store_slot_key key, struct bytes value);
-/* Reads the values of a slot in a snapshot; NULL: now. */
+/* Reads the stored values of a slot. snapshot NULL: the newest ones. */
 MUST_USE enum err slot_read_state(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                   struct slot_state *ret, struct why *why);
-/* Decodes a GENERATIONS value; empty: generation 0. Sets no rows and digests. */
+/* Decodes the value of STORE_SLOT_GENERATIONS. An empty value means that only generation 0 exists. Does not set `rows`
+ * and `digest` of the generations. */
 MUST_USE enum err slot_decode_generations(uint32_t slot, struct bytes value, struct slot_state *ret, struct why *why);
 /* Removes the slot from the caches, after an install changed its rows. The open batch must not change the slot. */
 void slot_forget(struct msg *msg, uint32_t id);
@@ -160,34 +183,39 @@ void head_touch(struct msg *msg, struct head *head);
 bool head_is_changed(const struct msg *msg, const struct head *head);
 /* Writes the channel row with the current values of head, and updates the digest. */
 void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_t index);
-/* Removes heads above the limit of the cache. May write the open batch. Call it between entries only. */
+/* Evicts heads until the cache is within its limit. May write the open batch. Call it only between entries. */
 MUST_USE enum err heads_trim(struct msg *msg, struct why *why);
 void head_forget(struct msg *msg, struct head *head);
 void heads_forget(struct msg *msg, uint32_t slot); /* removes the heads of one slot */
-void head_free(void *value);                       /* a struct head that is not in the cache */
+void head_free(void *value);                       /* the head must no longer be in the cache */
 uint64_t head_first_seq(const struct head *head);
+/*
+ * Returns the channel's rows for the searches in inner.h. The open batch must not change the channel's deleted ranges.
+ */
+struct channel_rows head_rows(const struct msg *msg, const struct head *head);
 
-/* ahead.c: rows that a lookup before apply has not found. Whoever writes such a row must remove its id. */
+/* ahead.c: a cache of the ids of dedup rows and user rows that do not exist. Code that writes such a row must call
+ * absent_remove. */
 bool absent_has(const struct msg *msg, struct hash128 id);
-void absent_add(struct msg *msg, struct hash128 id); /* only msg_look_ahead adds it */
+void absent_add(struct msg *msg, struct hash128 id); /* does nothing outside msg_look_ahead */
 void absent_remove(struct msg *msg, struct hash128 id);
 void absent_forget(struct msg *msg);
 
 /* dedup.c */
 struct dedup_hit {
-    struct hash128 id; /* of the row, also if there is none */
+    struct hash128 id; /* of the dedup row; set even if the row is not found */
     bool found;
     struct row_dedup row;
     bool deleted; /* its message was deleted */
-    bool reused;  /* its message has another payload. Never with `deleted`: nothing is left to compare with */
-    bool edited;  /* its message was edited. Likewise never with `reused` */
+    bool reused;  /* its message has another payload. Never set with `deleted`: no payload is left to compare */
+    bool edited;  /* its message was edited. Never set with `reused`: the first payload is gone */
 };
-/* Whether an imported message is another one than the first with its client_msg_no. In original.c. */
+/* Returns whether an imported message is new, although its client_msg_no has a dedup row. In original.c. */
 bool original_is_new(const struct command_original *original, const struct dedup_hit *hit);
-/* Searches the open batch, then the store. May write the open batch. */
+/* Finds the dedup row of a message in the open batch, then in the store. May write the open batch. */
 MUST_USE enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const struct message_body *message,
                              struct dedup_hit *ret, struct why *why);
-/* Searches only the open batch, for hit->id as dedup_find has set it. */
+/* Searches only the open batch. dedup_find must have set hit->id. */
 void dedup_find_fresh(const struct msg *msg, const struct message_body *message, struct dedup_hit *hit);
 void dedup_put(struct msg *msg, struct slot *slot, struct channel channel, struct hash128 id, struct bytes payload,
                const struct row_dedup *row);
@@ -195,40 +223,48 @@ void dedup_forget_fresh(struct msg *msg);
 MUST_USE enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct entry *entry,
                                          struct why *why);
 
-/* dedup_ids.c. Generations are given by their places in slot->state. */
-void dedup_ids_add(struct msg *msg, struct slot *slot, struct hash128 id); /* before the newest one counts the row */
-/* Whether the generation certainly has no row with this id, under any name. */
+/* dedup_ids.c. A generation is given by its index in slot->state.generations. */
+/* Adds an id to the set of the newest generation. Call it before counting the row in generation.rows. */
+void dedup_ids_add(struct msg *msg, struct slot *slot, struct hash128 id);
+/* Returns true if the generation certainly has no row with this id, in any channel. */
 bool dedup_ids_lack(const struct msg *msg, const struct slot *slot, uint32_t generation, struct hash128 id);
-void dedup_ids_drop(struct msg *msg, struct slot *slot, uint32_t count); /* with the oldest generations */
+void dedup_ids_drop(struct msg *msg, struct slot *slot, uint32_t count); /* frees the sets of the oldest generations */
 
 /* original.c */
 struct original_found {
-    struct msg_append_result result; /* of a message that will not be stored; otherwise zero */
-    struct row_deleted tail;         /* of a hole: the interval that ends at the last seq, if there is one */
+    struct msg_append_result result; /* the result of a message that will not be stored; otherwise zero */
+    struct row_deleted tail;         /* for a hole: the deleted range that ends at the channel's last seq, if any */
 };
 const struct command_original *original_of(const struct command_part *part, uint32_t message); /* never NULL */
-/* seq_base: from append_look_up_channel. May write the open batch. */
+/*
+ * Checks the original seq or time of a message against the stored channel. seq_base: from append_look_up_channel. May
+ * write the open batch.
+ */
 MUST_USE enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq_base,
                                    const struct message_body *message, const struct command_original *original,
                                    struct original_found *ret, struct why *why);
-/* Sets *ret and returns true if the message has a seq that is used already, or follows one of its part that was refused
- * for its seq: it must not join the messages of another history. *refusal belongs to the part, and is zero at first. */
+/* Returns true and sets *ret if an imported message that brings its own seq must not be stored. Either the seq is
+ * already used, or an earlier message of the same command_part was refused for its seq. (The channel then has different
+ * contents from the source, and the two must not be mixed.) *refusal remembers the first refusal in that command_part,
+ * and must be zero at first. */
 bool original_is_settled(const struct command_original *original, const struct original_found *found,
                          struct msg_append_result *refusal, struct msg_append_result *ret);
-/* Sets *ret, which must be zero, and returns true if the mark of a message keeps it from being stored. is_forgotten: the
- * channel has no seq, and a forgotten one may have had its name. */
-bool original_mark_refuses(const struct head *head, bool is_forgotten, const struct command_original *original,
-                           uint64_t now_ms, struct msg_append_result *ret);
-/* A hole of the next seq of the channel. */
+/* Returns true and sets *ret, which must be zero, if the message must not be stored because of its import position
+ * (original->import_position). is_forgotten: the channel has used no seq, and a forgotten channel may have had the same
+ * name. */
+bool original_position_refuses(const struct head *head, bool is_forgotten, const struct command_original *original,
+                               uint64_t now_ms, struct msg_append_result *ret);
+/* Returns a hole that covers only the channel's next seq. */
 struct command_original original_hole(const struct head *head, uint64_t seq_base, uint64_t timestamp_ms);
-/* *ret must be zero, and stays so if the time is allowed. */
+/* Checks that an original timestamp is between last_ms and now_ms. *ret must be zero, and is set only on an error. */
 enum err original_check_time(const struct command_original *original, uint64_t last_ms, uint64_t now_ms,
                              struct msg_append_result *ret);
 
 /* append.c, delete.c, settings.c: apply one kind of command each. */
 MUST_USE enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
-/* The lookups of an append for a part, and for each of its messages. *ret_seq_base: a channel that has used no seq
- * begins above it. *ret_hit is set only if the message has a client_msg_no. They may write the open batch. */
+/* These functions read what an append needs. Call append_look_up_channel for each command_part, and
+ * append_look_up_message for each of its messages. Both may write the open batch. *ret_seq_base: the seq after which a
+ * new channel begins. *ret_hit is set only if the message has a client_msg_no. */
 MUST_USE enum err append_look_up_channel(struct msg *msg, struct slot *slot, struct channel channel,
                                          struct head **ret_head, uint64_t *ret_seq_base, struct why *why);
 MUST_USE enum err append_look_up_message(struct msg *msg, struct slot *slot, struct head *head,
@@ -237,24 +273,30 @@ MUST_USE enum err append_look_up_message(struct msg *msg, struct slot *slot, str
 /* Reads the rows that append_apply would read. */
 MUST_USE enum err append_check(struct msg *reader, struct slot *slot, const struct command_append *append,
                                struct why *why);
-/* Whether all messages would be stored if no user were blocked. In doubt, as for an import: false. */
+/*
+ * Returns whether all messages would be stored if no user were blocked; false if that is not certain, as for an import.
+ */
 bool append_is_acceptable(struct msg *reader, struct slot *slot, const struct command *command);
 MUST_USE enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that delete_apply would read. */
 MUST_USE enum err delete_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
-/* Adds the seqs after the last one, up to end, to the deleted intervals. *tail is the interval that ends at the last seq,
- * if there is one, and becomes the new one. Reads nothing. The caller puts the row. */
+/* Extends the channel with a deleted range from its next seq to `end`. is_skipped: these seqs count as never used, not
+ * as deleted. *tail must be the deleted range that ends at the last seq, if there is one, and is set to the new range.
+ * Reads nothing. The caller must write the channel row. */
 void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint64_t end, bool is_skipped,
                      struct row_deleted *tail);
 /* Adds a record to the delete log. */
 void delete_put_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record);
 /* edit.c */
 MUST_USE enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
-/* Reads the rows that edit_apply would read. *ret_sender: of the message that it would change, else empty. It is valid until
- * the reader's next read. */
+/*
+ * Reads the rows that edit_apply would read. *ret_sender is the sender of the message, or empty if the edit would
+ * change nothing. It is valid until the reader's next read.
+ */
 MUST_USE enum err edit_check(struct msg *reader, struct slot *slot, const struct command_edit *edit,
                              struct bytes *ret_sender, struct why *why);
-/* The edited messages that a delete removes. */
+/* The edited messages that a delete removes. `excess` is as in struct row_edit: how much the edits have changed the
+ * size and the hash of the message. */
 struct edits {
     struct edited {
         uint64_t seq;
@@ -262,19 +304,37 @@ struct edits {
     } *items; /* in msg->arena; ascending */
     uint32_t count, capacity;
 };
-/* Finds those in the ranges. After about steps_max of them, *count and the last range become smaller. Only reads. */
+/* Finds the edited messages in the ranges of a delete, and changes no row. To bound the work, it stops after about
+ * steps_max edited messages. It then cuts the ranges off at that point, by lowering *count and the end of the last
+ * range. */
 MUST_USE enum err edits_find(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *count,
                              uint32_t steps_max, struct edits *ret, struct why *why);
-/* Removes those up to last_seq from the index, the digest and the counts of head. Returns the excess of their bytes. */
+/* Removes the edits with a seq up to last_seq from the index of edited messages, and updates the digest and the counts
+ * in head. Returns the number of bytes by which these edits had enlarged their messages (modulo 2^64). */
 uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, const struct edits *edits,
                       uint64_t last_seq);
-/* forget.c. After these functions, the open batch must be written before the next entry is applied. */
+/* forget.c. After forget_apply, the open batch must be written before the next entry is applied. */
+/* Sets *ret to the seq after which a new channel with this name begins. It depends on slot_base, the slot's seq_base,
+ * and on the last seq of any forgotten channel whose name has the same short hash. name_key: as in struct
+ * slot_state. */
+MUST_USE enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel, uint64_t name_key,
+                                  uint64_t slot_base, uint64_t *ret, struct why *why);
 MUST_USE enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that forget_apply would read. */
 MUST_USE enum err forget_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
 MUST_USE enum err members_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
+/* Decodes the value of STORE_SLOT_FLOOR. An empty value gives the floor of a new slot. Returns false if the value is
+ * malformed. */
+MUST_USE bool floor_decode(struct bytes value, struct floor *ret);
+/* Returns the floor after a RAISE_FLOOR command whose entry has the log index `index`. kept_count is not updated. */
+struct floor floor_raised(struct floor old, const struct command_raise_floor *command, uint64_t index);
+bool floor_removes(struct floor floor, const struct row_delete_record *record);
+/* Raising the floor removes delete records from two ranges of log indexes. floor_part returns one of them, which can be
+ * empty. Part 0 is up to old.index, where only records of requested deletes are left. Part 1 is above old.index. */
+enum { FLOOR_PARTS = 2 };
+struct range floor_part(struct floor old, struct floor raised, int part);
 MUST_USE enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
-/* The limits of a channel row; none if there are none. */
+/* Decodes row_channel.retention into the retention_* fields of *ret. Does nothing if the channel has no limits. */
 void retention_decode(struct bytes stored, struct msg_channel *ret);
 MUST_USE enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 

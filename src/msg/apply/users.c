@@ -1,13 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Users: the channels in which each one has written, and jobs that delete the messages of a selection.
+/*
+ * The index of users, and the jobs that delete the messages that match a selector. The index has a "user row" for
+ * each pair of a user and a channel in which that user has written.
  *
- * The first message of a user in a channel writes a row. So that other messages read nothing, `user_marks` has hashes of
- * pairs (channel, user) whose row exists. `known` has the rows that were read or written since the last flush.
+ * The first message of a user in a channel writes the user row. Two caches spare later messages the lookup:
+ * `user_filter` has hashes of the (channel, user) pairs whose row exists, and `known_users` has the rows that were read
+ * or written since the last flush.
  *
- * A job covers the messages of the log entries before its BEGIN command. While it runs, the next message of one of its users
- * in a channel writes the row again, with a higher log index. So END removes exactly the rows of channels in which the
- * user has written nothing since BEGIN. The leader proposes END when every member has applied all deletes of the job
- * (src/node/erasure/user_deletion.c), and then the name of the user is in no row of the job any more. */
+ * A job covers the messages of the log entries before its BEGIN command. While it runs, the next message of one of its
+ * users in a channel writes the user row again, with a higher log index. So END can remove exactly the rows of the
+ * channels in which the user has written nothing since BEGIN. The leader proposes END when every member has applied all
+ * deletes of the job. END also removes the user's name from the job's own row, unless the user stays blocked.
+ */
 #include "msg/apply/users.h"
 
 #include <stdlib.h>
@@ -16,24 +20,21 @@
 #include "wire/limits.h"
 
 enum {
-    SET_MARKS = 8, /* places that a pair can have. With one, a third of the pairs would be lost in a full table */
-    BLOCK_MARKS = 1 << 17,
+    /* hashes per set of user_filter. With 1, collisions would evict a third of the pairs of a full cache */
+    SET_WAYS = 8,
     KEY_BYTES = 4 + 1 + 1 + CHANNEL_ID_MAX_BYTES + MESSAGE_FROM_UID_MAX_BYTES
 };
 
-struct user_marks {
+struct user_filter {
     uint64_t key;               /* secret, so that a client cannot make two pairs with the same hash */
-    atomic_uint_fast64_t epoch; /* a part of each hash. Raising it removes all marks */
-    /* For pairs (slot, blocked user), with an epoch for each slot. One may have replaced another. */
-    atomic_bool has_blocks;
-    atomic_uint_fast64_t block_epochs[SLOTS_MAX], blocks[BLOCK_MARKS];
+    atomic_uint_fast64_t epoch; /* part of the hash seed, so raising it empties the cache */
     uint64_t sets_count;
-    atomic_uint_fast64_t sets[][SET_MARKS]; /* one half of each hash; the other one selects the set */
+    atomic_uint_fast64_t sets[][SET_WAYS]; /* the low halves of the hashes; the high half selects the set */
 };
 
-/* What running jobs and blocks mean for the messages of a user. */
+/* The running jobs that concern one name: a user whose messages they delete, or the operator who began them. */
 struct subject {
-    uint32_t blocks_count, running_count;
+    uint32_t running_count;
     uint64_t running[]; /* log indexes of the running jobs, ascending */
 };
 
@@ -44,14 +45,14 @@ struct known_user {
     struct row_user_channel row;
 };
 
-struct user_marks *user_marks_new(const struct store *store, uint64_t bytes)
+struct user_filter *user_filter_new(const struct store *store, uint64_t bytes)
 {
-    struct user_marks *marks;
-    uint64_t sets_count = MAX(bytes / sizeof(*marks->sets), (uint64_t)1);
-    marks = alloc_zero(sizeof(*marks) + sets_count * sizeof(*marks->sets));
-    marks->sets_count = sets_count;
-    memcpy(&marks->key, store_identity(store)->starts[0], sizeof(marks->key));
-    return marks;
+    struct user_filter *filter;
+    uint64_t sets_count = MAX(bytes / sizeof(*filter->sets), (uint64_t)1);
+    filter = alloc_zero(sizeof(*filter) + sets_count * sizeof(*filter->sets));
+    filter->sets_count = sets_count;
+    memcpy(&filter->key, store_identity(store)->starts[0], sizeof(filter->key));
+    return filter;
 }
 
 /* ---- rows that are known to exist ------------------------------------------------------------- */
@@ -69,42 +70,42 @@ static struct hash128 pair_hash(const struct msg *msg, uint32_t slot, struct cha
     if (from_uid.len > 0) /* a message need not have a sender */
         memcpy(key + len, from_uid.data, from_uid.len);
     len += from_uid.len;
-    const struct user_marks *marks = msg->user_marks;
-    uint64_t seed = marks == NULL ? 0 : marks->key + atomic_load(&marks->epoch);
+    const struct user_filter *filter = msg->user_filter;
+    uint64_t seed = filter == NULL ? 0 : filter->key + atomic_load(&filter->epoch);
     return hash128_of(bytes_of(key, len), seed);
 }
 
 static atomic_uint_fast64_t *set_of(const struct msg *msg, struct hash128 hash)
 {
-    return msg->user_marks->sets[hash.high % msg->user_marks->sets_count];
+    return msg->user_filter->sets[hash.high % msg->user_filter->sets_count];
 }
 
-static bool is_marked(const struct msg *msg, struct hash128 hash)
+static bool filter_has(const struct msg *msg, struct hash128 hash)
 {
-    if (msg->user_marks == NULL || hash.low == 0)
+    if (msg->user_filter == NULL || hash.low == 0)
         return false;
     const atomic_uint_fast64_t *set = set_of(msg, hash);
-    for (int i = 0; i < SET_MARKS; i++)
+    for (int i = 0; i < SET_WAYS; i++)
         if (atomic_load(&set[i]) == hash.low)
             return true;
     return false;
 }
 
-/* The new mark is the first of its set, and the oldest one is dropped. */
-static void mark(struct msg *msg, struct hash128 hash)
+/* Adds a hash at the front of its set, and evicts the oldest one. */
+static void filter_add(struct msg *msg, struct hash128 hash)
 {
-    if (msg->user_marks == NULL || is_marked(msg, hash))
+    if (msg->user_filter == NULL || filter_has(msg, hash))
         return;
     atomic_uint_fast64_t *set = set_of(msg, hash);
-    for (int i = SET_MARKS - 1; i > 0; i--)
+    for (int i = SET_WAYS - 1; i > 0; i--)
         atomic_store_explicit(&set[i], atomic_load(&set[i - 1]), memory_order_release);
     atomic_store(&set[0], hash.low);
 }
 
 void users_forget(struct msg *msg)
 {
-    if (msg->user_marks != NULL)
-        atomic_fetch_add(&msg->user_marks->epoch, 1);
+    if (msg->user_filter != NULL)
+        atomic_fetch_add(&msg->user_filter->epoch, 1);
     map_free(msg->known_users, NULL);
     msg->known_users = NULL;
     msg->last_known = NULL;
@@ -115,10 +116,10 @@ void users_begin_entry(struct msg *msg)
 {
     msg->settled_head = NULL;
     if (msg->known_users == NULL || msg->users_batch_no == msg->batch_no)
-        return; /* only `known` has rows of the open batch */
+        return; /* keep known_users while it has rows that are not in the store yet */
     for (const struct known_user *at = msg->last_known; at != NULL; at = at->next)
         if (at->exists)
-            mark(msg, at->hash);
+            filter_add(msg, at->hash);
     map_free(msg->known_users, NULL);
     msg->known_users = NULL;
     msg->last_known = NULL;
@@ -156,54 +157,19 @@ static const struct subject *subject_of(const struct slot *slot, struct bytes fr
 
 bool user_is_blocked(const struct slot *slot, struct bytes from_uid)
 {
-    const struct subject *subject = subject_of(slot, from_uid);
-    return subject != NULL && subject->blocks_count > 0;
+    return slot->jobs != NULL && job_index_blocks(slot->jobs, slot->id, from_uid);
 }
 
-static struct hash128 block_hash(const struct user_marks *marks, uint32_t slot, struct bytes from_uid)
-{
-    return hash128_of(from_uid, marks->key + atomic_load(&marks->block_epochs[slot]) * SLOTS_MAX + slot);
-}
-
-bool users_have_blocks(const struct msg *msg)
-{
-    return atomic_load(&msg->user_marks->has_blocks);
-}
-
-bool user_is_known_blocked(const struct msg *msg, uint32_t slot, struct bytes from_uid)
-{
-    struct hash128 hash = block_hash(msg->user_marks, slot, from_uid);
-    return hash.low != 0 && atomic_load(&msg->user_marks->blocks[hash.high % BLOCK_MARKS]) == hash.low;
-}
-
-void users_forget_blocks(struct msg *msg, uint32_t slot)
-{
-    atomic_fetch_add(&msg->user_marks->block_epochs[slot], 1);
-}
-
-/* Sets or removes the mark, as the slot's map says. */
-static void mark_block(struct user_marks *marks, const struct slot *slot, struct bytes from_uid)
-{
-    struct hash128 hash = block_hash(marks, slot->id, from_uid);
-    atomic_uint_fast64_t *place = &marks->blocks[hash.high % BLOCK_MARKS];
-    if (user_is_blocked(slot, from_uid)) {
-        atomic_store(place, hash.low);
-        atomic_store(&marks->has_blocks, true);
-    } else if (atomic_load(place) == hash.low) {
-        atomic_store(place, 0);
-    }
-}
-
-/* The log index of the user's latest running job; 0: none. */
-static uint64_t fence_of(const struct slot *slot, struct bytes from_uid)
+/* Returns the log index of the user's latest running job; 0: none. */
+static uint64_t last_job_index(const struct slot *slot, struct bytes from_uid)
 {
     const struct subject *subject = subject_of(slot, from_uid);
-    return subject == NULL || subject->running_count == 0 || MUTANT(user_row_once)
-               ? 0
-               : subject->running[subject->running_count - 1];
+    return subject == NULL || subject->running_count == 0 ? 0 : subject->running[subject->running_count - 1];
 }
 
-/* Most entries have several messages of one user, or look at one message twice. Then a comparison is enough. */
+/*
+ * Returns whether this entry has just handled the same user and channel. That is common, and saves computing the hash.
+ */
 static bool is_settled(const struct msg *msg, const struct head *head, struct bytes from_uid)
 {
     return msg->settled_head == head && bytes_is_equal(msg->settled_user, from_uid);
@@ -218,12 +184,10 @@ static void set_settled(struct msg *msg, const struct head *head, struct bytes f
 enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid,
                       struct why *why)
 {
-    if (user_is_blocked(slot, from_uid) && !MUTANT(block_mark_stays_lost))
-        mark_block(msg->user_marks, slot, from_uid); /* another pair may have replaced it */
     if (from_uid.len == 0 || !head->exists || is_settled(msg, head, from_uid))
         return OK;
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
-    if (fence_of(slot, from_uid) == 0 && is_marked(msg, hash)) {
+    if (last_job_index(slot, from_uid) == 0 && filter_has(msg, hash)) {
         set_settled(msg, head, from_uid);
         return OK;
     }
@@ -252,14 +216,14 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
     if (from_uid.len == 0 || is_settled(msg, head, from_uid))
         return;
     set_settled(msg, head, from_uid);
-    uint64_t fence = fence_of(slot, from_uid);
+    uint64_t last_job = last_job_index(slot, from_uid);
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
     struct known_user *known = find_known(msg, hash);
-    if ((known == NULL && fence == 0 && is_marked(msg, hash)) ||
-        (known != NULL && known->exists && known->row.log_index >= fence)) {
+    if ((known == NULL && last_job == 0 && filter_has(msg, hash)) ||
+        (known != NULL && known->exists && known->row.log_index >= last_job)) {
         return;
     }
-    known = known == NULL ? add_known(msg, hash) : known; /* the channel is new */
+    known = known == NULL ? add_known(msg, hash) : known; /* user_look_up adds no known_user for a new channel */
     if (known->exists)
         slot_sub(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));
     else
@@ -310,56 +274,82 @@ enum err user_deletions_read(struct store *store, const struct store_snapshot *s
     return err == OK ? OK : why_set(why, err, "cannot read the user deletions of slot %u", slot);
 }
 
-/* Enters a job in the slot's maps. Jobs are entered in the order in which they began. */
-static void enter_job(struct msg *msg, struct slot *slot, const struct row_user_deletion *row)
+enum err user_deletions_find(const struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
+                             struct job_filter filter, struct arena *arena, struct user_deletions *ret, struct why *why)
 {
-    slot->jobs = slot->jobs == NULL ? map_new() : slot->jobs;
-    free(map_put(slot->jobs, row->job, alloc_copy(&row->log_index, sizeof(row->log_index))));
-    if (row->state != USER_DELETION_RUNNING && !row->blocks)
-        return;
-    for (struct bytes users = row->selection.from_uid, name; selection_next_user(&users, &name);) {
-        slot->subjects = slot->subjects == NULL ? map_new() : slot->subjects;
-        struct subject *old = map_find(slot->subjects, name);
-        size_t size = sizeof(*old) + (old == NULL ? 1 : old->running_count + 1) * sizeof(*old->running);
-        struct subject *subject = old == NULL ? alloc_zero(size) : alloc_resize(old, 1, size);
-        map_put(slot->subjects, name, subject);
-        subject->blocks_count += row->blocks;
-        mark_block(msg->user_marks, slot, name);
-        if (row->state == USER_DELETION_RUNNING)
-            subject->running[subject->running_count++] = row->log_index;
+    uint32_t count;
+    const uint64_t *indexes = job_index_select(msg->jobs, slot, filter, arena, &count);
+    struct user_deletions all = {arena_alloc(arena, count * sizeof(*all.rows) + 1), 0};
+    enum err err = indexes == NULL ? user_deletions_read(msg->store, snapshot, slot, arena, &all, why) : OK;
+    for (uint32_t i = 0; err == OK && i < count; i++) {
+        err = user_deletion_read(msg->store, snapshot, slot, indexes[i], arena, &all.rows[all.count], why);
+        all.count += err == OK;
+        if (err == ERR_NOT_FOUND) /* the index can be ahead of a snapshot */
+            err =
+                snapshot != NULL ? OK : why_set(why, ERR_CORRUPT, "slot %u has lost the row of a user deletion", slot);
     }
+    *ret = (struct user_deletions){all.rows, 0};
+    for (uint32_t i = 0; i < all.count; i++)
+        if (job_filter_has(filter, &all.rows[i]))
+            ret->rows[ret->count++] = all.rows[i];
+    return err;
 }
 
-/* A job has ended, or its block has. */
-static void release_subjects(struct msg *msg, struct slot *slot, const struct row_user_deletion *old,
-                             const struct row_user_deletion *row)
+static void enter_name(struct map **names, struct bytes name, uint64_t log_index)
 {
-    for (struct bytes users = old->selection.from_uid, name; selection_next_user(&users, &name);) {
-        struct subject *subject = map_find(slot->subjects, name);
-        if (subject == NULL)
-            continue; /* a row from another node may repeat a name */
-        uint32_t kept = 0;
-        for (uint32_t i = 0; i < subject->running_count; i++)
-            if (subject->running[i] != row->log_index || row->state == USER_DELETION_RUNNING)
-                subject->running[kept++] = subject->running[i];
-        subject->running_count = kept;
-        subject->blocks_count -= old->blocks && !row->blocks;
-        mark_block(msg->user_marks, slot, name);
-        if (subject->running_count == 0 && subject->blocks_count == 0)
-            free(map_remove(slot->subjects, name));
-    }
+    *names = *names == NULL ? map_new() : *names;
+    struct subject *old = map_find(*names, name);
+    size_t size = sizeof(*old) + (old == NULL ? 1 : old->running_count + 1) * sizeof(*old->running);
+    struct subject *subject = old == NULL ? alloc_zero(size) : alloc_resize(old, 1, size);
+    map_put(*names, name, subject);
+    subject->running[subject->running_count++] = log_index;
+}
+
+static void release_name(struct map *names, struct bytes name, uint64_t log_index)
+{
+    struct subject *subject = map_find(names, name);
+    if (subject == NULL)
+        return; /* already released: a job's row from another node may list a name twice */
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < subject->running_count; i++)
+        if (subject->running[i] != log_index)
+            subject->running[kept++] = subject->running[i];
+    subject->running_count = kept;
+    if (kept == 0)
+        free(map_remove(names, name));
+}
+
+/* Adds a running job to slot->subjects and slot->operators. Call it in the order in which the jobs began. */
+static void enter_subjects(struct slot *slot, const struct row_user_deletion *row)
+{
+    for (struct bytes users = row->selection.from_uid, name; selection_next_user(&users, &name);)
+        enter_name(&slot->subjects, name, row->log_index);
+    if (row->origin.operator_name.len > 0)
+        enter_name(&slot->operators, row->origin.operator_name, row->log_index);
+}
+
+/* Removes a job from slot->subjects. `row` must still have the names of the users. */
+static void release_subjects(struct slot *slot, const struct row_user_deletion *row)
+{
+    for (struct bytes users = row->selection.from_uid, name; selection_next_user(&users, &name);)
+        release_name(slot->subjects, name, row->log_index);
+    if (row->origin.operator_name.len > 0)
+        release_name(slot->operators, row->origin.operator_name, row->log_index);
 }
 
 enum err users_load(struct msg *msg, struct slot *slot, struct why *why)
 {
-    map_free(slot->subjects, free);
-    map_free(slot->jobs, free);
-    slot->subjects = slot->jobs = NULL;
-    users_forget_blocks(msg, slot->id);
+    slot->jobs = msg->jobs;
     struct store_iter *iter = store_iter_user_deletions(msg->store, NULL, slot->id);
-    while (store_iter_next(iter))
-        enter_job(msg, slot, store_iter_user_deletion(iter));
+    while (store_iter_next(iter)) {
+        const struct row_user_deletion *row = store_iter_user_deletion(iter);
+        job_index_put(msg->jobs, slot->id, NULL, row);
+        if (row->state == USER_DELETION_RUNNING)
+            enter_subjects(slot, row);
+    }
     enum err err = store_iter_done(iter);
+    if (err == OK)
+        job_index_complete(msg->jobs, slot->id);
     return err == OK ? OK : why_set(why, err, "cannot read the user deletions of slot %u", slot->id);
 }
 
@@ -368,7 +358,7 @@ enum err user_channels_remove(struct store *store, struct store_batch *batch, ui
 {
     *ret_gone = (struct hash128){0};
     if (row->selection.before_ms != 0)
-        return OK; /* the users have later messages in these channels */
+        return OK; /* the users may have later messages in these channels */
     for (struct bytes users = row->selection.from_uid, name; selection_next_user(&users, &name);) {
         struct store_iter *iter = store_iter_user_channels(store, NULL, slot, name, (struct channel){0});
         while (store_iter_next(iter)) {
@@ -387,7 +377,7 @@ enum err user_channels_remove(struct store *store, struct store_batch *batch, ui
     return OK;
 }
 
-/* The row with its changes is in the open batch and in the digest. */
+/* Writes a job's row to the open batch, and updates the digest and the job index. old: NULL for a new job. */
 static void put_changed(struct msg *msg, struct slot *slot, const struct row_user_deletion *old,
                         const struct row_user_deletion *row)
 {
@@ -395,19 +385,27 @@ static void put_changed(struct msg *msg, struct slot *slot, const struct row_use
         slot_sub(slot, row_user_deletion_hash(slot->id, old));
     slot_add(slot, row_user_deletion_hash(slot->id, row));
     store_put_user_deletion(msg->batch, slot->id, row);
+    job_index_put(msg->jobs, slot->id, old, row);
 }
 
-/* Returns the log index at which the job began; NULL if the slot has no such job. */
-static const uint64_t *find_job(const struct slot *slot, struct bytes job)
+static bool has_too_many_jobs(const struct slot *slot, const struct command *command)
 {
-    return slot->jobs == NULL ? NULL : map_find(slot->jobs, job);
+    if ((command->flags & COMMAND_LIMITED) == 0 || slot->operators == NULL)
+        return false;
+    const struct subject *own = map_find(slot->operators, command->user_deletion.origin.operator_name);
+    return own != NULL && own->running_count >= (slot->id == 0 ? LIMITED_JOBS_MAX : LIMITED_JOBS_ELSEWHERE_MAX);
 }
 
 static void begin(struct msg *msg, struct slot *slot, const struct entry *entry)
 {
     const struct command_user_deletion *command = &entry->command->user_deletion;
-    if (find_job(slot, command->job) != NULL)
+    if (job_index_find(msg->jobs, slot->id, command->job) != 0)
         return; /* a repeated command */
+    if (has_too_many_jobs(slot, entry->command)) {
+        if (entry->result != NULL)
+            entry->result->has_too_many_jobs = true;
+        return;
+    }
     struct row_user_deletion row = {.log_index = entry->index,
                                     .changed_index = entry->index,
                                     .job = command->job,
@@ -418,14 +416,14 @@ static void begin(struct msg *msg, struct slot *slot, const struct entry *entry)
                                     .origin = command->origin,
                                     .began_ms = entry->command->time_ms};
     put_changed(msg, slot, NULL, &row);
-    enter_job(msg, slot, &row);
+    enter_subjects(slot, &row);
 }
 
 void user_deletion_withhold(struct row_user_deletion *row)
 {
     struct bytes from_uid = row->selection.from_uid;
     selection_withhold(&row->selection);
-    if (row->blocks || MUTANT(job_keeps_name))
+    if (row->blocks)
         row->selection.from_uid = from_uid;
 }
 
@@ -437,7 +435,6 @@ static void end_block(struct msg *msg, struct slot *slot, const struct entry *en
     if (row->state != USER_DELETION_RUNNING)
         user_deletion_withhold(row);
     put_changed(msg, slot, &old, row);
-    release_subjects(msg, slot, &old, row);
 }
 
 static enum err end(struct msg *msg, struct slot *slot, const struct entry *entry, struct row_user_deletion *row,
@@ -447,7 +444,7 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
     bool is_done = command->step == USER_DELETION_END;
     if (row->state != USER_DELETION_RUNNING) {
         if (row->blocks && !is_done)
-            end_block(msg, slot, entry, row); /* other slots were not done, and block no longer */
+            end_block(msg, slot, entry, row); /* the job was cancelled after it had finished in this slot */
         return OK;                            /* a repeated command */
     }
     struct row_user_deletion old = *row;
@@ -455,7 +452,7 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
         struct hash128 gone;
         enum err err = user_channels_remove(msg->store, msg->batch, slot->id, row, &gone, why);
         if (err != OK) {
-            store_batch_clear(msg->batch); /* nothing else is in it */
+            store_batch_clear(msg->batch); /* the batch has only this entry's changes */
             return err;
         }
         slot_sub(slot, gone);
@@ -469,80 +466,67 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
     row->blocks = row->blocks && is_done;
     user_deletion_withhold(row);
     put_changed(msg, slot, &old, row);
-    release_subjects(msg, slot, &old, row);
-    /* Also in a slot where it has deleted nothing: the users may have deleted their messages shortly before. */
+    release_subjects(slot, &old);
+    /* For an erase, purge even if the job has deleted nothing in this slot: messages that the users had deleted
+     * themselves may still be in the files. */
     if (row->erases)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
     return OK;
 }
 
-static enum err find_and_end(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
+struct job_filter user_deletion_filter(const struct command_user_deletion *command)
 {
-    struct row_user_deletion row;
-    const uint64_t *log_index = find_job(slot, entry->command->user_deletion.job);
-    if (log_index == NULL)
-        return OK;
-    enum err err = user_deletion_read(msg->store, NULL, slot->id, *log_index, &msg->arena, &row, why);
-    if (err == ERR_NOT_FOUND)
-        return why_set(why, ERR_CORRUPT, "slot %u has lost the row of a user deletion", slot->id);
-    return err == OK ? end(msg, slot, entry, &row, why) : err;
+    return command->step == USER_DELETION_UNBLOCK
+               ? (struct job_filter){.kind = JOBS_BLOCKING, .name = command->selection.from_uid}
+               : (struct job_filter){.kind = JOBS_WITH_ID, .name = command->job};
 }
 
-static enum err unblock(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
+static enum err change(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
-    struct user_deletions deletions;
-    enum err err = user_deletions_read(msg->store, NULL, slot->id, &msg->arena, &deletions, why);
-    for (uint32_t i = 0; err == OK && i < deletions.count; i++) {
-        struct row_user_deletion *row = &deletions.rows[i];
-        if (row->blocks && bytes_is_equal(row->selection.from_uid, entry->command->user_deletion.selection.from_uid))
-            end_block(msg, slot, entry, row);
-    }
+    const struct command_user_deletion *command = &entry->command->user_deletion;
+    struct user_deletions jobs;
+    enum err err = user_deletions_find(msg, NULL, slot->id, user_deletion_filter(command), &msg->arena, &jobs, why);
+    for (uint32_t i = 0; err == OK && i < jobs.count; i++)
+        if (command->step == USER_DELETION_UNBLOCK)
+            end_block(msg, slot, entry, &jobs.rows[i]);
+        else
+            err = end(msg, slot, entry, &jobs.rows[i], why);
     return err;
 }
 
 enum err user_deletion_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
-    enum err err = msg_apply_flush(msg, why); /* what it reads may be in the open batch */
+    enum err err = msg_apply_flush(msg, why); /* the rows to read may be in the open batch */
     if (err != OK)
         return err;
-    switch ((enum user_deletion_step)entry->command->user_deletion.step) {
-    case USER_DELETION_BEGIN:
+    if (entry->command->user_deletion.step == USER_DELETION_BEGIN)
         begin(msg, slot, entry);
-        break;
-    case USER_DELETION_END:
-    case USER_DELETION_CANCEL:
-        err = find_and_end(msg, slot, entry, why);
-        break;
-    case USER_DELETION_UNBLOCK:
-        err = unblock(msg, slot, entry, why);
-        break;
-    }
+    else
+        err = change(msg, slot, entry, why);
     if (err == OK) {
-        /* Each step leaves names in the Raft log or in old rows, and no delete record leads to them. */
-        if (!MUTANT(job_leaves_no_mark))
-            store_put_mark(msg->batch, slot->id, STORE_SLOT_REMAINS,
-                           (struct row_mark){entry->index, entry->command->time_ms});
+        /* The command leaves names in the Raft log or in old rows, and has no delete record. So schedule a purge. */
+        store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
+                               (struct row_purge_marker){entry->index, entry->command->time_ms});
         users_forget(msg);
         msg->users_removed_batch_no = msg->batch_no;
     }
     return err;
 }
 
-enum err user_deletions_collect(struct store *store, struct store_batch *batch, uint32_t slot, uint64_t floor,
-                                struct map *jobs, struct hash128 *gone, struct why *why)
+struct hash128 user_deletions_collect(struct store_batch *batch, uint32_t slot, uint64_t floor,
+                                      const struct user_deletions *jobs, struct job_index *index)
 {
-    struct store_iter *iter = store_iter_user_deletions(store, NULL, slot);
-    while (store_iter_next(iter)) {
-        const struct row_user_deletion *row = store_iter_user_deletion(iter);
+    struct hash128 gone = {0};
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        const struct row_user_deletion *row = &jobs->rows[i];
         if (row->state != USER_DELETION_RUNNING && !row->blocks && row->changed_index <= floor) {
-            *gone = hash128_add(*gone, row_user_deletion_hash(slot, row));
+            gone = hash128_add(gone, row_user_deletion_hash(slot, row));
             store_remove_user_deletion(batch, slot, row->log_index);
-            if (jobs != NULL)
-                free(map_remove(jobs, row->job));
+            if (index != NULL)
+                job_index_remove(index, slot, row->job);
         }
     }
-    enum err err = store_iter_done(iter);
-    return err == OK ? OK : why_set(why, err, "cannot read the user deletions of slot %u", slot);
+    return gone;
 }
 
 static int compare_log_index(const void *log_index, const void *row)
@@ -554,11 +538,11 @@ static int compare_log_index(const void *log_index, const void *row)
 void user_deletions_count(struct msg *msg, const struct slot *slot, const struct user_deletions *jobs,
                           const struct row_delete_record *record, struct map *counted)
 {
-    const uint64_t *log_index = find_job(slot, record->origin.request_id);
+    uint64_t log_index = job_index_find(msg->jobs, slot->id, record->origin.request_id);
     const struct row_user_deletion *old =
-        log_index == NULL ? NULL : bsearch(log_index, jobs->rows, jobs->count, sizeof(*old), compare_log_index);
+        log_index == 0 ? NULL : bsearch(&log_index, jobs->rows, jobs->count, sizeof(*old), compare_log_index);
     if (old == NULL || old->state != USER_DELETION_RUNNING || record->trace.is_last ||
-        record->log_index <= user_deletion_counted(old->log_index, old->last_index) || MUTANT(floor_drops_counts))
+        record->log_index <= user_deletion_counted(old->log_index, old->last_index))
         return;
     struct row_user_deletion *row = map_find_u64(counted, old->log_index);
     if (row == NULL) {

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Cursors of an install. A cursor is the position after a chunk. It has all that the source needs to continue
- * there, so the source keeps no state between chunks. A cursor returns from the receiver, possibly after a
- * restart, and is checked like any input. */
+/*
+ * Encodes and validates the cursors of an install. A cursor is the position after a chunk. It has everything that the
+ * source needs to continue there, so the source keeps no state between chunks. A cursor comes back from the receiver,
+ * possibly after a restart, and is checked like any other input.
+ */
 #include <string.h>
 
 #include "msg/install/installing.h"

@@ -1,18 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Estimates how much a delta and a full install of a slot would send. This takes a few seeks per channel, which
- * is little compared with the transfer. Payload bytes come from running totals. They are exact unless messages
- * since the base were deleted in more than INTERVALS_MAX places, or edited. The other bytes of a row are a constant. */
+/* Estimates how much a delta and a full install of a slot would send, so that the leader can choose between them. This
+ * takes a few seeks per channel, which is little compared with the transfer. Payload bytes come from the running totals
+ * in the message rows. They are exact unless the messages since the base were edited, or have more than
+ * DELETED_RANGES_MAX deleted ranges between them. The other bytes of a row are estimated by a constant. */
 #include "msg/install/installing.h"
 
 enum {
     MESSAGE_OVERHEAD_BYTES = 110,
     DEDUP_ROW_BYTES = 110,
     CHANNEL_ROW_BYTES = 110,
-    INTERVAL_BYTES = 110,
+    DELETED_RANGE_BYTES = 110,
     RECORD_BYTES = 120,
     RANGE_BYTES = 6,
     VALUES_BYTES = 200,
-    INTERVALS_MAX = 1000, /* deleted intervals that are read per channel */
+    DELETED_RANGES_MAX = 1000, /* deleted ranges that are read per channel */
     CHANNELS_PER_ITERATOR = 4096
 };
 
@@ -35,24 +36,24 @@ static enum err measure_suffix(struct estimate *estimate, uint64_t first, uint64
 {
     struct view *view = &estimate->view;
     struct row_message row;
-    enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, first, &view->scrap, &row);
+    enum err err =
+        store_get_message(view->store, view->snapshot, view->slot, view->channel, first, &view->scratch, &row);
     if (err != OK)
         return source_fault(estimate->source, err, "messages", why);
     uint64_t count = view->last_seq - first + 1;
     uint64_t bytes = view->totals.bytes - (row.totals.bytes - row.body.payload.len + row.edit.excess.bytes);
     if (view->row.deleted_count > 0) {
-        struct store_iter *iter =
-            store_iter_deleted(view->store, view->snapshot, view->slot, view->channel, first, MSG_SEQ_MAX, false);
-        for (int i = 0; i < INTERVALS_MAX && store_iter_next(iter); i++) {
-            const struct row_deleted *interval = store_iter_deleted_row(iter);
-            count -= interval->end - interval->start + 1;
-            bytes -= interval->at_end.bytes - interval->before_start.bytes;
+        struct store_iter *iter = rows_iter_deleted(view_rows(view), first, MSG_SEQ_MAX, false);
+        for (int i = 0; i < DELETED_RANGES_MAX && store_iter_next(iter); i++) {
+            const struct row_deleted *deleted_range = store_iter_deleted_row(iter);
+            count -= deleted_range->end - deleted_range->start + 1;
+            bytes -= deleted_range->at_end.bytes - deleted_range->before_start.bytes;
         }
         err = store_iter_done(iter);
     }
     *ret_count = count;
     *ret_bytes = bytes;
-    return err == OK ? OK : source_fault(estimate->source, err, "deleted intervals", why);
+    return err == OK ? OK : source_fault(estimate->source, err, "deleted ranges", why);
 }
 
 static enum err add_channel(struct estimate *estimate, struct channel channel, const struct row_channel *row,
@@ -63,15 +64,15 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
     enum err err = view_load_row(view, channel, row, why);
     if (err != OK)
         return err;
-    uint64_t intervals = MIN(row->delete_version, row->deleted_count);
+    uint64_t deleted_ranges = MIN(row->delete_version, row->deleted_count);
     add(&ret->full_bytes, &ret->full_rows, view->last_seq - row->deleted_count,
         MESSAGE_OVERHEAD_BYTES + channel.id.len);
     ret->full_bytes += view->totals.bytes - row->deleted_bytes;
-    add(&ret->full_bytes, &ret->full_rows, 1 + intervals, CHANNEL_ROW_BYTES + channel.id.len);
+    add(&ret->full_bytes, &ret->full_rows, 1 + deleted_ranges, CHANNEL_ROW_BYTES + channel.id.len);
     if (!ret->delta_possible)
         return OK;
     uint64_t first, below, count = 0, bytes = 0;
-    err = source_find_suffix(estimate->source, channel, estimate->base, &first, &below, why);
+    err = source_find_suffix(estimate->source, view_rows(view), estimate->base, &first, &below, why);
     if (err == OK && first != 0)
         err = measure_suffix(estimate, first, &count, &bytes, why);
     if (err != OK)
@@ -107,7 +108,7 @@ static enum err add_channels(struct estimate *estimate, struct why *why)
     return err;
 }
 
-/* Adds the delete records since the base, and the intervals that a delta sends with them. */
+/* Adds the delete records since the base, and the deleted ranges that a delta sends with them. */
 static enum err add_records(struct estimate *estimate, struct why *why)
 {
     struct msg_source *source = estimate->source;
@@ -120,7 +121,7 @@ static enum err add_records(struct estimate *estimate, struct why *why)
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         add(&ret->delta_bytes, &ret->delta_rows, 1, RECORD_BYTES + (uint64_t)record->ranges_count * RANGE_BYTES);
-        add(&ret->delta_bytes, &ret->delta_rows, record->ranges_count, INTERVAL_BYTES);
+        add(&ret->delta_bytes, &ret->delta_rows, record->ranges_count, DELETED_RANGE_BYTES);
     }
     enum err err = store_iter_done(iter);
     return err == OK ? OK : source_fault(source, err, "delete log", why);
@@ -148,13 +149,13 @@ enum err msg_source_estimate(struct msg_source *source, uint64_t base, struct ms
     estimate.view.snapshot = source->snapshot;
     estimate.view.slot = source->slot;
     store_value_init(&estimate.view.value);
-    store_value_init(&estimate.view.scrap);
+    store_value_init(&estimate.view.scratch);
     enum err err = add_channels(&estimate, why);
     uint64_t messages = result.delta_rows;
     if (err == OK)
         err = add_records(&estimate, why);
     store_value_done(&estimate.view.value);
-    store_value_done(&estimate.view.scrap);
+    store_value_done(&estimate.view.scratch);
     if (err != OK)
         return err;
     add_dedup(&estimate, messages);

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of installs: cursors, the source and the sink.
- * Thread: as install.h. */
+/*
+ * Private header of src/msg/install: the cursor, the source and the sink of an install (msg/install.h). The "base" of a
+ * delta is the log index that the receiver has applied; a row is "above the base" if a later entry has written it.
+ * Thread: as install.h.
+ */
 #ifndef MSG_INSTALLING_H
 #define MSG_INSTALLING_H
 
@@ -9,7 +12,8 @@
 #include "store/raw.h"
 
 /* ---- cursors (cursor.c) -------------------------------------------------------------------------- */
-/* The steps of an install. A full install has VALUES to USERS, a delta VALUES and RECORDS to CHANGED_USERS. */
+/* The steps of an install, in order; each sends one kind of rows. A full install runs from VALUES to USERS. A delta
+ * runs VALUES, and then from RECORDS to CHANGED_USERS. */
 enum install_step {
     STEP_VALUES = 1,
     STEP_MESSAGES,
@@ -19,27 +23,29 @@ enum install_step {
     STEP_DEDUP,
     STEP_USERS,
     STEP_RECORDS,
-    STEP_CHANGES, /* one changed channel after another */
+    STEP_CHANGES, /* the changed channels, each in the parts of enum install_part */
     STEP_CHANGED_USERS,
     STEP_DONE
 };
 
-/* The parts of a changed channel, in this order. NAME: the dedup row of the last message sent. NAMES: dedup rows of
- * messages that may have been deleted. */
-enum install_part { PART_INTERVALS = 1, PART_MESSAGES, PART_NAME, PART_ROW, PART_NAMES, PART_END };
+/* The parts in which a delta sends a changed channel, in order (source_delta.c). PART_DEDUP_ROW occurs only if a chunk
+ * has ended between a message and its dedup row: it sends that row, and returns to PART_MESSAGES. */
+enum install_part { PART_DELETED_RANGES = 1, PART_MESSAGES, PART_DEDUP_ROW, PART_ROW, PART_DEDUP_SCAN, PART_END };
 
 enum { INSTALL_KEY_MAX_BYTES = 2048 };
 
 struct install_cursor {
     uint8_t kind, step, part;
-    uint64_t base, target;           /* of the session */
-    uint64_t counts[STORE_FAMILIES]; /* rows sent so far */
-    uint64_t number;                 /* last value, record, end of interval or seq sent */
-    uint64_t generation;             /* NAMES: of the last row */
-    uint8_t channel_type;            /* CHANGES: the channel; no id: before the first one */
+    uint64_t base, target;           /* log indexes of the install's base and target */
+    uint64_t counts[STORE_FAMILIES]; /* rows sent so far, by family */
+    /* The last item sent. Depending on step and part: the key of a slot value, the log index of a delete record, the
+     * end of a deleted range, or a seq. */
+    uint64_t number;
+    uint64_t generation;  /* PART_DEDUP_SCAN: the generation of the last row sent */
+    uint8_t channel_type; /* STEP_CHANGES: the current channel, with `id`; id_len 0: none yet */
     uint32_t id_len, key_len;
     uint8_t id[CHANNEL_ID_MAX_BYTES];
-    uint8_t key[INSTALL_KEY_MAX_BYTES]; /* last row sent; empty: before the first one */
+    uint8_t key[INSTALL_KEY_MAX_BYTES]; /* the key of the last row read; empty: none yet */
 };
 
 void cursor_encode(const struct install_cursor *cursor, struct buf *ret);
@@ -51,20 +57,23 @@ struct channel cursor_channel(const struct install_cursor *cursor);
 uint8_t step_of_family(enum store_family family);
 
 /* ---- source ------------------------------------------------------------------------------------- */
-/* What changed in the current channel of a delta. Read again from the snapshot when needed. */
+/* What has changed since the base in the channel that a delta is sending. This is only a cache, which is reloaded from
+ * the snapshot if necessary. */
 struct changes {
     bool is_loaded;
     uint8_t channel_type;
     uint32_t id_len;
     uint8_t id[CHANNEL_ID_MAX_BYTES];
-    uint64_t first;        /* seq of the first message row above the base; 0: none */
-    uint64_t below;        /* seq of the last message row at or below the base; 0: none */
-    uint64_t max_end;      /* of the ranges deleted above the base */
-    uint64_t *starts;      /* owned; the lowest starts of such ranges above window_after */
+    uint64_t first;   /* seq of the first message row above the base; 0: none */
+    uint64_t below;   /* seq of the last message row at or below the base; 0: none */
+    uint64_t max_end; /* the highest seq deleted since the base */
+    /* owned; the first seqs of the ranges deleted since the base, ascending. Only those above window_after are
+     * loaded */
+    uint64_t *starts;
     uint32_t starts_count; /* at most CHANGES_WINDOW */
-    bool is_cut;           /* there are more */
+    bool is_cut;           /* there are more such ranges than fit into `starts` */
     uint64_t window_after;
-    bool has_intervals;
+    bool has_deleted_ranges;
 };
 
 struct msg_source {
@@ -73,17 +82,17 @@ struct msg_source {
     uint32_t slot;
     struct row_applied applied;
     struct slot_state state;
-    uint64_t first_base;        /* of a delta: the delete log and the user deletions reach back to here */
+    uint64_t first_base;        /* the lowest base from which a delta is possible */
     enum msg_install_kind kind; /* 0: not started */
-    bool omits_messages;        /* for a journal: a full copy has only the edits of messages */
+    bool omits_messages;        /* for a journal: send no messages, only the struct row_edit of each edited message */
     uint64_t base;
     struct changes changes;
     struct store_value value; /* owned; the row that was read last */
     struct buf key, row;      /* owned; the row that is being encoded */
 };
 
-/* A chunk being filled. */
-struct feed {
+/* The state of one call of msg_source_next, which fills a chunk. */
+struct chunk_writer {
     struct msg_source *source;
     struct install_cursor at;
     struct chunk_out *chunk;
@@ -92,15 +101,15 @@ struct feed {
     bool is_full;
 };
 
-/* Returns false and sets is_full if the chunk has no room. */
-bool feed_add(struct feed *feed, enum store_family family, struct bytes key, struct bytes value);
-bool feed_add_row(struct feed *feed, const struct store_row *row);
-/* source_delta.c: add rows of one step until the chunk is full. */
-MUST_USE enum err feed_records(struct feed *feed, struct why *why);
-MUST_USE enum err feed_changes(struct feed *feed, struct why *why);
-MUST_USE enum err feed_changed_users(struct feed *feed, struct why *why);
-/* Finds the first message row above base, and the last one that is not; 0: none. */
-MUST_USE enum err source_find_suffix(struct msg_source *source, struct channel channel, uint64_t base,
+/* Adds a row to the chunk. If it does not fit, returns false and sets is_full. */
+bool source_add(struct chunk_writer *writer, enum store_family family, struct bytes key, struct bytes value);
+bool source_add_row(struct chunk_writer *writer, const struct store_row *row);
+/* source_delta.c: each of these adds the rows of one step, until the chunk is full. */
+MUST_USE enum err source_add_records(struct chunk_writer *writer, struct why *why);
+MUST_USE enum err source_add_changes(struct chunk_writer *writer, struct why *why);
+MUST_USE enum err source_add_changed_users(struct chunk_writer *writer, struct why *why);
+/* Finds the seq of the first message stored after log index `base`, and of the last one stored up to it; 0: none. */
+MUST_USE enum err source_find_suffix(struct msg_source *source, struct channel_rows rows, uint64_t base,
                                      uint64_t *ret_first, uint64_t *ret_below, struct why *why);
 enum err source_fault(const struct msg_source *source, enum err err, const char *what, struct why *why);
 
@@ -111,16 +120,16 @@ struct sink_run {
     struct slot_state state;
 };
 
-/* The rows that the receiver has of the current channel of a delta. */
+/* The receiver's own state of the channel that a delta is currently changing. */
 struct sink_channel {
     uint8_t type;
     uint32_t id_len;
     uint8_t id[CHANNEL_ID_MAX_BYTES];
     bool is_loaded;
-    uint64_t last_seq; /* of the message rows before this chunk */
-    bool has_interval; /* interval is the next deleted one */
-    struct row_deleted interval;
-    struct store_iter *intervals; /* owned */
+    uint64_t last_seq;      /* of the last message row that the receiver had before this chunk */
+    bool has_deleted_range; /* `deleted_range` is the channel's next deleted range */
+    struct row_deleted deleted_range;
+    struct store_iter *deleted_ranges; /* owned */
 };
 
 struct msg_sink {
@@ -139,13 +148,13 @@ struct msg_sink {
     struct sink_run run;       /* includes the open batch */
     struct sink_run saved;     /* as stored */
     struct store_batch *batch; /* owned; empty outside msg_sink_rows */
-    bool has_intervals;        /* the open batch changes intervals */
+    bool has_deleted_ranges;   /* the open batch changes deleted ranges */
     struct sink_channel channel;
-    struct store_value value, scrap; /* owned */
-    struct buf extra;                /* owned; ranges of a record */
+    struct store_value value; /* owned */
+    struct buf extra;         /* owned; memory for the ranges of a decoded delete record */
 };
 
-/* sink_state.c: adds the progress to batch. */
+/* sink_state.c: adds the sink's progress (STORE_SLOT_SINK) to batch. */
 void sink_put_state(const struct msg_sink *sink, struct store_batch *batch);
 /* Writes the open batch with the current digest. */
 MUST_USE enum err sink_write(struct msg_sink *sink, struct why *why);
@@ -154,13 +163,14 @@ void sink_sub(struct msg_sink *sink, struct hash128 hash);
 enum err sink_fault(const struct msg_sink *sink, enum err err, const char *what, struct why *why);
 /* Finds a live dedup generation. NULL: there is none with this id. */
 struct generation *sink_find_generation(struct msg_sink *sink, uint64_t id);
-/* Sets the live generations. Those that stay keep their counts. */
+/* Replaces the sink's dedup generations by those in `value`, a received STORE_SLOT_GENERATIONS. A generation that is in
+ * both keeps its row count and digest. */
 MUST_USE enum err sink_set_generations(struct msg_sink *sink, struct bytes value, struct why *why);
 /* sink_delta.c: merges one row of a delta. */
 MUST_USE enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                              struct why *why);
 void sink_channel_leave(struct msg_sink *sink);
-/* What a row of STORE_USERS adds to the digest. */
+/* Returns the hash that a row of STORE_USERS adds to the digest. */
 struct hash128 user_row_hash(const struct store_row *row);
 
 #endif

@@ -6,8 +6,8 @@
  * and their hashes are added up. A delta changes existing rows (sink_delta.c).
  *
  * The install is complete only if the cursor is at its end and the target, the number of rows, the digest and the
- * counts in STATE all match. Only then does a batch set the applied index and remove the marker. Until then the
- * applied index is 0 (full) or the old one (delta). */
+ * counts in STATE all match. Only then does a batch set the applied index and remove the INSTALLING marker. Until then
+ * the applied index is 0 (full) or the old one (delta). */
 #include <string.h>
 
 #include "msg/install/installing.h"
@@ -31,9 +31,9 @@ void sink_sub(struct msg_sink *sink, struct hash128 hash)
 /* ---- rows ------------------------------------------------------------------------------------------ */
 enum err sink_write(struct msg_sink *sink, struct why *why)
 {
-    sink_channel_leave(sink); /* its iterator does not see this batch */
+    sink_channel_leave(sink); /* an open iterator would not see the rows of this batch */
     sink->has_changed = sink->has_changed || store_batch_count(sink->batch) > 0;
-    sink->has_intervals = false;
+    sink->has_deleted_ranges = false;
     sink_put_state(sink, sink->batch);
     enum err err = store_write(sink->store, sink->batch, false, why);
     if (err == OK)
@@ -72,12 +72,12 @@ enum err sink_set_generations(struct msg_sink *sink, struct bytes value, struct 
 
 static enum err take_value(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
-    struct reader reader = reader_of(row->small);
     sink_add(sink, msg_slot_value_hash(sink->slot, (enum store_slot_key)row->number, row->small));
     switch ((enum store_slot_key)row->number) {
     case STORE_SLOT_FLOOR:
-        sink->run.state.floor = reader_le64(&reader);
-        return reader_is_done(&reader) ? OK : why_set(why, ERR_CORRUPT, "malformed floor of slot %u", sink->slot);
+        return floor_decode(row->small, &sink->run.state.floor)
+                   ? OK
+                   : why_set(why, ERR_CORRUPT, "malformed floor of slot %u", sink->slot);
     case STORE_SLOT_GENERATIONS:
         return sink_set_generations(sink, row->small, why);
     case STORE_SLOT_INSTALLING:
@@ -102,6 +102,7 @@ static enum err take_value(struct msg_sink *sink, const struct store_row *row, s
     case STORE_SLOT_RULES:
     case STORE_SLOT_CURRENT:
     case STORE_SLOT_RESTORED:
+    case STORE_SLOT_NAME_KEY:
         break;
     }
     return OK;
@@ -133,8 +134,7 @@ static enum err take(struct msg_sink *sink, const struct store_row *row, const s
         sink_add(sink, row_message_hash(sink->slot, row->channel, row->number, &row->message));
         if (row->message.edit.log_index != 0)
             store_put_edit(sink->batch, sink->slot, row->channel, row->number, &row->message.edit);
-        if (!MUTANT(full_without_ttls))
-            store_put_ttl(sink->batch, sink->slot, row->channel, row->number, &row->message);
+        store_put_ttl(sink->batch, sink->slot, row->channel, row->number, &row->message);
         break;
     case STORE_CHANNELS:
         sink->run.state.channels++;
@@ -147,7 +147,7 @@ static enum err take(struct msg_sink *sink, const struct store_row *row, const s
         sink->run.state.delete_records++;
         sink_add(sink, row_delete_record_hash(sink->slot, &row->record));
         store_put_delete_record(sink->batch, sink->slot, &row->record);
-        return OK; /* this also writes its index row */
+        return OK; /* store_put_delete_record has written the row and its index rows */
     case STORE_DEDUP:
         err = take_dedup(sink, row, why);
         break;
@@ -189,7 +189,7 @@ static bool follows(const struct chunk_row *row, struct order *last)
     return fits;
 }
 
-/* Returns whether cursor is the end of a chunk with these counts and this last row. */
+/* Returns whether the cursor that came with a chunk matches this install, the row counts and the chunk's last row. */
 static bool ends_at(const struct msg_sink *sink, const struct install_cursor *cursor, const uint64_t *counts,
                     struct order last)
 {
@@ -234,7 +234,7 @@ static void undo(struct msg_sink *sink)
 {
     sink_channel_leave(sink);
     store_batch_clear(sink->batch);
-    sink->has_intervals = false;
+    sink->has_deleted_ranges = false;
     sink->run = sink->saved;
 }
 
@@ -295,7 +295,7 @@ static enum err check_state(struct msg_sink *sink, struct why *why)
     if (err == ERR_NOT_FOUND)
         return state->channels == 0 && state->delete_records == 0 ? OK : differs(sink, "state", why);
     if (err != OK)
-        return sink_fault(sink, err, "small values", why);
+        return sink_fault(sink, err, "values", why);
     struct arena arena;
     arena_init(&arena);
     bool is_equal = bytes_is_equal(stored, slot_encode_counts(state, &arena));
@@ -331,7 +331,7 @@ static void remove_marker(struct msg_sink *sink, struct store_batch *batch)
 
 enum err msg_sink_finish(struct msg_sink *sink, const struct chunk_end *end, struct store_batch *batch, struct why *why)
 {
-    enum err err = MUTANT(early_end_ok) ? OK : check_end(sink, end, why);
+    enum err err = check_end(sink, end, why);
     if (err != OK)
         return err;
     struct row_applied applied = {.index = end->target.index, .term = end->target.term, .digest = end->digest};

@@ -1,69 +1,74 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Merges the rows of a delta with those of the receiver.
+/*
+ * The receiving side of a delta: merges its rows with those that the receiver has.
  *
- * A row replaces an existing one only if its log index is higher. A deleted message is never restored. The digest
- * is always the sum over the rows in the store, so a row that exists already does not change it. Therefore rows of
- * an earlier, unfinished delta and rows above the base that the receiver applied itself do no harm.
+ * A row replaces an existing one only if its log index is higher. A deleted message is never restored. The digest is
+ * always the sum over the rows in the store, so a row that exists already does not change it. Therefore it does no harm
+ * if the receiver has rows from an earlier, unfinished delta, or has itself applied entries after the base.
  *
- * Rows are read from the store only, so the open batch is written first if it changes what is read (intervals
- * before messages). A source must send each key once; otherwise the digest differs at the end.
+ * Reads do not see the open batch. So it is written first if it changes what is read, for example between a channel's
+ * deleted ranges and its messages. A source must send each key once; otherwise the digest differs at the end.
  *
- * A received interval replaces all existing intervals inside it and the messages between them. The digest of the
- * messages in such a gap is the difference between the totals of its last message row and those at its start,
- * plus the excess of its edited messages.
- * Existing intervals are replaced in steps of INTERVALS_PER_STEP to keep batches small. After each step, the store
- * has one valid interval for the part that is done. */
+ * A received deleted range replaces all existing deleted ranges inside it, and the messages in the gaps between them.
+ * These messages are not read: their digest is the difference of the running totals at both ends of the gap, plus
+ * the changes by edits (row_edit.excess). To keep batches small, at most DELETED_RANGES_PER_STEP existing ranges are
+ * replaced at a time. After each such step, the store has one valid deleted range for the part that is done.
+ */
 #include <string.h>
 
 #include "msg/install/installing.h"
 #include "msg/apply/users.h"
 #include "store/ttl.h"
 
-enum { INTERVALS_PER_STEP = 10000, RECORDS_PER_STEP = 1000 };
+enum { DELETED_RANGES_PER_STEP = 10000, RECORDS_PER_STEP = 1000 };
 
-/* ---- small values ---------------------------------------------------------------------------------- */
-/* Removes the delete records at or below the floor, like RAISE_FLOOR. */
-static enum err collect(struct msg_sink *sink, uint64_t floor, struct why *why)
+/* ---- values of the slot ------------------------------------------------------------------------ */
+/* Removes the delete records with a log index in `range` that the source no longer has, because it has raised its floor
+ * to `floor`. */
+static enum err collect(struct msg_sink *sink, struct floor floor, struct range range, struct why *why)
 {
-    uint32_t count;
-    do {
-        struct store_iter *iter = store_iter_delete_log(sink->store, NULL, sink->slot, NULL, 0, floor);
-        count = 0;
-        while (count < RECORDS_PER_STEP && store_iter_next(iter)) {
+    enum err err = OK;
+    for (uint32_t count = RECORDS_PER_STEP; err == OK && count == RECORDS_PER_STEP;) {
+        struct store_iter *iter = store_iter_delete_log(sink->store, NULL, sink->slot, NULL, range.start, range.end);
+        for (count = 0; count < RECORDS_PER_STEP && store_iter_next(iter); count++) {
             const struct row_delete_record *record = store_iter_delete_record(iter);
-            sink_sub(sink, row_delete_record_hash(sink->slot, record));
-            sink->run.state.delete_records--;
-            store_remove_delete_record(sink->batch, sink->slot, record);
-            count++;
+            range.start = record->log_index + 1;
+            if (floor_removes(floor, record)) {
+                sink_sub(sink, row_delete_record_hash(sink->slot, record));
+                sink->run.state.delete_records--;
+                store_remove_delete_record(sink->batch, sink->slot, record);
+            }
         }
-        enum err err = store_iter_done(iter);
+        err = store_iter_done(iter);
         if (err != OK)
             return sink_fault(sink, err, "delete log", why);
-        if (count == RECORDS_PER_STEP) {
+        if (count == RECORDS_PER_STEP)
             err = sink_write(sink, why);
-            if (err != OK)
-                return err;
-        }
-    } while (count == RECORDS_PER_STEP);
-    struct hash128 gone = {0};
-    enum err err = user_deletions_collect(sink->store, sink->batch, sink->slot, floor, NULL, &gone, why);
-    sink_sub(sink, gone);
+    }
     return err;
 }
 
 static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct why *why)
 {
-    struct reader reader = reader_of(value);
-    uint64_t floor = reader_le64(&reader);
-    if (!reader_is_done(&reader) || floor < sink->run.state.floor)
+    struct floor old = sink->run.state.floor, floor;
+    if (!floor_decode(value, &floor) || floor.index < old.index || floor.requested < old.requested)
         return why_set(why, ERR_CORRUPT, "a floor of slot %u that is malformed or below the current one", sink->slot);
-    if (floor > sink->run.state.floor) {
-        enum err err = collect(sink, floor, why);
-        if (err != OK)
-            return err;
+    if (floor.index == old.index && floor.requested == old.requested)
+        return OK;
+    enum err err = OK;
+    for (int part = 0; err == OK && part < FLOOR_PARTS; part++)
+        err = collect(sink, floor, floor_part(old, floor, part), why);
+    struct arena arena;
+    struct user_deletions jobs;
+    arena_init(&arena);
+    if (err == OK)
+        err = user_deletions_read(sink->store, NULL, sink->slot, &arena, &jobs, why);
+    if (err == OK) {
+        sink_sub(sink, user_deletions_collect(sink->batch, sink->slot, floor.requested, &jobs, NULL));
+        sink->run.state.floor = floor;
     }
-    sink->run.state.floor = floor;
-    return OK;
+    arena_done(&arena);
+    return err;
 }
 
 static enum err merge_generations(struct msg_sink *sink, struct bytes value, struct why *why)
@@ -98,7 +103,7 @@ static enum err merge_value(struct msg_sink *sink, const struct store_row *row, 
     if (err == OK)
         sink_sub(sink, msg_slot_value_hash(sink->slot, key, old));
     else if (err != ERR_NOT_FOUND)
-        return sink_fault(sink, err, "small values", why);
+        return sink_fault(sink, err, "values", why);
     sink_add(sink, msg_slot_value_hash(sink->slot, key, row->small));
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
     return OK;
@@ -166,9 +171,10 @@ static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, 
     return OK;
 }
 
-/* ---- intervals --------------------------------------------------------------------------------------- */
-/* Subtracts the messages of [from, to] from the digest. No existing interval overlaps this range. Sets *first
- * (if it is 0) and *last to the range of message rows to remove; leaves them unchanged if there are none. */
+/* ---- deleted ranges ---------------------------------------------------------------------------- */
+/* Subtracts the messages in [from, to] from the digest, without removing their rows. No existing deleted range may
+ * overlap these seqs. `before`: the running totals at seq from - 1. If there are messages, extends [*first, *last] to
+ * include them; the caller removes the rows in that range. */
 static enum err drop_gap(struct msg_sink *sink, struct channel channel, uint64_t from, uint64_t to,
                          struct totals before, uint64_t *first, uint64_t *last, struct why *why)
 {
@@ -198,23 +204,25 @@ static enum err drop_edits(struct msg_sink *sink, struct channel channel, uint64
     return err == OK ? OK : sink_fault(sink, err, "index of edited messages", why);
 }
 
-/* Removes one step of the existing intervals inside fence, and the messages between them. The part of the fence
- * that is done ends at *ret_end, with the totals *ret_at_end. */
-static enum err absorb(struct msg_sink *sink, struct channel channel, const struct row_deleted *fence,
-                       uint64_t *ret_end, struct totals *ret_at_end, struct why *why)
+/*
+ * Removes up to DELETED_RANGES_PER_STEP existing deleted ranges inside `received`, and the messages between them. The
+ * part of `received` that is done ends at *ret_end, with the running totals *ret_at_end.
+ */
+static enum err replace_inside(struct msg_sink *sink, struct channel channel, const struct row_deleted *received,
+                               uint64_t *ret_end, struct totals *ret_at_end, struct why *why)
 {
     struct store_iter *iter =
-        store_iter_deleted(sink->store, NULL, sink->slot, channel, fence->start, fence->end, false);
-    uint64_t next = fence->start, first = 0, last = 0;
-    struct totals before = fence->before_start;
+        store_iter_deleted(sink->store, NULL, sink->slot, channel, received->start, received->end, false);
+    uint64_t next = received->start, first = 0, last = 0;
+    struct totals before = received->before_start;
     uint32_t count = 0;
     enum err err = OK;
-    while (err == OK && count < INTERVALS_PER_STEP && store_iter_next(iter)) {
+    while (err == OK && count < DELETED_RANGES_PER_STEP && store_iter_next(iter)) {
         const struct row_deleted *own = store_iter_deleted_row(iter);
-        if (own->start < fence->start || own->end > fence->end) {
+        if (own->start < received->start || own->end > received->end) {
             err = why_set(why, ERR_CORRUPT,
-                          "slot %u: the interval %" PRIu64 "-%" PRIu64 " is not inside %" PRIu64 "-%" PRIu64,
-                          sink->slot, own->start, own->end, fence->start, fence->end);
+                          "slot %u: the deleted range %" PRIu64 "-%" PRIu64 " is not inside %" PRIu64 "-%" PRIu64,
+                          sink->slot, own->start, own->end, received->start, received->end);
             break;
         }
         err = drop_gap(sink, channel, next, own->start - 1, before, &first, &last, why);
@@ -226,13 +234,13 @@ static enum err absorb(struct msg_sink *sink, struct channel channel, const stru
     }
     enum err done = store_iter_done(iter);
     if (err == OK && done != OK)
-        err = sink_fault(sink, done, "deleted intervals", why);
+        err = sink_fault(sink, done, "deleted ranges", why);
     *ret_end = next - 1;
     *ret_at_end = before;
-    if (err == OK && count < INTERVALS_PER_STEP) {
-        err = drop_gap(sink, channel, next, fence->end, before, &first, &last, why);
-        *ret_end = fence->end;
-        *ret_at_end = fence->at_end;
+    if (err == OK && count < DELETED_RANGES_PER_STEP) {
+        err = drop_gap(sink, channel, next, received->end, before, &first, &last, why);
+        *ret_end = received->end;
+        *ret_at_end = received->at_end;
     }
     if (err != OK || last == 0)
         return err;
@@ -240,21 +248,21 @@ static enum err absorb(struct msg_sink *sink, struct channel channel, const stru
     return drop_edits(sink, channel, first, last, why);
 }
 
-static enum err merge_interval(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
-                               struct why *why)
+static enum err merge_deleted_range(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
+                                    struct why *why)
 {
-    const struct row_deleted *fence = &row->deleted;
-    if (fence->start != row->number || fence->start == 0 || fence->end < fence->start)
-        return why_set(why, ERR_CORRUPT, "invalid interval in slot %u", sink->slot);
+    const struct row_deleted *received = &row->deleted;
+    if (received->start != row->number || received->start == 0 || received->end < received->start)
+        return why_set(why, ERR_CORRUPT, "invalid deleted range in slot %u", sink->slot);
     sink_channel_leave(sink);
     for (;;) {
-        struct row_deleted done = *fence;
-        enum err err = absorb(sink, row->channel, fence, &done.end, &done.at_end, why);
+        struct row_deleted done = *received;
+        enum err err = replace_inside(sink, row->channel, received, &done.end, &done.at_end, why);
         if (err != OK)
             return err;
-        sink->has_intervals = true;
+        sink->has_deleted_ranges = true;
         sink_add(sink, row_deleted_hash(sink->slot, row->channel, &done));
-        if (done.end == fence->end) {
+        if (done.end == received->end) {
             store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
             return OK;
         }
@@ -268,30 +276,30 @@ static enum err merge_interval(struct msg_sink *sink, const struct store_row *ro
 /* ---- messages ------------------------------------------------------------------------------------------ */
 void sink_channel_leave(struct msg_sink *sink)
 {
-    if (sink->channel.intervals != NULL) {
-        /* next_interval has reported an error already. */
-        enum err err = store_iter_done(sink->channel.intervals);
+    if (sink->channel.deleted_ranges != NULL) {
+        /* next_deleted_range has already reported any error. */
+        enum err err = store_iter_done(sink->channel.deleted_ranges);
         (void)err;
-        sink->channel.intervals = NULL;
+        sink->channel.deleted_ranges = NULL;
     }
     sink->channel.is_loaded = false;
 }
 
-static enum err next_interval(struct msg_sink *sink, struct why *why)
+static enum err next_deleted_range(struct msg_sink *sink, struct why *why)
 {
     struct sink_channel *channel = &sink->channel;
-    channel->has_interval = store_iter_next(channel->intervals);
-    if (channel->has_interval) {
-        channel->interval = *store_iter_deleted_row(channel->intervals);
+    channel->has_deleted_range = store_iter_next(channel->deleted_ranges);
+    if (channel->has_deleted_range) {
+        channel->deleted_range = *store_iter_deleted_row(channel->deleted_ranges);
         return OK;
     }
-    struct store_iter *iter = channel->intervals;
-    channel->intervals = NULL;
+    struct store_iter *iter = channel->deleted_ranges;
+    channel->deleted_ranges = NULL;
     enum err err = store_iter_done(iter);
-    return err == OK ? OK : sink_fault(sink, err, "deleted intervals", why);
+    return err == OK ? OK : sink_fault(sink, err, "deleted ranges", why);
 }
 
-/* Loads the last seq and the intervals of the channel, before its message `seq` is merged. */
+/* Loads the receiver's last seq and deleted ranges of the channel, before the message `seq` is merged. */
 static enum err load_channel(struct msg_sink *sink, struct channel channel, uint64_t seq, struct why *why)
 {
     struct sink_channel *own = &sink->channel;
@@ -299,7 +307,7 @@ static enum err load_channel(struct msg_sink *sink, struct channel channel, uint
     if (own->is_loaded && channel_is_equal(loaded, channel))
         return OK;
     enum err err = OK;
-    if (sink->has_intervals) {
+    if (sink->has_deleted_ranges) {
         err = sink_write(sink, why);
         if (err != OK)
             return err;
@@ -315,22 +323,22 @@ static enum err load_channel(struct msg_sink *sink, struct channel channel, uint
         own->last_seq = 0;
     else if (err != OK)
         return sink_fault(sink, err, "messages", why);
-    own->intervals = store_iter_deleted(sink->store, NULL, sink->slot, channel, seq, MSG_SEQ_MAX, false);
-    err = next_interval(sink, why);
+    own->deleted_ranges = store_iter_deleted(sink->store, NULL, sink->slot, channel, seq, MSG_SEQ_MAX, false);
+    err = next_deleted_range(sink, why);
     own->is_loaded = err == OK;
     return err;
 }
 
-/* Sets *ret to whether an existing interval covers seq. Messages of a channel arrive in seq order. */
+/* Sets *ret to whether an existing deleted range contains seq. The messages of a channel must arrive in seq order. */
 static enum err is_deleted(struct msg_sink *sink, uint64_t seq, bool *ret, struct why *why)
 {
     const struct sink_channel *own = &sink->channel;
-    while (own->has_interval && own->interval.end < seq) {
-        enum err err = next_interval(sink, why);
+    while (own->has_deleted_range && own->deleted_range.end < seq) {
+        enum err err = next_deleted_range(sink, why);
         if (err != OK)
             return err;
     }
-    *ret = own->has_interval && own->interval.start <= seq;
+    *ret = own->has_deleted_range && own->deleted_range.start <= seq;
     return OK;
 }
 
@@ -362,8 +370,7 @@ static enum err merge_message(struct msg_sink *sink, const struct store_row *row
     sink_add(sink, row_message_hash(sink->slot, row->channel, row->number, &row->message));
     if (row->message.edit.log_index != 0)
         store_put_edit(sink->batch, sink->slot, row->channel, row->number, &row->message.edit);
-    if (!MUTANT(delta_without_ttls))
-        store_put_ttl(sink->batch, sink->slot, row->channel, row->number, &row->message);
+    store_put_ttl(sink->batch, sink->slot, row->channel, row->number, &row->message);
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
     return OK;
 }
@@ -375,11 +382,13 @@ struct hash128 user_row_hash(const struct store_row *row)
                                   : row_user_channel_hash(row->slot, row->channel, row->from_uid, &row->user_channel);
 }
 
-/* The source has removed the channels of the user when the job ended. Only the receiver's own row has the name. */
+/* For a job that has ended on the source: removes the rows of the job's users from the index of users, as the source
+ * has done. It needs `own`, the receiver's row of the still running job, because the received row no longer has the
+ * names of the users. */
 static enum err remove_user_channels(struct msg_sink *sink, const struct row_user_deletion *own, struct why *why)
 {
     struct hash128 gone;
-    enum err err = sink_write(sink, why); /* rows in the batch would be removed again */
+    enum err err = sink_write(sink, why); /* user_channels_remove does not see the open batch */
     if (err == OK)
         err = user_channels_remove(sink->store, sink->batch, sink->slot, own, &gone, why);
     if (err == OK) {
@@ -436,7 +445,7 @@ enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const st
     case STORE_CHANNELS:
         return merge_channel(sink, row, raw, why);
     case STORE_DELETED:
-        return merge_interval(sink, row, raw, why);
+        return merge_deleted_range(sink, row, raw, why);
     case STORE_DELETE_LOG:
         return merge_record(sink, row, why);
     case STORE_DEDUP:
@@ -473,7 +482,7 @@ static enum err read_edits(struct store *store, const struct store_row *row, str
     return store_iter_done(iter);
 }
 
-/* The first reads of sink_merge for the row. */
+/* Makes the first reads that sink_merge will make for this row. */
 static enum err read_own(struct store *store, const struct store_row *row, struct store_value *value)
 {
     struct store_row own;
@@ -496,7 +505,7 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
     struct chunk_row raw;
     struct store_value value;
     struct buf extra = BUF_INIT;
-    struct channel last = {0}; /* of the last message */
+    struct channel last = {0}; /* the channel of the previous message */
     uint64_t first = (uint64_t)rows->count * share / shares, end = (uint64_t)rows->count * (share + 1) / shares;
     enum err err = OK;
     store_value_init(&value);

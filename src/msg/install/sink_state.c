@@ -11,7 +11,7 @@
 #include "base/codec.h"
 #include "wire/limits.h"
 
-/* ---- what is stored ------------------------------------------------------------------------------- */
+/* ---- the stored progress ----------------------------------------------------------------------- */
 static void sink_fields(struct codec *codec, struct msg_sink *sink)
 {
     struct slot_state *state = &sink->run.state;
@@ -25,7 +25,7 @@ static void sink_fields(struct codec *codec, struct msg_sink *sink)
     for (int i = 0; i < STORE_FAMILIES; i++)
         CODEC_NUMBERS(codec, &sink->counts[i]);
     codec_hash(codec, &sink->run.digest);
-    CODEC_NUMBERS(codec, &state->floor, &state->channels, &state->delete_records);
+    CODEC_NUMBERS(codec, &state->floor.index, &state->floor.requested, &state->channels, &state->delete_records);
     codec_bool(codec, &state->has_generations_row);
     codec_count(codec, &state->generations_count, MSG_GENERATIONS_MAX);
     codec_check(codec, state->generations_count > 0);
@@ -60,7 +60,6 @@ static struct msg_sink *sink_new(struct msg *msg, uint32_t slot)
     sink->slot = slot;
     sink->batch = store_batch_new(msg->store);
     store_value_init(&sink->value);
-    store_value_init(&sink->scrap);
     return sink;
 }
 
@@ -71,7 +70,6 @@ void msg_sink_free(struct msg_sink *sink)
     sink_channel_leave(sink);
     store_batch_free(sink->batch);
     store_value_done(&sink->value);
-    store_value_done(&sink->scrap);
     buf_done(&sink->cursor);
     buf_done(&sink->extra);
     free(sink);
@@ -147,8 +145,7 @@ static void begin_full(struct msg_sink *sink, struct store_batch *batch)
     static const struct row_applied nothing;
     sink->run.state.generations_count = 1; /* generation 0, until GENERATIONS arrives */
     sink->has_changed = true;
-    if (!MUTANT(merge_snapshot))
-        store_remove_slot_state(batch, sink->slot);
+    store_remove_slot_state(batch, sink->slot);
     store_put_applied(batch, sink->slot, &nothing);
 }
 
@@ -178,8 +175,7 @@ enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options,
     memset(sink->counts, 0, sizeof(sink->counts));
     buf_clear(&sink->cursor);
     sink->saved = sink->run;
-    if (!MUTANT(no_marker))
-        store_put_slot_value(batch, sink->slot, STORE_SLOT_INSTALLING, options->marker);
+    store_put_slot_value(batch, sink->slot, STORE_SLOT_INSTALLING, options->marker);
     sink_put_state(sink, batch);
     *ret = sink;
     return OK;

@@ -1,15 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The sending side of an install: reads the rows from one snapshot.
+/*
+ * The sending side of an install: reads the rows from one snapshot.
  *
- * A chunk depends only on the snapshot, the kind, the base and the cursor. Requesting it again gives the same
- * chunk, so a broken link costs only the chunks that were in transit. The cursor also has the number of rows
- * sent so far, which the END frame repeats.
+ * A chunk depends only on the snapshot, the kind, the base and the cursor. Requesting it again gives the same chunk, so
+ * a broken link costs only the chunks that were in transit. The cursor also has the number of rows sent so far, which
+ * the END frame repeats.
  *
- * A full install sends the values of the slot, then messages, channels, deleted intervals, delete records,
- * dedup rows and rows of users, each in key order and as they are stored. Reading a row checks its CRC. source_delta.c has the
- * delta. Iterators are closed at the end of each chunk.
+ * A full install sends the values of the slot, then messages, channels, deleted ranges, delete records, dedup rows and
+ * user rows, each in key order and as they are stored. Reading a row checks its CRC. Iterators are closed at the end of
+ * each chunk. source_delta.c produces the rows of a delta.
  *
- * A deleted message may still be in a damaged table. A full install continues after it. */
+ * A table can be damaged in a place that holds only deleted messages. A full install skips such damage.
+ */
 #include <stdlib.h>
 #include <string.h>
 
@@ -23,14 +25,17 @@ enum err source_fault(const struct msg_source *source, enum err err, const char 
     return why_set(why, err, "cannot read the %s of slot %u for an install", what, source->slot);
 }
 
-/* A receiver removes the channels of a user whose deletion has ended, if it has the beginning of the job: nothing else
- * has the name. */
+/* Finds the lowest base from which a delta is possible. The receiver must have applied the BEGIN of each finished
+ * delete job. It has to remove the job's users from the index of users, and their names are only in the row that BEGIN
+ * wrote. */
 static enum err find_first_base(struct msg_source *source, struct why *why)
 {
-    /* No row says which channel was forgotten. */
-    source->first_base = MAX(source->state.floor, MUTANT(delta_across_forget) ? 0 : source->state.forgotten);
+    /*
+     * A delta needs the delete records since the base, and cannot express a FORGET, because no row names the channel.
+     */
+    source->first_base = MAX(source->state.floor.index, source->state.forgotten);
     struct store_iter *iter = store_iter_user_deletions(source->store, source->snapshot, source->slot);
-    while (store_iter_next(iter) && !MUTANT(delta_of_unknown_users)) {
+    while (store_iter_next(iter)) {
         const struct row_user_deletion *row = store_iter_user_deletion(iter);
         if (row->state == USER_DELETION_DONE && row->log_index > source->first_base)
             source->first_base = row->log_index;
@@ -78,7 +83,7 @@ void msg_source_info(const struct msg_source *source, struct msg_source_info *re
     *ret = (struct msg_source_info){.applied_index = source->applied.index,
                                     .applied_term = source->applied.term,
                                     .digest = source->applied.digest,
-                                    .floor = source->state.floor};
+                                    .floor = source->state.floor.index};
 }
 
 enum err msg_source_start(struct msg_source *source, enum msg_install_kind kind, uint64_t base, struct why *why)
@@ -97,34 +102,34 @@ enum err msg_source_start(struct msg_source *source, enum msg_install_kind kind,
 }
 
 /* ---- rows into a chunk --------------------------------------------------------------------------- */
-bool feed_add(struct feed *feed, enum store_family family, struct bytes key, struct bytes value)
+bool source_add(struct chunk_writer *writer, enum store_family family, struct bytes key, struct bytes value)
 {
-    const struct chunk_out *chunk = feed->chunk;
+    const struct chunk_out *chunk = writer->chunk;
     struct chunk_row row = {(uint8_t)family, key, value};
     if (!chunk_out_is_empty(chunk) &&
-        (chunk->head.rows.count >= feed->max_rows || chunk->rows.len + key.len + value.len > feed->max_bytes)) {
-        feed->is_full = true;
+        (chunk->head.rows.count >= writer->max_rows || chunk->rows.len + key.len + value.len > writer->max_bytes)) {
+        writer->is_full = true;
     } else {
-        feed->is_full = !chunk_out_add(feed->chunk, &row);
+        writer->is_full = !chunk_out_add(writer->chunk, &row);
     }
-    if (!feed->is_full)
-        feed->at.counts[family]++;
-    return !feed->is_full;
+    if (!writer->is_full)
+        writer->at.counts[family]++;
+    return !writer->is_full;
 }
 
-bool feed_add_row(struct feed *feed, const struct store_row *row)
+bool source_add_row(struct chunk_writer *writer, const struct store_row *row)
 {
-    struct msg_source *source = feed->source;
+    struct msg_source *source = writer->source;
     store_row_encode(row, &source->key, &source->row);
-    return feed_add(feed, row->family, buf_bytes(&source->key), buf_bytes(&source->row));
+    return source_add(writer, row->family, buf_bytes(&source->key), buf_bytes(&source->row));
 }
 
-static enum err feed_values(struct feed *feed, struct why *why)
+static enum err add_values(struct chunk_writer *writer, struct why *why)
 {
     const enum store_slot_key *keys = store_replicated_keys;
-    struct msg_source *source = feed->source;
+    struct msg_source *source = writer->source;
     for (size_t i = 0; i < ARRAY_LEN(store_replicated_keys); i++) {
-        if (keys[i] <= feed->at.number)
+        if (keys[i] <= writer->at.number)
             continue;
         struct store_row row = {.family = STORE_SLOTS, .slot = source->slot, .number = keys[i]};
         enum err err =
@@ -132,129 +137,132 @@ static enum err feed_values(struct feed *feed, struct why *why)
         if (err == ERR_NOT_FOUND)
             continue;
         if (err != OK)
-            return source_fault(source, err, "small values", why);
-        if (!feed_add_row(feed, &row))
+            return source_fault(source, err, "values", why);
+        if (!source_add_row(writer, &row))
             return OK;
-        feed->at.number = keys[i];
+        writer->at.number = keys[i];
     }
     return OK;
 }
 
-static enum err feed_rows(struct feed *feed, enum store_family family)
+static enum err add_rows(struct chunk_writer *writer, enum store_family family)
 {
-    struct msg_source *source = feed->source;
+    struct msg_source *source = writer->source;
     struct store_raw_range range = {
-        .family = family, .slot = source->slot, .after = bytes_of(feed->at.key, feed->at.key_len)};
+        .family = family, .slot = source->slot, .after = bytes_of(writer->at.key, writer->at.key_len)};
     struct store_raw *raw = store_raw_open(source->store, source->snapshot, &range);
-    while (store_raw_next(raw) && feed_add(feed, family, store_raw_key(raw), store_raw_value(raw)))
-        cursor_set_key(&feed->at, store_raw_key(raw));
+    while (store_raw_next(raw) && source_add(writer, family, store_raw_key(raw), store_raw_value(raw)))
+        cursor_set_key(&writer->at, store_raw_key(raw));
     return store_raw_done(raw);
 }
 
-static enum err feed_family(struct feed *feed, enum store_family family, struct why *why)
+static enum err add_family(struct chunk_writer *writer, enum store_family family, struct why *why)
 {
-    enum err err = feed_rows(feed, family);
-    return err == OK ? OK : source_fault(feed->source, err, "rows", why);
+    enum err err = add_rows(writer, family);
+    return err == OK ? OK : source_fault(writer->source, err, "rows", why);
 }
 
-static void skip_to(struct feed *feed, struct channel channel, uint64_t seq)
+static void skip_to(struct chunk_writer *writer, struct channel channel, uint64_t seq)
 {
-    store_message_key(feed->source->slot, channel, seq, &feed->source->key);
-    cursor_set_key(&feed->at, buf_bytes(&feed->source->key));
+    store_message_key(writer->source->slot, channel, seq, &writer->source->key);
+    cursor_set_key(&writer->at, buf_bytes(&writer->source->key));
 }
 
-/* Moves the cursor before the first message of the next channel. *ret_found: there is one. */
-static enum err skip_channel(struct feed *feed, struct channel channel, bool *ret_found)
+/* Moves the cursor before the first message of the next channel. *ret_found: there is a next channel. */
+static enum err skip_channel(struct chunk_writer *writer, struct channel channel, bool *ret_found)
 {
-    const struct msg_source *source = feed->source;
+    const struct msg_source *source = writer->source;
     struct store_iter *iter =
         store_iter_channels(source->store, source->snapshot, source->slot, -1, BYTES_NONE, channel);
     *ret_found = store_iter_next(iter);
     if (*ret_found)
-        skip_to(feed, store_iter_channel(iter), 0);
+        skip_to(writer, store_iter_channel(iter), 0);
     return store_iter_done(iter);
 }
 
-/* The row after the cursor is damaged. Moves the cursor if that message was deleted, or if its channel has no more. */
-static enum err skip_deleted(struct feed *feed, bool *ret_found, struct why *why)
+/* Called when the iterator has met damage right after the cursor. If the next seq is deleted, or the channel has no
+ * more messages, no message is lost, and this moves the cursor past the damage. Otherwise it fails. *ret_found: there
+ * are more rows to read. */
+static enum err skip_deleted(struct chunk_writer *writer, bool *ret_found, struct why *why)
 {
-    struct msg_source *source = feed->source;
+    struct msg_source *source = writer->source;
     struct channel channel = {0};
     uint64_t seq;
-    struct row_deleted interval;
+    struct row_deleted deleted_range;
     struct row_message row;
-    if (!store_message_key_parse(bytes_of(feed->at.key, feed->at.key_len), &channel, &seq))
-        return skip_channel(feed, channel, ret_found); /* to the first one */
+    if (!store_message_key_parse(bytes_of(writer->at.key, writer->at.key_len), &channel, &seq))
+        return skip_channel(writer, channel, ret_found); /* no row was sent yet: go to the first channel */
     enum err err =
-        store_find_deleted_before(source->store, source->snapshot, source->slot, channel, seq + 1, &interval);
-    if (err == OK && interval.end > seq) {
-        skip_to(feed, channel, interval.end);
+        store_find_deleted_before(source->store, source->snapshot, source->slot, channel, seq + 1, &deleted_range);
+    if (err == OK && deleted_range.end > seq) {
+        skip_to(writer, channel, deleted_range.end);
         *ret_found = true;
         return OK;
     }
     err = store_get_message(source->store, source->snapshot, source->slot, channel, seq + 1, &source->value, &row);
     if (err == ERR_NOT_FOUND)
-        return skip_channel(feed, channel, ret_found);
+        return skip_channel(writer, channel, ret_found);
     return why_set(why, err == OK ? ERR_CORRUPT : err, "message %" PRIu64 " of channel %u/%.*s is damaged", seq + 1,
                    channel.type, (int)channel.id.len, (const char *)channel.id.data);
 }
 
-static enum err feed_messages(struct feed *feed, struct why *why)
+static enum err add_messages(struct chunk_writer *writer, struct why *why)
 {
     bool is_found = true;
-    enum err err = feed_rows(feed, STORE_MESSAGES);
+    enum err err = add_rows(writer, STORE_MESSAGES);
     while (err == ERR_CORRUPT && is_found) {
-        err = skip_deleted(feed, &is_found, why);
+        err = skip_deleted(writer, &is_found, why);
         if (err != OK)
             return err;
         if (is_found)
-            err = feed_rows(feed, STORE_MESSAGES);
+            err = add_rows(writer, STORE_MESSAGES);
     }
-    return err == OK ? OK : source_fault(feed->source, err, "messages", why);
+    return err == OK ? OK : source_fault(writer->source, err, "messages", why);
 }
 
-/* Adds each edited message as a row without a body. The cursor has keys of the index of edited messages. */
-static enum err feed_edits(struct feed *feed, struct why *why)
+/* For a journal: adds each edited message as a row without a body. In this step, the cursor holds a key of the index of
+ * edited messages. */
+static enum err add_edits(struct chunk_writer *writer, struct why *why)
 {
-    struct msg_source *source = feed->source;
+    struct msg_source *source = writer->source;
     struct store_raw_range range = {STORE_DELETE_LOG, source->slot, .of_edits = true,
-                                    .after = bytes_of(feed->at.key, feed->at.key_len)};
+                                    .after = bytes_of(writer->at.key, writer->at.key_len)};
     struct store_raw *raw = store_raw_open(source->store, source->snapshot, &range);
     enum err err = OK;
-    while (err == OK && !feed->is_full && store_raw_next(raw)) {
+    while (err == OK && !writer->is_full && store_raw_next(raw)) {
         struct store_row row;
         err = store_edit_decode(source->slot, store_raw_key(raw), store_raw_value(raw), &row);
         row.message.edit.excess = (struct totals){0};
-        if (err == OK && feed_add_row(feed, &row))
-            cursor_set_key(&feed->at, store_raw_key(raw));
+        if (err == OK && source_add_row(writer, &row))
+            cursor_set_key(&writer->at, store_raw_key(raw));
     }
     enum err done = store_raw_done(raw);
     return err == OK && done == OK ? OK : source_fault(source, err != OK ? err : done, "edits", why);
 }
 
-static enum err feed_step(struct feed *feed, struct why *why)
+static enum err add_step(struct chunk_writer *writer, struct why *why)
 {
-    switch ((enum install_step)feed->at.step) {
+    switch ((enum install_step)writer->at.step) {
     case STEP_VALUES:
-        return feed_values(feed, why);
+        return add_values(writer, why);
     case STEP_MESSAGES:
-        return feed->source->omits_messages ? feed_edits(feed, why) : feed_messages(feed, why);
+        return writer->source->omits_messages ? add_edits(writer, why) : add_messages(writer, why);
     case STEP_CHANNELS:
-        return feed_family(feed, STORE_CHANNELS, why);
+        return add_family(writer, STORE_CHANNELS, why);
     case STEP_DELETED:
-        return feed_family(feed, STORE_DELETED, why);
+        return add_family(writer, STORE_DELETED, why);
     case STEP_DELETE_LOG:
-        return feed_family(feed, STORE_DELETE_LOG, why);
+        return add_family(writer, STORE_DELETE_LOG, why);
     case STEP_DEDUP:
-        return feed_family(feed, STORE_DEDUP, why);
+        return add_family(writer, STORE_DEDUP, why);
     case STEP_USERS:
-        return feed_family(feed, STORE_USERS, why);
+        return add_family(writer, STORE_USERS, why);
     case STEP_RECORDS:
-        return feed_records(feed, why);
+        return source_add_records(writer, why);
     case STEP_CHANGES:
-        return feed_changes(feed, why);
+        return source_add_changes(writer, why);
     case STEP_CHANGED_USERS:
-        return feed_changed_users(feed, why);
+        return source_add_changed_users(writer, why);
     case STEP_DONE:
         break;
     }
@@ -298,24 +306,24 @@ enum err msg_source_next(struct msg_source *source, struct bytes cursor, uint32_
                          struct chunk_out *chunk, struct buf *ret_cursor, bool *ret_done, struct why *why)
 {
     assert(source->kind != 0);
-    struct feed feed;
-    enum err err = read_cursor(source, cursor, &feed.at, why);
+    struct chunk_writer writer;
+    enum err err = read_cursor(source, cursor, &writer.at, why);
     if (err != OK)
         return err;
-    feed.source = source;
-    feed.chunk = chunk;
-    feed.max_rows = max_rows != 0 ? max_rows : WIRE_CHUNK_ROWS_MAX;
-    feed.max_bytes = max_bytes != 0 ? max_bytes : WIRE_CHUNK_SOFT_BYTES;
-    feed.is_full = false;
-    while (err == OK && !feed.is_full && feed.at.step != STEP_DONE) {
-        err = feed_step(&feed, why);
-        if (err == OK && !feed.is_full)
-            leave_step(&feed.at);
+    writer.source = source;
+    writer.chunk = chunk;
+    writer.max_rows = max_rows != 0 ? max_rows : WIRE_CHUNK_ROWS_MAX;
+    writer.max_bytes = max_bytes != 0 ? max_bytes : WIRE_CHUNK_SOFT_BYTES;
+    writer.is_full = false;
+    while (err == OK && !writer.is_full && writer.at.step != STEP_DONE) {
+        err = add_step(&writer, why);
+        if (err == OK && !writer.is_full)
+            leave_step(&writer.at);
     }
     if (err != OK)
         return err;
-    cursor_encode(&feed.at, ret_cursor);
-    *ret_done = feed.at.step == STEP_DONE;
+    cursor_encode(&writer.at, ret_cursor);
+    *ret_done = writer.at.step == STEP_DONE;
     return OK;
 }
 

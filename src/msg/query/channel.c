@@ -72,7 +72,7 @@ enum err msg_list_channels(struct msg *msg, const struct msg_channels_query *que
 {
     struct view view = {.store = msg->store, .snapshot = store_snapshot_new(msg->store), .slot = query->slot};
     store_value_init(&view.value);
-    store_value_init(&view.scrap);
+    store_value_init(&view.scratch);
     enum err err = store_get_applied(view.store, view.snapshot, view.slot, &view.applied);
     if (err != OK)
         why_set(why, err, "cannot read the applied index of slot %u", view.slot);
@@ -103,7 +103,9 @@ enum err msg_get_slot_state(struct msg *msg, uint32_t slot, struct msg_slot_stat
         .applied_index = applied.index,
         .applied_term = applied.term,
         .digest = applied.digest,
-        .floor = row.floor,
+        .floor = row.floor.index,
+        .requested_floor = row.floor.requested,
+        .above_floor_count = row.delete_records - row.floor.kept_count,
         .erase = row.erase,
         .seq_base = row.seq_base,
         .forgotten = row.forgotten,

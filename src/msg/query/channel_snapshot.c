@@ -1,52 +1,38 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* struct view: the state of one channel in one snapshot of the store. Every query starts with one.
+/*
+ * Implements struct view (view.h), the state of one channel in one snapshot of the store, and the searches in it. Every
+ * query of a channel starts by opening a view.
  *
- * Opening it reads the channel row, the last message row and, if messages were ever deleted, the deleted interval
- * that starts at 1. Counts and bytes are differences of running totals. */
+ * Opening a view reads only the channel row and the last message. The channel's counts and bytes are computed from the
+ * running totals in these two rows.
+ */
 
 #include "msg/query/view.h"
 
 enum err view_fault(const struct view *view, enum err err, const char *what, uint64_t seq, struct why *why)
 {
     if (err == ERR_NOT_FOUND)
-        err = ERR_CORRUPT; /* a row that must be there */
+        err = ERR_CORRUPT; /* the row must exist */
     return why_set(why, err, "cannot read %s at seq %" PRIu64 " of channel %u/'%.*s' in slot %u", what, seq,
                    view->channel.type, (int)view->channel.id.len, (const char *)view->channel.id.data, view->slot);
 }
 
-static enum err load_first(struct view *view, struct why *why)
+struct channel_rows view_rows(const struct view *view)
 {
-    view->first_seq = view->last_seq == 0 ? 0 : 1;
-    if (view->row.deleted_count == 0 || view->last_seq == 0)
-        return OK;
-    struct row_deleted interval;
-    enum err err = store_find_deleted_before(view->store, view->snapshot, view->slot, view->channel, 1, &interval);
-    if (err == ERR_NOT_FOUND)
-        return OK;
-    if (err != OK)
-        return view_fault(view, err, "the first deleted interval", 1, why);
-    view->first_seq = interval.end >= view->last_seq ? 0 : interval.end + 1;
-    return OK;
+    return (struct channel_rows){view->store, view->snapshot, view->slot, view->channel, &view->row};
 }
 
-/* Reads the newest message with an iterator, which does not copy it. */
-static enum err load_last(struct view *view, struct why *why)
+/* Sets the view's first_seq, last_seq, last_timestamp_ms and totals from the last message, or from the channel row if
+ * that is at least as new. */
+static void set_bounds(struct view *view, struct found_message last)
 {
-    view->last_seq = view->row.last_seq;
-    view->last_timestamp_ms = view->row.last_timestamp_ms;
-    view->totals = view->row.totals_at_last;
-    struct store_iter *iter = store_iter_messages(view->store, view->snapshot, view->slot, view->channel,
-                                                  view->row.last_seq + 1, MSG_SEQ_MAX, true);
-    if (view->row.deleted_count > 0)
-        store_iter_expect_removed(iter);
-    if (store_iter_next(iter)) {
-        const struct row_message *row = store_iter_message(iter);
-        view->last_seq = store_iter_seq(iter);
-        view->last_timestamp_ms = row->timestamp_ms;
-        view->totals = row->totals;
-    }
-    enum err err = store_iter_done(iter);
-    return err == OK ? OK : view_fault(view, err, "the last message", MSG_SEQ_MAX, why);
+    const struct row_channel *row = &view->row;
+    if (last.seq <= row->last_seq)
+        last = (struct found_message){row->last_seq, 0, row->last_timestamp_ms, row->totals_at_last};
+    view->last_seq = last.seq;
+    view->last_timestamp_ms = last.timestamp_ms;
+    view->totals = last.totals;
+    view->first_seq = row->first_deleted_end >= last.seq ? 0 : row->first_deleted_end + 1;
 }
 
 enum err view_load_row(struct view *view, struct channel channel, const struct row_channel *row, struct why *why)
@@ -60,14 +46,12 @@ enum err view_load_row(struct view *view, struct channel channel, const struct r
 enum err view_load_readable(struct view *view, struct why *why)
 {
     uint64_t readable = 0, damaged = MSG_SEQ_MAX;
-    view->last_seq = view->row.last_seq;
-    view->last_timestamp_ms = view->row.last_timestamp_ms;
-    view->totals = view->row.totals_at_last;
+    struct found_message last = {0};
     while (damaged - readable > 1) {
         uint64_t middle = readable + (damaged - readable) / 2, seq;
         struct row_message row;
         enum err err = store_find_message_before(view->store, view->snapshot, view->slot, view->channel, middle,
-                                                 &view->scrap, &seq, &row);
+                                                 &view->scratch, &seq, &row);
         if (err == ERR_CORRUPT) {
             damaged = middle;
             continue;
@@ -75,13 +59,11 @@ enum err view_load_readable(struct view *view, struct why *why)
         if (err != OK && err != ERR_NOT_FOUND)
             return view_fault(view, err, "a message", middle, why);
         readable = middle;
-        if (err == OK && seq > view->last_seq) {
-            view->last_seq = seq;
-            view->last_timestamp_ms = row.timestamp_ms;
-            view->totals = row.totals;
-        }
+        if (err == OK)
+            last = (struct found_message){seq, row.message_id, row.timestamp_ms, row.totals};
     }
-    return load_first(view, why);
+    set_bounds(view, last);
+    return OK;
 }
 
 enum err view_move(struct view *view, struct channel channel, struct why *why)
@@ -104,8 +86,12 @@ enum err view_load_bounds(struct view *view, struct why *why)
 {
     if (!view->exists)
         return OK;
-    enum err err = load_last(view, why);
-    return err == OK ? load_first(view, why) : err;
+    struct found_message last = {0};
+    enum err err = rows_find_newest(view_rows(view), &view->scratch, &last);
+    if (err != OK && err != ERR_NOT_FOUND)
+        return view_fault(view, err, "the last message", MSG_SEQ_MAX, why);
+    set_bounds(view, last);
+    return OK;
 }
 
 enum err view_open(struct msg *msg, struct channel channel, struct view *ret, struct why *why)
@@ -123,7 +109,7 @@ enum err view_open_slot(struct msg *msg, uint32_t slot, struct view *ret, struct
 {
     *ret = (struct view){.store = msg->store, .snapshot = store_snapshot_new(msg->store), .slot = slot};
     store_value_init(&ret->value);
-    store_value_init(&ret->scrap);
+    store_value_init(&ret->scratch);
     enum err err = store_get_applied(ret->store, ret->snapshot, slot, &ret->applied);
     if (err == OK)
         return OK;
@@ -145,48 +131,73 @@ enum err view_open_row(struct msg *msg, struct channel channel, struct view *ret
 void view_close(struct view *view)
 {
     store_value_done(&view->value);
-    store_value_done(&view->scrap);
+    store_value_done(&view->scratch);
     store_snapshot_free(view->store, view->snapshot);
     view->snapshot = NULL;
 }
 
-enum err view_find_interval(struct view *view, uint64_t seq, bool *ret_found, struct range *ret, struct why *why)
+enum err view_find_deleted_range(struct view *view, uint64_t seq, bool *ret_found, struct range *ret, struct why *why)
 {
-    *ret_found = false;
-    if (view->row.deleted_count == 0)
+    struct range known = view->row.longest_deleted;
+    struct row_deleted deleted_range = {.start = known.start, .end = known.end};
+    bool is_known = known.start != 0 && seq >= known.start && seq <= known.end;
+    enum err err = is_known ? OK : rows_find_deleted_range(view_rows(view), seq, &deleted_range);
+    *ret_found = err == OK;
+    if (err == OK)
+        *ret = (struct range){deleted_range.start, deleted_range.end};
+    return err == OK || err == ERR_NOT_FOUND ? OK : view_fault(view, err, "a deleted range", seq, why);
+}
+
+/* Adds the number of deleted seqs in range to *sum. */
+static enum err add_deleted(struct view *view, struct range range, uint64_t *sum, uint64_t *steps, struct why *why)
+{
+    struct store_iter *iter = rows_iter_deleted(view_rows(view), range.start, range.end, false);
+    for (; store_iter_next(iter); ++*steps)
+        *sum += range_overlap(range, (struct range){store_iter_seq(iter), store_iter_deleted_row(iter)->end});
+    enum err err = store_iter_done(iter);
+    return err == OK ? OK : view_fault(view, err, "deleted ranges", range.start, why);
+}
+
+enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64_t *steps, struct why *why)
+{
+    uint64_t deleted = 0;
+    *ret = 0;
+    range.start = MAX(range.start, view->first_seq);
+    if (view->first_seq == 0 || range.start > range.end)
         return OK;
-    struct row_deleted interval;
-    enum err err = store_find_deleted_before(view->store, view->snapshot, view->slot, view->channel, seq, &interval);
-    if (err == ERR_NOT_FOUND)
-        return OK;
-    if (err != OK)
-        return view_fault(view, err, "a deleted interval", seq, why);
-    if (interval.end >= seq) {
-        *ret_found = true;
-        *ret = (struct range){interval.start, interval.end};
+    uint64_t inside = range.end - range.start + 1, outside = view->last_seq - view->first_seq + 1 - inside;
+    enum err err;
+    if (inside <= outside) {
+        err = add_deleted(view, range, &deleted, steps, why);
+    } else {
+        err = add_deleted(view, (struct range){view->first_seq, range.start - 1}, &deleted, steps, why);
+        if (err == OK)
+            err = add_deleted(view, (struct range){range.end + 1, view->last_seq}, &deleted, steps, why);
+        deleted = view->row.deleted_count - view->row.first_deleted_end - deleted;
     }
-    return OK;
+    *ret = inside - deleted;
+    return err;
 }
 
 enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_t time_ms, uint64_t *ret_seq,
                           struct why *why)
 {
-    uint64_t low = from, high = to, found = 0;
+    uint64_t low = MAX(from, view->first_seq), high = to, found = 0;
     while (low <= high && high != 0) {
         uint64_t middle = low + (high - low) / 2;
-        uint64_t seq;
-        struct row_message row;
-        enum err err = store_find_message_before(view->store, view->snapshot, view->slot, view->channel, middle,
-                                                 &view->scrap, &seq, &row);
+        struct found_message message;
+        enum err err = rows_find_before(view_rows(view), middle, &view->scratch, &message);
         if (err != OK && err != ERR_NOT_FOUND)
             return view_fault(view, err, "a message", middle, why);
-        if (err == ERR_NOT_FOUND || seq < low) {
-            low = middle + 1; /* all of [low, middle] are deleted */
-        } else if (row.timestamp_ms < time_ms) {
-            found = seq;
-            low = middle + 1;
+        struct range longest = view->row.longest_deleted;
+        uint64_t next = (middle >= longest.start && middle <= longest.end ? longest.end : middle) + 1;
+        if (err == ERR_NOT_FOUND || message.seq < low) {
+            low = next; /* all of [low, middle] are deleted */
+        } else if (message.timestamp_ms < time_ms) {
+            found = message.seq;
+            low = next;
         } else {
-            high = seq - 1;
+            high = message.seq - 1;
         }
     }
     *ret_seq = found;
@@ -196,19 +207,18 @@ enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_
 enum err view_find_newest(struct view *view, uint64_t number, uint64_t *ret_seq, struct why *why)
 {
     uint64_t high = view->last_seq, left = number;
-    struct store_iter *iter =
-        store_iter_deleted(view->store, view->snapshot, view->slot, view->channel, 1, view->last_seq, true);
+    struct store_iter *iter = rows_iter_deleted(view_rows(view), view->first_seq, view->last_seq, true);
     while (store_iter_next(iter)) {
-        const struct row_deleted *interval = store_iter_deleted_row(iter);
-        uint64_t visible = high - interval->end;
+        const struct row_deleted *deleted_range = store_iter_deleted_row(iter);
+        uint64_t visible = high - deleted_range->end;
         if (visible >= left)
             break;
         left -= visible;
-        high = interval->start - 1;
+        high = deleted_range->start - 1;
     }
     enum err err = store_iter_done(iter);
     *ret_seq = high - left + 1;
-    return err == OK ? OK : view_fault(view, err, "deleted intervals", high, why);
+    return err == OK ? OK : view_fault(view, err, "deleted ranges", high, why);
 }
 
 void view_channel(const struct view *view, struct arena *arena, struct msg_channel *ret)
@@ -224,7 +234,7 @@ void view_channel(const struct view *view, struct arena *arena, struct msg_chann
         .last_timestamp_ms = view->last_timestamp_ms,
         .delete_version = view->row.delete_version,
         .created_ms = view->row.created_ms,
-        .import_mark = view->row.import_mark,
+        .import_position = view->row.import_position,
         .applied_index = view->applied.index,
     };
     retention_decode(view->row.retention, ret);

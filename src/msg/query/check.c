@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* msg_recompute: checks the rows of a slot in one snapshot.
+/* msg_recompute: the consistency check of a replica. It reads all rows of a slot in one snapshot.
  *
  * It recomputes the digest, the sum of the hashes of all rows that belong to the replicated state. Reading a
  * row checks its CRC. It also checks each channel from seq 1 on:
- *   - every seq is a message row or inside a deleted interval;
- *   - running totals continue from each row or interval to the next;
- *   - intervals neither overlap nor touch;
+ *   - every seq is a message row or inside a deleted range;
+ *   - the running totals (struct totals) continue from each message or deleted range to the next;
+ *   - deleted ranges neither overlap nor touch;
  *   - timestamps and message ids do not decrease;
  *   - the counts of the channel row are correct;
- *   - the index of edited messages has these messages, and no others;
- *   - the user of each message has a row for the channel.
+ *   - the index of edited messages lists exactly the edited messages;
+ *   - the sender of each message has a row for the channel in the index of users.
  *
  * A row that cannot be read ends the check with an error. Any other inconsistency is reported in `inconsistency`, and
  * the check continues, so that the caller gets both the digest and the first inconsistency. */
@@ -32,29 +32,32 @@ struct check {
     struct msg_check *ret;
     msg_on_check_progress *on_progress; /* may be NULL */
     void *arg;
-    uint64_t bytes, told_bytes;
+    uint64_t bytes, reported_bytes;
     uint64_t edited;             /* messages with an edit */
-    uint64_t users[CHECK_USERS]; /* hashes of pairs (channel, user) whose row was found */
+    uint64_t delete_blocks;      /* the number of rows that the index from seqs to delete records must have */
+    uint64_t users[CHECK_USERS]; /* cache: hashes of the (channel, user) pairs that were found in the index of users */
 };
 
 enum { PROGRESS_BYTES = 256 * 1024, ROW_OVERHEAD_BYTES = 100 };
 
-/* The walk through one channel. */
+/* The state of the check of one channel, which visits its messages and deleted ranges in seq order. */
 struct walk {
     struct channel channel;
     uint8_t id[CHANNEL_ID_MAX_BYTES];
     struct row_channel row;
     bool exists;
-    struct store_iter *intervals; /* owned */
-    bool has_interval;
-    struct row_deleted interval;
+    struct store_iter *deleted_ranges; /* owned */
+    bool has_deleted_range;
+    struct row_deleted deleted_range;
     uint64_t next_seq; /* the seq that must follow */
     struct totals totals;
     uint64_t last_timestamp_ms, last_message_id;
     uint64_t deleted_count, deleted_bytes, previous_end;
+    /* the deleted ranges that the channel row should cache; only row_channel_note_deleted_range sets its fields */
+    struct row_channel noted;
     struct store_iter *edits; /* owned; NULL: no message had an edit so far */
     uint64_t edited_count;
-    bool row_point_seen; /* the last_seq of the channel row was reached */
+    bool has_reached_row; /* the walk has reached last_seq of the channel row */
 };
 
 static void PRINTF_LIKE(3, 4) report_inconsistency(struct check *check, struct channel channel, const char *format, ...)
@@ -81,12 +84,12 @@ static void add_hash(struct check *check, struct hash128 hash)
 static enum err count_bytes(struct check *check, size_t len, struct why *why)
 {
     check->bytes += len + ROW_OVERHEAD_BYTES;
-    if (check->on_progress == NULL || check->bytes - check->told_bytes < PROGRESS_BYTES)
+    if (check->on_progress == NULL || check->bytes - check->reported_bytes < PROGRESS_BYTES)
         return OK;
-    check->told_bytes = check->bytes;
+    check->reported_bytes = check->bytes;
     return check->on_progress(check->bytes, check->arg)
                ? OK
-               : why_set(why, ERR_CONFLICT, "the check of slot %u was ended", check->slot);
+               : why_set(why, ERR_INTERRUPTED, "the check of slot %u was ended", check->slot);
 }
 
 static bool totals_is_equal(struct totals a, struct totals b)
@@ -99,21 +102,21 @@ static enum err fault(const struct check *check, enum err err, const char *what,
     return why_set(why, err, "cannot read the %s of slot %u", what, check->slot);
 }
 
-/* Compares the totals with those of the channel row if its last_seq is the seq before next_seq. */
-static void meet_row_point(struct check *check, struct walk *walk)
+/* If the walk is exactly at last_seq of the channel row, compares its running totals with those in that row. */
+static void check_row_totals(struct check *check, struct walk *walk)
 {
     if (walk->next_seq - 1 != walk->row.last_seq)
         return;
-    walk->row_point_seen = true;
+    walk->has_reached_row = true;
     if (!totals_is_equal(walk->totals, walk->row.totals_at_last))
         report_inconsistency(check, walk->channel, "totals of the channel row at %" PRIu64, walk->row.last_seq);
 }
 
-static void load_interval(struct walk *walk)
+static void load_deleted_range(struct walk *walk)
 {
-    walk->has_interval = walk->intervals != NULL && store_iter_next(walk->intervals);
-    if (walk->has_interval)
-        walk->interval = *store_iter_deleted_row(walk->intervals);
+    walk->has_deleted_range = walk->deleted_ranges != NULL && store_iter_next(walk->deleted_ranges);
+    if (walk->has_deleted_range)
+        walk->deleted_range = *store_iter_deleted_row(walk->deleted_ranges);
 }
 
 static enum err begin_walk(struct check *check, struct walk *walk, struct channel channel, struct why *why)
@@ -133,35 +136,37 @@ static enum err begin_walk(struct check *check, struct walk *walk, struct channe
     uint64_t skipped = skipped_in(walk->row.skipped, (struct range){1, MSG_SEQ_MAX});
     if (skipped > walk->row.deleted_count)
         report_inconsistency(check, walk->channel, "%" PRIu64 " skipped seqs", skipped);
-    walk->row.retention = walk->row.skipped = BYTES_NONE; /* of check->value, which is reused */
-    walk->intervals =
+    walk->row.retention = walk->row.skipped = BYTES_NONE; /* they point into check->value, which is reused */
+    walk->deleted_ranges =
         store_iter_deleted(check->store, check->snapshot, check->slot, walk->channel, 1, MSG_SEQ_MAX, false);
-    load_interval(walk);
-    meet_row_point(check, walk);
+    load_deleted_range(walk);
+    check_row_totals(check, walk);
     return OK;
 }
 
-static void walk_interval(struct check *check, struct walk *walk)
+static void walk_deleted_range(struct check *check, struct walk *walk)
 {
-    const struct row_deleted *interval = &walk->interval;
-    if (interval->start > interval->end || interval->start < walk->next_seq) {
-        report_inconsistency(check, walk->channel, "interval %" PRIu64 "-%" PRIu64 " overlaps", interval->start,
-                             interval->end);
-    } else if (interval->start > walk->next_seq) {
-        report_inconsistency(check, walk->channel, "hole from %" PRIu64 " to interval %" PRIu64, walk->next_seq,
-                             interval->start);
-    } else if (interval->start > 1 && interval->start == walk->previous_end + 1) {
-        report_inconsistency(check, walk->channel, "interval %" PRIu64 " touches the one before", interval->start);
+    const struct row_deleted *deleted_range = &walk->deleted_range;
+    if (deleted_range->start > deleted_range->end || deleted_range->start < walk->next_seq) {
+        report_inconsistency(check, walk->channel, "deleted range %" PRIu64 "-%" PRIu64 " overlaps",
+                             deleted_range->start, deleted_range->end);
+    } else if (deleted_range->start > walk->next_seq) {
+        report_inconsistency(check, walk->channel, "hole from %" PRIu64 " to deleted range %" PRIu64, walk->next_seq,
+                             deleted_range->start);
+    } else if (deleted_range->start > 1 && deleted_range->start == walk->previous_end + 1) {
+        report_inconsistency(check, walk->channel, "deleted range %" PRIu64 " touches the one before",
+                             deleted_range->start);
     }
-    if (!totals_is_equal(interval->before_start, walk->totals))
-        report_inconsistency(check, walk->channel, "totals before interval %" PRIu64, interval->start);
-    walk->deleted_count += interval->end - interval->start + 1;
-    walk->deleted_bytes += interval->at_end.bytes - interval->before_start.bytes;
-    walk->totals = interval->at_end;
-    walk->next_seq = walk->previous_end = interval->end;
+    if (!totals_is_equal(deleted_range->before_start, walk->totals))
+        report_inconsistency(check, walk->channel, "totals before deleted range %" PRIu64, deleted_range->start);
+    row_channel_note_deleted_range(&walk->noted, deleted_range);
+    walk->deleted_count += deleted_range->end - deleted_range->start + 1;
+    walk->deleted_bytes += deleted_range->at_end.bytes - deleted_range->before_start.bytes;
+    walk->totals = deleted_range->at_end;
+    walk->next_seq = walk->previous_end = deleted_range->end;
     walk->next_seq++;
-    meet_row_point(check, walk);
-    load_interval(walk);
+    check_row_totals(check, walk);
+    load_deleted_range(walk);
 }
 
 static void walk_edit(struct check *check, struct walk *walk, uint64_t seq, const struct row_edit *edit)
@@ -184,10 +189,10 @@ static void walk_edit(struct check *check, struct walk *walk, uint64_t seq, cons
 static void walk_message(struct check *check, struct walk *walk, uint64_t seq, const struct row_message *row,
                          struct hash128 hash)
 {
-    while (walk->has_interval && walk->interval.start <= seq)
-        walk_interval(check, walk);
+    while (walk->has_deleted_range && walk->deleted_range.start <= seq)
+        walk_deleted_range(check, walk);
     if (seq < walk->next_seq) {
-        report_inconsistency(check, walk->channel, "message %" PRIu64 " lies inside an interval", seq);
+        report_inconsistency(check, walk->channel, "message %" PRIu64 " lies inside a deleted range", seq);
         return;
     }
     if (seq > walk->next_seq)
@@ -207,32 +212,36 @@ static void walk_message(struct check *check, struct walk *walk, uint64_t seq, c
     walk->last_timestamp_ms = row->timestamp_ms;
     walk->last_message_id = row->message_id;
     walk->next_seq = seq + 1;
-    meet_row_point(check, walk);
+    check_row_totals(check, walk);
 }
 
 static enum err end_walk(struct check *check, struct walk *walk, struct why *why)
 {
-    while (walk->has_interval)
-        walk_interval(check, walk);
-    if (walk->exists && !walk->row_point_seen) {
+    while (walk->has_deleted_range)
+        walk_deleted_range(check, walk);
+    if (walk->exists && !walk->has_reached_row) {
         report_inconsistency(check, walk->channel, "rows end at %" PRIu64 ", the channel row says %" PRIu64,
                              walk->next_seq - 1, walk->row.last_seq);
     }
     if (walk->deleted_count != walk->row.deleted_count || walk->deleted_bytes != walk->row.deleted_bytes) {
-        report_inconsistency(check, walk->channel, "%" PRIu64 " seqs in intervals, the channel row says %" PRIu64,
+        report_inconsistency(check, walk->channel, "%" PRIu64 " seqs in deleted ranges, the channel row says %" PRIu64,
                              walk->deleted_count, walk->row.deleted_count);
     }
+    struct range longest = walk->row.longest_deleted;
+    if (walk->noted.first_deleted_end != walk->row.first_deleted_end ||
+        walk->noted.longest_deleted.start != longest.start || walk->noted.longest_deleted.end != longest.end)
+        report_inconsistency(check, walk->channel, "the channel row names other deleted ranges");
     if (walk->row.log_index > check->applied.index)
         report_inconsistency(check, walk->channel, "the channel row is above the applied index");
     if (walk->edited_count != walk->row.edited_count) {
         report_inconsistency(check, walk->channel, "%" PRIu64 " edited messages, the channel row says %" PRIu64,
                              walk->edited_count, walk->row.edited_count);
     }
-    enum err err = store_iter_done(walk->intervals), of_edits = store_iter_done(walk->edits);
-    walk->intervals = walk->edits = NULL;
+    enum err err = store_iter_done(walk->deleted_ranges), of_edits = store_iter_done(walk->edits);
+    walk->deleted_ranges = walk->edits = NULL;
     if (of_edits != OK)
         return fault(check, of_edits, "index of edited messages", why);
-    return err == OK ? OK : fault(check, err, "deleted intervals", why);
+    return err == OK ? OK : fault(check, err, "deleted ranges", why);
 }
 
 static enum err check_user(struct check *check, struct channel channel, uint64_t seq, struct bytes from_uid,
@@ -253,7 +262,7 @@ static enum err check_user(struct check *check, struct channel channel, uint64_t
     return OK;
 }
 
-/* Without its row in the index, the message would never expire. */
+/* Checks that a message with a ttl has its row in the ttl index. Otherwise it would never expire. */
 static enum err check_ttl(struct check *check, struct channel channel, uint64_t seq, const struct row_message *row,
                           struct why *why)
 {
@@ -269,7 +278,7 @@ static bool pass_ttl(void *check, const struct row_ttl *row)
     return count_bytes(check, 0, NULL) == OK;
 }
 
-/* Finds damage in the rows of deleted messages, too. */
+/* Reads the whole ttl index, to also find damage in the rows of messages that are already deleted. */
 static enum err check_ttls(struct check *check, struct why *why)
 {
     enum err err = store_visit_ttls(check->store, check->snapshot, check->slot, NULL, 0, pass_ttl, check);
@@ -314,14 +323,14 @@ static enum err check_messages(struct check *check, struct why *why)
 }
 
 /* Checks a channel without message rows. */
-static enum err check_bare_channel(struct check *check, struct channel channel, struct why *why)
+static enum err check_empty_channel(struct check *check, struct channel channel, struct why *why)
 {
     uint64_t seq;
     struct row_message row;
     enum err err = store_find_message_before(check->store, check->snapshot, check->slot, channel, MSG_SEQ_MAX,
                                              &check->value, &seq, &row);
     if (err == OK)
-        return OK; /* check_messages has checked it */
+        return OK; /* check_messages has already checked this channel */
     if (err != ERR_NOT_FOUND)
         return fault(check, err, "messages", why);
     struct walk walk;
@@ -338,7 +347,7 @@ static enum err check_channels(struct check *check, struct why *why)
         struct channel channel = store_iter_channel(iter);
         add_hash(check, row_channel_hash(check->slot, channel, store_iter_channel_row(iter)));
         check->ret->channels++;
-        err = check_bare_channel(check, channel, why);
+        err = check_empty_channel(check, channel, why);
         if (err == OK)
             err = count_bytes(check, 0, why);
     }
@@ -346,7 +355,7 @@ static enum err check_channels(struct check *check, struct why *why)
     return err != OK || done == OK ? err : fault(check, done, "channels", why);
 }
 
-static enum err check_intervals(struct check *check, struct why *why)
+static enum err check_deleted_ranges(struct check *check, struct why *why)
 {
     enum err err = OK;
     struct store_iter *iter = store_iter_slot_deleted(check->store, check->snapshot, check->slot);
@@ -354,12 +363,12 @@ static enum err check_intervals(struct check *check, struct why *why)
         struct channel channel = store_iter_channel(iter);
         add_hash(check, row_deleted_hash(check->slot, channel, store_iter_deleted_row(iter)));
         if (channel_is_equal(channel, CHANNEL_FORGOTTEN))
-            continue; /* the table of forgotten seqs */
-        check->ret->intervals++;
+            continue; /* not a deleted range: such a row stores the last seq of a forgotten channel (apply/forget.c) */
+        check->ret->deleted_ranges++;
         struct row_channel row;
         err = store_get_channel(check->store, check->snapshot, check->slot, channel, &check->value, &row);
         if (err == ERR_NOT_FOUND) {
-            report_inconsistency(check, channel, "an interval without a channel row");
+            report_inconsistency(check, channel, "a deleted range without a channel row");
             err = OK;
         } else if (err != OK) {
             fault(check, err, "channels", why);
@@ -368,10 +377,11 @@ static enum err check_intervals(struct check *check, struct why *why)
             err = count_bytes(check, 0, why);
     }
     enum err done = store_iter_done(iter);
-    return err != OK || done == OK ? err : fault(check, done, "deleted intervals", why);
+    return err != OK || done == OK ? err : fault(check, done, "deleted ranges", why);
 }
 
-/* An index is not a part of the digest. One scan also meets blocks that have only removed rows. Ends iter. */
+/* Checks that an index has the expected number of rows, because the digest does not cover indexes. Reading the whole
+ * index also finds damaged blocks that contain only removed rows. Closes iter. */
 static enum err check_index(struct check *check, struct store_iter *iter, uint64_t rows, const char *name,
                             struct why *why)
 {
@@ -390,17 +400,22 @@ static enum err check_index(struct check *check, struct store_iter *iter, uint64
 
 static enum err check_delete_log(struct check *check, const struct slot_state *state, struct why *why)
 {
+    uint64_t kept_count = 0;
     enum err err = OK;
     struct store_iter *iter = store_iter_delete_log(check->store, check->snapshot, check->slot, NULL, 0, UINT64_MAX);
     while (err == OK && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         add_hash(check, row_delete_record_hash(check->slot, record));
         check->ret->delete_records++;
-        if (record->log_index <= state->floor || record->log_index > check->applied.index)
+        kept_count += record->log_index <= state->floor.index;
+        check->delete_blocks += store_count_delete_blocks(record);
+        if (floor_removes(state->floor, record) || record->log_index > check->applied.index)
             report_inconsistency(check, record->channel, "delete record %" PRIu64 " out of bounds", record->log_index);
         err = count_bytes(check, record->ranges_count * sizeof(*record->ranges), why);
     }
     enum err done = store_iter_done(iter);
+    if (err == OK && done == OK && kept_count != state->floor.kept_count)
+        report_inconsistency(check, (struct channel){0}, "%" PRIu64 " delete records below the floor", kept_count);
     return err != OK || done == OK ? err : fault(check, done, "delete log", why);
 }
 
@@ -482,7 +497,7 @@ static enum err check_values(struct check *check, struct slot_state *ret_state, 
         else if (err == ERR_NOT_FOUND)
             err = OK;
         else
-            fault(check, err, "small values", why);
+            fault(check, err, "values", why);
     }
     return err;
 }
@@ -514,7 +529,7 @@ static enum err run_check(struct check *check, struct why *why)
     if (err == OK)
         err = check_channels(check, why);
     if (err == OK)
-        err = check_intervals(check, why);
+        err = check_deleted_ranges(check, why);
     if (err == OK)
         err = check_delete_log(check, &state, why);
     if (err == OK)
@@ -523,6 +538,9 @@ static enum err run_check(struct check *check, struct why *why)
     if (err == OK)
         err = check_index(check, store_iter_slot_edits(check->store, check->snapshot, check->slot), check->edited,
                           "index of edited messages", why);
+    if (err == OK)
+        err = check_index(check, store_iter_delete_blocks(check->store, check->snapshot, check->slot),
+                          check->delete_blocks, "index of deleted seqs", why);
     if (err == OK)
         err = check_dedup(check, &state, why);
     if (err == OK)

@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Queries about the delete log. Records at or below the floor were removed. Above the floor the log is
- * complete. */
+/*
+ * Queries about the delete log, which has a record for each delete and edit. Above the slot's floor (a log index),
+ * the log is complete. At or below the floor, only the records of requested deletes can remain.
+ */
 #include "msg/query/view.h"
 
-enum { SEEN_MAX = 2000 }; /* records that one query reads */
+enum { SEEN_MAX = 2000 }; /* limit on the records that one query reads */
 
 void delete_record_copy(struct arena *arena, uint32_t slot, const struct row_delete_record *row,
                         struct msg_delete_record *ret)
@@ -26,6 +28,8 @@ void delete_record_copy(struct arena *arena, uint32_t slot, const struct row_del
 
 static bool is_wanted(const struct msg_deletes_query *query, const struct row_delete_record *row)
 {
+    if (query->only_requested && !delete_is_requested(&row->origin))
+        return false;
     if (query->since_ms != 0 && row->deleted_at_ms < query->since_ms)
         return false;
     if (query->until_ms != 0 && row->deleted_at_ms > query->until_ms)
@@ -89,7 +93,7 @@ enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query
         err = collect_records(msg, snapshot, query, arena, &found, why);
     store_snapshot_free(msg->store, snapshot);
     if (err == OK) {
-        found.floor = state.floor;
+        found.floor = query->only_requested ? state.floor.requested : state.floor.index;
         found.applied_index = applied.index;
         *ret = found;
     }
@@ -129,8 +133,8 @@ static enum err get_record(struct msg *msg, const struct store_snapshot *snapsho
     } else if (err == ERR_NOT_FOUND) {
         struct slot_state state;
         err = slot_read_state(msg->store, snapshot, slot, &state, why);
-        if (err == OK && log_index <= state.floor)
-            err = why_set(why, ERR_COLLECTED, "delete records up to %u-%" PRIu64 " were removed", slot, state.floor);
+        if (err == OK && log_index <= state.floor.index)
+            err = why_set(why, ERR_COLLECTED, "the delete log no longer has the record %u-%" PRIu64, slot, log_index);
         else if (err == OK)
             err = why_set(why, ERR_NOT_FOUND, "no delete has the id %u-%" PRIu64, slot, log_index);
     } else {
@@ -140,7 +144,8 @@ static enum err get_record(struct msg *msg, const struct store_snapshot *snapsho
     return err;
 }
 
-/* Adds the earlier deletes of the same request to *record, which has the last one. */
+/* A request with many ranges is applied as several deletes, each with its own record. *record is the last of them; this
+ * adds the ranges and counts of the earlier ones to it. */
 static enum err add_earlier(struct msg *msg, const struct store_snapshot *snapshot, struct arena *arena,
                             struct msg_delete_record *record, struct why *why)
 {
@@ -156,7 +161,8 @@ static enum err add_earlier(struct msg *msg, const struct store_snapshot *snapsh
             break;
         err = get_record(msg, snapshot, record->slot, part.origin.previous_index, arena, &part, why);
         if (err == OK && (part.log_index >= later || !channel_is_equal(part.channel, record->channel)))
-            err = why_set(why, ERR_CONFLICT, "delete %u-%" PRIu64 " continues a wrong one", record->slot, later);
+            err = why_set(why, ERR_CONFLICT, "delete %u-%" PRIu64 " refers to an invalid earlier delete", record->slot,
+                          later);
         if (err != OK)
             break;
         record->deleted_count += part.deleted_count;

@@ -1,17 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The steps of a feed; see msg/feed.h.
+/*
+ * msg_get_feed: produces the next events of a change feed in one slot (msg/feed.h).
  *
- * A reader that keeps up follows the recent changes (msg/recent.h), which name the rows to read. Otherwise the slot is
- * scanned, from the reader's index to the applied index at the start of the scan, the target:
+ * A reader that keeps up is served from the recent changes in memory (msg/recent.h), which say which rows to read. For
+ * any other reader the slot is scanned. A scan covers the entries from the reader's log index to the "target", which is
+ * the applied index at the start of the scan. It has two phases:
+ * - RECORDS sends the delete log. Only the log shows the deletes of a channel that is forgotten before CHANNELS
+ *   reaches it.
+ * - CHANNELS sends the new messages of each channel, from msg_get_changes.
  *
- *   RECORDS   the delete log. Only it shows the deletes of channels that are forgotten before the scan reaches them.
- *   CHANNELS  the new messages of each channel, from msg_get_changes.
- *
- * If the delete log was collected, the scan repairs the reader instead:
- *
- *   CHANNELS  as above, with the deleted intervals and the edits of each channel that has changed.
- *   NUMBERS   if a channel was forgotten: all numbers that no channel has. This comes last, so that it includes the
- *             channels that are forgotten during the scan. */
+ * If the delete log no longer reaches back to the reader, the scan sets `repairs` and has these phases instead:
+ * - CHANNELS also sends the deleted ranges and the edits of each channel that has changed.
+ * - NUMBERS, if a channel was forgotten, sends all channel numbers (row_channel.number) that are not in use, so that
+ *   the reader drops the channels that had them. It comes last, so that it includes the channels that are forgotten
+ *   during the scan.
+ */
 #include <stdlib.h>
 
 #include "msg/query/view.h"
@@ -24,7 +27,7 @@ struct walk {
     struct arena *arena;
     struct view view;
     struct slot_state state;
-    struct feed_place at;
+    struct feed_position at;
     struct feed_event *events;
     uint32_t count, capacity;
     uint64_t bytes;
@@ -58,7 +61,10 @@ static const struct range *keep_ranges(struct walk *walk, const struct range *ra
     return (const void *)arena_copy(walk->arena, bytes_of(ranges, count * sizeof(*ranges))).data;
 }
 
-/* A channel without an id was forgotten, and may have had the prefix. */
+/*
+ * Applies the filter to a channel that may have been forgotten. Its id is then empty, and counts as matching any
+ * prefix.
+ */
 static bool may_match(struct feed_filter filter, struct channel channel)
 {
     if (channel.id.len == 0)
@@ -74,8 +80,9 @@ static bool has_edit(const struct walk *walk, uint64_t message_id)
     return false;
 }
 
-/* A reader that has passed an edit confirms that the old text is gone. So it gets the message as it is now, or its
- * delete, even if a later record will tell the same. */
+/* Adds the event for the delete record of an edit: the current version of the message, or a delete if the message is
+ * gone. It does so even if a later record will report the same. A consumer that confirms a cursor past this edit
+ * thereby confirms that it has dropped the old text. */
 static enum err add_edit(struct walk *walk, struct channel channel, uint64_t seq, struct why *why)
 {
     struct view *view = &walk->view;
@@ -83,7 +90,7 @@ static enum err add_edit(struct walk *walk, struct channel channel, uint64_t seq
     enum err err = view_move(view, keep_channel(walk, channel), why);
     if (err != OK)
         return err;
-    err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scrap, &row);
+    err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     if (err == ERR_NOT_FOUND) {
         add_event(walk, (struct feed_event){FEED_DELETE, view->channel, .ranges_count = 1,
                                             .ranges = keep_ranges(walk, &(struct range){seq, seq}, 1)});
@@ -91,7 +98,7 @@ static enum err add_edit(struct walk *walk, struct channel channel, uint64_t seq
     }
     if (err != OK)
         return view_fault(view, err, "a message", seq, why);
-    if (has_edit(walk, row.message_id) || MUTANT(feed_without_edits))
+    if (has_edit(walk, row.message_id))
         return OK;
     struct msg_message *message = arena_alloc(walk->arena, sizeof(*message));
     message_copy(walk->arena, seq, &row, message);
@@ -99,7 +106,8 @@ static enum err add_edit(struct walk *walk, struct channel channel, uint64_t seq
     return OK;
 }
 
-/* A record loses its name only while its channel is empty, so the reader can drop all that it has of the channel. */
+/* Adds the event for a delete record. A record without a channel name belongs to a forgotten channel, and becomes
+ * FEED_FORGET. Only an empty channel can be forgotten, so the reader can drop all its messages of that channel. */
 static enum err add_record(struct walk *walk, const struct row_delete_record *row, struct why *why)
 {
     if (!may_match(walk->query->filter, row->channel))
@@ -113,7 +121,7 @@ static enum err add_record(struct walk *walk, const struct row_delete_record *ro
                                             .ranges = keep_ranges(walk, row->ranges, row->ranges_count),
                                             .ranges_count = row->ranges_count,
                                             .deleted_at_ms = row->deleted_at_ms});
-    } else if (!MUTANT(feed_needs_names)) {
+    } else {
         struct range number = {row->trace.number, row->trace.number};
         add_event(walk,
                   (struct feed_event){.kind = FEED_FORGET, .ranges = keep_ranges(walk, &number, 1), .ranges_count = 1});
@@ -127,7 +135,7 @@ struct taken {
     struct walk *walk;
     struct recent_change *changes;
     uint32_t count, capacity;
-    uint64_t through; /* they are all that match in the entries up to this one */
+    uint64_t through; /* `changes` has all matching changes up to this log index */
 };
 
 static uint64_t id_in(const struct walk *walk, const struct recent_change *change, uint32_t offset)
@@ -158,8 +166,8 @@ static enum err follow_delete(struct walk *walk, uint64_t index, struct why *why
 {
     struct view *view = &walk->view;
     struct row_delete_record row;
-    enum err err = store_get_delete_record(view->store, view->snapshot, view->slot, index, &view->scrap, &row);
-    if (err != OK && err != ERR_NOT_FOUND) /* a FORGET that leaves work for the next one has no record */
+    enum err err = store_get_delete_record(view->store, view->snapshot, view->slot, index, &view->scratch, &row);
+    if (err != OK && err != ERR_NOT_FOUND) /* a FORGET has no record unless it is the last one for its channel */
         return why_set(why, err, "cannot read the delete log of slot %u", view->slot);
     err = err == OK ? add_record(walk, &row, why) : OK;
     walk->at.index = index;
@@ -175,7 +183,7 @@ static enum err follow_messages(struct walk *walk, const struct recent_change *c
         if (id_in(walk, change, i) <= walk->at.sent_id)
             continue;
         walk->at.sent_id = id_in(walk, change, i);
-        err = store_get_message(view->store, view->snapshot, view->slot, view->channel, change->seq + i, &view->scrap,
+        err = store_get_message(view->store, view->snapshot, view->slot, view->channel, change->seq + i, &view->scratch,
                                 &row);
         if (err == OK) {
             struct msg_message *message = arena_alloc(walk->arena, sizeof(*message));
@@ -195,7 +203,7 @@ static enum err follow(struct walk *walk, const struct taken *taken, struct why 
         walk->at.index = change->index - 1;
         err = change->count == 0 ? follow_delete(walk, change->index, why) : follow_messages(walk, change, why);
     }
-    if (!is_full(walk) || MUTANT(feed_skips_rest))
+    if (!is_full(walk))
         walk->at.index = taken->through;
     return err;
 }
@@ -208,7 +216,7 @@ static void begin_phase(struct walk *walk, enum feed_phase phase)
     *scan = (struct feed_scan){(uint8_t)phase, scan->repairs, walk->view.slot, .target = scan->target};
     walk->at.at = (struct channel){0};
     if (phase == FEED_NO_SCAN)
-        walk->at = (struct feed_place){.index = MUTANT(feed_skips_target) ? walk->view.applied.index : scan->target};
+        walk->at = (struct feed_position){.index = scan->target};
 }
 
 static enum err scan_records(struct walk *walk, struct why *why)
@@ -216,7 +224,7 @@ static enum err scan_records(struct walk *walk, struct why *why)
     struct view *view = &walk->view;
     struct feed_scan *scan = &walk->at.scan;
     uint64_t after = MAX(scan->number, walk->at.index);
-    scan->repairs = walk->state.floor > after && !MUTANT(feed_trusts_log);
+    scan->repairs = walk->state.floor.index > after;
     struct store_iter *iter =
         scan->repairs || after >= scan->target
             ? NULL
@@ -246,7 +254,10 @@ static enum err close_channels(struct walk *walk, struct store_iter *iter, struc
     return err == OK ? OK : why_set(why, err, "cannot list the channels of slot %u", walk->view.slot);
 }
 
-/* A cursor has only the number of the channel. If that is gone, the phase begins again. */
+/*
+ * Finds the name of the channel scan.number, because a cursor stores only the number. If the channel no longer exists,
+ * restarts the CHANNELS phase.
+ */
 static enum err find_name(struct walk *walk, struct why *why)
 {
     struct store_iter *iter = open_channels(walk, walk->query->filter, (struct channel){0});
@@ -258,7 +269,7 @@ static enum err find_name(struct walk *walk, struct why *why)
     return close_channels(walk, iter, why);
 }
 
-/* The next channels of a scan. */
+/* The next channels of a scan: for each one, the query for its changes and its channel number. */
 struct batch {
     struct msg_reader *readers;
     uint64_t *numbers;
@@ -268,11 +279,11 @@ struct batch {
 static enum err list_batch(struct walk *walk, struct batch *ret, struct why *why)
 {
     const struct feed_query *query = walk->query;
-    const struct feed_place *at = &walk->at;
+    const struct feed_position *at = &walk->at;
     ret->readers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->readers));
     ret->numbers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->numbers));
     ret->count = 0;
-    if (at->at.id.len > 0 && at->scan.position.history != 0 && !MUTANT(feed_leaves_channel)) {
+    if (at->at.id.len > 0 && at->scan.position.history != 0) {
         ret->readers[0] = (struct msg_reader){.channel = keep_channel(walk, at->at), .position = at->scan.position};
         ret->numbers[ret->count++] = at->scan.number;
     }
@@ -311,7 +322,7 @@ static enum err scan_channels(struct walk *walk, struct why *why)
     if (err != OK)
         return err;
     if (batch.count == 0) {
-        bool has_forgotten = scan->repairs && walk->state.forgotten > walk->at.index && !MUTANT(feed_keeps_forgotten);
+        bool has_forgotten = scan->repairs && walk->state.forgotten > walk->at.index;
         begin_phase(walk, has_forgotten ? FEED_NUMBERS : FEED_NO_SCAN);
         return OK;
     }
@@ -326,7 +337,7 @@ static enum err scan_channels(struct walk *walk, struct why *why)
     err = msg_get_changes(walk->msg, &asked, walk->arena, &changes, why);
     for (uint32_t i = 0; err == OK && i < changes.count; i++) {
         if (changes.items[i].err != OK || changes.items[i].is_behind)
-            return why_set(why, ERR_BAD_PARAMETER, "'cursor' has a wrong place in slot %u", query->slot);
+            return why_set(why, ERR_BAD_PARAMETER, "'cursor' has an invalid position in slot %u", query->slot);
         add_change(walk, batch.readers[i].channel, batch.numbers[i], &changes.items[i]);
         if (changes.items[i].more || walk->count >= FEED_ITEMS_MAX)
             break;
@@ -334,8 +345,10 @@ static enum err scan_channels(struct walk *walk, struct why *why)
     return err;
 }
 
-/* Returns the numbers above scan.number, ascending, and then one above all that were ever given. It ignores the filter:
- * an application may keep the channels of several feeds together. */
+/*
+ * Lists the numbers of the existing channels above scan.number in ascending order, followed by a sentinel above all
+ * numbers assigned so far. It ignores the filter, because a client may store the channels of several feeds together.
+ */
 static enum err list_numbers(struct walk *walk, struct buf *ret, struct why *why)
 {
     uint64_t end = message_id_of(0, walk->view.applied.index + 1, 0);
@@ -370,12 +383,12 @@ static enum err scan_numbers(struct walk *walk, struct why *why)
     return err;
 }
 
-/* ---- one step ----------------------------------------------------------------------------------- */
+/* ---- the query ---------------------------------------------------------------------------------- */
 
 static enum err follow_or_begin_scan(struct walk *walk, struct why *why)
 {
     struct taken taken = {.walk = walk, .through = walk->view.applied.index};
-    bool has_records = walk->state.floor <= walk->at.index || MUTANT(feed_trusts_ring);
+    bool has_records = walk->state.floor.index <= walk->at.index;
     if (has_records &&
         recent_visit(walk->msg->recent, walk->view.slot, walk->at.index, taken.through, take_change, &taken))
         return follow(walk, &taken, why);
@@ -387,7 +400,7 @@ static enum err follow_or_begin_scan(struct walk *walk, struct why *why)
     return scan_records(walk, why);
 }
 
-static enum err take_step(struct walk *walk, struct why *why)
+static enum err read_events(struct walk *walk, struct why *why)
 {
     struct view *view = &walk->view;
     const struct feed_scan *scan = &walk->at.scan;
@@ -411,20 +424,20 @@ static enum err take_step(struct walk *walk, struct why *why)
     return OK;
 }
 
-enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct arena *arena, struct feed_step *ret,
+enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct arena *arena, struct feed_batch *ret,
                       struct why *why)
 {
     assert(query->max_items <= FEED_ITEMS_MAX && query->max_bytes > 0);
-    struct walk walk = {.msg = msg, .query = query, .arena = arena, .at = query->place};
+    struct walk walk = {.msg = msg, .query = query, .arena = arena, .at = query->position};
     walk.at.at = keep_channel(&walk, walk.at.at);
     enum err err = view_open_slot(msg, query->slot, &walk.view, why);
     if (err != OK)
         return err;
-    err = take_step(&walk, why);
+    err = read_events(&walk, why);
     uint64_t applied_index = walk.view.applied.index;
     view_close(&walk.view);
     bool more = walk.at.index < applied_index || walk.at.scan.phase != FEED_NO_SCAN;
     if (err == OK)
-        *ret = (struct feed_step){walk.events, walk.count, walk.at, more, walk.needs_scan, applied_index};
+        *ret = (struct feed_batch){walk.events, walk.count, walk.at, more, walk.needs_scan, applied_index};
     return err;
 }

@@ -1,59 +1,44 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds single messages by seq, client_msg_no or message_id. This needs no extra index: the seq is part of the
- * key, a client_msg_no has a dedup row during the dedup window, and the message ids of a channel ascend with its
- * seqs. */
+/*
+ * Finds single messages by seq or by client_msg_no. This needs no extra index: the seq is part of a message's key, and
+ * during the dedup window a dedup row maps the client_msg_no to the seq.
+ */
 #include <stdlib.h>
 #include <string.h>
 
 #include "msg/query/view.h"
 
-/* Reads the message row of seq. Works in a view without bounds.
+/* Reads the message row of seq. The view needs only its channel row (view_open_row).
  * Errors: ERR_SEQ_NOT_FOUND  seq is 0 or was never used, or the channel does not exist
- *         ERR_SEQ_DELETED    *ret_interval covers it
+ *         ERR_SEQ_DELETED    *ret_deleted_range is the deleted range that contains seq
  *         ERR_NOT_FOUND      no row: the slot is damaged unless seq is above the last one */
-static enum err find_row(struct view *view, uint64_t seq, struct row_message *ret, struct range *ret_interval,
+static enum err find_row(struct view *view, uint64_t seq, struct row_message *ret, struct range *ret_deleted_range,
                          struct why *why)
 {
     if (seq == 0 || !view->exists)
         return ERR_SEQ_NOT_FOUND;
     bool is_deleted;
-    enum err err = view_find_interval(view, seq, &is_deleted, ret_interval, why);
+    enum err err = view_find_deleted_range(view, seq, &is_deleted, ret_deleted_range, why);
     if (err != OK)
         return err;
     if (is_deleted) {
         bool is_skipped = skipped_in(view->row.skipped, (struct range){seq, seq}) > 0;
         return is_skipped ? ERR_SEQ_NOT_FOUND : ERR_SEQ_DELETED;
     }
-    err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scrap, ret);
+    err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, ret);
     return err == OK || err == ERR_NOT_FOUND ? err : view_fault(view, err, "a message", seq, why);
 }
 
-/* Finds the delete record that deleted seq: the first one of the channel that covers it. A message is deleted
- * after it was stored, so the search starts at the log index of the newest visible message before seq. */
-static enum err find_delete_index(struct view *view, uint64_t seq, uint64_t *ret_index, struct why *why)
+/* Finds the log index of the delete that removed seq; 0: its record was removed. */
+static enum err find_delete_index(struct view *view, uint64_t seq, struct range deleted_range, uint64_t *ret_index,
+                                  struct why *why)
 {
-    uint64_t from = 0, found_seq;
-    struct row_message row;
-    enum err err = store_find_message_before(view->store, view->snapshot, view->slot, view->channel, seq, &view->scrap,
-                                             &found_seq, &row);
+    enum err err =
+        store_find_delete_of(view->store, view->snapshot, view->slot, view->channel, seq, deleted_range, ret_index);
     if (err == OK)
-        from = message_id_log_index(row.message_id);
-    else if (err != ERR_NOT_FOUND)
-        return view_fault(view, err, "a message", seq, why);
+        return OK;
     *ret_index = 0;
-    struct store_iter *iter =
-        store_iter_delete_log(view->store, view->snapshot, view->slot, &view->channel, from, UINT64_MAX);
-    while (*ret_index == 0 && store_iter_next(iter)) {
-        const struct row_delete_record *record = store_iter_delete_record(iter);
-        for (uint32_t i = 0; i < record->ranges_count && !delete_is_edit(&record->origin); i++) {
-            if (record->ranges[i].start <= seq && seq <= record->ranges[i].end) {
-                *ret_index = record->log_index;
-                break;
-            }
-        }
-    }
-    err = store_iter_done(iter);
-    return err == OK ? OK : view_fault(view, err, "the delete log", seq, why);
+    return err == ERR_NOT_FOUND ? OK : view_fault(view, err, "the delete log", seq, why);
 }
 
 enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, struct arena *arena,
@@ -65,10 +50,10 @@ enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, 
     if (err != OK)
         return err;
     struct row_message row;
-    struct range interval;
+    struct range deleted_range = {0};
     uint64_t delete_index = 0;
-    err = find_row(&view, seq, &row, &interval, why);
-    if (err == ERR_NOT_FOUND) { /* is it above the last seq? */
+    err = find_row(&view, seq, &row, &deleted_range, why);
+    if (err == ERR_NOT_FOUND) { /* either seq is above the last seq, or the row is lost */
         err = view_load_bounds(&view, why);
         err = err != OK             ? err
               : seq > view.last_seq ? ERR_SEQ_NOT_FOUND
@@ -77,7 +62,7 @@ enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, 
     if (err == OK) {
         message_copy(arena, seq, &row, ret);
     } else if (err == ERR_SEQ_DELETED) {
-        enum err found = find_delete_index(&view, seq, &delete_index, why);
+        enum err found = find_delete_index(&view, seq, deleted_range, &delete_index, why);
         err = found == OK ? why_set(why, ERR_SEQ_DELETED, "seq %" PRIu64 " was deleted", seq) : found;
     } else if (err == ERR_SEQ_NOT_FOUND) {
         bool is_skipped = skipped_in(view.row.skipped, (struct range){seq, seq}) > 0;
@@ -101,9 +86,9 @@ struct picker {
     struct msg_message *messages;
     uint32_t messages_count, messages_capacity;
     uint64_t bytes;
-    struct intervals intervals;
+    struct deleted_ranges deleted_ranges;
     struct ranges deleted;
-    uint64_t next_seq; /* the answer is full: the next one starts here; 0: not full */
+    uint64_t next_seq; /* 0 until the answer is full; then the seq at which the next answer starts */
 };
 
 static void take(struct picker *picker, uint64_t seq, const struct row_message *row)
@@ -141,19 +126,21 @@ static void picker_fill(const struct picker *picker, struct msg_page *ret)
     };
 }
 
-/* Adds the message of seq. Seqs must ascend. */
+/* Adds the message with this seq to the answer, or lists the seq as deleted. Call it with ascending seqs. */
 static enum err pick(struct picker *picker, uint64_t seq, struct why *why)
 {
     struct view *view = picker->view;
     struct row_message row;
     if (seq == 0 || seq > view->last_seq)
         return OK;
-    if (intervals_has(&picker->intervals, seq)) {
+    if (picker->deleted_ranges.iter == NULL)
+        deleted_ranges_open(&picker->deleted_ranges, view_rows(view), (struct range){seq, view->last_seq});
+    if (deleted_ranges_has(&picker->deleted_ranges, seq)) {
         if (skipped_in(view->row.skipped, (struct range){seq, seq}) == 0)
             ranges_add(&picker->deleted, seq, seq);
         return OK;
     }
-    enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scrap, &row);
+    enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     if (err != OK)
         return view_fault(view, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "a message", seq, why);
     take(picker, seq, &row);
@@ -164,18 +151,14 @@ static void picker_init(struct picker *picker, struct view *view, struct arena *
 {
     *picker = (struct picker){.view = view, .arena = arena};
     ranges_init(&picker->deleted);
-    if (view->row.deleted_count > 0) {
-        intervals_open(&picker->intervals, view->store, view->snapshot, view->slot, view->channel,
-                       (struct range){1, view->last_seq});
-    }
 }
 
 /* Frees the picker, and fills *ret if err is OK. Returns the first error. */
 static enum err picker_end(struct picker *picker, enum err err, struct msg_page *ret, struct why *why)
 {
-    enum err closed = intervals_close(&picker->intervals);
+    enum err closed = deleted_ranges_close(&picker->deleted_ranges);
     if (err == OK && closed != OK)
-        err = view_fault(picker->view, closed, "deleted intervals", 1, why);
+        err = view_fault(picker->view, closed, "deleted ranges", 1, why);
     if (err == OK)
         picker_fill(picker, ret);
     ranges_done(&picker->deleted);
@@ -206,8 +189,10 @@ enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, struct are
 }
 
 /* ---- by client_msg_no -------------------------------------------------------------------------- */
-/* Adds the messages of query->from_uid with this client_msg_no, found by their dedup rows. Newer generations have
- * higher seqs. */
+/*
+ * Adds the messages of query->from_uid with this client_msg_no, found by their dedup rows. Visiting the generations
+ * from oldest to newest gives ascending seqs.
+ */
 static enum err pick_from_dedup(struct picker *picker, const struct msg_query *query, struct why *why)
 {
     struct view *view = picker->view;
@@ -241,28 +226,25 @@ static enum err pick_from_rows(struct picker *picker, const struct msg_query *qu
     struct bytes *names = arena_alloc(picker->arena, query->names_count * sizeof(*names));
     memcpy(names, query->names, query->names_count * sizeof(*names));
     qsort(names, query->names_count, sizeof(*names), compare_names);
-    struct store_iter *iter = store_iter_messages(view->store, view->snapshot, view->slot, view->channel, 1,
-                                                  query->number != 0 ? query->number : MSG_SEQ_MAX, true);
-    if (view->row.deleted_count > 0)
-        store_iter_expect_removed(iter);
-    uint64_t bytes = 0;
-    for (uint32_t seen = 0; picker->next_seq == 0 && store_iter_next(iter); seen++) {
-        const struct row_message *row = store_iter_message(iter);
-        if (seen == MSG_LOOK_BACK_MAX || bytes > MSG_LOOK_BACK_MAX_BYTES) {
-            picker->next_seq = store_iter_seq(iter);
-            break;
-        }
-        bytes += message_bytes(row);
-        if (row->body.client_msg_no.len > 0 &&
-            bsearch(&row->body.client_msg_no, names, query->names_count, sizeof(*names), compare_names) != NULL) {
-            take(picker, store_iter_seq(iter), row);
-        }
+    const struct msg_page_query newest = {
+        .to_seq = query->number, .limit = MSG_SCAN_MAX, .descending = true, .max_bytes = MSG_SCAN_MAX_BYTES};
+    struct msg_page page = {0};
+    struct arena arena;
+    arena_init(&arena);
+    enum err err = view_get_page(view, &newest, &arena, &page, why);
+    for (uint32_t i = 0; i < page.messages_count && picker->next_seq == 0; i++) {
+        const struct msg_message *one = &page.messages[i];
+        if (one->body.client_msg_no.len > 0 &&
+            bsearch(&one->body.client_msg_no, names, query->names_count, sizeof(*names), compare_names) != NULL)
+            take(picker, one->seq,
+                 &(struct row_message){
+                     .message_id = one->message_id, .timestamp_ms = one->timestamp_ms, .body = one->body});
     }
-    enum err err = store_iter_done(iter);
-    if (err != OK)
-        return view_fault(view, err, "messages", view->last_seq, why);
+    arena_done(&arena);
+    if (picker->next_seq == 0)
+        picker->next_seq = page.next_seq;
     reverse_messages(picker->messages, picker->messages_count);
-    return OK;
+    return err;
 }
 
 enum err msg_find_client_msg_no(struct msg *msg, const struct msg_query *query, struct arena *arena,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Plans FORGET commands: finds channels without messages, and the users that have rows for them. The keys of these
- * rows begin with the user, so all of them must be read. A plan therefore covers a large part of the slot's channels. */
+/* Plans FORGET commands: finds the channels without messages, and the users who have written in them, whose rows in the
+ * index of users ("user rows") must be removed too. The keys of user rows begin with the user, so a plan must read all
+ * user rows of the slot. To spread this cost, one plan covers a large part of the slot's channels. */
 #include "msg/query/view.h"
 
 enum { PLAN_CHANNELS_MIN = 20000, PLANS_PER_SLOT = 4 };
@@ -8,8 +9,8 @@ enum { PLAN_CHANNELS_MIN = 20000, PLANS_PER_SLOT = 4 };
 struct candidate {
     struct candidate *next;
     struct channel channel;
-    struct bytes selected; /* one user of the selection who has written in it; empty: none */
-    struct bytes *users;   /* the others */
+    struct bytes selected; /* one of the selector's users who has written in the channel; empty: none */
+    struct bytes *users;   /* the channel's other users */
     uint32_t count, capacity;
     bool has_more;
 };
@@ -18,9 +19,9 @@ struct planner {
     const struct msg_forgets_query *query;
     struct view view;
     struct arena *arena;
-    uint32_t channels_max;           /* that the plan looks at */
+    uint32_t channels_max;           /* limit of the channels that one plan examines */
     struct candidate *first, **last; /* in arena */
-    struct map *by_name;             /* owned; of the candidates */
+    struct map *by_name;             /* owned; name_key -> struct candidate */
 };
 
 static struct bytes name_key(struct channel channel, struct buf *space)
@@ -57,8 +58,9 @@ static enum err find_channels(struct planner *planner, struct msg_forgets *ret, 
     const struct view *view = &planner->view;
     const struct selection *selection = &planner->query->selection;
     struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
-    struct store_iter *iter = store_iter_channels(view->store, view->snapshot, view->slot,
-                                                  (int)selection->channel_types - 1, prefix, planner->query->after);
+    struct store_iter *iter =
+        store_iter_channels(view->store, view->snapshot, view->slot, type_filter_get(selection->channel_type), prefix,
+                            planner->query->after);
     enum err err = OK;
     for (uint32_t read = 1; err == OK && !ret->more && store_iter_next(iter); read++) {
         struct channel channel = store_iter_channel(iter);
@@ -71,7 +73,9 @@ static enum err find_channels(struct planner *planner, struct msg_forgets *ret, 
     return err != OK || done == OK ? err : why_set(why, done, "cannot list the channels of slot %u", view->slot);
 }
 
-/* With users, their rows name the channels. So a job for one person does not read the others. */
+/*
+ * Finds the candidates through the user rows of the selected users, so that it does not read all channels of the slot.
+ */
 static enum err find_channels_of_users(struct planner *planner, struct msg_forgets *ret, struct why *why)
 {
     struct view *view = &planner->view;
@@ -100,7 +104,7 @@ static enum err find_channels_of_users(struct planner *planner, struct msg_forge
 static void append_user(struct arena *arena, struct candidate *candidate, struct bytes from_uid)
 {
     if (candidate->count == candidate->capacity) {
-        candidate->capacity = MAX(candidate->capacity, 1); /* begins small: most channels have two users */
+        candidate->capacity = MAX(candidate->capacity, 1); /* start small: most channels have two users */
         candidate->users =
             arena_grow(arena, candidate->users, candidate->count, &candidate->capacity, sizeof(*candidate->users));
     }
@@ -139,7 +143,10 @@ static enum err find_users(struct planner *planner, struct why *why)
     return err == OK ? OK : why_set(why, err, "cannot read the users of slot %u", view->slot);
 }
 
-/* The row of a selected user goes with the last command, so that the next plan has the channel again. */
+/*
+ * Makes a command for each candidate. If a channel needs several commands, the row of the selected user is left for the
+ * last one, because the next plan finds the channel through this row.
+ */
 static void make_commands(const struct planner *planner, struct msg_forgets *ret)
 {
     struct command_forget *commands = arena_zero(planner->arena, map_count(planner->by_name) * sizeof(*commands) + 1);
@@ -182,7 +189,7 @@ enum err msg_plan_forgets(struct msg *msg, const struct msg_forgets_query *query
         .by_name = map_new()};
     struct view *view = &planner.view;
     store_value_init(&view->value);
-    store_value_init(&view->scrap);
+    store_value_init(&view->scratch);
     *ret = (struct msg_forgets){0};
     enum err err = read_slot(&planner, why);
     if (err == OK && query->selection.from_uid.len > 0)

@@ -1,23 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Pages of a channel.
+/*
+ * Reads a page of a channel's messages.
  *
- * A page covers a window of seqs in one direction. Each seq is either in a message row or inside a deleted
- * interval, which the page lists in `deleted`. A seq that is in neither is ERR_CORRUPT, so a page never omits a
- * message silently. With lists_damaged the page lists such a seq in `damaged`, and continues after it. If the
- * last message is damaged, the last seq is unknown: the page then ends with the first damaged one.
+ * A page covers a window of seqs in one direction. Each seq either has a message row or is inside a deleted range,
+ * which the page lists in `deleted`. Any other seq is ERR_CORRUPT, so a page never omits a message silently. With
+ * lists_damaged, the page lists such a seq in `damaged` and continues after it. If the last message is damaged, the
+ * last seq is unknown, and the page ends with the first damaged seq.
  *
- * The page ends after `limit` messages, `max_bytes` bytes or MSG_PAGE_MAX_DELETED intervals. After the last
- * message it still skips deleted intervals, so that `more` is set only if a visible message follows.
+ * The page ends after `limit` messages, `max_bytes` bytes or MSG_PAGE_MAX_DELETED deleted ranges. After the last
+ * message it still skips deleted ranges, so that `more` is set only if a visible message follows.
  *
- * RocksDB reads a memtable much faster forwards than backwards. A descending page therefore first finds its
- * lowest seq by reading only the deleted intervals, and then reads the messages in ascending order. It reads
- * them in descending order only if max_bytes ends the page earlier. */
+ * RocksDB reads a memtable much faster forwards than backwards. A descending page therefore first finds its lowest seq
+ * by reading only the deleted ranges, and then reads the messages in ascending order. It reads them one by one in
+ * descending order only if max_bytes ends the page earlier.
+ */
 #include <string.h>
 
 #include "msg/query/view.h"
 
 enum {
-    STEP_MAX_SEQS = 16 /* seek to skip a deleted interval of this length or more */
+    STEP_MAX_SEQS = 16 /* seek to skip a deleted range of this length or more */
 };
 
 struct pager {
@@ -25,15 +27,15 @@ struct pager {
     struct arena *arena;
     bool descending;
     uint64_t from, to; /* window; from > to: empty */
-    uint64_t at;       /* next seq to look at */
-    bool ended;        /* at has left the window */
+    uint64_t at;       /* next seq to examine */
+    bool ended;        /* `at` has left the window */
     uint32_t limit;
     uint64_t bytes, max_bytes;
-    struct store_iter *intervals; /* owned; NULL: nothing was ever deleted here */
-    bool has_interval;
-    struct range interval;   /* next one in page direction */
-    struct store_iter *rows; /* owned; opened with the first message */
-    bool moved;              /* rows must seek to at */
+    struct store_iter *deleted_ranges; /* owned */
+    bool has_deleted_range;
+    struct range deleted_range; /* the next deleted range in page direction */
+    struct store_iter *rows;    /* owned; opened with the first message */
+    bool moved;                 /* `rows` must seek to `at` before its next read */
     struct msg_message *messages;
     uint32_t messages_count, messages_capacity;
     struct range *deleted;
@@ -44,12 +46,12 @@ struct pager {
     bool more;
 };
 
-static void next_interval(struct pager *pager)
+static void next_deleted_range(struct pager *pager)
 {
-    pager->has_interval = pager->intervals != NULL && store_iter_next(pager->intervals);
-    if (pager->has_interval) {
-        const struct row_deleted *row = store_iter_deleted_row(pager->intervals);
-        pager->interval = (struct range){row->start, row->end};
+    pager->has_deleted_range = store_iter_next(pager->deleted_ranges);
+    if (pager->has_deleted_range) {
+        const struct row_deleted *row = store_iter_deleted_row(pager->deleted_ranges);
+        pager->deleted_range = (struct range){row->start, row->end};
     }
 }
 
@@ -73,13 +75,13 @@ static void reverse_ranges(struct range *items, uint32_t count)
     }
 }
 
-/* Lists the part of an interval that lies in the window, without seqs that were never used. */
-static void add_deleted(struct pager *pager, struct range interval)
+/* Lists the part of a deleted range that lies in the window, without the seqs that were never used. */
+static void add_deleted(struct pager *pager, struct range deleted_range)
 {
     struct bytes skipped = pager->view->row.skipped;
     uint32_t before = pager->deleted_count;
-    uint64_t start = MAX(interval.start, pager->from);
-    uint64_t end = MIN(interval.end, pager->to);
+    uint64_t start = MAX(deleted_range.start, pager->from);
+    uint64_t end = MIN(deleted_range.end, pager->to);
     for (uint32_t i = 0; i < skipped_count(skipped); i++) {
         struct range gap = skipped_at(skipped, i);
         if (gap.end < start || gap.start > end)
@@ -102,16 +104,15 @@ static void step_past(struct pager *pager, uint64_t seq)
     pager->at = pager->descending ? seq - 1 : seq + 1;
 }
 
-/* Skips and lists the deleted interval at pager->at. Returns false if there is none. */
-static bool skip_interval(struct pager *pager)
+/* Skips and lists the deleted range at pager->at. Returns false if there is none. */
+static bool skip_deleted_range(struct pager *pager)
 {
-    while (pager->has_interval &&
-           (pager->descending ? pager->interval.start > pager->at : pager->interval.end < pager->at)) {
-        next_interval(pager);
-    }
-    if (!pager->has_interval || pager->at < pager->interval.start || pager->at > pager->interval.end)
+    while (pager->has_deleted_range &&
+           (pager->descending ? pager->deleted_range.start > pager->at : pager->deleted_range.end < pager->at))
+        next_deleted_range(pager);
+    if (!pager->has_deleted_range || pager->at < pager->deleted_range.start || pager->at > pager->deleted_range.end)
         return false;
-    struct range range = pager->interval;
+    struct range range = pager->deleted_range;
     add_deleted(pager, range);
     uint64_t edge = pager->descending ? range.start : range.end;
     if (pager->descending && edge < pager->from)
@@ -119,43 +120,34 @@ static bool skip_interval(struct pager *pager)
     else if (!pager->descending && edge > pager->to)
         edge = pager->to;
     step_past(pager, edge);
-    /* After a short interval, the iterator reaches the next row faster without a seek. */
+    /* After a short deleted range, stepping to the next row is faster than a seek. */
     pager->moved = pager->moved || range.end - range.start >= STEP_MAX_SEQS;
     return true;
-}
-
-static void open_rows(struct pager *pager)
-{
-    struct view *view = pager->view;
-    uint64_t from = pager->descending ? pager->from : pager->at;
-    uint64_t to = pager->descending ? pager->at : pager->to;
-    pager->rows =
-        store_iter_messages(view->store, view->snapshot, view->slot, view->channel, from, to, pager->descending);
-    if (pager->descending && view->row.deleted_count > 0)
-        store_iter_expect_removed(pager->rows);
-    pager->moved = false;
 }
 
 /* Moves the iterator to the row at pager->at. */
 static enum err find_message(struct pager *pager, struct why *why)
 {
     bool is_new = pager->rows == NULL;
-    if (is_new) {
-        open_rows(pager);
-    } else if (pager->moved) {
+    const struct view *view = pager->view;
+    if (is_new)
+        pager->rows =
+            store_iter_messages(view->store, view->snapshot, view->slot, view->channel, pager->at, pager->to, false);
+    else if (pager->moved)
         store_iter_seek(pager->rows, pager->at);
-        pager->moved = false;
-    }
+    pager->moved = false;
     bool is_there = store_iter_next(pager->rows);
     if (is_there && store_iter_seq(pager->rows) != pager->at) {
-        /* The iterator is at a deleted row that is not removed yet. */
+        /* The iterator has stopped at the row of a deleted message that is still in the store. */
         store_iter_seek(pager->rows, pager->at);
         is_there = store_iter_next(pager->rows);
     }
     if (!is_there) {
         enum err err = store_iter_done(pager->rows);
         pager->rows = NULL;
-        if (err == ERR_CORRUPT && !is_new) /* what is damaged may be a deleted message before this one */
+        /* The damage may be in the row of a deleted message before pager->at. Retry with a new iterator, which starts
+         * after it. */
+        if (err == ERR_CORRUPT && !is_new)
             return find_message(pager, why);
         return view_fault(pager->view, err == OK ? ERR_CORRUPT : err, "a message", pager->at, why);
     }
@@ -166,10 +158,14 @@ static enum err find_message(struct pager *pager, struct why *why)
 /* Adds the message at pager->at. Sets *ret_full and adds nothing if it exceeds max_bytes. */
 static enum err take_message(struct pager *pager, bool *ret_full, struct why *why)
 {
-    enum err err = find_message(pager, why);
+    struct view *view = pager->view;
+    struct row_message single;
+    enum err err = pager->descending ? store_get_message(view->store, view->snapshot, view->slot, view->channel,
+                                                         pager->at, &view->scratch, &single)
+                                     : find_message(pager, why);
     if (err != OK)
-        return err;
-    const struct row_message *row = store_iter_message(pager->rows);
+        return pager->descending ? view_fault(view, err, "a message", pager->at, why) : err;
+    const struct row_message *row = pager->descending ? &single : store_iter_message(pager->rows);
     uint64_t bytes = message_bytes(row);
     if (pager->messages_count > 0 && pager->bytes + bytes > pager->max_bytes) {
         *ret_full = true;
@@ -185,7 +181,9 @@ static enum err take_message(struct pager *pager, bool *ret_full, struct why *wh
     return OK;
 }
 
-/* Lists the seq at pager->at, which cannot be read. The iterator has failed, so another one begins after it. */
+/*
+ * Lists the seq at pager->at as damaged and moves past it. Closes the failed iterator; the next read opens a new one.
+ */
 static enum err pass_damaged(struct pager *pager)
 {
     struct range *last = pager->damaged_count == 0 ? NULL : &pager->damaged[pager->damaged_count - 1];
@@ -217,7 +215,7 @@ static enum err walk(struct pager *pager, struct why *why)
             pager->more = true;
             return OK;
         }
-        if (skip_interval(pager))
+        if (skip_deleted_range(pager))
             continue;
         if (pager->messages_count == pager->limit || pager->damaged_seqs == MSG_PAGE_MAX_DELETED) {
             pager->more = true;
@@ -240,58 +238,54 @@ static enum err walk(struct pager *pager, struct why *why)
     return OK;
 }
 
-static void open_intervals(struct pager *pager)
+static void open_deleted_ranges(struct pager *pager)
 {
-    struct view *view = pager->view;
-    if (view->row.deleted_count == 0 || pager->from > pager->to)
-        return;
-    pager->intervals = store_iter_deleted(view->store, view->snapshot, view->slot, view->channel, pager->from,
-                                          pager->to, pager->descending);
-    next_interval(pager);
+    pager->deleted_ranges = rows_iter_deleted(view_rows(pager->view), pager->from, pager->to, pager->descending);
+    next_deleted_range(pager);
 }
 
 static enum err close_pager(struct pager *pager, enum err err, struct why *why)
 {
     enum err rows = store_iter_done(pager->rows);
-    enum err intervals = store_iter_done(pager->intervals);
-    pager->rows = pager->intervals = NULL;
+    enum err deleted_ranges = store_iter_done(pager->deleted_ranges);
+    pager->rows = pager->deleted_ranges = NULL;
     if (err != OK)
         return err;
     if (rows != OK)
         return view_fault(pager->view, rows, "messages", pager->at, why);
-    if (intervals != OK)
-        return view_fault(pager->view, intervals, "deleted intervals", pager->at, why);
+    if (deleted_ranges != OK)
+        return view_fault(pager->view, deleted_ranges, "deleted ranges", pager->at, why);
     return OK;
 }
 
 static enum err run_pager(struct pager *pager, struct why *why)
 {
-    open_intervals(pager);
+    open_deleted_ranges(pager);
     return close_pager(pager, walk(pager, why), why);
 }
 
-/* Finds the end of a descending page: *ret_low is the lowest seq that it covers, *ret_next the next visible
- * seq below, 0 at the end of the window. Reads only deleted intervals. */
+/* Finds the end of a descending page, by reading only deleted ranges. *ret_low is the lowest seq that the page covers.
+ * *ret_next is the seq at which the next page starts, or 0 if this page reaches the end of the window. */
 static enum err find_low(struct pager *pager, uint64_t *ret_low, uint64_t *ret_next, struct why *why)
 {
-    uint64_t high = pager->to; /* (high, to] is covered */
+    uint64_t high = pager->to; /* the page so far covers the seqs in (high, to] */
     uint64_t left = pager->limit;
-    uint32_t intervals = 0;
-    open_intervals(pager);
+    uint32_t deleted_ranges = 0;
+    open_deleted_ranges(pager);
     while (high >= pager->from) {
-        if (pager->has_interval && pager->interval.end >= high) {
-            if (intervals == pager->deleted_max)
+        if (pager->has_deleted_range && pager->deleted_range.end >= high) {
+            if (deleted_ranges == pager->deleted_max)
                 break;
-            intervals++;
-            high = pager->interval.start > pager->from ? pager->interval.start - 1 : pager->from - 1;
-            next_interval(pager);
+            deleted_ranges++;
+            high = pager->deleted_range.start > pager->from ? pager->deleted_range.start - 1 : pager->from - 1;
+            next_deleted_range(pager);
             continue;
         }
-        if (left == 0 || intervals == pager->deleted_max)
+        if (left == 0 || deleted_ranges == pager->deleted_max)
             break;
         uint64_t below = pager->from - 1;
-        if (pager->has_interval && pager->interval.end > below)
-            below = pager->interval.end;
+        if (pager->has_deleted_range && pager->deleted_range.end > below)
+            below = pager->deleted_range.end;
         uint64_t taken = high - below < left ? high - below : left;
         left -= taken;
         high -= taken;
@@ -313,11 +307,12 @@ static enum err run_down(struct pager *pager, struct why *why)
     struct pager up = *pager;
     up.descending = false;
     up.from = low;
-    up.deleted_max = UINT32_MAX; /* counted in find_low */
+    up.deleted_max = UINT32_MAX; /* find_low has already applied the limit */
     err = run_pager(&up, why);
     if (err != OK)
         return err;
-    if (up.more) /* max_bytes ends the page earlier, so the newest messages must come first */
+    /* max_bytes cuts the page short. It must keep the newest messages, so read again in descending order. */
+    if (up.more)
         return run_pager(pager, why);
     up.more = next != 0;
     up.at = next;
@@ -325,7 +320,9 @@ static enum err run_down(struct pager *pager, struct why *why)
     return OK;
 }
 
-/* Finds the highest seq before the first visible message of the window that is later than until_ms. */
+/*
+ * Finds the end of the window for until_ms: the seq just before the first visible message that is later than until_ms.
+ */
 static enum err find_until(struct pager *pager, uint64_t until_ms, uint64_t *ret_to, struct why *why)
 {
     uint64_t seq;
@@ -336,21 +333,23 @@ static enum err find_until(struct pager *pager, uint64_t until_ms, uint64_t *ret
     uint64_t next = seq != 0 ? seq + 1 : pager->from;
     while (next <= pager->to) {
         bool is_deleted;
-        struct range interval;
-        err = view_find_interval(pager->view, next, &is_deleted, &interval, why);
+        struct range deleted_range;
+        err = view_find_deleted_range(pager->view, next, &is_deleted, &deleted_range, why);
         if (err != OK)
             return err;
         if (!is_deleted) {
             *ret_to = next - 1;
             break;
         }
-        next = interval.end + 1;
+        next = deleted_range.end + 1;
     }
     return OK;
 }
 
-/* Cuts the window to timestamps in [since, until]. Deleted messages have no timestamp. Those between the last
- * message before the window and the first one inside stay in the window. */
+/*
+ * Narrows the window to timestamps in [since_ms, until_ms]. Deleted messages have no timestamp, so the deleted seqs at
+ * either edge stay in the window.
+ */
 static enum err cut_times(struct pager *pager, const struct msg_page_query *query, struct why *why)
 {
     uint64_t from = pager->from, to = pager->to;
@@ -396,7 +395,10 @@ static void fill_page(const struct pager *pager, bool descending, struct msg_pag
     };
 }
 
-/* The messages after last_seq are damaged, and their number is unknown. Lists the first one, if the page reaches it. */
+/*
+ * For a channel whose last messages are damaged, so that their number is unknown: adds the first damaged seq to the
+ * page, if the page reaches it.
+ */
 static void list_damaged_tail(const struct msg_page_query *query, struct arena *arena, struct msg_page *page)
 {
     uint64_t seq = page->last_seq + 1;
@@ -424,7 +426,8 @@ enum err view_get_page(struct view *view, const struct msg_page_query *query, st
         .from = query->from_seq != 0 ? query->from_seq : 1,
         .to = query->to_seq != 0 && query->to_seq < view->last_seq ? query->to_seq : view->last_seq,
         .limit = limit,
-        .deleted_max = MSG_PAGE_MAX_DELETED - skipped_count(view->row.skipped), /* they split intervals */
+        /* Leave room for extra ranges: each range of skipped seqs can split a deleted range in two. */
+        .deleted_max = MSG_PAGE_MAX_DELETED - skipped_count(view->row.skipped),
         .max_bytes = query->max_bytes != 0 ? query->max_bytes : MSG_PAGE_MAX_BYTES,
         .lists_damaged = query->lists_damaged,
     };

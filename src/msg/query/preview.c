@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Resolves a delete request into ranges and counts the messages that it would delete. The leader proposes the
- * ranges, so that all replicas delete the same seqs whatever their clocks say. This reads deleted intervals
- * and, for `before`, a few messages; it does not read the messages that would be deleted. */
+/* Turns a delete request (given ranges, all messages, all but the newest N, or those before a time) into ranges of
+ * seqs, and counts the messages in them. Changes nothing. The leader proposes these ranges rather than the request,
+ * so all replicas delete the same seqs. This file reads only the rows of deleted ranges. A delete by time also reads
+ * a few messages, to find the last one before that time. */
 #include "msg/query/view.h"
 
 struct preview {
@@ -10,7 +11,8 @@ struct preview {
     uint32_t count;
 };
 
-/* Adds [start, end], cut at last_seq. */
+/* Appends [start, end], merged with the previous range if they touch. An end above last_seq is cut if clamp is set,
+ * and is ERR_END_BEYOND_LAST otherwise. */
 static enum err add_range(struct preview *preview, uint64_t start, uint64_t end, bool clamp, struct why *why)
 {
     uint64_t last_seq = preview->view->last_seq;
@@ -78,63 +80,71 @@ static enum err resolve(struct preview *preview, const struct msg_delete_request
     return why_set(why, ERR_BAD_PARAMETER, "unknown form of delete: %d", (int)request->form);
 }
 
-/* The deleted intervals around the ranges, for the functions below. */
-static void open_intervals(const struct preview *preview, struct intervals *ret)
+/* Opens an iterator over the deleted ranges, from one seq before the preview's first range to one seq after its
+ * last. */
+static void open_deleted_ranges(const struct preview *preview, struct deleted_ranges *ret)
 {
-    const struct view *view = preview->view;
     struct range all = {preview->ranges[0].start - 1, preview->ranges[preview->count - 1].end + 1};
-    *ret = (struct intervals){0};
-    if (view->row.deleted_count > 0)
-        intervals_open(ret, view->store, view->snapshot, view->slot, view->channel, all);
+    deleted_ranges_open(ret, view_rows(preview->view), all);
 }
 
-static enum err close_intervals(const struct preview *preview, struct intervals *intervals, struct why *why)
+static enum err close_deleted_ranges(const struct preview *preview, struct deleted_ranges *deleted_ranges,
+                                     struct why *why)
 {
-    enum err err = intervals_close(intervals);
-    return err == OK ? OK : view_fault(preview->view, err, "deleted intervals", preview->ranges[0].start, why);
+    enum err err = deleted_ranges_close(deleted_ranges);
+    return err == OK ? OK : view_fault(preview->view, err, "deleted ranges", preview->ranges[0].start, why);
 }
 
 static enum err count_deleted(const struct preview *preview, uint64_t *ret_already, struct why *why)
 {
-    struct intervals intervals;
-    open_intervals(preview, &intervals);
+    if (preview->count == 1) {
+        struct range range = preview->ranges[0];
+        uint64_t visible;
+        enum err err = view_count(preview->view, range, &visible, &(uint64_t){0}, why);
+        *ret_already = range.end - range.start + 1 - visible;
+        return err;
+    }
+    struct deleted_ranges deleted_ranges;
+    open_deleted_ranges(preview, &deleted_ranges);
     *ret_already = 0;
     for (uint32_t i = 0; i < preview->count; i++) {
         struct range range = preview->ranges[i];
-        bool found = intervals_reach(&intervals, range.start);
-        while (found && intervals.at.start <= range.end) {
-            *ret_already += range_overlap(range, (struct range){intervals.at.start, intervals.at.end});
-            if (intervals.at.end > range.end)
-                break; /* it may also overlap the next range */
-            found = intervals_reach(&intervals, intervals.at.end + 1);
+        bool found = deleted_ranges_reach(&deleted_ranges, range.start);
+        while (found && deleted_ranges.at.start <= range.end) {
+            *ret_already += range_overlap(range, (struct range){deleted_ranges.at.start, deleted_ranges.at.end});
+            if (deleted_ranges.at.end > range.end)
+                break; /* this deleted range may also overlap the next requested one */
+            found = deleted_ranges_reach(&deleted_ranges, deleted_ranges.at.end + 1);
         }
     }
-    return close_intervals(preview, &intervals, why);
+    return close_deleted_ranges(preview, &deleted_ranges, why);
 }
 
-/* The first visible seq once the ranges are gone: walks over intervals and ranges in turn. */
-static enum err first_after(const struct preview *preview, uint64_t *ret_seq, struct why *why)
+/* Finds the first seq that will be visible after the delete; 0: none. */
+static enum err first_visible_after(const struct preview *preview, uint64_t *ret_seq, struct why *why)
 {
     const struct view *view = preview->view;
-    struct intervals intervals;
-    open_intervals(preview, &intervals);
     uint64_t at = view->first_seq;
+    struct deleted_ranges deleted_ranges = {0};
+    if (at != 0 && preview->ranges[0].start <= at)
+        open_deleted_ranges(preview, &deleted_ranges);
     for (uint32_t i = 0; at != 0 && i < preview->count && preview->ranges[i].start <= at; i++) {
         if (preview->ranges[i].end >= at)
             at = preview->ranges[i].end + 1;
-        if (intervals_has(&intervals, at))
-            at = intervals.at.end + 1;
+        if (deleted_ranges_has(&deleted_ranges, at))
+            at = deleted_ranges.at.end + 1;
     }
     *ret_seq = at > view->last_seq ? 0 : at;
-    return close_intervals(preview, &intervals, why);
+    return close_deleted_ranges(preview, &deleted_ranges, why);
 }
 
-/* Makes the range of `keep` or `before` begin at seq 1, and end before the first message that stays. The bytes of
- * messages that were deleted earlier may still be in the files. */
-static enum err add_deleted(struct preview *preview, struct why *why)
+/* For a `keep` or `before` delete that must also purge its messages from the files (`erase`): makes the range start
+ * at seq 1 and end just before the first kept message, because messages that were deleted earlier may still be in
+ * the files. */
+static enum err widen_for_erase(struct preview *preview, struct why *why)
 {
     uint64_t kept = preview->view->first_seq;
-    enum err err = preview->count == 0 ? OK : first_after(preview, &kept, why);
+    enum err err = preview->count == 0 ? OK : first_visible_after(preview, &kept, why);
     uint64_t end = kept == 0 ? preview->view->last_seq : kept - 1;
     preview->count = 0;
     return err != OK || end == 0 ? err : add_range(preview, 1, end, false, why);
@@ -150,13 +160,14 @@ static enum err fill_result(const struct preview *preview, struct msg_delete_res
         size += preview->ranges[i].end - preview->ranges[i].start + 1;
     enum err err = count_deleted(preview, &ret->already_deleted, why);
     if (err == OK)
-        err = first_after(preview, &ret->first_seq, why);
+        err = first_visible_after(preview, &ret->first_seq, why);
     ret->logged = true;
     ret->ranges = preview->ranges;
     ret->ranges_count = preview->count;
     ret->start_seq = preview->ranges[0].start;
     ret->end_seq = preview->ranges[preview->count - 1].end;
     ret->deleted_count = size - ret->already_deleted;
+    /* Seqs that a restore has skipped are stored as deleted ranges, but never had messages. */
     for (uint32_t i = 0; i < preview->count; i++)
         ret->already_deleted -= skipped_in(preview->view->row.skipped, preview->ranges[i]);
     return err;
@@ -175,10 +186,10 @@ enum err msg_preview_delete(struct msg *msg, const struct msg_delete_request *re
     struct msg_delete_result result;
     err = resolve(&preview, request, why);
     if (err == OK && request->erase && (request->form == MSG_DELETE_KEEP || request->form == MSG_DELETE_BEFORE))
-        err = add_deleted(&preview, why);
+        err = widen_for_erase(&preview, why);
     if (err == OK)
         err = fill_result(&preview, &result, why);
-    if (err == ERR_END_BEYOND_LAST) { /* the answer: what the last seq is */
+    if (err == ERR_END_BEYOND_LAST) { /* not a failure of the query: the result reports the last seq */
         result = (struct msg_delete_result){.err = err, .last_seq = view.last_seq};
         err = OK;
     }

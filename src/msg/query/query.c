@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* msg_ask, which answers a query of any kind, and msg_visit_changed. */
+/*
+ * msg_ask, which passes a struct msg_query to the function for its kind. Also msg_visit_changed, which lets other
+ * modules read the recent changes (msg/recent.h).
+ */
 #include "msg/apply/state.h"
 
 struct listener {

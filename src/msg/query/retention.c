@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Looks at channels: finds what their limits and the ttls of their messages delete now, and when to look again. A look
- * reads a few rows: counts and bytes come from running totals, an age from a binary search, ttls from their index. The
- * dry run of a rule makes the same plan, and counts its messages. */
+/*
+ * The retention check of a channel: finds the messages that must be deleted now because of the channel's limits or
+ * their own ttls, and the time of the next check. A check reads only a few rows: counts and bytes come from running
+ * totals, ages from a binary search, and ttls from the ttl index. The dry run of a rule makes the same plan, and counts
+ * its messages.
+ */
 #include "msg/retention.h"
 
 #include <stdlib.h>
@@ -11,26 +14,31 @@
 #include "store/ttl.h"
 
 enum {
-    SCAN_ROWS = 2048,       /* one call scans at most this many channels, */
-    SCAN_CHANNELS = 256,    /* and this many that have limits or ttls */
-    TTLS_OF_CHANNEL = 1000, /* rows that one look deletes or drops */
-    TTLS_RESERVED = 8,      /* for each channel of a query, so that those with a backlog do not take all */
-    WHOLE_RANGES = 500,     /* a delete of at most this many ranges without holes is applied completely, */
-    WHOLE_SEQS = 4000       /* and so is one of a range of this length (apply/delete.c) */
+    SCAN_ROWS = 2048,       /* the most channels that one call scans */
+    SCAN_CHANNELS = 256,    /* the most channels with limits or ttls that one call scans */
+    TTLS_OF_CHANNEL = 1000, /* the most ttl rows that one check of a channel handles */
+    /* part of a call's limit on ttl rows that is reserved for each channel, so that one backlog cannot starve the
+     * others */
+    TTLS_RESERVED = 8,
+    /* Larger deletes may be applied only in part (apply/delete.c), so the channel is then checked again at once. One
+     * command completely applies up to WHOLE_RANGES ranges without deleted seqs, or one range of up to WHOLE_SEQS
+     * seqs. */
+    WHOLE_RANGES = 500,
+    WHOLE_SEQS = 4000 /* see WHOLE_RANGES */
 };
 
 /* ---- limits ------------------------------------------------------------------------------------ */
 struct plan {
-    struct view *view; /* with its bounds */
+    struct view *view; /* first_seq, last_seq and totals must be loaded */
     uint64_t now_ms;
     struct retention limits;
     uint64_t restored_ms;
-    bool spares_imports;
+    bool protects_imports;
 
     uint64_t through_seq; /* delete messages up to this seq; 0: none */
     const char *reason;
     struct command_limits planned_for;
-    uint64_t due_ms; /* of what is not due yet */
+    uint64_t due_ms; /* when the first message that this plan keeps will have to be deleted */
 };
 
 static uint64_t count_of(const struct view *view)
@@ -43,17 +51,20 @@ static uint64_t bytes_in(const struct view *view)
     return view->totals.bytes - view->row.deleted_bytes;
 }
 
-/* Whether what has this timestamp is older than age_ms, and has had its grace. If not, lowers *due_ms to that time. */
-static bool is_ripe(uint64_t now_ms, uint64_t timestamp_ms, uint64_t age_ms, uint64_t *due_ms)
+/* Returns whether timestamp_ms is older than age_ms plus a grace period (retention_due_ms). If not, lowers *due_ms to
+ * the time when it will be. */
+static bool is_due(uint64_t now_ms, uint64_t timestamp_ms, uint64_t age_ms, uint64_t *due_ms)
 {
-    uint64_t ripe_ms = retention_ripe_ms(timestamp_ms, age_ms);
-    if (ripe_ms > now_ms)
-        *due_ms = MIN(*due_ms, ripe_ms);
-    return ripe_ms <= now_ms;
+    uint64_t expires_ms = retention_due_ms(timestamp_ms, age_ms);
+    if (expires_ms > now_ms)
+        *due_ms = MIN(*due_ms, expires_ms);
+    return expires_ms <= now_ms;
 }
 
-/* Other deletes can make a channel small enough, but they change no age. */
-static void want(struct plan *plan, uint64_t through, const char *reason, bool is_by_size)
+/* Extends the planned delete up to seq `through`. A delete for max_messages or max_bytes (is_by_size) applies only
+ * while the channel has at least its current size, because another delete can make it unnecessary. A delete by age
+ * needs no such condition. */
+static void plan_delete(struct plan *plan, uint64_t through, const char *reason, bool is_by_size)
 {
     if (through <= plan->through_seq)
         return;
@@ -70,7 +81,7 @@ static enum err by_count(struct plan *plan, struct why *why)
         return OK;
     enum err err = view_find_newest(plan->view, plan->limits.max_messages, &kept, why);
     if (err == OK)
-        want(plan, kept - 1, "max_messages", true);
+        plan_delete(plan, kept - 1, "max_messages", true);
     return err;
 }
 
@@ -80,11 +91,12 @@ static enum err by_age(struct plan *plan, struct why *why)
     uint64_t age_ms = plan->limits.max_age_ms, end = 0;
     if (age_ms == 0)
         return OK;
-    /* Most of the time the oldest message is young. If it is damaged, the search may do without it. */
+    /* Shortcut: usually even the oldest message has not expired. If that message is damaged, go on: the binary search
+     * may still succeed. */
     struct row_message first;
     enum err read = store_get_message(view->store, view->snapshot, view->slot, view->channel, view->first_seq,
-                                      &view->scrap, &first);
-    if (read == OK && !is_ripe(plan->now_ms, first.timestamp_ms, age_ms, &plan->due_ms))
+                                      &view->scratch, &first);
+    if (read == OK && !is_due(plan->now_ms, first.timestamp_ms, age_ms, &plan->due_ms))
         return OK;
     enum err err = OK;
     if (read == OK || read == ERR_CORRUPT)
@@ -92,12 +104,12 @@ static enum err by_age(struct plan *plan, struct why *why)
                                why);
     if (err == OK && end == 0) /* the first message cannot be read, or the search has not found it */
         err = view_fault(view, read == OK ? ERR_CORRUPT : read, "a message", view->first_seq, why);
-    want(plan, end, "max_age", false);
+    plan_delete(plan, end, "max_age", false);
     return err;
 }
 
-/* Finds the lowest seq in [from, to] with at least `bytes` bytes in [from, seq]. No message of [from, to] is
- * deleted. base is the running total before from. */
+/* Finds the lowest seq in [from, to] such that the messages in [from, seq] have at least `bytes` payload bytes. No
+ * message in [from, to] may be deleted. base is the running total of bytes at seq from - 1. */
 static enum err find_in_run(struct view *view, uint64_t from, uint64_t to, uint64_t base, uint64_t bytes,
                             uint64_t *ret_seq, struct why *why)
 {
@@ -105,7 +117,7 @@ static enum err find_in_run(struct view *view, uint64_t from, uint64_t to, uint6
         uint64_t middle = from + (to - from) / 2;
         struct row_message row;
         enum err err =
-            store_get_message(view->store, view->snapshot, view->slot, view->channel, middle, &view->scrap, &row);
+            store_get_message(view->store, view->snapshot, view->slot, view->channel, middle, &view->scratch, &row);
         if (err != OK)
             return view_fault(view, err, "a message", middle, why);
         if (row.totals.bytes - base >= bytes)
@@ -117,32 +129,35 @@ static enum err find_in_run(struct view *view, uint64_t from, uint64_t to, uint6
     return OK;
 }
 
-/* The deleted intervals and the edited messages of a channel, in order. The totals do not tell their bytes. */
+/* Iterates over the "breaks" of a channel in seq order: its deleted ranges and its edited messages. The running totals
+ * count each message as it was first stored, so at these seqs they do not give the current size. */
 struct breaks {
-    struct store_iter *intervals, *edits; /* owned */
-    bool has_interval, has_edit;
-    uint32_t edits_count;           /* so far */
-    struct range seqs;              /* of the current one */
-    uint64_t before, at_end, bytes; /* the totals around it, and what it has now */
+    struct store_iter *deleted_ranges, *edits; /* owned */
+    bool has_deleted_range, has_edit;
+    uint32_t edits_count; /* edits visited so far */
+    struct range seqs;    /* of the current break */
+    /* before, at_end: the running totals of bytes before the break and at its end. bytes: the current size of the
+     * break, 0 for a deleted range. */
+    uint64_t before, at_end, bytes;
 };
 
-/* ERR_NOT_FOUND: there is no other. */
+/* Moves to the next break. ERR_NOT_FOUND: there are no more. */
 static enum err next_break(struct view *view, struct breaks *at)
 {
-    if (at->has_interval && (!at->has_edit || store_iter_seq(at->intervals) < store_iter_seq(at->edits))) {
-        const struct row_deleted *interval = store_iter_deleted_row(at->intervals);
-        at->seqs = (struct range){interval->start, interval->end};
-        at->before = interval->before_start.bytes;
-        at->at_end = interval->at_end.bytes;
+    if (at->has_deleted_range && (!at->has_edit || store_iter_seq(at->deleted_ranges) < store_iter_seq(at->edits))) {
+        const struct row_deleted *deleted_range = store_iter_deleted_row(at->deleted_ranges);
+        at->seqs = (struct range){deleted_range->start, deleted_range->end};
+        at->before = deleted_range->before_start.bytes;
+        at->at_end = deleted_range->at_end.bytes;
         at->bytes = 0;
-        at->has_interval = store_iter_next(at->intervals);
+        at->has_deleted_range = store_iter_next(at->deleted_ranges);
         return OK;
     }
     if (!at->has_edit)
         return ERR_NOT_FOUND;
     struct row_message row;
     uint64_t seq = store_iter_seq(at->edits);
-    enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scrap, &row);
+    enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     if (err != OK)
         return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
     at->seqs = (struct range){seq, seq};
@@ -154,17 +169,17 @@ static enum err next_break(struct view *view, struct breaks *at)
     return OK;
 }
 
-/* Finds the lowest seq such that the visible messages through it have at least `excess` bytes; 0: none. It stops earlier
- * if these have many edits, and then sets *due_ms to 0. */
+/* Finds the lowest seq such that deleting up to it frees at least `excess` payload bytes; 0: none. To bound the work,
+ * it stops after EDITS_MAX edited messages. It then returns the seq that it has reached, and sets *due_ms to 0, so that
+ * the next check follows at once. */
 static enum err find_bytes(struct view *view, uint64_t excess, uint64_t *ret_seq, uint64_t *due_ms, struct why *why)
 {
     enum { EDITS_MAX = 2000 };
     uint64_t from = 1, base = 0, to = view->last_seq, total = view->totals.bytes;
-    struct breaks at = {.intervals =
-                            store_iter_deleted(view->store, view->snapshot, view->slot, view->channel, 1, to, false)};
+    struct breaks at = {.deleted_ranges = rows_iter_deleted(view_rows(view), 1, to, false)};
     if (view->row.edited_count > 0)
-        at.edits = store_iter_edits(view->store, view->snapshot, view->slot, view->channel, 1, to);
-    at.has_interval = store_iter_next(at.intervals);
+        at.edits = store_iter_edits(view->store, view->snapshot, view->slot, view->channel, view->first_seq, to);
+    at.has_deleted_range = store_iter_next(at.deleted_ranges);
     at.has_edit = at.edits != NULL && store_iter_next(at.edits);
     enum err err = OK;
     *ret_seq = 0;
@@ -183,15 +198,15 @@ static enum err find_bytes(struct view *view, uint64_t excess, uint64_t *ret_seq
         from = at.seqs.end + 1;
         base = at.at_end;
     }
-    enum err of_intervals = store_iter_done(at.intervals), of_edits = store_iter_done(at.edits);
+    enum err of_deleted_ranges = store_iter_done(at.deleted_ranges), of_edits = store_iter_done(at.edits);
     if (err == OK || err == ERR_NOT_FOUND)
-        err = of_intervals != OK ? of_intervals : of_edits;
+        err = of_deleted_ranges != OK ? of_deleted_ranges : of_edits;
     if (err != OK) {
         *ret_seq = 0;
-        return view_fault(view, err, "deleted intervals and edits", from, why);
+        return view_fault(view, err, "deleted ranges and edits", from, why);
     }
     if (*ret_seq != 0 || from > to || total - base < excess)
-        return OK; /* msg_recompute reports inconsistent counts */
+        return OK; /* if the totals are inconsistent, msg_recompute will report it */
     return find_in_run(view, from, to, base, excess, ret_seq, why);
 }
 
@@ -201,17 +216,18 @@ static enum err by_bytes(struct plan *plan, struct why *why)
     if (!retention_is_exceeded(bytes, plan->limits.max_bytes))
         return OK;
     enum err err = find_bytes(plan->view, bytes - plan->limits.max_bytes, &end, &plan->due_ms, why);
-    want(plan, end, "max_bytes", true);
+    plan_delete(plan, end, "max_bytes", true);
     return err;
 }
 
-/* A restore can have lost the last messages of a channel. A sender can choose a timestamp, so a message after the restore
- * does not say when those were sent. */
+/* Returns the time since which the channel counts as idle, for the limit max_idle. That is never before the last
+ * restore, which may have lost the channel's last messages. This holds even if the channel got a message after the
+ * restore, because a sender can choose an old timestamp. */
 static uint64_t idle_since_ms(const struct plan *plan)
 {
     const struct view *view = plan->view;
     uint64_t since_ms = view->last_timestamp_ms != 0 ? view->last_timestamp_ms : view->row.created_ms;
-    return MUTANT(restored_is_idle) ? since_ms : MAX(since_ms, plan->restored_ms);
+    return MAX(since_ms, plan->restored_ms);
 }
 
 static enum err make_plan(struct plan *plan, struct why *why)
@@ -226,10 +242,10 @@ static enum err make_plan(struct plan *plan, struct why *why)
     if (view->first_seq == 0)
         return OK;
     uint64_t idle_ms = limits->max_idle_ms;
-    if (idle_ms != 0 && is_ripe(plan->now_ms, idle_since_ms(plan), idle_ms, &plan->due_ms) &&
-        (!plan->spares_imports ||
-         is_ripe(plan->now_ms, view->row.created_ms, MIN(idle_ms, MSG_IMPORT_MS), &plan->due_ms))) {
-        want(plan, view->last_seq, "max_idle", false);
+    if (idle_ms != 0 && is_due(plan->now_ms, idle_since_ms(plan), idle_ms, &plan->due_ms) &&
+        (!plan->protects_imports ||
+         is_due(plan->now_ms, view->row.created_ms, MIN(idle_ms, MSG_IMPORT_MS), &plan->due_ms))) {
+        plan_delete(plan, view->last_seq, "max_idle", false);
         plan->planned_for.last_seq = view->last_seq;
         return OK;
     }
@@ -239,22 +255,24 @@ static enum err make_plan(struct plan *plan, struct why *why)
     return err == OK ? by_bytes(plan, why) : err;
 }
 
-/* ---- looks ------------------------------------------------------------------------------------- */
-struct looks {
+/* ---- checking channels --------------------------------------------------------------------------- */
+struct checker {
     const struct msg_expired_query *query;
     struct view view;
     struct arena *arena;
     struct msg_expired *ret;
     struct command_ttl *drops; /* in arena */
     uint32_t capacity, drops_capacity;
-    uint32_t ttls, ttls_max; /* rows that all looks have deleted or dropped; the limit for the present look */
+    /* ttls: the ttl rows handled so far, in all channels. ttls_max: the limit of `ttls` while the current channel is
+     * checked. */
+    uint32_t ttls, ttls_max;
 };
 
-static struct command *add_command(struct looks *looks, struct msg_expired_channel *item, struct command command)
+static struct command *add_command(struct checker *checker, struct msg_expired_channel *item, struct command command)
 {
-    enum { COMMANDS_MAX = 2 }; /* for the limits, and for the ttls */
+    enum { COMMANDS_MAX = 2 }; /* one for the limits, one for the ttls */
     if (item->commands == NULL)
-        item->commands = arena_alloc(looks->arena, COMMANDS_MAX * sizeof(command));
+        item->commands = arena_alloc(checker->arena, COMMANDS_MAX * sizeof(command));
     assert(item->commands_count < COMMANDS_MAX);
     item->commands[item->commands_count] = command;
     return &item->commands[item->commands_count++];
@@ -266,11 +284,11 @@ static struct delete_origin origin_for(const char *reason)
                                   .reason = bytes_of_string(reason)};
 }
 
-static struct command *add_delete(struct looks *looks, struct msg_expired_channel *item, const struct range *ranges,
+static struct command *add_delete(struct checker *checker, struct msg_expired_channel *item, const struct range *ranges,
                                   size_t count, const char *reason)
 {
-    const void *kept = arena_copy(looks->arena, bytes_of(ranges, count * sizeof(*ranges))).data;
-    return add_command(looks, item,
+    const void *kept = arena_copy(checker->arena, bytes_of(ranges, count * sizeof(*ranges))).data;
+    return add_command(checker, item,
                        (struct command){.kind = COMMAND_DELETE,
                                         .delete_ = {.channel = item->due.channel,
                                                     .ranges = kept,
@@ -278,15 +296,15 @@ static struct command *add_delete(struct looks *looks, struct msg_expired_channe
                                                     .origin = origin_for(reason)}});
 }
 
-static enum err look_at_limits(struct looks *looks, struct msg_expired_channel *item, struct retention limits,
-                               struct why *why)
+static enum err check_limits(struct checker *checker, struct msg_expired_channel *item, struct retention limits,
+                             struct why *why)
 {
-    struct view *view = &looks->view;
+    struct view *view = &checker->view;
     struct plan plan = {.view = view,
-                        .now_ms = looks->query->now_ms,
+                        .now_ms = checker->query->now_ms,
                         .limits = limits,
-                        .restored_ms = looks->ret->rules.restored_ms,
-                        .spares_imports = !MUTANT(import_is_idle)};
+                        .restored_ms = checker->ret->rules.restored_ms,
+                        .protects_imports = true};
     enum err err = view_load_bounds(view, why);
     if (err == OK)
         err = make_plan(&plan, why);
@@ -295,21 +313,21 @@ static enum err look_at_limits(struct looks *looks, struct msg_expired_channel *
     item->due.due_ms = plan.due_ms;
     if (view->first_seq != 0 && plan.through_seq >= view->first_seq) {
         struct command *command =
-            add_delete(looks, item, &(struct range){view->first_seq, plan.through_seq}, 1, plan.reason);
+            add_delete(checker, item, &(struct range){view->first_seq, plan.through_seq}, 1, plan.reason);
         command->flags = COMMAND_PLANNED;
         command->delete_.planned_for = plan.planned_for;
-        if (plan.through_seq - view->first_seq >= WHOLE_SEQS && !MUTANT(expiry_takes_part_for_all))
+        if (plan.through_seq - view->first_seq >= WHOLE_SEQS)
             item->due.due_ms = 0;
     }
     return OK;
 }
 
 struct ttl_walk {
-    struct looks *looks;
+    struct checker *checker;
     struct msg_due *due;
-    struct range deleted; /* the interval that was found last */
-    struct ranges seqs;   /* of messages that are due */
-    bool is_ripe;         /* one of them has had its grace */
+    struct range deleted; /* the deleted range that was found last */
+    struct ranges seqs;   /* of the expired messages */
+    bool is_due;          /* delete `seqs` now: one of them is past its grace period, or too many rows are waiting */
     uint32_t taken;
     enum err err;
     struct why *why;
@@ -317,52 +335,54 @@ struct ttl_walk {
 
 static void drop_ttl(struct ttl_walk *walk, const struct row_ttl *row)
 {
-    struct looks *looks = walk->looks;
-    struct command_drop_ttls *drops = &looks->ret->drops;
-    if (drops->count == looks->drops_capacity)
-        looks->drops =
-            arena_grow(looks->arena, looks->drops, drops->count, &looks->drops_capacity, sizeof(*looks->drops));
-    looks->drops[drops->count++] = (struct command_ttl){walk->due->channel, row->expires_ms, row->seq};
-    drops->rows = looks->drops;
+    struct checker *checker = walk->checker;
+    struct command_drop_ttls *drops = &checker->ret->drops;
+    if (drops->count == checker->drops_capacity)
+        checker->drops =
+            arena_grow(checker->arena, checker->drops, drops->count, &checker->drops_capacity, sizeof(*checker->drops));
+    checker->drops[drops->count++] = (struct command_ttl){walk->due->channel, row->expires_ms, row->seq};
+    drops->rows = checker->drops;
 }
 
 static bool take_ttl(void *arg, const struct row_ttl *row)
 {
     struct ttl_walk *walk = arg;
-    struct looks *looks = walk->looks;
+    struct checker *checker = walk->checker;
     struct msg_due *due = walk->due;
-    uint64_t now_ms = looks->query->now_ms;
+    uint64_t now_ms = checker->query->now_ms;
     uint64_t ttl_ms = row->ttl_s * UINT64_C(1000), timestamp_ms = row->expires_ms - ttl_ms;
     due->ttl_from_ms = MIN(due->ttl_from_ms, row->expires_ms);
-    if (row->expires_ms >= now_ms) { /* and so are all later ones */
+    if (row->expires_ms >= now_ms) { /* not expired yet, and neither are the later rows */
         due->due_ms = MIN(due->due_ms, row->expires_ms + retention_grace_ms(ttl_ms) + 1);
         return false;
     }
-    if (walk->taken == TTLS_OF_CHANNEL || looks->ttls >= looks->ttls_max) {
-        walk->is_ripe = true;
+    if (walk->taken == TTLS_OF_CHANNEL || checker->ttls >= checker->ttls_max) {
+        walk->is_due = true;
         due->due_ms = MIN(due->due_ms, row->expires_ms);
         return false;
     }
     walk->taken++;
-    looks->ttls++;
-    bool is_deleted = !looks->view.exists || (row->seq >= walk->deleted.start && row->seq <= walk->deleted.end);
+    checker->ttls++;
+    bool is_deleted = !checker->view.exists || (row->seq >= walk->deleted.start && row->seq <= walk->deleted.end);
     if (!is_deleted)
-        walk->err = view_find_interval(&looks->view, row->seq, &is_deleted, &walk->deleted, walk->why);
+        walk->err = view_find_deleted_range(&checker->view, row->seq, &is_deleted, &walk->deleted, walk->why);
     if (is_deleted) {
         drop_ttl(walk, row);
     } else if (walk->err == OK) {
         ranges_add(&walk->seqs, row->seq, row->seq);
-        walk->is_ripe |= is_ripe(now_ms, timestamp_ms, ttl_ms, &due->due_ms);
+        walk->is_due |= is_due(now_ms, timestamp_ms, ttl_ms, &due->due_ms);
     }
     return walk->err == OK;
 }
 
-/* Nothing can lengthen a ttl, so its delete has no condition. The rows are dropped by the next look, when it is certain
- * that their messages are gone. */
-static enum err look_at_ttls(struct looks *looks, struct msg_expired_channel *item, struct why *why)
+/*
+ * Plans the delete of the messages whose ttl has expired. The delete has no condition, because a ttl cannot be
+ * extended. Their ttl rows are dropped by the next check, when it is certain that the messages are gone.
+ */
+static enum err check_ttls(struct checker *checker, struct msg_expired_channel *item, struct why *why)
 {
-    const struct view *view = &looks->view;
-    struct ttl_walk walk = {.looks = looks, .due = &item->due, .why = why};
+    const struct view *view = &checker->view;
+    struct ttl_walk walk = {.checker = checker, .due = &item->due, .why = why};
     uint64_t from_ms = item->due.ttl_from_ms;
     item->due.ttl_from_ms = MSG_NEVER;
     ranges_init(&walk.seqs);
@@ -370,9 +390,9 @@ static enum err look_at_ttls(struct looks *looks, struct msg_expired_channel *it
     err = err == OK ? walk.err : view_fault(view, err, "the index of ttls", 0, why);
     if (err != OK)
         item->due.ttl_from_ms = from_ms;
-    if (walk.is_ripe && walk.seqs.count > 0)
-        add_delete(looks, item, walk.seqs.items, walk.seqs.count, "ttl");
-    if (walk.is_ripe && walk.seqs.count > WHOLE_RANGES)
+    if (walk.is_due && walk.seqs.count > 0)
+        add_delete(checker, item, walk.seqs.items, walk.seqs.count, "ttl");
+    if (walk.is_due && walk.seqs.count > WHOLE_RANGES)
         item->due.due_ms = MIN(item->due.due_ms, item->due.ttl_from_ms);
     ranges_done(&walk.seqs);
     return err;
@@ -381,50 +401,81 @@ static enum err look_at_ttls(struct looks *looks, struct msg_expired_channel *it
 static enum err note_damage(struct msg_expired_channel *item, enum err err)
 {
     item->is_damaged |= err == ERR_CORRUPT;
-    return err == ERR_CORRUPT && !MUTANT(expiry_stops_at_damage) ? OK : err;
+    return err == ERR_CORRUPT ? OK : err;
 }
 
-/* The view has the row of the channel. Damage in one part does not stop the other one. */
-static enum err look(struct looks *looks, struct msg_expired_channel *item, struct why *why)
+/* Checks the limits and the ttls of the view's channel. Damage that stops one of the two does not stop the other. */
+static enum err check_channel(struct checker *checker, struct msg_expired_channel *item, bool reads_ttls,
+                              struct why *why)
 {
-    const struct view *view = &looks->view;
-    struct retention limits = retention_of(&looks->ret->rules, view->channel, own_limits(&view->row));
+    const struct view *view = &checker->view;
+    struct retention limits = retention_of(&checker->ret->rules, view->channel, own_limits(&view->row));
     enum err err = OK;
     if (view->exists && !retention_is_none(&limits))
-        err = note_damage(item, look_at_limits(looks, item, limits, why));
-    if (err == OK)
-        err = note_damage(item, look_at_ttls(looks, item, why));
-    if (item->commands_count > 0 && item->due.due_ms > looks->query->now_ms)
-        item->due.due_ms = looks->query->now_ms + MSG_AGAIN_MS;
+        err = note_damage(item, check_limits(checker, item, limits, why));
+    if (!reads_ttls)
+        item->due.ttl_from_ms = MSG_NEVER;
+    else if (err == OK)
+        err = note_damage(item, check_ttls(checker, item, why));
+    if (item->commands_count > 0 && item->due.due_ms > checker->query->now_ms)
+        item->due.due_ms = checker->query->now_ms + MSG_AGAIN_MS;
     return err;
 }
 
-static struct msg_expired_channel *add_item(struct looks *looks, struct channel channel, uint64_t ttl_from_ms)
+static struct msg_expired_channel *add_item(struct checker *checker, struct channel channel, uint64_t ttl_from_ms)
 {
-    struct msg_expired *ret = looks->ret;
-    if (ret->count == looks->capacity)
-        ret->channels = arena_grow(looks->arena, ret->channels, ret->count, &looks->capacity, sizeof(*ret->channels));
-    channel.id = arena_copy(looks->arena, channel.id);
+    struct msg_expired *ret = checker->ret;
+    if (ret->count == checker->capacity)
+        ret->channels =
+            arena_grow(checker->arena, ret->channels, ret->count, &checker->capacity, sizeof(*ret->channels));
+    channel.id = arena_copy(checker->arena, channel.id);
     ret->channels[ret->count] = (struct msg_expired_channel){.due = {channel, MSG_NEVER, ttl_from_ms}};
     return &ret->channels[ret->count++];
 }
 
-static enum err scan(struct looks *looks, struct why *why)
+/* The next channel of the scan that has rows in the ttl index. For the channels before it, the scan need not open a ttl
+ * iterator. */
+struct next_ttls {
+    enum err err; /* ERR_NOT_FOUND: there is none. After other errors, the ttls of every channel are read */
+    struct channel channel;
+};
+
+static void find_next_ttls(struct checker *checker, struct channel after, struct next_ttls *ret)
 {
-    struct view *view = &looks->view;
-    struct msg_expired *ret = looks->ret;
+    const struct view *view = &checker->view;
+    ret->err = store_next_ttl_channel(view->store, view->snapshot, view->slot, after, checker->arena, &ret->channel);
+}
+
+static bool may_have_ttls(struct checker *checker, struct next_ttls *next)
+{
+    struct channel channel = checker->view.channel;
+    if (next->err != OK)
+        return next->err != ERR_NOT_FOUND;
+    if (channel.type != next->channel.type ? channel.type < next->channel.type
+                                           : bytes_compare(channel.id, next->channel.id) < 0)
+        return false;
+    find_next_ttls(checker, channel, next);
+    return true;
+}
+
+static enum err scan(struct checker *checker, struct why *why)
+{
+    struct view *view = &checker->view;
+    struct msg_expired *ret = checker->ret;
     struct store_iter *iter =
-        store_iter_channels(view->store, view->snapshot, view->slot, -1, BYTES_NONE, looks->query->after);
+        store_iter_channels(view->store, view->snapshot, view->slot, -1, BYTES_NONE, checker->query->after);
     store_iter_skip_damaged(iter);
+    struct next_ttls next;
+    find_next_ttls(checker, checker->query->after, &next);
     enum err err = OK;
     for (uint32_t rows = 1; err == OK && store_iter_next(iter); rows++) {
-        struct msg_expired_channel *item = add_item(looks, store_iter_channel(iter), 0);
+        struct msg_expired_channel *item = add_item(checker, store_iter_channel(iter), 0);
         view->channel = item->due.channel;
         view->exists = true;
         view->row = *store_iter_channel_row(iter);
-        err = look(looks, item, why);
+        err = check_channel(checker, item, may_have_ttls(checker, &next), why);
         ret->count -= item->due.due_ms == MSG_NEVER && !item->is_damaged;
-        if (rows == SCAN_ROWS || ret->count - looks->query->count == SCAN_CHANNELS) {
+        if (rows == SCAN_ROWS || ret->count - checker->query->count == SCAN_CHANNELS) {
             ret->next = view->channel;
             break;
         }
@@ -439,27 +490,29 @@ static enum err scan(struct looks *looks, struct why *why)
 enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query, struct arena *arena,
                           struct msg_expired *ret, struct why *why)
 {
-    struct looks looks = {.query = query, .arena = arena, .ret = ret, .ttls_max = DROP_TTLS_MAX};
-    struct view *view = &looks.view;
+    struct checker checker = {.query = query, .arena = arena, .ret = ret, .ttls_max = DROP_TTLS_MAX};
+    struct view *view = &checker.view;
     *ret = (struct msg_expired){.count = 0};
     enum err err = view_open_slot(msg, query->slot, view, why);
     if (err != OK)
         return err;
     err = rules_read(view->store, view->snapshot, view->slot, arena, &ret->rules, why);
     for (uint32_t i = 0; err == OK && i < query->count; i++) {
-        struct msg_expired_channel *item = add_item(&looks, query->channels[i].channel, query->channels[i].ttl_from_ms);
-        looks.ttls_max = DROP_TTLS_MAX - MIN((query->count - 1 - i) * TTLS_RESERVED, DROP_TTLS_MAX / 2);
+        struct msg_expired_channel *item =
+            add_item(&checker, query->channels[i].channel, query->channels[i].ttl_from_ms);
+        checker.ttls_max = DROP_TTLS_MAX - MIN((query->count - 1 - i) * TTLS_RESERVED, DROP_TTLS_MAX / 2);
         err = view_move(view, item->due.channel, why);
-        err = err == OK ? look(&looks, item, why) : note_damage(item, err);
+        err = err == OK ? check_channel(&checker, item, true, why) : note_damage(item, err);
     }
     if (err == OK && query->scans)
-        err = scan(&looks, why);
+        err = scan(&checker, why);
     view_close(view);
     return err;
 }
 
 /* ---- rules, and their dry run ------------------------------------------------------------------ */
-/* It also counts the channels that were just imported: they would go without another question. */
+/* Adds what the rule would delete in one channel to *ret. It ignores the delay that protects a freshly imported channel
+ * from max_idle, because the rule would delete those messages later, without another dry run. */
 static enum err count_channel(struct view *view, const struct msg_rules_query *query, struct msg_rules *ret,
                               struct why *why)
 {
@@ -468,29 +521,24 @@ static enum err count_channel(struct view *view, const struct msg_rules_query *q
     enum err err = make_plan(&plan, why);
     if (err != OK || view->first_seq == 0 || plan.through_seq < view->first_seq)
         return err;
-    struct range range = {view->first_seq, plan.through_seq};
-    struct store_iter *iter =
-        store_iter_deleted(view->store, view->snapshot, view->slot, view->channel, range.start, range.end, false);
+    uint64_t count;
+    err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &count, &(uint64_t){0}, why);
     ret->channels++;
-    ret->messages += range.end - range.start + 1;
-    while (store_iter_next(iter))
-        ret->messages -= range_overlap(
-            range, (struct range){store_iter_deleted_row(iter)->start, store_iter_deleted_row(iter)->end});
-    err = store_iter_done(iter);
-    return err == OK ? OK : view_fault(view, err, "deleted intervals", range.start, why);
+    ret->messages += count;
+    return err;
 }
 
 static enum err count_channels(struct view *view, const struct msg_rules_query *query, struct arena *arena,
                                struct msg_rules *ret, struct why *why)
 {
     struct store_iter *iter =
-        store_iter_channels(view->store, view->snapshot, view->slot, (int)query->rule.channel_types - 1,
+        store_iter_channels(view->store, view->snapshot, view->slot, type_filter_get(query->rule.channel_type),
                             query->rule.channel_prefix, query->after);
     enum err err = OK;
     for (uint32_t rows = 1; err == OK && ret->next.id.len == 0 && store_iter_next(iter); rows++) {
         struct channel channel = store_iter_channel(iter);
         if (query->is_one_channel && channel.id.len > query->rule.channel_prefix.len)
-            break; /* that channel comes before all others with the prefix */
+            break; /* an id equal to the prefix sorts before all longer ids */
         err = view_load_row(view, channel, store_iter_channel_row(iter), why);
         if (err == OK)
             err = count_channel(view, query, ret, why);

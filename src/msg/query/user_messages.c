@@ -1,7 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the messages of a selection. With users, their rows name the channels; there, all messages from the first one of
- * these users on are read. Without users, the rows of the channels are walked. Seqs, log indexes and timestamps ascend
- * together, so a limit ends the channel. */
+/*
+ * Finds the messages of a selection (base/selection.h), and reads the jobs that delete them.
+ *
+ * If the selection names users, the index of users gives their channels, and each channel is read from the first
+ * message of these users on. Otherwise all channels that match are read. Log indexes and timestamps ascend with the
+ * seqs, so the search in a channel ends at the first message that reaches below_index or before_ms.
+ */
 #include <stdlib.h>
 
 #include "msg/apply/users.h"
@@ -17,13 +21,13 @@ struct walk {
     struct arena *arena;
     struct map *users; /* owned; the names of the selection. NULL: all users */
     struct msg_user *ret;
-    struct msg_user_channel *channels; /* in the arena, with their capacity */
+    struct msg_user_channel *channels; /* in arena; has room for `capacity` items */
     uint32_t capacity;
     struct msg_message *messages; /* of the current channel */
     struct range *ranges;
     uint32_t messages_capacity, ranges_capacity;
     uint64_t rows, found, bytes;
-    bool wants_names; /* of all channels, without their messages */
+    bool wants_names; /* list the selected channels only, without reading messages */
 };
 
 static struct store_iter *begin(const struct walk *walk, struct store_iter *iter)
@@ -55,7 +59,7 @@ static bool is_past(const struct msg_user_query *query, const struct row_message
            (query->selection.before_ms != 0 && row->timestamp_ms >= query->selection.before_ms);
 }
 
-/* Returns false if the channel has as many ranges as a delete can have. */
+/* Adds seq to the channel's ranges. Returns false if that would need more ranges than one delete can have. */
 static bool add_range(struct walk *walk, struct msg_user_channel *channel, uint64_t seq)
 {
     struct range *last = channel->ranges_count == 0 ? NULL : &walk->ranges[channel->ranges_count - 1];
@@ -105,6 +109,22 @@ static void add_channel(struct walk *walk, struct msg_user_channel channel)
     ret->channels = walk->channels;
 }
 
+/* Opens the deleted ranges of a channel. They only speed up the scan, so damage in them is ignored. */
+static enum err open_deleted_ranges(const struct walk *walk, struct channel name, uint64_t seq,
+                                    struct deleted_ranges *ret)
+{
+    struct store_value value;
+    struct row_channel row;
+    struct channel_rows rows = {walk->store, walk->snapshot, walk->query->slot, name, &row};
+    *ret = (struct deleted_ranges){0};
+    store_value_init(&value);
+    enum err err = store_get_channel(rows.store, rows.snapshot, rows.slot, name, &value, &row);
+    if (err == OK)
+        deleted_ranges_open(ret, rows, (struct range){seq, MSG_SEQ_MAX});
+    store_value_done(&value);
+    return err == ERR_NOT_FOUND || err == ERR_CORRUPT ? OK : err;
+}
+
 /* Reads the messages of a channel from seq on. If it stops early, sets `more`. */
 static enum err walk_messages(struct walk *walk, struct channel name, uint64_t seq)
 {
@@ -113,9 +133,13 @@ static enum err walk_messages(struct walk *walk, struct channel name, uint64_t s
     walk->messages = NULL;
     walk->ranges = NULL;
     walk->messages_capacity = walk->ranges_capacity = 0;
+    struct deleted_ranges deleted_ranges;
+    enum err err = open_deleted_ranges(walk, name, seq, &deleted_ranges);
+    if (err != OK)
+        return err;
     struct store_iter *iter =
         begin(walk, store_iter_messages(walk->store, walk->snapshot, walk->query->slot, name, seq, MSG_SEQ_MAX, false));
-    while (store_iter_next(iter)) {
+    while (deleted_ranges_next_message(&deleted_ranges, iter, &seq)) {
         const struct row_message *row = store_iter_message(iter);
         if (is_past(walk->query, row))
             break;
@@ -130,15 +154,17 @@ static enum err walk_messages(struct walk *walk, struct channel name, uint64_t s
     }
     if (channel.count > 0)
         add_channel(walk, channel);
-    return end(walk, iter);
+    err = end(walk, iter);
+    enum err closed = deleted_ranges_close(&deleted_ranges);
+    return err == OK && closed != ERR_CORRUPT ? closed : err;
 }
 
-/* Walks a channel that a row has named. */
+/* Adds a channel to the answer if it is selected, reading its messages from first_seq on. */
 static enum err visit(struct walk *walk, struct channel channel, uint64_t first_seq)
 {
     struct msg_user *ret = walk->ret;
-    walk->rows++; /* a channel without messages takes time, too */
-    bool is_selected = selection_has_channel(&walk->query->selection, channel) || MUTANT(job_in_any_channel);
+    walk->rows++; /* count the channel as a row, because visiting it takes time even if it has no messages */
+    bool is_selected = selection_has_channel(&walk->query->selection, channel);
     if (is_selected && walk->wants_names)
         add_channel(walk, (struct msg_user_channel){.channel = channel});
     enum err err = is_selected && !walk->wants_names ? walk_messages(walk, channel, first_seq) : OK;
@@ -161,8 +187,9 @@ static enum err walk_all_channels(struct walk *walk)
     const struct msg_user_query *query = walk->query;
     const struct selection *selection = &query->selection;
     struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
-    struct store_iter *iter = begin(walk, store_iter_channels(walk->store, walk->snapshot, query->slot,
-                                                              (int)selection->channel_types - 1, prefix, query->next));
+    struct store_iter *iter =
+        begin(walk, store_iter_channels(walk->store, walk->snapshot, query->slot,
+                                        type_filter_get(selection->channel_type), prefix, query->next));
     enum err err = OK;
     while (err == OK && !walk->ret->more && store_iter_next(iter))
         err = visit(walk, keep_channel(walk, iter), 1);
@@ -244,7 +271,7 @@ static enum err walk_channels(struct walk *walk)
         walk->users = map_new();
     for (struct bytes names = query->selection.from_uid, name; selection_next_user(&names, &name);)
         map_put(walk->users, name, walk);
-    /* The place to continue at can be from a client. */
+    /* query->next can come from a client, so check that it is selected. */
     if (!walk->wants_names && query->next.id.len > 0 && selection_has_channel(&query->selection, query->next))
         err = walk_messages(walk, query->next, query->next_seq);
     if (err == OK && !walk->ret->more)
@@ -265,15 +292,13 @@ enum err view_list_selected(const struct view *view, const struct msg_user_query
                                         .wants_names = true});
 }
 
-static enum err read_block(const struct walk *walk)
+static enum err read_block(const struct msg *msg, const struct walk *walk)
 {
-    struct store_iter *iter = store_iter_user_deletions(walk->store, walk->snapshot, walk->query->slot);
-    while (store_iter_next(iter)) {
-        const struct row_user_deletion *row = store_iter_user_deletion(iter);
-        walk->ret->is_blocked |=
-            row->blocks && bytes_is_equal(row->selection.from_uid, walk->query->selection.from_uid);
-    }
-    return store_iter_done(iter);
+    struct user_deletions jobs;
+    struct job_filter filter = {.kind = JOBS_BLOCKING, .name = walk->query->selection.from_uid};
+    enum err err = user_deletions_find(msg, walk->snapshot, walk->query->slot, filter, walk->arena, &jobs, NULL);
+    walk->ret->is_blocked = jobs.count > 0;
+    return err;
 }
 
 enum err msg_get_user(struct msg *msg, const struct msg_user_query *query, struct arena *arena, struct msg_user *ret,
@@ -285,7 +310,7 @@ enum err msg_get_user(struct msg *msg, const struct msg_user_query *query, struc
     struct walk walk = {.query = query, .store = msg->store, .snapshot = snapshot, .arena = arena, .ret = &found};
     enum err err = store_get_applied(msg->store, walk.snapshot, query->slot, &applied);
     if (err == OK && query->wants == MSG_USER_COUNTS)
-        err = read_block(&walk);
+        err = read_block(msg, &walk);
     if (err == OK)
         err = walk_channels(&walk);
     store_snapshot_free(msg->store, snapshot);
@@ -298,8 +323,9 @@ enum err msg_get_user(struct msg *msg, const struct msg_user_query *query, struc
 
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
-/* A running job has most counts of its deletes in the delete log only. Other deletes may have removed selected messages
- * before the job found them, so consumers must confirm them, too: last_index covers those since the job began. */
+/* Adds to *item those deletes of the job that its row does not count yet, by reading the delete log. For a running job,
+ * it also raises last_index to the latest delete of anyone since the job began. Such a delete may have removed selected
+ * messages before the job found them, so consumers must confirm it too. */
 static enum err count_deletes(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
                               struct msg_user_deletion *item)
 {
@@ -320,8 +346,8 @@ static enum err count_deletes(struct msg *msg, const struct store_snapshot *snap
     struct slot_state state;
     if (err == OK)
         err = slot_read_state(msg->store, snapshot, slot, &state, NULL);
-    if (err == OK && state.floor > item->log_index) /* the records of some of its deletes may be gone */
-        item->last_index = MAX(item->last_index, state.floor);
+    if (err == OK && state.floor.index > item->log_index) /* some of the job's delete records may be gone */
+        item->last_index = MAX(item->last_index, state.floor.index);
     return err;
 }
 
@@ -365,19 +391,19 @@ static enum err list_jobs(struct msg *msg, const struct store_snapshot *snapshot
                           struct arena *arena, struct msg_user_deletions *ret, struct why *why)
 {
     struct row_applied applied;
+    struct job_filter filter = {.kind = job.len > 0 ? JOBS_WITH_ID : JOBS_ALL, .name = job};
     struct user_deletions deletions = {0};
     struct msg_user_deletion *items = NULL;
     uint32_t count = 0;
     enum err err = store_get_applied(msg->store, snapshot, slot, &applied);
     if (err == OK)
-        err = user_deletions_read(msg->store, snapshot, slot, arena, &deletions, why);
+        err = user_deletions_find(msg, snapshot, slot, filter, arena, &deletions, why);
     if (err == OK)
         items = arena_alloc(arena, deletions.count * sizeof(*items) + 1);
     for (uint32_t i = 0; err == OK && i < deletions.count; i++) {
-        if (job.len > 0 && !bytes_is_equal(deletions.rows[i].job, job))
-            continue;
         items[count] = item_of(slot, &deletions.rows[i]);
-        if (items[count].state != USER_DELETION_DONE && job.len > 0)
+        /* A list omits this for cancelled jobs, because the delete log after them grows without a limit. */
+        if (items[count].state == USER_DELETION_RUNNING || (items[count].state != USER_DELETION_DONE && job.len > 0))
             err = count_deletes(msg, snapshot, slot, &items[count]);
         count++;
     }

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg: one channel in one snapshot (channel_snapshot.c).
+/* Private header of src/msg: struct view, the state of one channel in one snapshot, and the searches that the queries
+ * share (channel_snapshot.c). A message is "visible" if it is not deleted. The "bounds" of a view are first_seq,
+ * last_seq, last_timestamp_ms and totals.
  * Thread: a view belongs to its caller. */
 #ifndef MSG_QUERY_VIEW_H
 #define MSG_QUERY_VIEW_H
@@ -7,60 +9,70 @@
 #include "msg/apply/state.h"
 
 enum {
-    /* What one call of a search without an index reads. */
-    MSG_LOOK_BACK_MAX = 2000,
-    MSG_LOOK_BACK_MAX_BYTES = 4 * 1024 * 1024
+    /* Limits for one call of a search that has no index and must scan messages. */
+    MSG_SCAN_MAX = 2000,
+    MSG_SCAN_MAX_BYTES = 4 * 1024 * 1024
 };
 
 struct view {
-    struct store *store;             /* borrowed */
-    struct store_snapshot *snapshot; /* owned */
-    struct store_value value, scrap; /* owned; value holds the channel row */
+    struct store *store;               /* borrowed */
+    struct store_snapshot *snapshot;   /* owned */
+    struct store_value value, scratch; /* owned; `value` holds the channel row, `scratch` any other row */
     uint32_t slot;
     struct channel channel; /* borrowed */
     struct row_applied applied;
     bool exists;
     struct row_channel row;
     uint64_t first_seq, last_seq, last_timestamp_ms;
-    struct totals totals; /* running, at last_seq */
+    struct totals totals; /* running totals at last_seq */
 };
 
-/* After success, close it with view_close. */
+/* Takes a snapshot, and reads the channel's row and bounds. After success, close the view with view_close. */
 MUST_USE enum err view_open(struct msg *msg, struct channel channel, struct view *ret, struct why *why);
-/* Like view_open, but reads only the channel row. Call view_load_bounds, which needs an iterator, before using
- * first_seq, last_seq, last_timestamp_ms and totals. */
+/* Like view_open, but reads only the channel row, which is cheaper. Call view_load_bounds before using the bounds. */
 MUST_USE enum err view_open_row(struct msg *msg, struct channel channel, struct view *ret, struct why *why);
 /* Opens a view without a channel. view_move then reads the row of one channel after another, like view_open_row. */
 MUST_USE enum err view_open_slot(struct msg *msg, uint32_t slot, struct view *ret, struct why *why);
 MUST_USE enum err view_move(struct view *view, struct channel channel, struct why *why);
 MUST_USE enum err view_load_bounds(struct view *view, struct why *why);
-/* Likewise for a channel whose last message is damaged: takes the last one before the damage for the last one. */
+/*
+ * Like view_load_bounds, for a channel whose last message is damaged. It uses the last message before the damage
+ * instead.
+ */
 MUST_USE enum err view_load_readable(struct view *view, struct why *why);
-/* Sets the channel of a view that has a snapshot. The slices of row must outlive the view. */
+/*
+ * Moves an open view to a channel whose row the caller has read, and loads the bounds. The slices of row must outlive
+ * the view.
+ */
 MUST_USE enum err view_load_row(struct view *view, struct channel channel, const struct row_channel *row,
                                 struct why *why);
 void view_close(struct view *view);
-/* Finds the deleted interval that covers seq. For many seqs use struct intervals. */
-MUST_USE enum err view_find_interval(struct view *view, uint64_t seq, bool *ret_found, struct range *ret,
-                                     struct why *why);
+struct channel_rows view_rows(const struct view *view);
+/* Counts the visible messages in a range that ends at or before last_seq. To do so it reads the deleted ranges either
+ * inside `range` or outside it, whichever side has fewer seqs. Adds the number of deleted ranges that it has read to
+ * *steps. */
+MUST_USE enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64_t *steps, struct why *why);
+/* Finds the deleted range that contains seq. To test many seqs, use struct deleted_ranges. */
+MUST_USE enum err view_find_deleted_range(struct view *view, uint64_t seq, bool *ret_found, struct range *ret,
+                                          struct why *why);
 /* Finds the highest visible seq in [from, to] with a timestamp below time_ms; 0: none. */
 MUST_USE enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_t time_ms, uint64_t *ret_seq,
                                    struct why *why);
-/* Finds the number-th newest visible message. number is from 1 to the number of visible messages. */
+/* Finds the seq of the n-th newest visible message, where n is `number`: from 1 to the number of visible messages. */
 MUST_USE enum err view_find_newest(struct view *view, uint64_t number, uint64_t *ret_seq, struct why *why);
-/* msg_get_page in a view that has its bounds. query->channel is not used (page.c). */
+/* Like msg_get_page, for a view whose bounds are loaded. Ignores query->channel. In page.c. */
 MUST_USE enum err view_get_page(struct view *view, const struct msg_page_query *query, struct arena *arena,
                                 struct msg_page *ret, struct why *why);
 void delete_record_copy(struct arena *arena, uint32_t slot, const struct row_delete_record *row,
                         struct msg_delete_record *ret); /* deletelog.c */
 void view_channel(const struct view *view, struct arena *arena, struct msg_channel *ret);
 void message_copy(struct arena *arena, uint64_t seq, const struct row_message *row, struct msg_message *ret);
-uint64_t message_bytes(const struct row_message *row); /* what counts towards limits of answers */
+uint64_t message_bytes(const struct row_message *row); /* the size that counts towards the byte limit of an answer */
 void reverse_messages(struct msg_message *items, uint32_t count);
 /* Describes a failed read in why. Returns err. */
 enum err view_fault(const struct view *view, enum err err, const char *what, uint64_t seq, struct why *why);
 
-/* Lists the channels after query->next that msg_get_user would read, also those without messages. */
+/* Lists the channels after query->next in which msg_get_user would search, including those without messages. */
 MUST_USE enum err view_list_selected(const struct view *view, const struct msg_user_query *query, struct arena *arena,
                                      struct msg_user *ret);
 

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One slot of a journal in memory, with an index that tells for any message whether it was deleted or edited. */
+/*
+ * Holds one slot of a journal in memory, with an index of its deleted ranges and edits. A restore (merge.c) uses it to
+ * decide whether a message of the backup was deleted or edited later.
+ */
 #include <stdlib.h>
 
 #include "msg/snapshot/rows.h"
@@ -71,7 +74,7 @@ const struct journal_channel *journal_find(const struct msg_journal *journal, st
 {
     struct name_key space;
     const struct journal_channel *found = map_find(journal->channels, name_key_of(channel, &space));
-    return found != NULL && (found->created_index <= index || MUTANT(restore_by_name)) ? found : NULL;
+    return found != NULL && found->created_index <= index ? found : NULL;
 }
 
 static int compare_with_range(const void *seq, const void *range)

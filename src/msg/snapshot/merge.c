@@ -1,13 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds a slot of a restored store from a source with messages, and from a journal if there is one.
+/*
+ * Builds a slot of a restored store from a backup or a replica (the "source", which has the messages), and from a
+ * journal if there is one.
  *
- * The newer of the two *decides*: it supplies the channels, the delete log, users, jobs and the values of the slot. A
- * message is written only if the journal does not know it as deleted, so what is dropped never reaches a file.
+ * The newer of the two "decides": it supplies the channels, the delete log, user rows, jobs and the values of the slot.
+ * A message is written only if the journal does not list it as deleted, so a dropped message never reaches a file.
  *
- * No deleted interval is copied. Every seq without a written message becomes part of an interval, and the running totals
- * count only written messages. So the rows of a channel are consistent, whichever messages are dropped or missing.
+ * The deleted ranges are rebuilt, not copied. Every seq without a written message becomes part of a deleted range, and
+ * the running totals count only written messages. So the rows of a channel are consistent, whichever messages are
+ * dropped or missing.
  *
- * Memory grows with the channels of the slot and with the journal, but not with the messages. */
+ * Memory grows with the channels of the slot and with the journal, but not with the messages.
+ */
 #include <stdlib.h>
 
 #include "msg/snapshot/rows.h"
@@ -19,13 +23,15 @@ struct merged_channel {
     struct merged_channel *next;
     struct channel name;
     bool has_row;
-    struct row_channel row;                  /* of the deciding source */
-    const struct journal_channel *journaled; /* NULL: the journal lacks it, or there is no journal */
-    uint64_t seen_seq;                       /* of the last message in the source, written or not */
-    struct row_channel older;                /* of the source, if the journal decides; without its bytes */
+    struct row_channel row; /* from the journal if it decides, otherwise from the source */
+    /* The channel in the journal. NULL: the journal lacks the channel, or does not decide. */
+    const struct journal_channel *journaled;
+    uint64_t seen_seq;        /* of the last message in the source, written or not */
+    struct row_channel older; /* some fields of the source's channel row, if the journal decides */
     /* Of the written messages: */
     uint64_t count, edited_count, last_seq, last_timestamp_ms;
     struct totals totals;
+    struct row_channel gaps; /* only the fields that row_channel_note_deleted_range sets */
 };
 
 struct msg_merge {
@@ -35,8 +41,9 @@ struct msg_merge {
     struct arena arena;        /* owned; the channels */
     struct map *by_name;       /* owned; name_key_of -> struct merged_channel */
     struct merged_channel *channels;
-    struct map *forgotten_seqs; /* owned; channel_short_hash -> the table's uint64_t, in arena (apply/forget.c) */
-    struct map *dedup_ids;      /* owned; of the dedup rows that were taken from the journal */
+    /* owned; row_short_hash of a forgotten channel -> its last seq, in arena (apply/forget.c) */
+    struct map *forgotten_seqs;
+    struct map *dedup_ids; /* owned; of the dedup rows that were taken from the journal */
     struct slot_state state;
     struct hash128 digest;
     struct msg_merge_counts counts;
@@ -56,7 +63,7 @@ static enum err write_if_full(struct msg_merge *merge, struct why *why)
 static struct merged_channel *channel_of(struct msg_merge *merge, struct channel name)
 {
     if (merge->channels != NULL && channel_is_equal(merge->channels->name, name))
-        return merge->channels; /* the messages of a channel follow each other */
+        return merge->channels; /* the messages of a channel are consecutive */
     struct name_key space;
     struct bytes key = name_key_of(name, &space);
     struct merged_channel *channel = map_find(merge->by_name, key);
@@ -70,13 +77,14 @@ static struct merged_channel *channel_of(struct msg_merge *merge, struct channel
 
 /* ---- messages -------------------------------------------------------------------------------------- */
 
-/* Writes the interval between the last written message and next_seq, if there is one. */
-static void put_gap(struct msg_merge *merge, const struct merged_channel *channel, uint64_t next_seq)
+/* Writes the deleted range between the last written message and next_seq, unless it is empty. */
+static void put_gap(struct msg_merge *merge, struct merged_channel *channel, uint64_t next_seq)
 {
     const struct row_deleted gap = {channel->last_seq + 1, next_seq - 1, channel->totals, channel->totals};
     if (gap.start > gap.end)
         return;
     store_put_deleted(merge->batch, merge->options.slot, channel->name, &gap);
+    row_channel_note_deleted_range(&channel->gaps, &gap);
     add_hash(merge, row_deleted_hash(merge->options.slot, channel->name, &gap));
 }
 
@@ -101,21 +109,20 @@ static void put_message(struct msg_merge *merge, struct merged_channel *channel,
     merge->counts.messages++;
 }
 
-/* Whether the journal knows that the channel of the message was forgotten, or that its payload was deleted or replaced.
- * The journal is also asked if it is the older source. So it takes effect beside an old copy of a data directory that
- * has run by itself, and whose higher term only makes it look newer. */
+/* Returns whether the journal shows that a message was deleted or edited, or its channel forgotten. It consults the
+ * journal even if the source seems to be newer. An old copy of a data directory that has run alone can have a higher
+ * term, and so look newer than it is. *ret: the channel in the journal, or NULL. */
 static bool is_gone(const struct msg_merge *merge, const struct store_row *row, const struct journal_channel **ret)
 {
     const struct msg_journal *journal = merge->options.journal;
     uint64_t stored_index = message_id_log_index(row->message.message_id);
     *ret = NULL;
-    if (journal == NULL || (!merge->options.journal_decides && MUTANT(restore_ignores_older_journal)))
+    if (journal == NULL)
         return false;
     *ret = journal_find(journal, row->channel, stored_index);
     if (*ret == NULL)
         return merge->options.journal_decides || stored_index <= journal->applied_index;
-    return (journal_is_deleted(*ret, row->number) && !MUTANT(restore_keeps_deleted)) ||
-           (journal_last_edit(*ret, row->number) > row->message.edit.log_index && !MUTANT(restore_keeps_edited));
+    return journal_is_deleted(*ret, row->number) || journal_last_edit(*ret, row->number) > row->message.edit.log_index;
 }
 
 static enum err take_message(struct msg_merge *merge, const struct store_row *row, struct why *why)
@@ -126,7 +133,7 @@ static enum err take_message(struct msg_merge *merge, const struct store_row *ro
     bool is_dropped = is_gone(merge, row, &journaled);
     merge->counts.dropped += is_dropped;
     if (is_dropped && journaled == NULL)
-        return OK; /* not even the name of its channel is kept */
+        return OK; /* the channel was forgotten, so do not keep its name */
     struct merged_channel *channel = channel_of(merge, row->channel);
     channel->seen_seq = row->number;
     if (!is_dropped)
@@ -140,14 +147,14 @@ static void put_row(struct msg_merge *merge, const struct store_row *row, const 
 {
     add_hash(merge, row_hash(row));
     if (row->family == STORE_DELETE_LOG) {
-        store_put_delete_record(merge->batch, row->slot, &row->record); /* with its index by channel */
+        store_put_delete_record(merge->batch, row->slot, &row->record); /* also writes its index rows */
         merge->state.delete_records++;
     } else {
         store_batch_put_raw(merge->batch, row->family, raw->key, raw->value);
     }
 }
 
-/* Leaves the row out if its generation has expired in the deciding source. */
+/* Writes a dedup row, unless its generation has expired according to the one that decides (journal or source). */
 static void put_dedup(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw)
 {
     for (uint32_t i = 0; i < merge->state.generations_count; i++) {
@@ -161,14 +168,17 @@ static void put_dedup(struct msg_merge *merge, const struct store_row *row, cons
     }
 }
 
-/* The new cluster has other members, and its counts and seq base are written at the end. */
+/* Copies a slot value (enum store_slot_key) to the new slot. MEMBERS is dropped, because the new cluster has other
+ * members. msg_merge_end writes STATE and SEQ_BASE. */
 static enum err take_value(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw,
                            struct why *why)
 {
     uint64_t key = row->number;
     struct reader reader = reader_of(row->small);
-    if (key == STORE_SLOT_FLOOR)
-        merge->state.floor = reader_le64(&reader);
+    if (key == STORE_SLOT_FLOOR && !floor_decode(row->small, &merge->state.floor))
+        return why_set(why, ERR_CORRUPT, "malformed floor of slot %u", row->slot);
+    if (key == STORE_SLOT_NAME_KEY)
+        merge->state.name_key = reader_le64(&reader);
     if (key == STORE_SLOT_SEQ_BASE)
         merge->state.seq_base = reader_le64(&reader);
     else if (key != STORE_SLOT_STATE && key != STORE_SLOT_MEMBERS)
@@ -193,7 +203,7 @@ static enum err take_channel(struct msg_merge *merge, const struct store_row *ro
     return OK;
 }
 
-/* Takes a row of the deciding source, other than a message. */
+/* Copies a row other than a message from the one that decides (journal or source). */
 static enum err take_decided(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw,
                              struct why *why)
 {
@@ -219,23 +229,25 @@ static struct bytes dedup_key(const struct store_row *row)
     return bytes_of(&row->dedup_id, sizeof(row->dedup_id));
 }
 
-/* Whether a retry of the message of a dedup row must store nothing, even if the restore never had the message. A message
- * that is only lost may be sent again. */
+/*
+ * Returns whether a dedup row of the journal must be kept because its message was deleted or edited, so that a retry
+ * stores nothing. The row of a message that was merely lost is dropped, so that the message can be sent again.
+ */
 static bool stops_retry(const struct msg_journal *journal, const struct store_row *row)
 {
     if (channel_is_equal(row->channel, CHANNEL_FORGOTTEN))
         return true;
     const struct journal_channel *channel = journal_find(journal, row->channel, row->dedup.log_index);
-    return channel != NULL && (journal_is_deleted(channel, row->dedup.seq) ||
-                               journal_last_edit(channel, row->dedup.seq) != 0 || MUTANT(restore_blocks_lost));
+    return channel != NULL &&
+           (journal_is_deleted(channel, row->dedup.seq) || journal_last_edit(channel, row->dedup.seq) != 0);
 }
 
 static enum err take_from_journal(void *arg, const struct store_row *row, const struct chunk_row *raw, struct why *why)
 {
     struct msg_merge *merge = arg;
     if (row->family == STORE_MESSAGES)
-        return OK; /* only an edit */
-    if (row->family == STORE_DEDUP && (!stops_retry(merge->options.journal, row) || MUTANT(restore_no_retries)))
+        return OK; /* in a journal, such a row only records an edit */
+    if (row->family == STORE_DEDUP && !stops_retry(merge->options.journal, row))
         return OK;
     if (row->family == STORE_DEDUP)
         map_put(merge->dedup_ids, dedup_key(row), merge);
@@ -243,8 +255,9 @@ static enum err take_from_journal(void *arg, const struct store_row *row, const 
     return err == OK ? write_if_full(merge, why) : err;
 }
 
-/* Takes what a journal leaves out from the older source: its dedup rows, and its records of expiries and edits. Both have
- * the name of their channel, so that channel must still exist. */
+/* If the journal decides, this copies from the source the rows that a journal omits: dedup rows, and the delete records
+ * of expiries and edits. These rows contain a channel name, so they are copied only if the channel still exists in the
+ * journal. */
 static void take_omitted(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw)
 {
     const struct msg_journal *journal = merge->options.journal;
@@ -252,14 +265,14 @@ static void take_omitted(struct msg_merge *merge, const struct store_row *row, c
         channel_of(merge, row->channel)->older =
             (struct row_channel){.last_seq = row->channel_row.last_seq,
                                  .last_timestamp_ms = row->channel_row.last_timestamp_ms,
-                                 .import_mark = row->channel_row.import_mark};
+                                 .import_position = row->channel_row.import_position};
     bool is_dedup = row->family == STORE_DEDUP && map_find(merge->dedup_ids, dedup_key(row)) == NULL;
-    bool is_record = row->family == STORE_DELETE_LOG && !journal_keeps_record(&row->record) &&
-                     row->number > merge->state.floor && row->channel.id.len > 0;
+    bool is_record = row->family == STORE_DELETE_LOG && !delete_is_requested(&row->record.origin) &&
+                     row->number > merge->state.floor.index && row->channel.id.len > 0;
     if (!is_dedup && !is_record)
         return;
     uint64_t index = is_dedup ? row->dedup.log_index : row->number;
-    if (journal_find(journal, row->channel, index) == NULL && !MUTANT(restore_keeps_names))
+    if (journal_find(journal, row->channel, index) == NULL)
         return;
     if (is_dedup)
         put_dedup(merge, row, raw);
@@ -282,7 +295,10 @@ static enum err take_from_source(void *arg, const struct store_row *row, const s
 
 /* ---- channels -------------------------------------------------------------------------------------- */
 
-/* Adds the seqs of messages that were sent after the source, and that the journal does not know as deleted. */
+/*
+ * Adds to *skipped the seqs of lost messages: those sent after the source was taken, and not deleted according to the
+ * journal.
+ */
 static void add_lost(const struct merged_channel *channel, struct ranges *skipped)
 {
     const struct journal_channel *journaled = channel->journaled;
@@ -307,7 +323,7 @@ static struct bytes encode_skipped(const struct merged_channel *channel, struct 
         if (range.start >= 1 && range.start <= range.end && range.end < margin.start)
             ranges_add(&skipped, range.start, range.end);
     }
-    if (channel->journaled != NULL && !MUTANT(restore_calls_lost_deleted))
+    if (channel->journaled != NULL)
         add_lost(channel, &skipped);
     if (margin.start <= margin.end)
         ranges_add(&skipped, margin.start, margin.end);
@@ -316,30 +332,31 @@ static struct bytes encode_skipped(const struct merged_channel *channel, struct 
     return ret;
 }
 
-/* Whether messages were imported after the source, and may be imported again: none of its later messages was deleted or
- * edited. */
+/* Returns whether the restore loses messages that were imported after the source was taken, and they may be imported
+ * again. The caller then moves the import position back. That is safe only if no message after the source's last seq
+ * was deleted or edited. */
 static bool has_lost_import(const struct merged_channel *channel)
 {
     const struct journal_channel *journaled = channel->journaled;
     uint64_t last_seq = MAX(channel->older.last_seq, channel->seen_seq);
-    if (journaled == NULL || !import_mark_is_after(channel->row.import_mark, channel->older.import_mark))
+    if (journaled == NULL || !import_position_is_after(channel->row.import_position, channel->older.import_position))
         return false;
-    if (MUTANT(restore_takes_mark_back))
-        return true;
     return (journaled->deleted_count == 0 || journaled->deleted[journaled->deleted_count - 1].end <= last_seq) &&
            (journaled->edits_count == 0 || journaled->edits[journaled->edits_count - 1].seq <= last_seq);
 }
 
-/* The old cluster may have used later seqs: after the last one here, or in a channel of this name that began above the
- * forgotten seq and the old base. So the channel continues above both by the new base. A channel without any seq needs
- * nothing, because its first message begins there anyway. */
-static enum err put_channel(struct msg_merge *merge, const struct merged_channel *channel, struct why *why)
+/* Writes the channel row, with a last seq above every seq that the old cluster may have used. The old cluster may have
+ * continued after the last known seq. Or it may have created a new channel with this name, which began above the last
+ * seq of a forgotten channel. So the margin (the new seq base) is added to the higher of these two seqs. A channel that
+ * has used no seq stays at 0, because its first message will skip the margin anyway. */
+static enum err put_channel(struct msg_merge *merge, struct merged_channel *channel, struct why *why)
 {
     uint32_t slot = merge->options.slot;
-    const uint64_t *forgotten = map_find_u64(merge->forgotten_seqs, channel_short_hash(channel->name));
+    const uint64_t *forgotten =
+        map_find_u64(merge->forgotten_seqs, row_short_hash(channel->name, merge->state.name_key));
     struct row_channel row = channel->row;
     uint64_t known_seq = MAX(row.last_seq, channel->seen_seq);
-    uint64_t margin = MUTANT(restore_reuses_seqs) ? 0 : merge->state.seq_base;
+    uint64_t margin = merge->state.seq_base;
     if (!channel->has_row)
         return why_set(why, ERR_CORRUPT, "slot %u has messages without a channel", slot);
     row.last_seq = known_seq == 0 ? 0 : MAX(known_seq, forgotten == NULL ? 0 : *forgotten) + margin;
@@ -347,13 +364,17 @@ static enum err put_channel(struct msg_merge *merge, const struct merged_channel
         return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
     put_gap(merge, channel, row.last_seq + 1);
     if (has_lost_import(channel)) {
-        row.import_mark = channel->older.import_mark;
+        row.import_position = channel->older.import_position;
         row.last_timestamp_ms = channel->older.last_timestamp_ms;
     }
     row.last_timestamp_ms = MAX(row.last_timestamp_ms, channel->last_timestamp_ms);
     row.totals_at_last = channel->totals;
     row.deleted_count = row.last_seq - channel->count;
     row.deleted_bytes = 0;
+    /* an unfinished FORGET must start again: the source may have added rows with the channel's name */
+    row.forgotten = (struct forget_progress){0};
+    row.first_deleted_end = channel->gaps.first_deleted_end;
+    row.longest_deleted = channel->gaps.longest_deleted;
     row.edited_count = channel->edited_count;
     row.skipped = encode_skipped(channel, (struct range){known_seq + 1, row.last_seq});
     store_put_channel(merge->batch, slot, channel->name, &row);
@@ -375,7 +396,7 @@ enum err msg_merge_begin(const struct msg_merge_options *options, struct msg_mer
     merge->by_name = map_new();
     merge->forgotten_seqs = map_new();
     merge->dedup_ids = map_new();
-    merge->state.generations_count = 1; /* generation 0, unless the slot has a value GENERATIONS */
+    merge->state.generations_count = 1; /* only generation 0, unless the slot has STORE_SLOT_GENERATIONS */
     if (!options->journal_decides)
         return OK;
     struct row_stream stream = {.slot = options->slot};
@@ -396,7 +417,7 @@ enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct 
         return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
     merge->state.seq_base += merge->options.seq_margin;
     enum err err = OK;
-    for (const struct merged_channel *channel = merge->channels; err == OK && channel != NULL; channel = channel->next)
+    for (struct merged_channel *channel = merge->channels; err == OK && channel != NULL; channel = channel->next)
         err = put_channel(merge, channel, why);
     if (err != OK)
         return err;

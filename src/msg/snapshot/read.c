@@ -1,16 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads a slot for a backup or a journal, with the source of a full copy.
+/*
+ * Reads the rows of a slot for a backup or a journal, with the code that sends a full install (struct msg_source).
  *
- * A backup passes all rows on, and adds up their hashes, as the receiver of a full copy does. A journal leaves out what a
- * restore does not need: running totals, the records of expiries and edits, and most dedup rows. It keeps the dedup rows
- * of messages that were deleted or edited on request, so that a retry after a restore does not store them again. */
+ * A backup gets all rows, and their hashes are checked against the slot's digest. A journal omits what a restore does
+ * not need from it: messages, running totals, the delete records of expiries and edits, and most dedup rows. It keeps
+ * the dedup rows of messages that a client has deleted or edited, so that a retry after a restore does not store them
+ * again.
+ */
 #include <stdlib.h>
 
 #include "msg/snapshot/rows.h"
 
-/* Seqs that a request has deleted or edited. */
+/* Seqs that a client's request has deleted or edited, as opposed to retention. */
 struct request_range {
-    uint64_t channel; /* channel_hash: a collision only keeps a dedup row too many */
+    uint64_t channel; /* channel_hash: a collision only keeps an unnecessary dedup row */
     struct range seqs;
 };
 
@@ -19,7 +22,7 @@ struct msg_snapshot {
     bool is_journal;
     struct msg_snapshot_info info;
     struct buf cursor, next_cursor; /* owned */
-    struct chunk_out read, kept;    /* owned; rows from the source, and those of them that a journal keeps */
+    struct chunk_out read, kept;    /* owned; the rows from the source, and the subset that a journal keeps */
     struct row_stream stream;       /* owned */
     struct hash128 digest;          /* of the rows of a backup */
     /* For a journal: */
@@ -42,7 +45,7 @@ enum err msg_snapshot_open(struct msg *msg, uint32_t slot, bool is_journal, stru
     else if (err == ERR_NOT_FOUND)
         err = msg_source_start(source, MSG_INSTALL_FULL, 0, why);
     else
-        err = source_fault(source, err, "small values", why);
+        err = source_fault(source, err, "values", why);
     if (err != OK) {
         msg_source_close(source);
         return err;
@@ -120,11 +123,13 @@ static void sort_requests(struct msg_snapshot *snapshot)
     snapshot->are_requests_sorted = true;
 }
 
-/* Whether a request may have deleted or edited the message of a dedup row. The delete log cannot tell that for a forgotten
- * channel, or for a message that is older than its floor. */
+/*
+ * Returns whether a client's request may have deleted or edited the message of a dedup row. Returns true if the delete
+ * log cannot tell: for a forgotten channel, and for a message that was stored before the floor.
+ */
 static bool may_be_requested(struct msg_snapshot *snapshot, const struct store_row *row)
 {
-    bool is_below_floor = row->dedup.log_index < snapshot->source->state.floor && !MUTANT(journal_trusts_delete_log);
+    bool is_below_floor = row->dedup.log_index < snapshot->source->state.floor.index;
     if (is_below_floor || channel_is_equal(row->channel, CHANNEL_FORGOTTEN))
         return true;
     if (snapshot->requests_count == 0)
@@ -142,7 +147,8 @@ static enum err add_to_journal(void *arg, const struct store_row *read, const st
     (void)why;
     if (row.family == STORE_DELETE_LOG)
         note_request(snapshot, &row.record);
-    if ((row.family == STORE_DELETE_LOG && !journal_keeps_record(&row.record)) ||
+    /* The records of expiries and edits are left out, because their number grows with the messages. */
+    if ((row.family == STORE_DELETE_LOG && !delete_is_requested(&row.record.origin)) ||
         (row.family == STORE_DEDUP && !may_be_requested(snapshot, &row)))
         return OK;
     snapshot->info.channels += row.family == STORE_CHANNELS;
@@ -191,7 +197,7 @@ enum err msg_snapshot_next(struct msg_snapshot *snapshot, struct bytes *ret_rows
     buf_append_bytes(&snapshot->cursor, buf_bytes(&snapshot->next_cursor));
     *ret_rows = buf_bytes(snapshot->is_journal ? &snapshot->kept.rows : &snapshot->read.rows);
     bool has_all_rows = *ret_is_last && !snapshot->is_journal;
-    if (has_all_rows && !hash128_is_equal(snapshot->digest, source->applied.digest) && !MUTANT(backup_unchecked))
+    if (has_all_rows && !hash128_is_equal(snapshot->digest, source->applied.digest))
         return why_set(why, ERR_CORRUPT, "the rows of slot %u do not match its digest", source->slot);
     return OK;
 }

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decodes the rows of a snapshot. Rows must ascend, so no key comes twice. */
+/*
+ * Helpers that reading and restoring snapshots share: decoding rows, checking that their keys ascend (so that no key
+ * comes twice), and hashing them.
+ */
 #include "msg/snapshot/rows.h"
 
 #include <string.h>
@@ -31,7 +34,7 @@ enum err row_stream_visit(struct row_stream *stream, struct bytes rows, row_visi
         if (err != OK)
             return err;
     }
-    return reader.failed ? why_set(why, ERR_CORRUPT, "a row of slot %u is cut", stream->slot) : OK;
+    return reader.failed ? why_set(why, ERR_CORRUPT, "a row of slot %u is truncated", stream->slot) : OK;
 }
 
 void row_stream_done(struct row_stream *stream)
@@ -71,9 +74,4 @@ struct bytes name_key_of(struct channel channel, struct name_key *space)
     space->data[0] = channel.type;
     memcpy(space->data + 1, channel.id.data, channel.id.len);
     return bytes_of(space->data, 1 + channel.id.len);
-}
-
-bool journal_keeps_record(const struct row_delete_record *record)
-{
-    return (!delete_is_by_retention(&record->origin) && !delete_is_edit(&record->origin)) || MUTANT(journal_has_all);
 }

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg/snapshot: decoding of rows, and what a journal knows. Thread: as msg/snapshot.h. */
+/*
+ * Private header of src/msg/snapshot: the decoding of rows, and the in-memory form of a journal. Thread: as
+ * msg/snapshot.h.
+ */
 #ifndef MSG_SNAPSHOT_ROWS_H
 #define MSG_SNAPSHOT_ROWS_H
 
@@ -7,18 +10,19 @@
 #include "msg/snapshot.h"
 
 /* ---- rows.c ---------------------------------------------------------------------------------------- */
-/* Decodes the rows of one slot of one source, and checks their order. Set `slot`, and zero the other members. */
+/* Decodes the rows of one slot of a backup, journal or replica, and checks their order. Set `slot`, and zero the other
+ * members. */
 struct row_stream {
     uint32_t slot;
     uint8_t step;           /* of the last row: enum install_step */
-    struct buf key, ranges; /* owned: the key of the last row; the ranges of a delete record */
+    struct buf key, ranges; /* owned. key: of the last row. ranges: memory for a decoded delete record */
 };
 typedef enum err row_visitor(void *arg, const struct store_row *row, const struct chunk_row *raw, struct why *why);
 /* Calls visit for each row, until it returns an error. */
 MUST_USE enum err row_stream_visit(struct row_stream *stream, struct bytes rows, row_visitor *visit, void *arg,
                                    struct why *why);
 void row_stream_done(struct row_stream *stream);
-/* What the row adds to the digest of its slot. */
+/* Returns the hash that the row adds to the digest of its slot. */
 struct hash128 row_hash(const struct store_row *row);
 
 /* The key of a channel in a map. */
@@ -26,9 +30,6 @@ struct name_key {
     uint8_t data[1 + CHANNEL_ID_MAX_BYTES];
 };
 struct bytes name_key_of(struct channel channel, struct name_key *space);
-
-/* Whether a journal has this record. It lacks those of expiries and edits, whose number grows with the messages. */
-bool journal_keeps_record(const struct row_delete_record *record);
 
 /* ---- journal.c ------------------------------------------------------------------------------------- */
 struct journal_channel {
@@ -43,14 +44,16 @@ struct journal_channel {
 
 struct msg_journal {
     uint64_t applied_index;
-    struct buf rows;          /* owned; all of them */
+    struct buf rows;          /* owned; all encoded rows of the journal */
     struct map *channels;     /* owned; name_key_of -> struct journal_channel */
     struct arena arena;       /* owned; the channels and their arrays */
     struct row_stream stream; /* owned */
 };
 
-/* Returns the channel that the log entry `index` has written to. NULL: the journal lacks it, or its channel of this name
- * was created after that entry, so the earlier one was forgotten. */
+/*
+ * Finds the channel as it existed at log index `index`. Returns NULL if the journal has no channel with this name, or
+ * only one that was created later, which means that the earlier channel was forgotten.
+ */
 const struct journal_channel *journal_find(const struct msg_journal *journal, struct channel channel, uint64_t index);
 bool journal_is_deleted(const struct journal_channel *channel, uint64_t seq);
 /* Returns the log index of the last edit of a message; 0: none. */

@@ -1,25 +1,31 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Gives all slots of a restored store the state that belongs in each of them: jobs with their blocks, the retention rules
- * and the seq base.
+/*
+ * Gives all slots of a restored store the state that must be the same in each of them: jobs and the users that they
+ * block, the retention rules, and the seq base (STORE_SLOT_SEQ_BASE).
  *
- * The slots of a snapshot are read at different times, so a change can be in some of them and not yet in others. All these
- * changes go in one direction: a job begins and is cancelled, a block ends, a revision rises. So the most advanced state
- * in any slot is the newest one. A first pass finds it, and a second pass writes it. */
+ * The slots of a snapshot are read at different times, so a change can be in some slots and not yet in others. These
+ * changes are all monotonic: a job begins and may be cancelled, a block ends, a revision rises. So the most advanced
+ * state in any slot is the newest. A first pass finds it, and a second pass writes it.
+ */
 #include <stdlib.h>
 
 #include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 #include "msg/snapshot.h"
 
-/* The request that begins a job reaches all slots within this time. A slot that was read later and lacks the job has
- * removed its record. The job must not begin there again, because it would delete newer messages. */
+/*
+ * The request that begins a job reaches all slots within this time. If a slot was read later and lacks the job, the job
+ * has ended there and its row was removed. It must not begin there again, because it would delete newer messages.
+ */
 enum { JOB_BEGINS_WITHIN_MS = 60000 };
 
 struct job {
     struct job *next;
-    struct row_user_deletion row; /* of one slot; one with the whole selection, if any slot has it */
-    bool is_cancelled, blocks;    /* in any slot; in all slots that have the job */
-    uint32_t seen_slot;           /* second pass: the last slot that had the job, plus 1 */
+    struct row_user_deletion row; /* from one slot; if possible, one that still has the whole selection */
+    /* is_cancelled: the job is cancelled in at least one slot. blocks: it still blocks its user in every slot that has
+     * it. */
+    bool is_cancelled, blocks;
+    uint32_t seen_slot; /* second pass: the last slot that had the job, plus 1 */
     bool is_reported;
 };
 
@@ -37,7 +43,7 @@ struct spread {
     struct row_applied applied;
 };
 
-/* Whether the job could begin from this row. An ended job keeps no name but that of a blocked user. */
+/* Returns whether the row has the whole selection. An ended job loses all names except that of a blocked user. */
 static bool has_selection(const struct row_user_deletion *row)
 {
     return (row->selection.withheld & ~(row->blocks ? SELECTION_FROM_UID : 0)) == 0;
@@ -98,19 +104,21 @@ static void put_job(struct spread *spread, const struct row_user_deletion *old, 
     store_put_user_deletion(spread->batch, spread->slot, &row);
 }
 
-/* Repeats in this slot what other slots know: the cancel of the job, or the end of its block. */
+/* Applies to this slot's row of a job the changes that other slots have: its cancellation, or the end of its block. */
 static void update_job(struct spread *spread, const struct job *job, const struct row_user_deletion *old)
 {
     struct row_user_deletion row = *old;
     row.blocks = job->blocks;
     if (job->is_cancelled && row.state == USER_DELETION_RUNNING)
         row.state = USER_DELETION_CANCELLED;
-    if ((row.blocks != old->blocks || row.state != old->state) && !MUTANT(restore_keeps_ended_blocks))
+    if (row.blocks != old->blocks || row.state != old->state)
         put_job(spread, old, row);
 }
 
-/* Begins a job in a slot that was read before the job reached it. Without its selection the job cannot run there. It
- * then counts as cancelled, so that it gets no certificate. */
+/*
+ * Begins a job in a slot that was read before the job reached it. If no slot has the selection any more, the job cannot
+ * run. It is then recorded as cancelled, so that it gets no certificate.
+ */
 static void begin_job(struct spread *spread, struct job *job)
 {
     bool runs = has_selection(&job->row) && !job->is_cancelled;
@@ -150,7 +158,7 @@ static enum err put_values(struct spread *spread, struct why *why)
     struct buf value = BUF_INIT;
     buf_put_le64(&value, spread->result.seq_base);
     enum err err = put_value(spread, STORE_SLOT_SEQ_BASE, &value, why);
-    if (err == OK && spread->rules.revision != 0 && !MUTANT(restore_no_rules)) {
+    if (err == OK && spread->rules.revision != 0) {
         buf_clear(&value);
         retention_rules_encode(&spread->rules, &value);
         err = put_value(spread, STORE_SLOT_RULES, &value, why);
@@ -175,14 +183,14 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
         job->seen_slot = spread->slot + 1;
         update_job(spread, job, &jobs.rows[i]);
     }
-    for (struct job *job = spread->jobs; job != NULL && !MUTANT(restore_no_jobs); job = job->next) {
-        bool is_early = known_ms < job->row.began_ms + JOB_BEGINS_WITHIN_MS || MUTANT(restore_revives_jobs);
+    for (struct job *job = spread->jobs; job != NULL; job = job->next) {
+        bool is_early = known_ms < job->row.began_ms + JOB_BEGINS_WITHIN_MS;
         if (job->seen_slot != spread->slot + 1 && is_early)
             begin_job(spread, job);
     }
-    if (spread->jobs != NULL) /* a job gets its certificate after a purge of each slot */
-        store_put_mark(spread->batch, spread->slot, STORE_SLOT_REMAINS,
-                       (struct row_mark){spread->applied.index, spread->now_ms});
+    if (spread->jobs != NULL) /* write a purge marker: a job's certificate of erasure needs a purge in each slot */
+        store_put_purge_marker(spread->batch, spread->slot, STORE_SLOT_REMAINS,
+                               (struct row_purge_marker){spread->applied.index, spread->now_ms});
     store_put_applied(spread->batch, spread->slot, &spread->applied);
     return store_write_applied(spread->store, spread->batch, why);
 }
@@ -201,7 +209,8 @@ enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_
         err = note_slot(&spread, slot, &scratch, why);
         arena_clear(&scratch);
     }
-    /* The restore can have lost the last messages of a channel, so max_idle counts from now. */
+    /* The restore may have lost the last messages of a channel, which would then seem idle. So the retention limit
+     * max_idle counts from now. */
     for (uint32_t i = 0; i < spread.rules.count; i++)
         if (spread.rules.items[i].limits.max_idle_ms != 0)
             spread.rules.restored_ms = MAX(spread.rules.restored_ms, now_ms);

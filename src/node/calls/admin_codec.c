@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Each function describes a value for both directions, see base/codec.h. */
+/* The wire format of forwarded admin calls and their results (admin_codec.h). Each *_fields function both encodes
+ * and decodes its value, depending on the codec (base/codec.h). */
 #include "node/calls/admin_codec.h"
 
 #include <stdlib.h>
@@ -39,8 +40,8 @@ static void argument_fields(struct codec *codec, struct node_call *call)
     case NODE_CALL_SLOT:
     case NODE_CALL_MEMBER:
     case NODE_CALL_PLACEMENT:
-    case NODE_CALL_TELL:
-    case NODE_CALL_JOB: /* it is sent to its node, so it need not name it */
+    case NODE_CALL_ANNOUNCE:
+    case NODE_CALL_JOB: /* the request is sent to job.node, so that field is not encoded */
         break;
     case NODE_CALL_COMMAND:
     case NODE_CALL_READ:
@@ -91,7 +92,7 @@ static void replica_fields(struct codec *codec, struct node_replica *replica)
                   &replica->transfer_eta_ms);
 }
 
-/* What the leader of a slot reports about it. */
+/* The status of a slot, as its leader reports it: only the fields that /v1/slots shows. The others arrive as zero. */
 static void slot_fields(struct codec *codec, struct node_slot *slot)
 {
     codec_u32(codec, &slot->slot, SLOTS_MAX - 1);
@@ -179,7 +180,7 @@ static bool has_admin(enum node_call_kind kind)
 
 void admin_encode_result(struct buf *buf, const struct node_call *call)
 {
-    if (call->answer == NULL) /* like every member of the union */
+    if (call->answer == NULL) /* answer, result and admin share a union, so this tests all three */
         return;
     if (call->kind == NODE_CALL_COMMAND)
         msg_encode_result(buf, call->result);

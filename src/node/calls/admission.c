@@ -1,19 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Limits how many commands of its own clients a node has under way. A node that has too many
- * refuses the next one at once (QUEUE_FULL), so that those it has accepted are answered in time.
- * Reads do not count: they are short and do not wait for the disk.
+/* Admission control: limits how many commands from its own clients a node has in progress. At the limit, the node
+ * refuses new commands at once (QUEUE_FULL), so that the accepted ones are answered in time. Reads do not count:
+ * they are short and do not wait for a sync.
  *
- * The limit is at most `submit_max_commands`. Each tick it shrinks by an eighth if more than one in
- * 16 commands took longer than NODE_ADMIT_TARGET_MS, by half if most did, and otherwise grows by an
- * eighth. It stays above NODE_ADMIT_MIN, so that a slow disk alone does not refuse a few clients.
- * While no command is answered, for example without a leader, it does not change. */
+ * The limit is at most `submit_max_commands`. At each tick it shrinks by an eighth if more than one in 16 commands
+ * took longer than NODE_ADMIT_TARGET_MS, and by half if most did. Otherwise it grows by an eighth. It never falls
+ * below NODE_ADMIT_MIN, so that a slow disk alone cannot lock out a few clients. The limit does not change while no
+ * command is answered, for example without a leader. */
 #include "node/calls/state.h"
 #include "node/engine/limits.h"
 
 static uint64_t admission_window(const struct node *node)
 {
-    if (MUTANT(admit_all))
-        return UINT64_MAX;
     return atomic_load_explicit(&node->calls->window, memory_order_relaxed);
 }
 
@@ -45,7 +43,7 @@ void admission_note(struct node *node, const struct node_call *call)
 {
     if (!call->priv.is_admitted)
         return;
-    uint64_t now_us = node->now_ms * 1000; /* of this turn */
+    uint64_t now_us = node->now_ms * 1000; /* the time of this turn is precise enough */
     node->calls->answered++;
     node->calls->late += now_us > call->priv.started_us + NODE_ADMIT_TARGET_MS * 1000;
 }
@@ -60,8 +58,6 @@ void admission_tick(struct node *node)
     uint64_t window = atomic_load_explicit(&calls->window, memory_order_relaxed);
     bool is_late = calls->late * NODE_ADMIT_LATE_ONE_OF > calls->answered;
     uint64_t part = calls->late * 2 > calls->answered ? 2 : 8;
-    if (MUTANT(admit_fixed))
-        is_late = false;
     window = is_late ? window - window / part : window + window / 8 + 1;
     window = window < least ? least : window > most ? most : window;
     atomic_store_explicit(&calls->window, window, memory_order_relaxed);

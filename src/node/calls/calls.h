@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls of clients, operators and other nodes: where each goes, what it waits for, how it ends. A
- * call (struct node_call) belongs to its caller again when on_done runs. Private to the module.
+/* Handles the calls (struct node_call) of clients, operators and other nodes: routes each call, tracks what it waits
+ * for, and ends it. A call belongs to its caller again when on_done runs. Private to the module.
+ *
  * Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_CALLS_H
 #define NODE_CALLS_H
@@ -13,99 +14,106 @@ struct call_request;
 struct call_response;
 struct command;
 
-/* Carries a call out: ends it, or files it where it waits. */
+/* Carries out a call: either ends it, or adds it to a list in which it waits. */
 typedef void call_handler(struct group *group, struct node_call *call);
 
-/* table: a handler per enum node_call_kind, borrowed; most handlers are in the folders above this one.
- * Needs node->groups. */
+/* Creates node->calls; node->groups must exist. table is borrowed, and has a handler for each enum node_call_kind. */
 void calls_new(struct node *node, call_handler *const *table);
-void calls_free(struct node *node);   /* after calls_end */
-void calls_take(struct node *node);   /* begins the calls that other threads have started */
-void checked_turn(struct node *node); /* proposes the commands whose rows were read; after reads_turn */
+void calls_free(struct node *node);   /* call calls_end first */
+void calls_take(struct node *node);   /* starts the calls that other threads have queued */
+void checked_turn(struct node *node); /* resumes the calls whose rows were prefetched; call it after reads_turn */
 void calls_tick(struct node *node);
 void calls_expire(struct node *node);                     /* ends the calls whose deadline has passed */
 uint64_t calls_next_deadline_ms(const struct node *node); /* UINT64_MAX: no call is open */
-void calls_end(struct node *node);                        /* answers all open calls, and all that still come */
-void calls_follow_options(struct node *node, const struct node_options *before); /* node->options changed */
-void calls_get_open(const struct node *node, struct node_metrics *ret);          /* open_calls */
-/* submit_queue_depth. Thread: any */
+void calls_end(struct node *node);                        /* ends all open and queued calls, and refuses later ones */
+/* Applies changed limits for calls. Call it after node->options has changed. */
+void calls_follow_options(struct node *node, const struct node_options *before);
+void calls_get_open(const struct node *node, struct node_metrics *ret); /* sets ret->open_calls */
+/* Sets ret->submit_queue_depth. Thread: any */
 void calls_get_queue(const struct node *node, struct node_metrics *ret);
 
 /* ---- route.c --------------------------------------------------------------------------------- */
-/* Begins call, which must live until on_done. */
+/* Opens the call and runs its handler. call must live until on_done. */
 void route_call(struct node *node, struct node_call *call);
-void route_again(struct group *group, struct node_call *call); /* nothing was done for it yet */
-/* Sends a call that only the leader can carry out to that node. False: this node leads. True: it
- * was sent, waits for the next leader, or was refused. */
+/* Runs the handler of an open call that has had no effect yet */
+void route_again(struct group *group, struct node_call *call);
+/* Routes a call that only the slot's leader can carry out. Returns false if this node leads: the caller continues.
+ * Returns true if the call was forwarded, waits for the next leader, or was refused. */
 bool route_to_leader(struct group *group, struct node_call *call);
 void route_command(struct group *group, struct node_call *call);  /* NODE_CALL_COMMAND */
 void route_transfer(struct group *group, struct node_call *call); /* NODE_CALL_TRANSFER */
-/* Proposes a command that this leader makes itself, such as a retention delete. *ret_pos is its
- * place in the log.
- * Errors: ERR_BUSY  also while the node does not know the time, or the disks have no room; try again later
- *         as raft_propose */
+/* Proposes a command that the leader creates itself, such as a delete for retention. Sets *ret_pos to its position
+ * in the log.
+ * Errors: ERR_BUSY   the cluster time is unknown, or disk space is short: try again later
+ *         and those of raft_propose */
 enum err route_propose_own(struct group *group, const struct command *command, struct raft_pos *ret_pos);
-void route_retry_all(struct node *node); /* calls may have waited for the time, or for space_has_share */
-/* Of the voters that can lead, the one whose log is longest; 0: none is up. */
+/* Restarts the calls that wait for a leader, for the cluster time, or for the next measurement of the free space. */
+void route_retry_all(struct node *node);
+/* Returns the best next leader: the most up-to-date voter that is up and may lead. Returns 0 if there is none. */
 node_id route_successor(const struct group *group);
-void route_drain(struct node *node); /* hands all leaderships over */
+void route_drain(struct node *node); /* transfers all leaderships to other nodes */
 void route_leader_changed(struct group *group);
 
 /* ---- waiter.c: open calls -------------------------------------------------------------------- */
 enum waiter_stage {
-    WAITER_NEW,        /* nothing was done */
-    WAITER_LEADERLESS, /* likewise: it waits for a leader */
-    WAITER_UNCHECKED,  /* likewise: it waits until its rows are read */
-    WAITER_PROPOSED,   /* from here on, only the log tells whether the command is applied */
-    WAITER_FORWARDED,  /* likewise */
+    WAITER_NEW,        /* the call has had no effect yet */
+    WAITER_LEADERLESS, /* no effect yet; waits for a leader (leaderless.c) */
+    WAITER_UNCHECKED,  /* no effect yet; waits until its rows are prefetched */
+    WAITER_PROPOSED,   /* in the log; from here on, a timeout means that the outcome is unknown */
+    WAITER_FORWARDED,  /* sent to another node; after a timeout the outcome is unknown, except for reads */
     WAITER_ASKED,      /* a read waits for its read index */
     WAITER_APPLYING,   /* a read waits until that index is applied */
-    WAITER_TRANSFER,
-    WAITER_PENDING /* it waits for another folder, or for other nodes */
+    WAITER_TRANSFER,   /* a leadership transfer waits until its target leads */
+    WAITER_PENDING     /* waits for other nodes, or for code outside calls/ */
 };
 
-/* Opens a call that this folder did not begin. */
+/* Registers a call and its deadline, without running its handler. */
 void waiter_open(struct node *node, struct node_call *call);
-/* Ends the call, and removes it from its list. text: the error's description; NULL: the usual
- * one. */
+/* Ends the call: removes it from its list, and calls on_done. text describes the error; NULL: err_sentence(err). */
 void waiter_finish(struct node *node, struct node_call *call, enum err err, const char *text);
-/* The command of call is in the log at call->priv.index and call->priv.term. */
+/* Records that the call waits for the log entry at call->priv.index and call->priv.term to be applied. */
 void waiter_add_command(struct group *group, struct node_call *call);
-/* Commands of this node that wait to be applied, by index. NULL: there is none; none after call. */
+/* Iterate over the calls that wait for their command to be applied, by log index. Both return NULL at the end. */
 struct node_call *waiter_first_command(const struct group *group);
 struct node_call *waiter_next_command(const struct group *group, const struct node_call *call);
-void waiter_pend(struct node *node, struct node_call *call);
+void waiter_pend(struct node *node, struct node_call *call); /* lets an open call wait in the stage WAITER_PENDING */
 struct node_call *waiter_find_pending(const struct node *node, enum node_call_kind kind, uint64_t id);
-void waiter_end_list(struct node *node, struct list *list); /* the node stops */
+void waiter_end_list(struct node *node, struct list *list); /* ends all calls in the list because the node stops */
 #define WAITER_OF(item) CONTAINER_OF(item, struct node_call, priv.link)
 
-/* ---- checked.c ------------------------------------------------------------------------------- */
-/* Whether the loop can carry out the call without waiting for what `read` reads. Otherwise a read thread reads it, and
- * the call is then started again. After NODE_LOOK_ROUNDS such reads, it returns true in any case. */
+/* ---- checked.c: calls that wait for a prefetch ----------------------------------------------- */
+/* Returns true if the rows that `read` needs are in memory, so that the loop can carry out the call without
+ * blocking. Otherwise a read thread runs `read`, and the call is then restarted. After NODE_PREFETCH_ROUNDS such
+ * restarts, returns true in any case. */
 bool checked_has_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg);
 
 /* ---- forward.c ------------------------------------------------------------------------------- */
-/* Sends call to node to. False: nothing was sent, and call is unchanged. */
+/* Sends the call to the node `to`. Returns false if nothing was sent; the call is then unchanged. */
 bool forward_call(struct group *group, struct node_call *call, node_id to);
+/* Returns the node that has made this call, which can be this node. */
+node_id forward_sender(const struct node *node, const struct node_call *call);
 void forward_receive(struct node *node, node_id from, const struct call_request *request);
-void forward_lost(struct node *node, node_id peer); /* the link to peer broke */
-/* Ends those of that kind: the node stops */
+/* Handles a broken link: ends the calls that were forwarded to peer, and sends such reads to another member. */
+void forward_lost(struct node *node, node_id peer);
+/* Ends the forwarded calls of this kind with ERR_DRAINING, because the node stops. */
 void forward_end(struct node *node, enum node_call_kind kind);
 
 /* ---- fan_out.c ------------------------------------------------------------------------------- */
-/* Asks every member of the slot for its part of call (priv.is_part). on_all takes admin, which has one
- * item per member, and ends call; NULL: call ends with admin. */
+/* fan_out sends a copy of the call, with priv.is_part set, to every member of the slot, and collects one item per
+ * member in admin. For a delete, admin also lists the former replicas that may not have purged it. When all members
+ * have answered or failed, fan_out calls on_all, which owns admin and must end the call. If on_all is NULL, the call
+ * ends with admin as its result. */
 typedef void fan_out_done(struct group *group, struct node_call *call, struct node_admin *admin);
 void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all);
 
 /* ---- read.c ---------------------------------------------------------------------------------- */
 void read_start(struct group *group, struct node_call *call); /* NODE_CALL_READ */
-void read_ask(struct node *node);                             /* asks the core for the reads of this turn */
+void read_ask(struct node *node); /* requests a read index for the new reads of each group */
 void read_done(struct group *group, const struct raft_read_done *done);
-void read_applied(struct group *group); /* group->applied has changed */
-void read_leave(struct group *group);   /* the replica here may not be read any more */
+void read_applied(struct group *group); /* ends the reads that waited for group->applied to advance */
+void read_leave(struct group *group);   /* redirects all waiting reads, because the replica is no longer readable */
 
-/* For ORIGIN_ARGS; never NULL. */
+/* The ids of the client's request, for ORIGIN_ARGS in log lines. Never NULL. */
 static inline const char *node_origin_id(const struct node_call *call)
 {
     return call->request_id == NULL ? "" : call->request_id;

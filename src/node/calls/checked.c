@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The only voter of a slot refuses a command that needs a damaged row: once it is logged, it would stop the slot. So
- * the rows are looked up before the command is proposed; apply then finds the results in memory. While that takes
- * time, later commands of the slot wait behind it, and keep their order.
+/* Makes calls wait until the rows that they need are in memory (engine/reads.h).
  *
- * Other calls for which the loop reads rows wait here until these are in memory. They have no order. */
+ * The only voter of a slot checks the rows of each command before it proposes the command, and refuses the command
+ * if a row is damaged. Once in the log, such a command would halt the slot. Later commands of the slot wait behind a
+ * command that is being checked, so that they keep their order.
+ *
+ * Other calls wait here so that the loop does not block on the disk. They need not keep their order. */
 #include "node/calls/state.h"
 #include "node/engine/limits.h"
 #include "node/engine/reads.h"
@@ -24,17 +26,17 @@ static void refuse(struct group *group, struct node_call *call, enum err err, co
 bool checked_allows(struct group *group, struct node_call *call)
 {
     struct group_calls *calls = group->calls;
-    bool is_first = list_is_empty(&calls->unchecked) || MUTANT(checked_overtakes);
-    if (call->priv.is_checked || (is_first && !group_is_only_voter(group)) || MUTANT(command_unchecked))
+    bool is_first = list_is_empty(&calls->unchecked);
+    if (call->priv.is_checked || (is_first && !group_is_only_voter(group)))
         return true;
     struct why why = {0};
     enum err err;
-    call->priv.look = reads_check(group, call->command, &err, &why);
-    if (call->priv.look == NULL && err != OK) {
+    call->priv.prefetch = reads_check(group, call->command, &err, &why);
+    if (call->priv.prefetch == NULL && err != OK) {
         refuse(group, call, err, &why);
         return false;
     }
-    if (call->priv.look == NULL && is_first)
+    if (call->priv.prefetch == NULL && is_first)
         return true;
     call->priv.stage = WAITER_UNCHECKED;
     list_append(&calls->unchecked, &call->priv.link);
@@ -43,15 +45,14 @@ bool checked_allows(struct group *group, struct node_call *call)
     return false;
 }
 
-/* Rows that were read may have left the cache again. Then they are read again, but not without end: they may never be
- * in it together, because they are too many or one is damaged. With very slow reads, the deadline comes first. */
+/* Prefetched rows can leave the cache before the call is restarted, and are then read again. The number of prefetches
+ * is limited because the rows may never be in the cache together: they may be too many, or one may be damaged. */
 bool checked_has_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg)
 {
-    uint32_t fetches_max = MUTANT(call_waits_on_loop) ? 0 : MUTANT(call_trusts_read) ? 1 : NODE_LOOK_ROUNDS;
-    if (call->priv.fetches >= fetches_max && !MUTANT(call_reads_for_ever))
+    if (call->priv.fetches >= NODE_PREFETCH_ROUNDS)
         return true;
-    call->priv.look = reads_fetch(group, read, arg);
-    if (call->priv.look == NULL)
+    call->priv.prefetch = reads_fetch(group, read, arg);
+    if (call->priv.prefetch == NULL)
         return true;
     call->priv.fetches++;
     call->priv.stage = WAITER_UNCHECKED;
@@ -61,8 +62,8 @@ bool checked_has_rows(struct group *group, struct node_call *call, reads_functio
 
 void checked_forget(struct node_call *call)
 {
-    look_release(call->priv.look);
-    call->priv.look = NULL;
+    prefetch_release(call->priv.prefetch);
+    call->priv.prefetch = NULL;
 }
 
 static void route_checked(struct group *group, struct node_call *call)
@@ -74,12 +75,12 @@ static void route_checked(struct group *group, struct node_call *call)
     route_again(group, call);
 }
 
-static void go_on(struct group_calls *calls)
+static void resume_checked(struct group_calls *calls)
 {
     for (struct list *item = list_first(&calls->unchecked); item != NULL; item = list_first(&calls->unchecked)) {
         struct node_call *call = WAITER_OF(item);
         struct why why;
-        enum err err = call->priv.look == NULL ? OK : look_result(call->priv.look, &why);
+        enum err err = call->priv.prefetch == NULL ? OK : prefetch_result(call->priv.prefetch, &why);
         if (err == ERR_WOULD_WAIT)
             return;
         if (err != OK) {
@@ -94,11 +95,11 @@ static void go_on(struct group_calls *calls)
 void checked_turn(struct node *node)
 {
     LIST_EACH (item, &node->calls->checking)
-        go_on(CONTAINER_OF(item, struct group_calls, checking));
+        resume_checked(CONTAINER_OF(item, struct group_calls, checking));
     LIST_EACH (item, &node->calls->fetching) {
         struct node_call *call = WAITER_OF(item);
         struct why why;
-        if (look_result(call->priv.look, &why) != ERR_WOULD_WAIT)
+        if (prefetch_result(call->priv.prefetch, &why) != ERR_WOULD_WAIT)
             route_checked(node_group(node, call->slot), call);
     }
 }

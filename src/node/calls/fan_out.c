@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls that every member of a slot carries out: each member gets a call of its own, and their
- * answers are collected. */
+/* Calls that every member of a slot carries out: log compactions, checks, and the status of replicas. Each member
+ * gets its own call (a *part*), and the original call ends when all parts have ended. A call that asks whether a delete
+ * is purged also goes to the nodes that may have held the slot before. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/alloc.h"
 #include "node/calls/state.h"
@@ -14,13 +16,15 @@ struct fan {
     struct group *group;
     fan_out_done *on_all;
     struct node_admin *admin; /* owned until on_all: the answers so far */
-    uint32_t left;            /* open parts, and 1 while parts are being started */
+    uint32_t left;            /* unfinished parts, plus 1 while parts are being started */
+    uint32_t room;            /* items of admin that are still free for nodes that are not members of the slot */
 };
 
 struct fan_part {
     struct node_call call;
     struct fan *fan;
     node_id to;
+    bool is_member; /* `to` is a member of the slot, not a former replica */
 };
 
 static void fan_release(struct fan *fan)
@@ -37,46 +41,63 @@ static void fan_release(struct fan *fan)
     free(fan);
 }
 
+/* Returns whether a node that is not a member of the slot may still have the deleted messages in its files. Such a node
+ * serves no reads of the slot, so the item reports the delete as applied there, and only the purge as pending. */
+static bool take_former(const struct fan *fan, struct node_admin_item *item)
+{
+    raft_index index = fan->call->replicas.delete_index;
+    if (item->purged >= index || strcmp(item->skipped_reason, NODE_NO_REPLICA) == 0)
+        return false;
+    if (item->unheard || strcmp(item->skipped_reason, NODE_FORMER_REPLICA) == 0)
+        item->applied = index;
+    return true;
+}
+
 static void part_done(struct node_call *call, void *arg)
 {
     struct fan_part *part = arg;
-    struct node_admin *admin = part->fan->admin;
-    assert(admin->items_count < ARRAY_LEN(admin->items));
-    struct node_admin_item *item = &admin->items[admin->items_count++];
+    struct fan *fan = part->fan;
+    struct node_admin_item item = {.unheard = true};
     if (call->err == OK && call->admin != NULL && call->admin->items_count > 0) {
-        *item = call->admin->items[0];
+        item = call->admin->items[0];
     } else {
-        item->unheard = true;
-        (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s",
+        (void)snprintf(item.skipped_reason, sizeof(item.skipped_reason), "%s",
                        call->err == ERR_OUTCOME_UNKNOWN ? "no_answer"
                        : call->err == ERR_CLOSED        ? "node_down"
                                                         : err_slug(call->err));
     }
-    item->node = part->to;
+    item.node = part->to;
+    if (part->is_member || (fan->room > 0 && take_former(fan, &item))) {
+        assert(fan->admin->items_count < ARRAY_LEN(fan->admin->items));
+        fan->admin->items[fan->admin->items_count++] = item;
+        fan->room -= !part->is_member;
+    }
     free(call->admin);
-    fan_release(part->fan);
+    fan_release(fan);
     free(part);
 }
 
-/* Only the leader regularly hears from all members. Other nodes know whose link broke. */
+/* Returns whether it is worth sending a part to this node. Only the leader hears from all members regularly; a
+ * follower can only rule out nodes whose link broke. */
 static bool may_be_up(const struct group *group, node_id id)
 {
     const struct peer *peer = node_find_peer(group->node, id);
     return peer != NULL && (group->role == RAFT_LEADER ? node_peer_is_up(group->node, id) : !peer->lost);
 }
 
-static void start_part(struct group *group, struct fan *fan, node_id to)
+static void start_part(struct group *group, struct fan *fan, node_id to, bool is_member)
 {
     struct node *node = group->node;
     struct fan_part *part = alloc_zero(sizeof(*part));
     fan->left++;
     part->fan = fan;
     part->to = to;
+    part->is_member = is_member;
     struct node_call *call = &part->call;
     call->kind = fan->call->kind;
     call->slot = group->slot;
     call->priv.is_part = true;
-    call->request_id = fan->call->request_id; /* valid until fan->call ends, after its parts */
+    call->request_id = fan->call->request_id; /* borrowed: fan->call ends after all its parts */
     call->trace_id = fan->call->trace_id;
     if (call->kind == NODE_CALL_COMPACT) {
         call->compact = fan->call->compact;
@@ -86,7 +107,7 @@ static void start_part(struct group *group, struct fan *fan, node_id to)
         assert(call->kind == NODE_CALL_CHECK);
         call->check = fan->call->check;
     }
-    /* Parts end before the call does. */
+    /* Parts time out before the original call, so that it can still report the other members' answers. */
     call->deadline_ms =
         fan->call->deadline_ms > NODE_ADMIN_MARGIN_MS ? fan->call->deadline_ms - NODE_ADMIN_MARGIN_MS : 0;
     call->priv.started_us = node_now_us(node);
@@ -125,10 +146,17 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
                  {config->learners_next, config->learners_next_count}};
     for (size_t p = 0; p < ARRAY_LEN(parts); p++) {
         for (uint8_t i = 0; i < parts[p].count; i++)
-            if (count < ARRAY_LEN(fan->admin->items) && !wire_ids_have(seen, count, parts[p].ids[i]))
+            if (count < RAFT_MEMBERS_MAX * 2 && !wire_ids_have(seen, count, parts[p].ids[i]))
                 seen[count++] = parts[p].ids[i];
     }
+    fan->room = ARRAY_LEN(fan->admin->items) - count;
     for (uint32_t i = 0; i < count; i++)
-        start_part(group, fan, seen[i]);
+        start_part(group, fan, seen[i], true);
+    bool is_about_delete = call->kind == NODE_CALL_REPLICAS && call->replicas.delete_index != 0;
+    for (uint32_t i = 0; is_about_delete && i < group->node->peers_count; i++) {
+        node_id id = group->node->peers[i].member.id;
+        if (!wire_ids_have(seen, count, id) && group->node->may_be_former_replica(group, id))
+            start_part(group, fan, id, false);
+    }
     fan_release(fan);
 }

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls that another node carries out. The call travels as a request (wire/call.h), usually to the
- * slot's leader, and comes back as a response. query.c does the same for reads.
+/* Forwards calls to another node, usually the slot's leader, and receives forwarded calls. A call travels as a
+ * request and its result as a response (wire/call.h). query.c does the same for reads.
  *
- * A request is sent only once: if the link breaks before the response, the outcome is unknown. If
- * the other node refused the command, it was certainly not applied; if that node named another
- * leader, the call is sent there, at most FORWARD_HOPS_MAX times in all.
+ * A request is never resent blindly: if the link breaks before the response, the outcome is unknown. A command that
+ * the other node has refused was certainly not applied. If the refusal names another leader, the call is sent there,
+ * at most FORWARD_HOPS_MAX times in all.
  *
  * A request that arrives here becomes a call of this node, with this node's limits. */
 #include <stdlib.h>
@@ -27,7 +27,8 @@ static_assert((int)FORWARD_HOPS_MAX <= (int)WIRE_HOPS_MAX, "the other node must 
 
 bool forward_call(struct group *group, struct node_call *call, node_id to)
 {
-    assert(call->kind != NODE_CALL_COMMAND || call->priv.stage != WAITER_PROPOSED); /* it would be applied twice */
+    /* Forwarding a command that this node has already proposed could apply it twice */
+    assert(call->kind != NODE_CALL_COMMAND || call->priv.stage != WAITER_PROPOSED);
     struct node *node = group->node;
     if (call->priv.hops >= FORWARD_HOPS_MAX || call->deadline_ms <= node->now_ms)
         return false;
@@ -84,7 +85,8 @@ void forward_lost(struct node *node, node_id peer)
     }
 }
 
-/* The node that was asked no longer leads. It answers soon, or may be cut off. */
+/* Shortens the deadline of calls that were sent to a former leader, and redirects such reads. The former leader
+ * either answers soon, or is cut off and never answers. */
 void forward_leader_changed(struct group *group)
 {
     struct node *node = group->node;
@@ -106,7 +108,7 @@ void forward_end(struct node *node, enum node_call_kind kind)
         struct node_call *call = WAITER_OF(item);
         if (call->kind == kind) {
             waiter_finish(node, call, ERR_DRAINING, NULL);
-            item = node->calls->forwarded.next; /* its end may have ended others */
+            item = node->calls->forwarded.next; /* start again: on_done may have ended other calls in the list */
         } else {
             item = item->next;
         }
@@ -124,7 +126,7 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
         return;
     }
     enum err err = response->err;
-    bool is_leaders = call->kind != NODE_CALL_JOB; /* a job belongs to one node */
+    bool is_leaders = call->kind != NODE_CALL_JOB; /* a JOB call goes to the job's node, not to a leader */
     if (is_leaders && err_kind(err) == ERR_KIND_REFUSED && response->leader != 0 && response->leader != from &&
         response->leader != node->options.id) {
         forward_forget(node, call);
@@ -140,7 +142,7 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
             return;
     }
     if (is_leaders && (err == ERR_DRAINING || err == ERR_STARTING))
-        err = ERR_NO_LEADER; /* that is true for that node, not for this one */
+        err = ERR_NO_LEADER; /* the other node is starting or stopping; the client must not think that this one is */
     call->served_by = response->served_by;
     call->applied_index = response->applied_index;
     if (err == OK && call->kind == NODE_CALL_TRANSFER)
@@ -165,7 +167,7 @@ struct remote {
     char request_id[ORIGIN_ID_MAX_BYTES + 1], trace_id[ORIGIN_TRACE_BYTES + 1];
 };
 
-/* call has ended, or was refused. */
+/* Sends the response for a call that has ended or was refused. */
 static void remote_answer(struct node *node, node_id to, uint64_t id, const struct node_call *call)
 {
     struct buf encoded = BUF_INIT;
@@ -177,14 +179,14 @@ static void remote_answer(struct node *node, node_id to, uint64_t id, const stru
                                      .applied_index = call->applied_index,
                                      .text = call->err == OK ? BYTES_NONE : bytes_of_string(call->why.text),
                                      .result = buf_bytes(&encoded)};
-    /* Without a link, the other node ends the call itself. */
+    /* If the response cannot be sent, the other node ends its call at the deadline or when the link breaks. */
     if (!node->world.send_response(node->world.arg, to, &response))
         STAT_ADD(node, packets_dropped_total, 1);
     buf_done(&encoded);
 }
 
-/* Logs the call with the id of the client's request: operators' calls always, others at level
- * debug. */
+/* Logs a forwarded call with the id of the client's request: faults as errors, admin calls at level info, and other
+ * calls at level debug. */
 static void remote_log(const struct remote *remote)
 {
     const struct node_call *call = &remote->call;
@@ -225,9 +227,10 @@ static void remote_done(struct node_call *call, void *arg)
     free(remote);
 }
 
-/* Fills the call from the request. False: malformed. A command is decoded in full, as one that
- * cannot be decoded would stop the slot on every replica once it is in the log. No node forwards a member table: the
- * leader makes and checks it, and a wrong one could stop all nodes. */
+/* Fills the call from the request. Returns false if the request is malformed.
+ *
+ * A command is decoded completely, because a malformed command in the log would halt the slot on every replica.
+ * COMMAND_MEMBERS is rejected: only the leader creates member tables, and a wrong table could stop all nodes. */
 static bool remote_read(struct node *node, const struct call_request *request, struct node_call *call)
 {
     if (request->kind == CALL_COMMAND) {
@@ -235,8 +238,6 @@ static bool remote_read(struct node *node, const struct call_request *request, s
         enum err err = command_decode(request->body, &node->scratch, &command, NULL);
         if (err == OK && command.kind == COMMAND_MEMBERS)
             return false;
-        if (MUTANT(any_command))
-            err = OK;
         if (err != OK)
             return false;
         call->kind = NODE_CALL_COMMAND;
@@ -246,16 +247,40 @@ static bool remote_read(struct node *node, const struct call_request *request, s
     return admin_decode_request(request->body, call);
 }
 
+node_id forward_sender(const struct node *node, const struct node_call *call)
+{
+    return call->on_done == remote_done ? ((const struct remote *)call->arg)->from : node->options.id;
+}
+
+static bool is_announcement(const struct call_request *request)
+{
+    struct node_call call = {0};
+    bool ret =
+        request->kind == CALL_ADMIN && admin_decode_request(request->body, &call) && call.kind == NODE_CALL_ANNOUNCE;
+    blob_unref(call.command);
+    return ret;
+}
+
+static void refuse(struct node *node, node_id from, const struct call_request *request, enum err err)
+{
+    struct node_call refused = {.err = err};
+    (void)why_set(&refused.why, err, "%s", err_sentence(err));
+    remote_answer(node, from, request->id, &refused);
+}
+
 void forward_receive(struct node *node, node_id from, const struct call_request *request)
 {
+    /* A node that is not a member here can only bring a newer member table: see member_announcement. */
+    if (node_find_peer(node, from) == NULL && !is_announcement(request)) {
+        refuse(node, from, request, ERR_NO_LEADER); /* a new member then retries */
+        return;
+    }
     if (request->kind == CALL_QUERY) {
         query_receive(node, from, request);
         return;
     }
     if (request->kind != CALL_COMMAND && request->kind != CALL_ADMIN) {
-        struct node_call refused = {.err = ERR_NOT_SUPPORTED};
-        (void)why_set(&refused.why, refused.err, "%s", err_sentence(refused.err));
-        remote_answer(node, from, request->id, &refused);
+        refuse(node, from, request, ERR_NOT_SUPPORTED);
         return;
     }
     struct remote *remote = alloc_zero(sizeof(*remote));

@@ -1,22 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls for a slot that has no leader at the moment. Leadership moves often: when a node stops,
- * when leaders are balanced, when an operator asks for it. Instead of being refused, a call waits
- * for the next leader, for at most NODE_LEADERLESS_MS and never after its deadline.
+/* Lets calls wait while a slot is between two leaders.
  *
- * Only a call that was certainly not proposed waits, so it can still be refused. A call from
- * another node waits there, not here. A slot that has been without a leader for longer refuses at
- * once: this node may be cut off. */
+ * Leadership moves often: when a node stops, when leaders are balanced, or when an operator requests it. Instead of
+ * being refused, a call waits for the next leader, for at most NODE_LEADERLESS_MS and never beyond its deadline.
+ * Only a call that was certainly not proposed waits, so it can still be refused safely. A forwarded call waits on
+ * the node that it came from.
+ *
+ * If the slot has had no leader for longer, calls are refused at once, because this node may be cut off. */
 #include "node/calls/state.h"
 #include "node/engine/limits.h"
 
-/* The core may know more than group->leader, which changes when its update is taken. */
+/* Returns whether leadership is changing now, or the last leader was lost only recently. Asks the Raft core, because
+ * group->leader changes only when ready.c processes the core's output. */
 static bool is_between_leaders(const struct group *group)
 {
     const struct node *node = group->node;
     struct raft_status status;
     raft_status(group->raft, &status);
     if (status.leader != 0 && status.leader != group->leader)
-        return true; /* until the end of this turn */
+        return true; /* group->leader will be updated in this turn */
     if (status.role == RAFT_LEADER)
         return status.transferring;
     if (status.leader != 0 && status.leader != node->options.id)
@@ -25,10 +27,12 @@ static bool is_between_leaders(const struct group *group)
            (group->leader_since_ms != 0 && node->now_ms - group->leader_since_ms <= NODE_LEADERLESS_MS);
 }
 
-/* The time counts from the first time the call had to wait. */
+/* Adds the call to the group's waiting calls. Returns false if the call may not wait, for example because
+ * NODE_LEADERLESS_MS have passed since it first had to wait. */
 static bool wait_longer(struct group *group, struct node_call *call)
 {
-    assert(call->kind != NODE_CALL_COMMAND || call->priv.stage != WAITER_PROPOSED); /* it may be refused later */
+    /* A waiting call may be refused later, so its command must not be in the log */
+    assert(call->kind != NODE_CALL_COMMAND || call->priv.stage != WAITER_PROPOSED);
     struct node *node = group->node;
     if (call->priv.wait_until_ms == 0)
         call->priv.wait_until_ms = node->now_ms + NODE_LEADERLESS_MS;
@@ -44,16 +48,12 @@ static bool wait_longer(struct group *group, struct node_call *call)
 
 bool leaderless_wait(struct group *group, struct node_call *call)
 {
-    if (MUTANT(no_leader_no_wait))
-        return false;
     return is_between_leaders(group) && wait_longer(group, call);
 }
 
 bool leaderless_refused(struct group *group, struct node_call *call)
 {
-    if (MUTANT(no_leader_no_wait))
-        return false;
-    call->priv.hops = 0; /* no other node has it */
+    call->priv.hops = 0; /* no other node is working on the call, so it starts afresh */
     return wait_longer(group, call);
 }
 

@@ -1,16 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads that another member carries out, because this node has no replica of the slot, or one that
- * may not be read: it is being installed, is quarantined or in amnesia. The call lists its queries
- * (msg/remote.h). It goes to the slot's leader, or to another member if that one cannot be asked,
- * and comes back with the answers. node_answer hides the difference.
+/* Forwards reads to another member when this node has no replica of the slot, or its replica is not readable: the
+ * replica is receiving an install, is quarantined, or is in amnesia. The request has the call's queries (msg/remote.h).
+ * It goes to the slot's leader or, if the leader cannot be reached, to another member. The response has the answers,
+ * and node_answer returns them as if they had been read here.
  *
- * A read has no effects. So if the link breaks, the leader changes, or the other replica may not be
- * read either, another member is asked, up to three times in all. After that the read is refused;
- * its outcome is never unknown.
+ * A read has no effects. So if the link breaks, the leader changes, or the other replica is not readable either,
+ * another member is asked, up to three times in all. After that the read is refused; its outcome is never unknown.
  *
- * The other node makes a normal READ call of the request, with the same consistency, and reads its
- * store in the background, not on its loop. All answers of a call must fit into one frame. A page or
- * list always does (MSG_PAGE_MAX_BYTES). */
+ * The receiving node turns the request into a normal READ call with the same consistency, and reads its store on a
+ * read thread. All answers of a call must fit into one frame. One page or list always does (MSG_PAGE_MAX_BYTES). */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -25,7 +23,7 @@
 enum {
     READ_RETRY_MS = 1000,
     QUERY_HOPS_MAX = 3,           /* as in forward.c; the last node asked may take until the deadline */
-    BODY_MAX_BYTES = 1024 * 1024, /* the largest request: 2,001 names to find in one channel */
+    BODY_MAX_BYTES = 1024 * 1024, /* fits the largest request, a lookup of 2,001 client_msg_no values in one channel */
     ANSWER_HEAD_BYTES = 64
 };
 
@@ -43,7 +41,8 @@ static bool ask(struct group *group, struct node_call *call, node_id to)
     return forward_call(group, call, to);
 }
 
-/* Asks the leader, else any member that may be up, but not the one that was asked last. */
+/* Sends the read to the leader or, failing that, to any member that may be up. Skips the node that last failed to
+ * answer this read. Returns whether the read was sent. */
 static bool ask_member(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
@@ -53,7 +52,9 @@ static bool ask_member(struct group *group, struct node_call *call)
     const struct members_place *place = &group->place;
     for (uint8_t i = 0; i < place->count; i++) {
         node_id id = place->ids[i];
-        const struct peer *peer = node_find_peer(node, id); /* may be silent: followers seldom exchange packets */
+        /* Test only whether the link broke (`lost`), not node_peer_is_up: followers seldom exchange packets, so a
+         * silent peer may be up. */
+        const struct peer *peer = node_find_peer(node, id);
         if (id != node->options.id && id != first && id != call->priv.avoided && peer != NULL && !peer->lost &&
             ask(group, call, id)) {
             return true;
@@ -62,13 +63,14 @@ static bool ask_member(struct group *group, struct node_call *call)
     return false;
 }
 
-/* The error says why this node does not read, and what happened at the other one. */
+/* Refuses the read with a text that says why this node cannot serve it. `outcome` is appended, and says what
+ * happened when another node was asked. */
 static void refuse_unready(struct group *group, struct node_call *call, enum err err, const char *outcome)
 {
     char text[256];
     if (atomic_load(&group->holds)) {
         (void)snprintf(text, sizeof(text), "%s%s", READ_UNREADY, outcome);
-    } else if (group->node->identity_shown[0] == 0) {
+    } else if (group->node->published_identity[0] == 0) {
         (void)snprintf(text, sizeof(text), "node %u is not part of the cluster yet: ask another node",
                        (unsigned)group->node->options.id);
     } else {
@@ -85,15 +87,8 @@ void query_elsewhere(struct group *group, struct node_call *call)
 {
     node_id to = group_route(group);
     list_remove(&call->priv.link);
-    if (MUTANT(unready_serves)) {
-        waiter_finish(group->node, call, OK, NULL);
-        return;
-    }
-    if (MUTANT(unready_refuses)) {
-        refuse_unready(group, call, ERR_UNREADY, "");
-        return;
-    }
-    /* Positions and cursors have the history, which a new node learns later than the leaders. */
+    /* A new node must not forward reads before it knows the history id, which positions and cursors contain. It can
+     * learn the leaders earlier than that. */
     if (call->read.consistency == NODE_LOCAL || node_history(group->node) == 0)
         refuse_unready(group, call, ERR_UNREADY, "");
     else if (call->read.queries_count == 0)
@@ -111,7 +106,7 @@ void query_encode_request(struct buf *buf, const struct node_call *call)
     msg_encode_queries(buf, call->read.queries, call->read.queries_count);
 }
 
-/* No other node has the call any more. */
+/* Stops waiting for the node that the read was sent to, and avoids that node in the next attempt. */
 static void take_back(struct node *node, struct node_call *call)
 {
     forward_forget(node, call);
@@ -140,7 +135,7 @@ void query_leader_changed(struct group *group, struct node_call *call)
     struct node *node = group->node;
     node_id leader = group_route(group);
     if (leader == 0 || leader == call->priv.forwarded_to || call->priv.hops >= QUERY_HOPS_MAX - 1)
-        return; /* the node that has it may still answer */
+        return; /* the node that was asked may still answer */
     node_id before = call->priv.forwarded_to;
     take_back(node, call);
     if (!ask(group, call, leader)) {
@@ -149,7 +144,8 @@ void query_leader_changed(struct group *group, struct node_call *call)
     }
 }
 
-/* A read with min_index may take long for a good reason. */
+/* Sends reads to another member if they have had no response for NODE_QUERY_PATIENCE_MS. Reads with min_index are
+ * exempt, because they may rightly wait for that index. */
 void query_tick(struct node *node)
 {
     LIST_EACH (item, &node->calls->forwarded) { /* a read that is sent again moves to the end of the list */
@@ -161,7 +157,7 @@ void query_tick(struct node *node)
     }
 }
 
-/* Reads what precedes the answers. False: malformed. */
+/* Reads the header of a response: the staleness and the number of answers. Returns false if it is malformed. */
 static bool read_head(struct reader *reader, const struct node_call *call, uint64_t *ret_staleness)
 {
     *ret_staleness = reader_varint(reader);
@@ -266,8 +262,8 @@ static void respond(struct node *node, node_id to, const struct call_response *r
 {
     if (node->world.send_response(node->world.arg, to, response))
         return;
-    /* Either there is no link, which the other node notices, or its buffer is full. A short error
-     * still fits. */
+    /* If the link is down, the other node notices that itself. If the send buffer is full, a short error may still
+     * fit. */
     STAT_ADD(node, packets_dropped_total, 1);
     struct call_response busy = {
         .id = response->id, .err = ERR_BUSY, .text = bytes_of_string("the link between the nodes is busy")};
@@ -289,7 +285,7 @@ static void asked_respond(struct asked *asked, struct bytes result)
     asked_free(asked);
 }
 
-/* Appends the answer to one query. All answers together may have max bytes. */
+/* Appends the answer to one query to asked->encoded, which may grow to at most max bytes. */
 static enum err answer_one(struct asked *asked, const struct msg_query *query, size_t max)
 {
     struct arena scratch;
@@ -298,7 +294,7 @@ static enum err answer_one(struct asked *asked, const struct msg_query *query, s
     arena_init(&scratch);
     enum err err = node_ask(asked->node, query, &scratch, &answer, &asked->why);
     bool is_refusal = err == ERR_UNREADY || err_kind(err) == ERR_KIND_BROKEN;
-    err = is_refusal ? err : OK; /* other errors belong to the answer */
+    err = is_refusal ? err : OK; /* other errors are encoded as the query's answer */
     if (err == OK)
         msg_encode_answer(&block, query->kind, &answer);
     if (err == OK && asked->encoded.len + block.len + 10 > max) {
@@ -314,7 +310,7 @@ static enum err answer_one(struct asked *asked, const struct msg_query *query, s
     return err;
 }
 
-/* Thread: background */
+/* Answers all queries of a forwarded read from this node's store. Thread: background */
 static void asked_run(struct node_background_job *job)
 {
     struct asked *asked = CONTAINER_OF(job, struct asked, job);
@@ -342,8 +338,8 @@ static void asked_forget(struct node_background_job *job)
     asked_free(CONTAINER_OF(job, struct asked, job));
 }
 
-/* The READ call has ended: this store may be read now, or another node has read, or the call was
- * refused. */
+/* on_done of the READ call. Starts the background job that reads the store. Responds at once instead if the call was
+ * refused, or if a third node has answered it. */
 static void asked_may_read(struct node_call *call, void *arg)
 {
     struct asked *asked = arg;
@@ -407,7 +403,7 @@ void query_receive(struct node *node, node_id from, const struct call_request *r
     enum err err = asked_read(asked, request->slot, &asked->why);
     if (err == OK)
         err = node_submit(node, call, &asked->why);
-    if (err != OK) { /* after OK, asked may be freed already */
+    if (err != OK) { /* after OK, `asked` may have been freed already */
         asked->err = err;
         asked_respond(asked, BYTES_NONE);
     }

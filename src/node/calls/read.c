@@ -1,16 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* READ calls. They end when this node's store may be read at the requested consistency; the caller
- * then reads it on its own thread.
+/* Carries out READ calls. Such a call reads nothing itself: it ends when this node's store satisfies the requested
+ * consistency, and the caller then reads the store on its own thread.
  *
- * A linearizable read asks the core for a read index (R16). All reads of a group in one turn share
- * it, and one round of heartbeats confirms all that wait. The read then waits until this node has
- * applied that index, and min_index. A local read waits for min_index only, and after a start for the entries that may
- * have been applied before. It is refused if the state here may be older than max_staleness_ms.
+ * A linearizable read asks the Raft core for a read index: a commit index that includes every write acknowledged
+ * before the read (rule R16 in src/raft/README.md). All reads of a group in one turn share that index, and one round
+ * of heartbeats confirms it. The read then waits until this node has applied both the read index and min_index.
  *
- * If the replica here may not be read, or there is none, another member reads: query.c. */
+ * A local read waits only for min_index and, after a restart, for the entries that may have been applied before the
+ * restart. It is refused if the replica may be older than max_staleness_ms.
+ *
+ * If this node has no readable replica, query.c sends the read to another member. */
 #include "node/calls/state.h"
 
-/* The replica may have changed while the read waited. */
+/* Ends the read successfully, or sends it to another member if the replica has become unreadable while it waited. */
 static void read_end(struct group *group, struct node_call *call)
 {
     if (!replica_may(group, REPLICA_READ))
@@ -19,7 +21,7 @@ static void read_end(struct group *group, struct node_call *call)
         waiter_finish(group->node, call, OK, NULL);
 }
 
-/* Waits for call->priv.index to be applied; answers at once when it is. */
+/* Makes the read wait until call->priv.index is applied. Ends it at once if that index is applied already. */
 static void read_wait(struct group *group, struct node_call *call)
 {
     assert(call->kind == NODE_CALL_READ);
@@ -54,49 +56,47 @@ static void read_local(struct group *group, struct node_call *call)
         return;
     }
     call->priv.index = call->read.min_index;
-    if (call->priv.index < group->readable_from && !MUTANT(local_before_replay))
+    if (call->priv.index < group->readable_from)
         call->priv.index = group->readable_from;
     read_wait(group, call);
 }
 
-/* An entry of this leader's own term is applied, and so is everything that was acknowledged before
- * it. */
+/* Returns whether this leader has applied an entry of its own term, and so everything that earlier leaders
+ * acknowledged. */
 static bool has_caught_up(const struct group *group)
 {
-    if (MUTANT(new_leader_reads))
-        return true;
     return raft_term_at(group->raft, group->applied) == raft_current_term(group->raft);
 }
 
-/* A node with a damaged table leaves its reads to the leader, if they can be forwarded. */
+/* Returns whether to forward the read although the replica is readable: a follower with a damaged SST file leaves
+ * reads to the leader where possible. */
 static bool prefers_leader(const struct group *group, const struct node_call *call)
 {
     return group->node->has_damaged_table && group->role != RAFT_LEADER && call->read.queries_count > 0 &&
-           !call->priv.is_remote && !MUTANT(damaged_table_is_read);
+           !call->priv.is_remote;
 }
 
 void read_start(struct group *group, struct node_call *call)
 {
     assert(call->kind == NODE_CALL_READ);
     struct node *node = group->node;
-    STAT_ADD(node, reads_total, call->priv.wait_until_ms == 0); /* not again when it is retried */
+    STAT_ADD(node, reads_total, call->priv.wait_until_ms == 0); /* do not count a retry */
     bool is_leader = group->role == RAFT_LEADER;
     if (replica_is_absent(group)) {
         query_elsewhere(group, call);
-    } else if (group->state == REPLICA_HALTED && !MUTANT(halted_is_read)) {
+    } else if (group->state == REPLICA_HALTED) {
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
     } else if (call->read.consistency == NODE_LOCAL) {
         read_local(group, call);
     } else if (!replica_may(group, REPLICA_READ) || prefers_leader(group, call)) {
         query_elsewhere(group, call);
-    } else if ((MUTANT(read_no_index) && call->read.consistency == NODE_LINEARIZABLE) ||
-               (is_leader && call->read.consistency == NODE_LEADER && has_caught_up(group))) {
+    } else if (is_leader && call->read.consistency == NODE_LEADER && has_caught_up(group)) {
         set_staleness(group, call);
         call->priv.index = call->read.min_index;
         read_wait(group, call);
     } else {
-        /* On a follower or a new leader, a `leader` read becomes linearizable: that is stronger
-         * than requested, and needs no request to another node. */
+        /* Linearizable read. A read with consistency `leader` on a follower or a new leader also comes here: the
+         * result is stronger than requested, and the read need not be forwarded. */
         list_append(&group->calls->reads_new, &call->priv.link);
         if (list_is_empty(&group->calls->asking))
             list_append(&node->calls->asking, &group->calls->asking);
@@ -141,7 +141,8 @@ void read_ask(struct node *node)
     }
 }
 
-/* reads_asked is sorted by tag. Some reads of the tag may have expired. */
+/* Gives the read index to the reads that have asked for it, which have the request number done->tag. reads_asked is
+ * sorted by tag; some of these reads may have timed out and left the list. */
 void read_done(struct group *group, const struct raft_read_done *done)
 {
     struct list *item = group->calls->reads_asked.next;

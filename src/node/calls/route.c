@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts calls, and carries out commands and transfers of leadership: on the slot's leader in its
- * core, on other nodes by forwarding them to the leader.
+/* Starts calls, and carries out commands and leadership transfers. The slot's leader passes them to its Raft core;
+ * other nodes forward them to the leader.
  *
- * A command that is refused here was certainly not applied. Once it is proposed or forwarded, only
- * the log tells. */
+ * A command that is refused here was certainly not applied. Once a command is proposed or forwarded, only the log
+ * shows whether it is applied. */
 #include "node/calls/state.h"
 #include "node/engine/cluster_time.h"
 #include "node/engine/disk.h"
@@ -14,12 +14,14 @@
 enum err route_propose_own(struct group *group, const struct command *command, struct raft_pos *ret_pos)
 {
     const struct node *node = group->node;
-    /* A change of the members needs no time, so that nodes whose clocks are missing can be removed. */
-    bool has_time = time_is_known(node) || (command->kind == COMMAND_MEMBERS && !MUTANT(members_wait_for_time));
+    /* A change of the members does not need the cluster time. So nodes can be removed even if the time is unknown
+     * because they are down. */
+    bool has_time = time_is_known(node) || command->kind == COMMAND_MEMBERS;
     if (!has_time || space_is_exhausted_for(group, command->kind) || !space_has_share(node))
         return ERR_BUSY;
     struct blob *payload = command_encode(command);
-    /* The start of a generation decides when names are forgotten. */
+    /* These commands need a time too: the start time of a dedup generation decides when its client_msg_no values
+     * expire. */
     command_set_time(payload, node_time_ms(node));
     struct raft_entry entry = {.kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
     enum err err = raft_propose(group->raft, &entry, 1, ret_pos);
@@ -37,13 +39,14 @@ static void route_propose(struct group *group, struct node_call *call)
     assert(group->role == RAFT_LEADER);
     assert(call->command != NULL && call->priv.stage != WAITER_PROPOSED);
     struct node *node = group->node;
-    /* A call that has timed out is no longer open, but its entry stays in memory until it is applied. */
-    if (node->calls->open_bytes > NODE_OPEN_MAX_BYTES || raft_has_backlog(group->raft)) {
+    /* Check the core's backlog too: a call that has timed out no longer counts in open_bytes, but its entry stays in
+     * memory until it is applied. */
+    if (node->calls->open_bytes > 4 * node->options.buffer_bytes || raft_has_backlog(group->raft)) {
         waiter_finish(node, call, ERR_BUSY, "too many bytes of commands are waiting to be applied");
         return;
     }
-    /* Of single disks, only the leader's own one counts. Other nodes forward appends to a leader that
-     * may have space. */
+    /* Only the leader refuses for lack of space. A follower with a full disk still forwards appends, because the
+     * other nodes may have space. */
     if (space_refuses(group, blob_bytes(call->command))) {
         struct why why;
         space_explain(group, &why);
@@ -54,15 +57,16 @@ static void route_propose(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_UNREADY, "the replicas of this slot differ and no state has a majority");
         return;
     }
-    if (replica_is_halted(group)) { /* it leads because there is no other voter */
+    if (replica_is_halted(group)) { /* a halted replica leads only if there is no other voter */
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
         return;
     }
     if (!checked_allows(group, call))
         return;
-    /* Keeps the payload out of the log. A new leader may not have applied the end of a block yet. */
+    /* Refuse a blocked user's message early, so that its payload never reaches the log. Do so only after an entry of
+     * this term is applied: until then, an unapplied entry may have lifted the block. */
     if (msg_is_blocked(node->msg, group->slot, blob_bytes(call->command)) &&
-        raft_term_at(group->raft, group->applied) == group->term && !MUTANT(blocked_is_logged)) {
+        raft_term_at(group->raft, group->applied) == group->term) {
         waiter_finish(node, call, ERR_USER_BLOCKED, NULL);
         return;
     }
@@ -90,8 +94,6 @@ static void route_propose(struct group *group, struct node_call *call)
     call->priv.term = pos.term;
     waiter_add_command(group, call);
     group_dirty(group);
-    if (MUTANT(ack_at_append))
-        waiter_finish(node, call, OK, NULL);
 }
 
 void route_command(struct group *group, struct node_call *call)
@@ -114,11 +116,12 @@ void route_command(struct group *group, struct node_call *call)
     }
 }
 
-/* A node notices only after some seconds that its reads hang. Until then it has all entries, but does not apply them. */
+/* Returns whether `peer` is more up to date than `other`. The applied index counts first: a node whose reads hang
+ * has all entries but does not apply them, and needs some seconds to notice that itself. */
 static bool is_further(const struct raft_progress_status *peer, const struct raft_progress_status *other)
 {
     raft_index own = MIN(peer->applied, peer->match), others = MIN(other->applied, other->match);
-    return own != others && !MUTANT(parked_is_successor) ? own > others : peer->match > other->match;
+    return own != others ? own > others : peer->match > other->match;
 }
 
 node_id route_successor(const struct group *group)
@@ -154,7 +157,7 @@ void route_transfer(struct group *group, struct node_call *call)
         waiter_finish(node, call, OK, NULL);
         return;
     }
-    /* The slot takes no command while a transfer runs. */
+    /* Do not start a transfer to a node that is down, because the slot accepts no commands during a transfer. */
     enum err err =
         node_peer_is_up(node, call->transfer.to) ? raft_transfer(group->raft, call->transfer.to) : ERR_CONFLICT;
     if (err != OK) {

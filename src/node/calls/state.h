@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* State of the files in this folder; no other folder includes this header. Thread: loop, unless a
- * comment says otherwise. */
+/* State and functions that the files in calls/ share. Code outside this directory uses calls.h.
+ * Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_CALLS_STATE_H
 #define NODE_CALLS_STATE_H
 
@@ -16,23 +16,25 @@ struct calls {
     call_handler *const *table; /* borrowed */
     struct group_calls *groups; /* owned array, by slot */
 
-    /* Owned: started by other threads, not taken by the loop yet. Thread: any pushes */
+    /* Owned: calls that other threads have started and the loop has not taken yet. Any thread may push */
     struct queue *queue;
     struct queue_batch taken;
 
     /* admission.c */
-    atomic_uint_fast64_t under_way, window; /* Thread: any reads and adds; the loop sets window */
-    uint64_t answered, late;                /* since the last tick */
+    /* under_way: commands in progress. window: the adaptive limit for that number. Thread: any; only the loop sets
+     * window */
+    atomic_uint_fast64_t under_way, window;
+    uint64_t answered, late; /* commands that have ended since the last tick, and the slow ones among them */
 
     /* waiter.c: every open call is in deadlines, and in exactly one list */
     struct heap deadlines;
-    uint64_t open_count, open_bytes; /* open_bytes: of their commands */
-    struct list pending;             /* calls that wait for other nodes, or for another folder */
+    uint64_t open_count, open_bytes; /* open_bytes: total size of their commands */
+    struct list pending;             /* calls in the stage WAITER_PENDING */
 
-    uint32_t leaderless_count; /* leaderless.c: in the lists of all groups */
+    uint32_t leaderless_count; /* leaderless.c: calls that wait for a leader, in all groups */
 
-    struct list checking; /* checked.c: struct group_calls that may have unchecked calls */
-    struct list fetching; /* checked.c: other calls than commands whose rows are being read */
+    struct list checking; /* checked.c: the struct group_calls that may have calls in `unchecked` */
+    struct list fetching; /* checked.c: calls other than commands that wait for a prefetch */
 
     /* forward.c: calls that other nodes carry out */
     struct list forwarded;
@@ -41,11 +43,11 @@ struct calls {
 
     /* query.c: reads for other nodes */
     uint32_t queries_open;
-    uint64_t queries_bytes; /* of their requests */
+    uint64_t queries_bytes; /* total size of their requests */
 
     /* read.c */
-    struct list asking; /* struct group_calls: reads_new is not empty */
-    uint64_t read_tag;
+    struct list asking; /* the struct group_calls whose reads_new is not empty */
+    uint64_t read_tag;  /* the last *tag*: a number that identifies a request to a core for a read index */
 };
 
 /* group->calls: the calls of one slot */
@@ -53,55 +55,57 @@ struct group_calls {
     struct group *group;
     struct list asking;        /* in calls.asking */
     struct list checking;      /* in calls.checking */
-    struct list unchecked;     /* commands whose rows are being read, and those behind them */
-    struct list commands;      /* proposed here, by log index */
-    struct list reads_new;     /* the core has not been asked for a read index yet */
-    struct list reads_asked;   /* by tag (call->priv.id) */
-    struct list reads_waiting; /* for an index to be applied (call->priv.index), ascending */
-    struct list leaderless;    /* for the next leader */
-    struct list transfers;     /* for another node to lead */
+    struct list unchecked;     /* commands that wait for a prefetch, and the later commands behind them */
+    struct list commands;      /* commands that this node has proposed, by log index */
+    struct list reads_new;     /* reads for which no read index was requested yet */
+    struct list reads_asked;   /* reads that wait for their read index, by tag (call->priv.id) */
+    struct list reads_waiting; /* reads that wait until call->priv.index is applied, by that index */
+    struct list leaderless;    /* calls that wait for the next leader */
+    struct list transfers;     /* transfers that wait until the chosen node leads */
 };
 
 /* ---- admission.c ----------------------------------------------------------------------------- */
-/* Counts a COMMAND as under way until admission_release. False: there are too many. Thread: any, as
- * the next two */
+/* Counts a COMMAND as in progress until admission_release. Returns false if the limit is reached. Any thread may
+ * call this function and the next two. */
 bool admission_take(struct node *node, struct node_call *call);
 bool admission_is_full(const struct node *node);
 void admission_release(struct node *node, struct node_call *call);
-void admission_note(struct node *node, const struct node_call *call); /* it is answered */
+void admission_note(struct node *node, const struct node_call *call); /* records whether a finished call was slow */
 void admission_tick(struct node *node);
 
 /* ---- waiter.c -------------------------------------------------------------------------------- */
-void waiter_add(struct list *list, struct node_call *call);                   /* by call->priv.index, ascending */
-void waiter_hurry(struct node *node, struct node_call *call, uint64_t by_ms); /* its deadline is by_ms at most */
-void waiter_end_all(struct node *node);                                       /* the node stops */
+void waiter_add(struct list *list, struct node_call *call); /* inserts the call in the order of call->priv.index */
+/* Shortens the call's deadline to by_ms, unless the deadline is earlier already. */
+void waiter_hurry(struct node *node, struct node_call *call, uint64_t by_ms);
+void waiter_end_all(struct node *node); /* ends all open calls because the node stops */
 
 /* ---- checked.c ------------------------------------------------------------------------------- */
-/* Whether the command may be proposed now. Otherwise the call has ended, or it waits and is started again. */
+/* Returns whether the command may be proposed now. If not, the call was refused, or waits for a prefetch and is then
+ * restarted. */
 bool checked_allows(struct group *group, struct node_call *call);
-void checked_forget(struct node_call *call); /* it waits no longer */
+void checked_forget(struct node_call *call); /* releases the call's prefetch */
 
 /* ---- leaderless.c ---------------------------------------------------------------------------- */
-/* Between two leaders, calls wait for the next one. True: the call waits; false: it must be
- * refused. leaderless_wait: this node knows no leader. leaderless_refused: the node it was sent to
- * did not lead; it was not proposed there. */
+/* These functions let a call wait for the next leader. They return false if it cannot wait: the caller must then
+ * refuse it. leaderless_wait is for a node that knows no leader, and waits only if the slot had one recently.
+ * leaderless_refused is for a call that a supposed leader has refused without proposing it. */
 bool leaderless_wait(struct group *group, struct node_call *call);
 bool leaderless_refused(struct group *group, struct node_call *call);
-void leaderless_retry(struct group *group); /* starts those that wait again */
+void leaderless_retry(struct group *group); /* restarts the group's waiting calls */
 
 /* ---- forward.c ------------------------------------------------------------------------------- */
-/* No response is expected any more */
+/* Stops expecting a response for the call. */
 void forward_forget(struct node *node, const struct node_call *call);
 void forward_leader_changed(struct group *group);
 
 /* ---- query.c: reads that another node carries out -------------------------------------------- */
-/* The replica here may not be read: asks another member, or refuses the call. The call may be in a
- * list. */
+/* Sends a read to another member because the replica here is not readable, or refuses the read. Removes the call
+ * from the list that it is in, if any. */
 void query_elsewhere(struct group *group, struct node_call *call);
 void query_encode_request(struct buf *buf, const struct node_call *call);
 void query_response(struct group *group, struct node_call *call, const struct call_response *response);
 void query_receive(struct node *node, node_id from, const struct call_request *request);
-/* The node that was asked will not answer; text says why: asks another one. */
+/* Sends a read to yet another member, because the node that was asked will not answer. text gives the reason. */
 void query_lost(struct group *group, struct node_call *call, const char *text);
 void query_tick(struct node *node);
 void query_leader_changed(struct group *group, struct node_call *call);

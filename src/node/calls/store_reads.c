@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads of this node's own store. Thread: any. */
+/* Reads this node's own store for node_ask and for backups, and checks that the replica was readable. The functions
+ * run on the caller's thread. Thread: any. */
 #include <string.h>
 
 #include "msg/snapshot.h"
@@ -16,13 +17,13 @@ static const char *unready_reason(const struct group *group)
     return replica_is_absent(group) ? READ_NO_REPLICA : READ_UNREADY;
 }
 
-/* Returns err, the result of a read, or an error if the replica may not have been readable all the
- * time. Checking after the read is enough: an install changes the state before it changes the first
- * row. */
+/* Returns err, the result of a read, or another error if the replica may have been unreadable during the read. Also
+ * reports damaged rows and disk failures to the loop. Checking after the read is enough, because an install changes
+ * the replica's state before it changes the first row. */
 static enum err check_read(struct node *node, uint32_t slot, enum err err, struct why *why)
 {
     if (err == ERR_DISK_FAILED)
-        atomic_store(&node->read_failed, true); /* the next turn ends the node */
+        atomic_store(&node->read_failed, true); /* the next turn stops the node */
     if (err == ERR_CORRUPT)
         damage_found(node, slot);
     if (slot >= node->groups_count || err == ERR_DISK_FAILED)
@@ -31,8 +32,6 @@ static enum err check_read(struct node *node, uint32_t slot, enum err err, struc
     enum err rejection = node_rejection(node);
     if (rejection != OK)
         return why_set(why, rejection, "%s", err_sentence(rejection));
-    if (MUTANT(serve_installing) || MUTANT(unready_serves))
-        return err;
     const char *reason = unready_reason(group);
     if (err == ERR_CORRUPT && !group_has_only_copy(group))
         reason = READ_DAMAGED;
@@ -93,7 +92,8 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
 {
     uint32_t slot = query_slot(node, query);
     struct msg_query own_query = *query;
-    /* Otherwise another member may have what is damaged here. */
+    /* Answer despite damaged rows only if this is the only copy. Otherwise fail, because another member may have the
+     * rows intact. */
     bool has_only_copy = slot < node->groups_count && group_has_only_copy(&node->groups[slot]);
     if (query->kind == MSG_QUERY_PAGE)
         own_query.page.lists_damaged &= has_only_copy;
@@ -106,7 +106,7 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
     else if (query->kind == MSG_QUERY_RULES)
         own_query.rules.now_ms = node_time_ms(node);
     enum err err = msg_ask(node->msg, &own_query, arena, ret, why);
-    if (store_would_have_waited()) { /* the query has seen only a part of the rows, which is no damage */
+    if (store_would_have_waited()) { /* the query skipped rows that are not in memory; do not report them as damaged */
         *ret = (struct msg_answer){.err = ERR_WOULD_WAIT};
         return why_set(why, ERR_WOULD_WAIT, "%s", err_sentence(ERR_WOULD_WAIT));
     }
@@ -144,8 +144,8 @@ enum err node_open_snapshot(struct node *node, struct snapshot_head *head, struc
     head->index = msg_snapshot_info(snapshot)->applied.index;
     head->term = msg_snapshot_info(snapshot)->applied.term;
     mutex_lock(&node->view_lock);
-    head->cluster = node->cluster_shown;
-    head->feature_level = node->level_shown;
+    head->cluster = node->published_cluster;
+    head->feature_level = node->published_level;
     mutex_unlock(&node->view_lock);
     *ret = snapshot;
     return OK;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The state of open calls, and where calls come in: from other threads through a queue that the
- * loop empties each turn, from other nodes at once. */
+/* Where calls enter the node. Calls from other threads go through a queue that the loop empties in each turn; calls
+ * from other nodes start at once. This file also creates and frees the state of calls/. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -18,16 +18,17 @@ static enum err refuse(struct node_call *call, enum err err, const char *text, s
 
 static bool has_command(enum node_call_kind kind)
 {
-    return kind == NODE_CALL_COMMAND || kind == NODE_CALL_MEMBER || kind == NODE_CALL_TELL || kind == NODE_CALL_JOB;
+    return kind == NODE_CALL_COMMAND || kind == NODE_CALL_MEMBER || kind == NODE_CALL_ANNOUNCE || kind == NODE_CALL_JOB;
 }
 
-/* These concern the whole cluster, or one node. */
+/* Returns whether calls of this kind must name slot 0, because they concern the whole cluster or one node. */
 static bool is_of_first_slot(enum node_call_kind kind)
 {
-    return kind == NODE_CALL_MEMBER || kind == NODE_CALL_PLACEMENT || kind == NODE_CALL_TELL || kind == NODE_CALL_JOB;
+    return kind == NODE_CALL_MEMBER || kind == NODE_CALL_PLACEMENT || kind == NODE_CALL_ANNOUNCE ||
+           kind == NODE_CALL_JOB;
 }
 
-/* Refuses what can be refused without the loop, and then frees the command. */
+/* Makes the checks that need no state of the loop. If the call is refused, frees its command. */
 static enum err check(const struct node *node, struct node_call *call, struct why *why)
 {
     if (call->slot >= node->groups_count || call->kind >= NODE_CALL_KINDS ||
@@ -37,8 +38,8 @@ static enum err check(const struct node *node, struct node_call *call, struct wh
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return refuse(call, ERR_DRAINING, NULL, why);
     enum err err = node_rejection(node);
-    if (err == ERR_NEW_DIRECTORY && call->kind == NODE_CALL_TELL)
-        return OK; /* it may say that this node is a new member now */
+    if (err == ERR_NEW_DIRECTORY && call->kind == NODE_CALL_ANNOUNCE)
+        return OK; /* the announced member table may make this node a new member */
     if (err == OK && call->kind == NODE_CALL_COMMAND &&
         atomic_load_explicit(&node->is_disputed, memory_order_relaxed)) {
         return refuse(call, ERR_UNREADY,
@@ -135,7 +136,7 @@ void calls_follow_options(struct node *node, const struct node_options *before)
         atomic_store(&node->calls->window, now->submit_max_commands);
 }
 
-/* ---- made and freed -------------------------------------------------------------------------- */
+/* ---- creating and freeing -------------------------------------------------------------------- */
 
 static void group_calls_init(struct group_calls *calls, struct group *group)
 {
@@ -173,8 +174,8 @@ void calls_new(struct node *node, call_handler *const *table)
     list_init(&calls->forwarded);
     list_init(&calls->asking);
     calls->forwarded_by_id = map_new();
-    /* Responses to requests of an earlier process of this node may still arrive: no id is used
-     * twice. */
+    /* Put the start counter into the high bits of the request ids, so that a late response to an earlier process of
+     * this node matches no request. */
     calls->last_request_id = store_identity(node->store)->boot << 32;
 }
 

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Open calls and their deadlines. The stage of a call decides how it may end: before
- * WAITER_PROPOSED it was certainly not applied, so it is refused. After that only the log knows, so
- * at its deadline the outcome is unknown. */
+/* Tracks open calls and their deadlines, and ends them. The stage of a call (enum waiter_stage in calls.h) decides its
+ * error at the deadline. A command that was not proposed or forwarded yet was certainly not applied, so it is refused.
+ * In later stages its outcome is unknown. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "node/calls/state.h"
-#include "node/engine/news.h"
+#include "node/engine/notifications.h"
 
 void waiter_open(struct node *node, struct node_call *call)
 {
@@ -46,7 +46,7 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
     assert(calls->open_count > 0);
     assert(call->command == NULL || calls->open_bytes >= call->command->len);
     assert(call->priv.stage != WAITER_LEADERLESS || calls->leaderless_count > 0);
-    if (!MUTANT(fail_goes_on) && node->is_failed && err == OK) { /* it has failed in this turn */
+    if (node->is_failed && err == OK) { /* the node has failed earlier in this turn */
         err = ERR_OUTCOME_UNKNOWN;
         text = "this node has failed and is about to stop";
     }
@@ -67,24 +67,24 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
     admission_release(node, call);
     const struct group *group = &node->groups[call->slot];
     call->err = err;
-    if (err != OK || call->served_by == 0) { /* else another node has set both */
+    if (err != OK || call->served_by == 0) { /* otherwise the response of another node has set both fields */
         call->served_by = node->options.id;
         call->applied_index = group->applied;
     }
     call->leader = atomic_load(&group->holds) ? group->leader : group_route(group);
     if (err == OK && call->kind == NODE_CALL_TRANSFER && call->transfer.to != 0)
-        call->leader = call->transfer.to; /* this node may not know it yet */
+        call->leader = call->transfer.to; /* this node's core may not know the new leader yet */
     if (err != OK) {
         node_call_free_result(call);
         explain(node, call, err, text);
     }
-    if (err == ERR_OUTCOME_UNKNOWN && call->kind != NODE_CALL_TELL && call->kind != NODE_CALL_GONE)
+    if (err == ERR_OUTCOME_UNKNOWN && call->kind != NODE_CALL_ANNOUNCE && call->kind != NODE_CALL_GONE)
         STAT_ADD(node, outcome_unknown_total, 1);
     else if (err != OK && call->kind == NODE_CALL_COMMAND)
         STAT_ADD(node, proposals_refused_total, 1);
     if (call->kind != NODE_CALL_COMMAND && call->kind != NODE_CALL_READ)
-        node->publish(node); /* an operator's next request sees the effects of this one */
-    news_call_ended(node);
+        node->publish(node); /* so that the operator's next request sees the effects of this call */
+    notifications_call_ended(node);
     call->on_done(call, call->arg);
 }
 
@@ -96,7 +96,7 @@ void waiter_add(struct list *list, struct node_call *call)
     list_append(before->next, &call->priv.link);
 }
 
-/* What can be said when a call ends before its answer is known. */
+/* Ends an unfinished call at its deadline or at shutdown, with the error that fits its stage. */
 static void waiter_end(struct node *node, struct node_call *call, bool by_deadline)
 {
     const char *late = "the deadline passed";
@@ -111,10 +111,6 @@ static void waiter_end(struct node *node, struct node_call *call, bool by_deadli
     switch ((enum waiter_stage)call->priv.stage) {
     case WAITER_PROPOSED:
     case WAITER_FORWARDED:
-        if (MUTANT(late_is_refused)) {
-            waiter_finish(node, call, ERR_NO_LEADER, NULL);
-            return;
-        }
         waiter_finish(node, call, ERR_OUTCOME_UNKNOWN,
                       by_deadline ? "the deadline passed after the command was proposed"
                                   : "the node stopped after the command was proposed");
@@ -190,7 +186,7 @@ struct node_call *waiter_next_command(const struct group *group, const struct no
     return call->priv.link.next == &group->calls->commands ? NULL : WAITER_OF(call->priv.link.next);
 }
 
-/* ---- calls that wait for another folder, or for other nodes ---------------------------------- */
+/* ---- calls that wait for other nodes, or for code outside calls/ ----------------------------- */
 
 void waiter_pend(struct node *node, struct node_call *call)
 {

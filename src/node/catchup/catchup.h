@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Brings a replica up to date when the leader's log no longer has the entries that it needs. The leader
  * (sender.c) sends rows of its store in chunks: a delta of what has changed, or the full state. The replica
- * (receiver.c) replaces its rows by them. This is called an install. Thread: loop, unless a comment says
- * otherwise. */
+ * (receiver.c) replaces its rows by them. This is called an install or a catch-up. A *session* is the leader's state
+ * for one install. The leader first *offers* the install to the replica, in a Raft packet. The install's *target* is
+ * the log position of the sent rows. Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_CATCHUP_H
 #define NODE_CATCHUP_H
 
@@ -14,45 +15,48 @@ struct catchup;
 struct group;
 struct marker;
 
-/* on_offer: an install of the slot was offered to peer. */
+/* on_offer is called whenever this node offers an install of a slot to a peer. */
 struct catchup *catchup_new(uint32_t slots, void (*on_offer)(struct group *group, node_id peer));
-void catchup_free(struct node *node); /* no work may be with another thread */
+void catchup_free(struct node *node); /* no background or disk work may be pending */
 void catchup_run(struct node *node);  /* each turn */
 void catchup_tick(struct node *node);
-/* An INSTALL frame of a peer. body contains the chunk, and is borrowed. */
+/* Handles an INSTALL frame from a peer. body is the encoded chunk, and is borrowed. */
 void catchup_receive(struct node *node, node_id from, const struct chunk *chunk, struct bytes body);
 
 /* ---- the leader ------------------------------------------------------------------------------ */
-/* The core reports that a peer needs an install. */
+/* Starts or queues a session for a peer that, according to the Raft core, needs an install. */
 void sender_need(struct group *group, const struct raft_need *need);
-/* After each update of the core: ends the sessions that it has dropped. After a quarantine: ends all. */
+/* Ends the sessions that the Raft core has dropped, or all sessions if this replica may no longer lead. Call it
+ * whenever the core's output has been processed, and after a quarantine. */
 void sender_check(struct group *group);
-void sender_lost(struct node *node, node_id peer); /* the link broke */
-/* Orders a full install for a member of the slot, whatever state it has. Errors: as raft_order_install */
+void sender_lost(struct node *node, node_id peer); /* the connection to peer broke */
+/* Forces a full install on a member of the slot, even if it is up to date. Errors: as raft_order_install */
 enum err sender_order(struct group *group, node_id peer, enum node_catchup_reason reason);
 void full_sync_call(struct group *group, struct node_call *call); /* NODE_CALL_FULL_SYNC */
-/* Entries after this index must stay in the log. UINT64_MAX: none is needed. */
+/* Returns the index after which the log must be kept for installs, or UINT64_MAX if installs need no entries. */
 raft_index sender_pin(const struct group *group);
 /* Ends all sessions of the slot, so that its log can be compacted. */
 void sender_unpin(struct group *group, const char *text);
-void sender_get_progress(const struct group *group, struct node_replica *ret); /* transfer_* */
+void sender_get_progress(const struct group *group, struct node_replica *ret); /* sets ret->transfer_* */
 
 /* ---- the replica that is brought up to date -------------------------------------------------- */
-/* The store has a marker, read at the start. */
+/* Restores the receiver's state from an install marker that was found in the store at startup. */
 void receiver_boot(struct group *group, const struct marker *marker);
-/* The core accepted an install that leader `from` offers in `term`. */
+/* Starts receiving an install that the Raft core has accepted from leader `from` in `term`. */
 void receiver_begin(struct group *group, const struct raft_install *install, node_id from, raft_term term);
-/* The core has set its log to the install's target: adds the last rows to the next job of the disk thread. */
+/* Adds the install's final batch to the disk thread's next job. Call it when the Raft core has moved its log to the
+ * install's target. */
 void receiver_installed(struct group *group, const struct raft_update *update);
-void receiver_wrote_last(struct group *group); /* these rows are written, not synced */
+void receiver_wrote_last(struct group *group); /* the final batch is written, but not synced */
 void receiver_is_durable(struct group *group, struct raft_pos target);
-/* Removes the slot's state from this node and leaves `marker`. on_removed is called when that is
+/* Removes the slot's state from this node and stores `marker` in its place. on_removed is called when the removal is
  * written, or has failed. */
 typedef void receiver_removed(struct group *group, enum err err, const char *text);
 void receiver_remove(struct group *group, const struct marker *marker, receiver_removed *on_removed);
-/* No more entries can be applied: ends the calls that wait for them. */
+/* Drops the committed entries that are queued to be applied, and ends the calls that wait for them. Call it when the
+ * replica can apply no more entries. */
 void receiver_halt(struct group *group);
-bool receiver_is_idle(const struct group *group); /* it has no work with the disk thread */
+bool receiver_is_idle(const struct group *group); /* whether no disk work of an install is pending */
 void receiver_get_progress(const struct group *group, uint64_t *ret_bytes, uint64_t *ret_rows);
 
 #endif

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Format: u8 version, u8 kind; le64 session, term, from, base; le64 term and index of the target, then of the
- * configuration; the configuration as wire/config.h encodes it, with its checksum. */
+/* Encodes and decodes the marker of an unfinished install (marker.h). Format: u8 version, u8 kind; le64 session, term,
+ * from, base; le64 term and index of the target, then of the configuration; the configuration as wire/config.h encodes
+ * it, with its checksum. */
 #include "node/catchup/marker.h"
 
 #include "wire/config.h"
@@ -46,7 +47,7 @@ enum err marker_decode(struct bytes bytes, struct marker *ret, struct why *why)
     return OK;
 }
 
-/* Sessions of senders contain their node's id, and `from` is never 0. */
+/* The session id in the marker of a removed replica. That marker also has `from` 0, which no real install has. */
 #define SESSION_REMOVED UINT64_MAX
 
 struct marker marker_of_removed(const struct raft_config *config)

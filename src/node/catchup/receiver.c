@@ -1,19 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The side of a replica that is brought up to date by an install (R14).
+/* Receives an install: replaces this replica's rows by those that the leader sends (sender.c). The phases are:
  *
- *   begin    The core accepted an offer. Calls of the slot end, and applies that have not started are
- *            dropped. The next batch writes the marker; for a full install it also removes all state
- *            of the slot.
- *   chunks   When the marker is durable, the replica fetches chunk after chunk. The disk thread
- *            writes each one in a batch with its cursor, digest and counts.
- *   finish   After the last chunk the disk thread compares target, counts and digest with those of
- *            the sender. If they are equal, the core sets its log to the target. The last rows, the
- *            log's new base and the configuration are one batch, written before the core's next
- *            ticket. If they differ, the leader offers a full install.
+ *   begin    The Raft core has accepted the leader's offer of an install. The slot's pending calls are ended, and
+ *            entries that wait to be applied are dropped. The next batch writes the install marker; for a full install
+ *            it also removes all state of the slot.
+ *   chunks   When the marker is durable, the replica fetches chunk after chunk. The disk thread writes each chunk in
+ *            one batch, together with the cursor (how far the copy has come), and the digest and counts so far.
+ *   finish   After the last chunk, the disk thread compares the target (the log position of the sent rows), the counts
+ *            and the digest with the sender's. If they differ, the install fails, and the leader offers a full one.
+ *            Otherwise the core's log continues after the target. The last rows, this new start of the log and the
+ *            configuration form the final batch, which is written before any later write of the core.
  *
- * A chunk counts only if its session, term and sender are those that the core accepted, and if it is the next
- * one. After a restart the marker names the install. It continues from the cursor if its sender still offers
- * the session; otherwise another install begins. Only a successful install ends this state. */
+ * A chunk is used only if its session, term and sender are those that the core accepted, and if it is the next
+ * one. After a restart, the install in the marker continues from the stored cursor if the sender still offers that
+ * session; otherwise another install begins. The replica is unusable until an install has succeeded. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -22,7 +22,7 @@
 #include "node/catchup/state.h"
 #include "node/engine/alarm.h"
 #include "node/engine/background.h"
-#include "node/engine/news.h"
+#include "node/engine/notifications.h"
 #include "node/engine/disk.h"
 #include "node/engine/limits.h"
 #include "sys/failpoint.h"
@@ -38,16 +38,18 @@ static const char *mode_of(const struct raft_install *install)
 
 enum sink_kind { SINK_BEGIN, SINK_RESUME, SINK_ROWS, SINK_FINISH, SINK_REMOVE };
 
-/* A part of the rows that a chunk of a delta is merged with, for a read thread. */
+/* A chunk of a delta is merged with rows that are already stored. This job, on a read thread, loads some of those
+ * rows into the cache: they are split into `shares` parts, and it reads part number `share`. */
 struct chunk_reads {
     struct node_background_job job;
     struct list link;   /* in op->reads */
-    struct sink_op *op; /* NULL: it was dropped */
+    struct sink_op *op; /* NULL: the op has been freed */
     struct blob *body;  /* owned */
     uint32_t share, shares;
 };
 
-/* Work of the disk thread on a slot's sink, which writes the rows of an install. */
+/* A task for the disk thread on a slot's sink, the object that writes the rows of an install. BEGIN, ROWS and so on
+ * beside a field mean that the field is used only if `kind` is SINK_BEGIN, SINK_ROWS and so on. */
 struct sink_op {
     struct disk_task task;
     struct group *group;
@@ -55,9 +57,9 @@ struct sink_op {
     uint64_t session;
     struct msg_sink **sink;       /* catchup->sink of the slot */
     struct raft_install install;  /* BEGIN */
-    struct buf marker;            /* owned: BEGIN, REMOVE */
-    struct blob *body;            /* owned: ROWS, the chunk */
-    struct list reads;            /* ROWS: struct chunk_reads. The task is held until they have ended */
+    struct buf marker;            /* BEGIN, REMOVE: the encoded install marker; owned */
+    struct blob *body;            /* ROWS: the encoded chunk; owned */
+    struct list reads;            /* ROWS: struct chunk_reads. The task waits until they have ended */
     struct chunk_end end;         /* FINISH */
     receiver_removed *on_removed; /* REMOVE */
     /* results */
@@ -65,7 +67,7 @@ struct sink_op {
     struct why why;
     struct msg_sink_info info;
     struct buf cursor;         /* owned: info.cursor's bytes */
-    struct store_batch *batch; /* owned: FINISH */
+    struct store_batch *batch; /* FINISH: the final batch; owned */
 };
 
 /* ---- disk thread ----------------------------------------------------------------------------- */
@@ -125,7 +127,7 @@ static enum err sink_rows(struct sink_op *op)
     assert(*op->sink != NULL && op->body != NULL);
     struct chunk chunk;
     FAILPOINT("receiver.rows");
-    if (!store_has_room(op->group->node->store, op->body->len) && !MUTANT(install_fills_disk))
+    if (!store_has_space(op->group->node->store, op->body->len))
         return why_set(&op->why, ERR_DISK_FULL, "the copy would leave less than storage.hard_free_bytes free");
     enum err err = chunk_decode(blob_bytes(op->body), &chunk, &op->why);
     err = err == OK ? msg_sink_rows(*op->sink, &chunk.rows, &op->why) : err;
@@ -193,7 +195,8 @@ static struct sink_op *receiver_op(struct group *group, enum sink_kind kind)
     return op;
 }
 
-/* One slot at a time fetches several chunks. The others fetch one, so that their senders do not give up. */
+/* Returns how many chunks the slot may have in flight. Only one slot at a time, catchup->favoured, gets several. The
+ * others still get one: with none, their senders would time out. */
 static uint32_t choose_credits(struct group *group)
 {
     struct catchup *catchup = group->node->catchup;
@@ -232,7 +235,7 @@ static void receiver_refuse(struct group *group, const struct chunk *chunk, node
               chunk->term, LOG_QUOTED(why));
 }
 
-/* The core reports the failure to the leader, which then offers another install. */
+/* Abandons the install. The Raft core reports the failure to the leader, which then offers another install. */
 static void receiver_fail(struct group *group, const char *what, const char *detail)
 {
     assert(group->state == REPLICA_INSTALLING);
@@ -265,7 +268,7 @@ void receiver_halt(struct group *group)
     end_calls(group);
 }
 
-/* The slot's state is about to be replaced: stops everything that uses it. */
+/* Enters state `next` and stops everything that uses the slot's rows, which are about to be replaced or removed. */
 static void stop_using(struct group *group, enum replica_state next)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -282,7 +285,7 @@ void receiver_boot(struct group *group, const struct marker *marker)
 {
     assert(group->raft == NULL);
     struct receiver *receiver = &catchup_of(group)->receiver;
-    receiver->is_marked = true;
+    receiver->has_marker = true;
     receiver->install = marker->install;
     if (!marker_is_removed(marker)) {
         log_info("node", "found an unfinished catch-up", "slot=%u session=%" PRIx64 " mode=%s", group->slot,
@@ -296,14 +299,14 @@ void receiver_begin(struct group *group, const struct raft_install *install, nod
     struct receiver *receiver = &catchup_of(group)->receiver;
     struct node *node = group->node;
     FAILPOINT("receiver.accept");
-    bool continues = receiver->is_marked && receiver->install.session == install->session;
+    bool continues = receiver->has_marker && receiver->install.session == install->session;
     stop_using(group, REPLICA_INSTALLING);
-    *receiver = (struct receiver){.is_marked = continues,
+    *receiver = (struct receiver){.has_marker = continues,
                                   .from = from,
                                   .term = term,
                                   .install = *install,
                                   .started_ms = node->now_ms,
-                                  .moved_ms = node->now_ms};
+                                  .progress_ms = node->now_ms};
     if (continues) {
         (void)receiver_op(group, SINK_RESUME);
     } else {
@@ -322,7 +325,7 @@ void receiver_remove(struct group *group, const struct marker *marker, receiver_
     assert(marker_is_removed(marker));
     struct receiver *receiver = &catchup_of(group)->receiver;
     stop_using(group, REPLICA_REMOVING);
-    *receiver = (struct receiver){.install = marker->install, .is_marked = true};
+    *receiver = (struct receiver){.install = marker->install, .has_marker = true};
     struct sink_op *op = receiver_op(group, SINK_REMOVE);
     marker_encode(&op->marker, marker);
     op->on_removed = on_removed;
@@ -363,7 +366,8 @@ static void chunk_reads_done(struct node_background_job *job)
     free(reads);
 }
 
-/* A delta reads a row for nearly each one that it writes, and the disk thread must not wait for tables. */
+/* Loads the stored rows for a delta chunk on read threads first. Merging a delta reads a row for nearly every row
+ * that it writes, and the disk thread must not wait for those reads. */
 static void read_ahead(struct sink_op *op, uint32_t rows_count)
 {
     uint32_t shares = MIN(rows_count, (uint32_t)NODE_CHUNK_SHARES);
@@ -395,10 +399,10 @@ static void receiver_rows(struct group *group, const struct chunk *chunk, node_i
     }
     struct sink_op *op = receiver_op(group, SINK_ROWS);
     op->body = blob_copy(body);
-    if (receiver->install.kind == RAFT_DELTA && !MUTANT(delta_waits))
+    if (receiver->install.kind == RAFT_DELTA)
         read_ahead(op, chunk->rows.count);
     receiver->wanted++;
-    receiver->moved_ms = group->node->now_ms;
+    receiver->progress_ms = group->node->now_ms;
     STAT_ADD(group->node, catchup_received_bytes_total, body.len);
 }
 
@@ -417,14 +421,14 @@ static void receiver_end(struct group *group, const struct chunk *chunk, node_id
     receiver_try_finish(group);
 }
 
-/* Does the chunk belong to the install that the core accepted? */
+/* Whether the chunk belongs to the install that the Raft core has accepted. */
 static bool is_expected(struct group *group, const struct chunk *chunk, node_id from)
 {
     const struct receiver *receiver = &catchup_of(group)->receiver;
     if (group->state != REPLICA_INSTALLING || !receiver->is_ready || receiver->is_stopped)
         return false;
-    return MUTANT(no_session_check) || (chunk->session == receiver->install.session && chunk->term == receiver->term &&
-                                        chunk->term == raft_current_term(group->raft) && from == receiver->from);
+    return chunk->session == receiver->install.session && chunk->term == receiver->term &&
+           chunk->term == raft_current_term(group->raft) && from == receiver->from;
 }
 
 void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, struct bytes body)
@@ -447,10 +451,6 @@ void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, 
                  err_slug(chunk->stop));
         receiver->is_stopped = true;
         return_credits(group);
-        if (MUTANT(skip_on_limit)) {
-            raft_install_received(group->raft, receiver->install.session, true);
-            group_dirty(group);
-        }
     }
 }
 
@@ -463,12 +463,14 @@ static void receiver_began(struct group *group, struct sink_op *op)
         receiver_fail(group, "cannot start a catch-up", op->why.text);
         return;
     }
-    receiver->is_ready = receiver->is_marked = true;
+    receiver->is_ready = receiver->has_marker = true;
     receiver->written = receiver->wanted = op->info.next_number;
     receiver->cursor = op->cursor;
     op->cursor = (struct buf)BUF_INIT;
-    receiver->moved_ms = group->node->now_ms;
-    if (receiver->from == 0) { /* the leader was lost before: the next one offers another install */
+    receiver->progress_ms = group->node->now_ms;
+    /* The core lost its leader right after it accepted the offer, so there is no sender. Wait for the next leader's
+     * offer. */
+    if (receiver->from == 0) {
         receiver->is_stopped = true;
         return;
     }
@@ -496,7 +498,7 @@ static void receiver_wrote(struct group *group, struct sink_op *op)
     struct buf cursor = receiver->cursor;
     receiver->cursor = op->cursor;
     op->cursor = cursor;
-    receiver->moved_ms = group->node->now_ms;
+    receiver->progress_ms = group->node->now_ms;
     group_touch(group);
     if (receiver->has_end)
         receiver_try_finish(group);
@@ -560,8 +562,8 @@ static void sink_op_reported(struct disk_task *task)
 
 /* ---- the end of an install ------------------------------------------------------------------- */
 
-/* The log begins with the configuration of the install. Later configurations stay if the log after the target
- * stays. */
+/* Stores the install's Raft configuration as the slot's oldest one, and removes the others. With keeps_log,
+ * configurations after the target are kept. */
 static void receiver_put_configs(struct group *group, struct store_batch *batch, bool keeps_log)
 {
     const struct raft_install *install = &catchup_of(group)->receiver.install;
@@ -578,7 +580,7 @@ static void receiver_put_configs(struct group *group, struct store_batch *batch,
     wire_config_encode(&encoded, &install->config);
     store_put_config(batch, group->slot, install->config_pos.index, install->config_pos.term, buf_bytes(&encoded));
     buf_done(&encoded);
-    group_add_config_row(group, 0); /* makes room for one more at the front */
+    group_add_config_row(group, 0); /* grows the array by one element */
     memmove(group->config_rows + 1, group->config_rows, kept * sizeof(raft_index));
     group->config_rows[0] = install->config_pos.index;
 }
@@ -614,17 +616,18 @@ void receiver_installed(struct group *group, const struct raft_update *update)
     assert(group->state == REPLICA_INSTALLING && update->install_in.session == receiver->install.session);
     struct store_batch *batch = receiver->last;
     receiver->last = NULL;
-    if (MUTANT(skip_on_limit))
-        batch = batch == NULL ? store_batch_new(node->store) : batch;
     assert(batch != NULL);
     receiver_reset_log(group, batch);
     store_put_hard_state(batch, group->slot, &(struct raftlog_state){update->term, update->vote, update->commit});
-    /* The next batch may contain an older hard state. */
+    /* The batch of the next disk job may already hold an older term, vote and commit index. It is written after
+     * `batch`, and would overwrite the new values. So put them there too. */
     store_put_hard_state(disk_batch(node), group->slot,
                          &(struct raftlog_state){update->term, update->vote, update->commit});
-    if (!group_is_quarantined(group)) { /* a delta does not end a quarantine */
+    /* Remove the stored quarantine, unless the replica is still quarantined. That can be so only after a delta: a
+     * full install has ended the quarantine in the core. */
+    if (!group_is_quarantined(group)) {
         store_put_slot_value(batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
-        /* It may also contain a quarantine of this turn, which was about the old rows. */
+        /* The batch of the next disk job may also store a quarantine, which concerned the old rows. Override it. */
         store_put_slot_value(disk_batch(node), group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
     }
     if (receiver->install.kind == RAFT_FULL)
@@ -634,10 +637,10 @@ void receiver_installed(struct group *group, const struct raft_update *update)
     group->applying = group->applied = target.index;
     if (group->durable_applied > target.index)
         group->durable_applied = target.index;
-    receiver->is_marked = false;
+    receiver->has_marker = false;
     replica_enter(group, REPLICA_FINISHING);
     return_credits(group);
-    news_applied(group);
+    notifications_applied(group);
 }
 
 void receiver_wrote_last(struct group *group)
@@ -682,7 +685,7 @@ void receiver_tick(struct node *node)
         if (raft_current_term(group->raft) != receiver->term) {
             receiver->is_stopped = true; /* the sender is no longer the leader */
             return_credits(group);
-        } else if (node->now_ms - receiver->moved_ms >= NODE_CATCHUP_REFETCH_MS &&
+        } else if (node->now_ms - receiver->progress_ms >= NODE_CATCHUP_REFETCH_MS &&
                    node->now_ms - receiver->fetched_ms >= NODE_CATCHUP_REFETCH_MS) {
             receiver->wanted = receiver->written;
             receiver->has_end = false;

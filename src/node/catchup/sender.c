@@ -1,20 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The leader's side of a catch-up: a session sends one slot to one peer.
+/* The leader's side of an install (also called a catch-up). A session sends one slot to one peer.
  *
- * A session takes one snapshot of the store, at the applied index T. It sends a delta if the delete log
- * reaches back to what the peer has applied and the delta has less than half the size of the full
- * state; otherwise the full state. From then on the log after T stays, so that the peer can continue from T
- * by log.
+ * A session takes one snapshot of the store, at the applied index T. It sends a delta if the delete log reaches back
+ * to the peer's applied index and the delta is less than half the size of the full state. Otherwise it sends the
+ * full state. The log after T is kept, so that the peer can continue from there.
  *
- * The peer fetches: each FETCH names the next chunk that it wants, the cursor where that chunk begins, and
- * how many chunks may be on their way. A chunk that is fetched again was lost, and the session goes back to
- * that cursor, unless the link is slow and still busy with it. Chunks are read by a background thread, one at
- * a time per session.
+ * The peer pulls the data: each FETCH names the next chunk that it wants, the cursor where that chunk begins, and
+ * how many chunks may be in flight. A repeated FETCH means that the chunk was lost, so the session rewinds to that
+ * cursor, unless the link is slow and still sending. A background thread reads the chunks, one at a time per
+ * session.
  *
- * The session has succeeded when the Raft core drops it from its record of the peer with a match at or after
- * T. It is not enough that all chunks were sent. A session fails if the peer is silent for 10 s, after an hour, when
- * the log has twice its upper bound, and on errors of the store. Then the peer receives STOP, and the core
- * tries again later. */
+ * Sending all chunks is not yet success. A session succeeds when the Raft core no longer tracks it and the peer's match
+ * index is at least T. It fails if the peer is silent for 10 s, after an hour, when the log grows to twice its size
+ * limit, and on errors of the store. The peer then receives STOP, and the core tries again later. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -45,17 +43,17 @@ struct session {
     uint8_t state;  /* enum session_state */
     uint8_t reason; /* enum node_catchup_reason */
     raft_term term;
-    raft_index applied; /* the peer's, at the start */
-    bool is_ordered;    /* by sender_order: always full */
+    raft_index applied; /* the peer's applied index when the session began */
+    bool is_ordered;    /* the Raft core demands a full install, see sender_order */
     struct raft_install install;
 
-    bool is_busy; /* the background thread owns the fields up to why */
+    bool is_busy; /* while set, the background thread owns the fields from job to why */
     struct node_background_job job;
     struct msg_source *source; /* owned */
     struct msg_source_info info;
     struct msg_source_estimate estimate;
     struct buf cursor;      /* where chunk `next` begins */
-    struct buf next_cursor; /* where it ends */
+    struct buf next_cursor; /* where chunk `next` ends */
     struct buf frame;       /* the chunk, encoded */
     struct chunk_end end;   /* valid if is_done */
     uint64_t next;          /* number of the chunk that is read next */
@@ -65,10 +63,10 @@ struct session {
     struct why why;
 
     bool is_lost;     /* the link broke: chunks that were sent may be lost */
-    bool was_fetched; /* a FETCH has come; fetched is its number */
+    bool was_fetched; /* a FETCH has arrived; `fetched` is the chunk number of the last one */
     uint64_t fetched;
     uint64_t limit;   /* chunks before this number may be sent */
-    bool must_rewind; /* to chunk rewind_to, which begins at rewind_cursor */
+    bool must_rewind; /* restart at chunk rewind_to, which begins at rewind_cursor */
     uint64_t rewind_to;
     struct buf rewind_cursor;
     uint64_t bytes, rows, started_ms, heard_ms;
@@ -99,7 +97,7 @@ static enum node_catchup_mode session_mode(const struct session *session)
 static void session_free(struct session *session)
 {
     assert(!session->is_busy);
-    session->group->node->catchup->has_room = true;
+    session->group->node->catchup->has_free_session = true;
     list_remove(&session->link);
     msg_source_close(session->source);
     buf_done(&session->cursor);
@@ -166,8 +164,6 @@ static void session_fail(struct session *session, enum err err, const char *text
                  group->slot, session->peer, mode_names[session_mode(session)], session->install.session,
                  session->bytes, session->rows, LOG_QUOTED(text));
         STAT_ADD(node, catchup_failed_total, 1);
-        if (MUTANT(skip_on_limit) && err == ERR_TIMEOUT)
-            send_end(session);
         send_stop(node, session->peer, group->slot, session->install.session, session->term, err);
         raft_install_failed(group->raft, session->peer, session->install.session);
         group_dirty(group);
@@ -189,7 +185,7 @@ static void session_succeed(struct session *session)
              group->slot, session->peer, mode_names[mode], reason_names[session->reason], session->install.target.index,
              session->bytes, session->rows, took_ms);
     atomic_fetch_add_explicit(&node->stats.catchups[mode][session->reason], 1, memory_order_relaxed);
-    /* The peer reads the log after T next. */
+    /* Keep the log after the target for a while: the peer needs those entries next. */
     catchup_of(group)->kept_from = session->install.target.index;
     catchup_of(group)->kept_until_ms = node->now_ms + NODE_CATCHUP_KEEP_MS;
     session_close(session);
@@ -205,10 +201,11 @@ static void end_sessions(struct group *group, enum err err, const char *text)
     }
 }
 
-/* A quarantined replica still leads while it hands over, but its rows must not spread. */
+/* Whether this replica may send installs. A quarantined replica remains leader until it has transferred the slot,
+ * but its wrong rows must not be copied. */
 static bool may_send(const struct group *group)
 {
-    return group->role == RAFT_LEADER && (replica_may(group, REPLICA_LEAD) || MUTANT(quarantined_leader_sends));
+    return group->role == RAFT_LEADER && replica_may(group, REPLICA_LEAD);
 }
 
 void sender_check(struct group *group)
@@ -256,7 +253,7 @@ static void session_forget(struct node_background_job *job)
     session->is_busy = false; /* sender_free frees it */
 }
 
-/* Delta or full, and why. */
+/* Chooses between a delta and a full install, and records the reason. */
 static void session_choose(struct session *session)
 {
     const struct msg_source_estimate *estimate = &session->estimate;
@@ -312,7 +309,8 @@ static enum err session_config(struct session *session, struct why *why)
     return err != OK ? err : bad;
 }
 
-/* Offers the install to the core. Returns false if the core does not want it any more. */
+/* Passes the install to the Raft core, which offers it to the peer. Returns false if the install cannot be offered, or
+ * if the core no longer wants it. */
 static bool session_offer(struct session *session)
 {
     struct group *group = session->group;
@@ -320,7 +318,8 @@ static bool session_offer(struct session *session)
     assert(group->role == RAFT_LEADER && session->term == raft_current_term(group->raft));
     uint64_t counter = ++node->catchup->started & ((1u << SESSION_COUNTER_BITS) - 1);
     uint64_t boot = store_identity(node->store)->boot & ((1u << SESSION_BOOT_BITS) - 1);
-    /* No other session of any node has this number: a marker may outlive the leader that it names. */
+    /* The session id must be unique across nodes and restarts, because the peer stores the id in its install marker,
+     * which can outlive this leader. */
     session->install.session =
         node->options.id << (SESSION_COUNTER_BITS + SESSION_BOOT_BITS) | boot << SESSION_COUNTER_BITS | counter;
     session->install.target = (struct raft_pos){session->info.applied_term, session->info.applied_index};
@@ -396,7 +395,7 @@ static uint32_t sender_count(const struct node *node)
     return count;
 }
 
-static bool sender_has_room(const struct node *node)
+static bool can_start_session(const struct node *node)
 {
     return sender_count(node) < NODE_CATCHUP_OUT_MAX;
 }
@@ -413,9 +412,9 @@ static bool peer_is_silent(struct group *group, node_id peer)
            progress->silent_ticks * (uint64_t)group->node->options.tick_ms > NODE_PEER_SILENT_MS;
 }
 
-/* Queues a need until another session has ended. Otherwise the core would report it again only with a later
- * heartbeat. */
-static void wait_for_room(struct group *group, const struct raft_need *need)
+/* Queues the peer's install until another session has ended. Without the queue, the install would have to wait until
+ * the Raft core requests it again, at a later heartbeat. */
+static void queue_need(struct group *group, const struct raft_need *need)
 {
     struct catchup *catchup = group->node->catchup;
     for (uint32_t i = 0; i < catchup->waiting_count; i++) {
@@ -432,7 +431,7 @@ static void wait_for_room(struct group *group, const struct raft_need *need)
 void sender_run(struct node *node)
 {
     struct catchup *catchup = node->catchup;
-    while (catchup->has_room && catchup->waiting_count > 0 && sender_has_room(node)) {
+    while (catchup->has_free_session && catchup->waiting_count > 0 && can_start_session(node)) {
         struct waiting_need next = catchup->waiting[0];
         catchup->waiting_count--;
         memmove(catchup->waiting, catchup->waiting + 1, catchup->waiting_count * sizeof(next));
@@ -440,18 +439,18 @@ void sender_run(struct node *node)
         if (group->role == RAFT_LEADER && raft_current_term(group->raft) == next.term)
             sender_need(group, &next.need);
     }
-    catchup->has_room = false;
+    catchup->has_free_session = false;
 }
 
 void sender_need(struct group *group, const struct raft_need *need)
 {
     struct node *node = group->node;
     if (!may_send(group) || session_find(node, group->slot, need->peer) != NULL || node->is_ending ||
-        peer_is_silent(group, need->peer)) { /* when the peer is back, the core reports it again */
+        peer_is_silent(group, need->peer)) { /* the core requests the install again later */
         return;
     }
-    if (!sender_has_room(node)) {
-        wait_for_room(group, need);
+    if (!can_start_session(node)) {
+        queue_need(group, need);
         return;
     }
     struct session *session = alloc_zero(sizeof(*session));
@@ -567,27 +566,26 @@ static void session_pump(struct session *session)
     background_submit(node, &session->job);
 }
 
-/* Is the link still busy with chunks? A slow link may take longer for one than the peer waits before it
- * fetches it again. If each FETCH sent it again, the link would never get to the next one. */
+/* Whether the link to the peer is still sending. On a slow link, a chunk can take longer than the peer waits before
+ * it repeats its FETCH. Resending the chunk each time would keep the link from ever reaching the next one. */
 static bool session_is_in_transit(const struct session *session)
 {
     const struct node_world *world = &session->group->node->world;
-    if (MUTANT(slow_is_lost))
-        return false;
     return world->is_sending(world->arg, session->peer);
 }
 
-/* If the peer fetches a chunk again, or one that this session has not reached, earlier chunks were lost. */
+/* Handles a FETCH. Restarts at the peer's cursor if the peer asks for a chunk again, or for one that this session
+ * has not reached. */
 static void session_fetch(struct session *session, const struct chunk_fetch *fetch)
 {
     bool is_end = !session->is_busy && session->is_done && fetch->number == session->next;
     bool is_again = session->was_fetched && (fetch->number <= session->fetched || session->is_lost);
-    bool is_patient = is_again && !session->is_lost && session_is_in_transit(session);
+    bool is_in_transit = is_again && !session->is_lost && session_is_in_transit(session);
     session->fetched = fetch->number;
     session->limit = fetch->number + fetch->credits;
     session->was_fetched = true;
     session->is_lost = false;
-    if (is_patient)
+    if (is_in_transit)
         return;
     if (is_end) {
         send_end(session);
@@ -617,7 +615,8 @@ void sender_fetch(struct node *node, node_id from, const struct chunk *chunk)
 
 /* ---- limits ---------------------------------------------------------------------------------- */
 
-/* Allows rate_of_copies, in portions of at most a quarter of a second. */
+/* Refills the token bucket that limits all sessions to rate_of_copies. The bucket holds a quarter of a second's
+ * worth. */
 static void refill_tokens(struct node *node)
 {
     struct catchup *catchup = node->catchup;
@@ -666,8 +665,6 @@ raft_index sender_pin(const struct group *group)
 {
     const struct node *node = group->node;
     raft_index pin = UINT64_MAX;
-    if (MUTANT(no_pin))
-        return pin;
     for (struct list *item = node->catchup->sessions.next; item != &node->catchup->sessions; item = item->next) {
         const struct session *session = CONTAINER_OF(item, struct session, link);
         if (session->group != group || session->state == SESSION_ENDED)

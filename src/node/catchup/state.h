@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The state of this folder; no other folder includes it. Thread: loop, unless a comment says otherwise. */
+/* Private state and functions of src/node/catchup. catchup.h has the overview. Thread: loop, unless a comment says
+ * otherwise. */
 #ifndef NODE_CATCHUP_STATE_H
 #define NODE_CATCHUP_STATE_H
 
@@ -9,12 +10,12 @@
 #include "node/engine/engine.h"
 #include "node/engine/limits.h"
 
-/* The install that this replica receives, or received last. In REPLICA_INSTALLING it has not ended yet. */
+/* The install that this replica is receiving (in REPLICA_INSTALLING), or else the last one that it received. */
 struct receiver {
-    bool is_ready;     /* the marker is durable: chunks may be fetched */
+    bool is_ready;     /* the install marker is durable: chunks may be fetched */
     bool is_stopped;   /* the sender ended the session: wait for another offer */
-    bool is_finishing; /* the disk thread compares the result */
-    bool is_marked;    /* the store has the marker of install */
+    bool is_finishing; /* the disk thread is comparing the result with the sender's digest */
+    bool has_marker;   /* the store has a marker for `install` */
     node_id from;
     raft_term term;
     struct raft_install install;
@@ -23,9 +24,9 @@ struct receiver {
     struct buf cursor; /* where chunk `written` begins */
     uint64_t rows, bytes;
     uint64_t started_ms, fetched_ms;
-    uint64_t moved_ms;        /* last progress */
-    uint32_t ops;             /* with the disk thread, or queued for it */
-    struct store_batch *last; /* owned: the last rows, to be written before the next ticket */
+    uint64_t progress_ms;     /* time of the last progress */
+    uint32_t ops;             /* tasks for the disk thread (struct sink_op) that are queued or running */
+    struct store_batch *last; /* owned: the final batch, written before the Raft core's next writes */
     bool has_end;             /* the sender has sent everything; end is valid */
     struct chunk_end end;
     uint32_t damaged; /* consecutive chunks that could not be written */
@@ -33,14 +34,14 @@ struct receiver {
 
 struct slot_catchup {
     struct receiver receiver;
-    struct msg_sink *sink; /* owned. Thread: disk */
-    raft_index kept_from;  /* after a session: entries after it stay until kept_until_ms; 0: none */
+    struct msg_sink *sink; /* owned: writes the rows of the install. Thread: disk */
+    raft_index kept_from;  /* log entries after this index are kept until kept_until_ms; 0: none */
     uint64_t kept_until_ms;
-    node_id ordered_peer;   /* of the last full install that was ordered */
-    uint8_t ordered_reason; /* enum node_catchup_reason */
+    node_id ordered_peer;   /* the peer on which sender_order last forced a full install */
+    uint8_t ordered_reason; /* the reason for that install: enum node_catchup_reason */
 };
 
-/* A peer that waits until another session has ended. */
+/* A peer that needs an install, and waits until the number of sessions is below the limit. */
 struct waiting_need {
     slot_id slot;
     raft_term term;
@@ -55,10 +56,10 @@ struct catchup {
     struct list sessions;                                /* struct session */
     struct waiting_need waiting[NODE_CATCHUP_NEEDS_MAX]; /* oldest first */
     uint32_t waiting_count;
-    bool has_room;        /* a session has ended since the last turn */
-    uint64_t started;     /* sessions since the start */
-    int64_t tokens;       /* bytes that may be sent now */
-    uint64_t refilled_ms; /* of tokens */
+    bool has_free_session; /* a session has ended since the last turn */
+    uint64_t started;      /* number of sessions since startup */
+    int64_t tokens;        /* token bucket for the rate limit: bytes that may be sent now */
+    uint64_t refilled_ms;  /* when tokens was last refilled */
 
     /* receiver.c */
     struct group *favoured; /* the only slot that fetches several chunks at a time; NULL: none */
@@ -69,7 +70,7 @@ static inline struct slot_catchup *catchup_of(const struct group *group)
     return &group->node->catchup->slots[group->slot];
 }
 
-/* Sends a chunk of a session, either way. It may be lost. */
+/* Sends an INSTALL frame, which may be lost. The receiver also uses this function, to request chunks (FETCH). */
 void sender_send(struct node *node, node_id to, const struct chunk *chunk);
 void sender_fetch(struct node *node, node_id from, const struct chunk *chunk);
 void sender_run(struct node *node);

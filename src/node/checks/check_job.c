@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The job of node_start_check: checks slot after slot, NODE_CHECK_SLOTS at a time, by a CHECK call to each
- * slot's leader. A slot without a leader is tried again, NODE_CHECK_TRIES times in all. In the end every slot
- * has a result; "unchecked" comes with the reason.
+/* The job that checks one slot or all slots (node_start_check). It sends a CHECK call to each slot's leader
+ * (check_slot.c), for NODE_CHECK_SLOTS slots at a time. A slot without a leader is tried up to NODE_CHECK_TRIES
+ * times. At the end every slot has a result, and the result "unchecked" comes with a reason.
  *
- * A node also starts a job of its own when it leads a slot that was not checked for check_interval_ms. Each replica
- * knows when it was checked, so a change of leaders skips no slot. The job includes the other slots that the node leads,
- * if half of their interval has passed: so they stay together in one job. */
+ * A node also starts this job periodically, when it leads a slot that has not been checked for check_interval_ms.
+ * Each replica remembers its last check, so a change of leader skips no slot. The periodic job also includes the
+ * node's other slots whose interval is half over, so that they are checked together and not in many small jobs. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,15 +20,15 @@
 struct job_slot {
     struct node_call call;
     struct node *node;
-    bool is_used, is_called; /* the entry has a slot; its call is open */
+    bool is_used, is_called; /* is_used: a slot is assigned to this struct. is_called: its call is pending */
     uint32_t tries;
     uint64_t retry_ms; /* 0: no retry is due */
 };
 
 struct check_job {
     char id[NODE_JOB_ID_BYTES];
-    bool is_own;               /* only the slots that this node leads */
-    uint32_t next, end, ended; /* slots */
+    bool is_own;               /* a periodic job: only the slots that this node leads */
+    uint32_t next, end, ended; /* the next slot to check, the end of the range, the number finished */
     struct job_slot slots[NODE_CHECK_SLOTS];
 };
 
@@ -43,7 +43,7 @@ static void slot_answered(struct node_call *call, void *arg)
     (void)call;
     assert(slot->is_called);
     slot->is_called = false;
-    slot->node->checks->has_moved = true;
+    slot->node->checks->has_work = true;
     slot->node->world.wake(slot->node->world.arg);
 }
 
@@ -63,7 +63,7 @@ static void slot_call(struct node *node, struct job_slot *slot)
     route_call(node, &slot->call);
 }
 
-/* Adds one item for the slot and one for each of its members. */
+/* Adds the results to the job: one item for the slot, and one for each of its members. */
 static void slot_report(struct node *node, const struct check_job *job, struct job_slot *slot)
 {
     struct node_job_item whole = {.slot = slot->call.slot, .result = "ok"};
@@ -112,11 +112,11 @@ static void slot_ended(struct node *node, struct check_job *job, struct job_slot
 
 static bool leads_unchecked(const struct group *group, uint64_t for_ms)
 {
-    uint64_t read_ms = checks_of(group)->read_ms;
-    return group->role == RAFT_LEADER && (read_ms == 0 || group->node->now_ms - read_ms >= for_ms);
+    uint64_t last_check_ms = checks_of(group)->last_check_ms;
+    return group->role == RAFT_LEADER && (last_check_ms == 0 || group->node->now_ms - last_check_ms >= for_ms);
 }
 
-/* Returns false if the job has no further slot. */
+/* Assigns the next slot that needs a check to `slot`. Returns false if there is none. */
 static bool take_slot(struct node *node, struct check_job *job, struct job_slot *slot)
 {
     while (job->next < job->end) {
@@ -125,8 +125,8 @@ static bool take_slot(struct node *node, struct check_job *job, struct job_slot 
             jobs_report(node->job_table, job->id, ++job->ended);
             continue;
         }
-        if (job->is_own) /* also if the check fails */
-            checks_of(&node->groups[number])->read_ms = node->now_ms;
+        if (job->is_own) /* counts as checked even if the check fails */
+            checks_of(&node->groups[number])->last_check_ms = node->now_ms;
         *slot = (struct job_slot){.node = node, .is_used = true};
         slot->call.slot = number;
         return true;
@@ -134,7 +134,7 @@ static bool take_slot(struct node *node, struct check_job *job, struct job_slot 
     return false;
 }
 
-/* Returns false once no slot is left and no call is open. */
+/* Collects results, and starts new calls and retries. Returns false when no slot is left and no call is pending. */
 static bool continue_job(struct node *node, struct check_job *job, bool is_cancelled)
 {
     bool is_busy = false;
@@ -171,7 +171,7 @@ static void start_queued(struct node *node)
     job->next = slot < 0 ? 0 : (uint32_t)slot;
     job->end = slot < 0 ? node->groups_count : (uint32_t)slot + 1;
     job->is_own = is_own;
-    checks->has_moved = true;
+    checks->has_work = true;
     log_info("node", "consistency check started", "job=%s slots=%u own=%d", job->id, job->end - job->next, job->is_own);
 }
 
@@ -181,9 +181,9 @@ void check_job_run(struct node *node)
     if (checks->job == NULL)
         start_queued(node);
     struct check_job *job = checks->job;
-    if (job == NULL || !checks->has_moved)
+    if (job == NULL || !checks->has_work)
         return;
-    checks->has_moved = false;
+    checks->has_work = false;
     bool is_cancelled = jobs_is_cancelled(node->job_table, job->id);
     if (continue_job(node, job, is_cancelled))
         return;
@@ -193,7 +193,7 @@ void check_job_run(struct node *node)
     checks->job = NULL;
 }
 
-/* Queues the node's own job when it is due. */
+/* Queues the periodic job when it is due. */
 static void queue_own(struct node *node)
 {
     struct checks *checks = node->checks;
@@ -202,7 +202,7 @@ static void queue_own(struct node *node)
         checks->interval_ms = interval_ms;
         checks->due_ms = 0;
     }
-    if (interval_ms == 0 || MUTANT(no_periodic_check))
+    if (interval_ms == 0)
         return;
     uint64_t pause_ms = MIN(interval_ms, (uint64_t)NODE_CHECK_FIRST_MS);
     if (checks->due_ms == 0)
@@ -218,7 +218,8 @@ static void queue_own(struct node *node)
         return;
     checks->due_ms = node->now_ms + pause_ms;
     char id[NODE_JOB_ID_BYTES];
-    /* On ERR_CONFLICT another check is queued already. What it leaves out is due after the pause. */
+    /* ERR_CONFLICT means that another check is queued or running. Slots that the other check omits are checked after
+     * pause_ms. */
     if (jobs_add(node->job_table, NODE_JOB_CHECK, -1, node->groups_count, node_time_ms(node), id, NULL) == OK) {
         checks->is_own = true;
         atomic_store(&checks->is_wanted, true);
@@ -227,7 +228,7 @@ static void queue_own(struct node *node)
 
 void check_job_second(struct node *node)
 {
-    node->checks->has_moved |= !MUTANT(check_never_retried); /* a retry may be due */
+    node->checks->has_work = true; /* a retry may be due */
     for (uint32_t i = 0; i < node->groups_count; i++)
         check_slot_second(&node->groups[i]);
     queue_own(node);

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A check of one slot: do all replicas hold the same rows, read back from disk?
+/* Checks one slot: verifies that all replicas hold the same rows, by reading the rows back from disk.
  *
  *   1. The leader proposes a CHECK command and asks every member for its digest at that log index.
  *   2. When a replica has applied the command, it takes a snapshot. So all snapshots are of the same state.
  *   3. A background thread reads all rows of the snapshot, without the cache and at rate_of_checks, and
  *      computes their digest. If it differs from the stored digest, which is updated with each entry, the rows
- *      of this replica are damaged. The replica then reports the stored digest, because that one is still right.
+ *      of this replica are damaged. The replica then reports the stored digest, because the stored digest is still
+ *      right.
  *   4. The leader compares. A digest is right if a majority of the voters report it and the rows of at least
  *      one of them match it. Every other replica is quarantined and gets a full install (digest.c). Learners do
  *      not count: they could not serve in place of the voters that would be quarantined.
@@ -25,16 +26,16 @@
 #include "sys/log.h"
 #include "wire/command.h"
 
-/* This replica's part. */
+/* The local replica's part in a check. */
 struct replica_check {
     struct group *group;
-    struct list calls;               /* that wait for the digest at their index */
+    struct list calls;               /* calls that wait for the digest at their index */
     struct store_snapshot *snapshot; /* owned; NULL: none */
-    raft_index index;                /* of the snapshot */
+    raft_index index;                /* log index of the snapshot */
     raft_term term;
-    uint64_t since_ms; /* of the snapshot */
+    uint64_t since_ms; /* when the snapshot was taken */
 
-    bool is_running; /* the background thread owns the fields up to counted_bytes */
+    bool is_running; /* while set, the background thread owns the fields from job to pace */
     struct node_background_job job;
     struct msg_check found;
     enum err err;
@@ -43,9 +44,9 @@ struct replica_check {
     struct pace pace;
     atomic_bool must_end; /* Thread: any */
 
-    raft_index result_index; /* of the last result; 0: none, or its rows were replaced */
+    raft_index result_index; /* log index of the last result; 0: none, or the rows were replaced since */
     bool is_intact;          /* the rows match the stored digest */
-    struct hash128 digest;   /* of the rows */
+    struct hash128 digest;   /* computed from the rows */
 };
 
 static struct replica_check *check_of(struct group *group)
@@ -68,7 +69,7 @@ static void drop_snapshot(struct replica_check *check)
 
 /* ---- a replica: background thread ------------------------------------------------------------ */
 
-/* Waits so that the rate is kept. Returns false if reading must end. */
+/* Sleeps as needed to keep to rate_of_checks. Returns false if the check must end. */
 static bool pace(uint64_t bytes, void *arg)
 {
     struct replica_check *check = arg;
@@ -124,7 +125,7 @@ static void answer_unchecked(struct node *node, struct node_call *call, const ch
     answer(node, call, 0, NODE_UNCHECKED, (struct hash128){0}, reason);
 }
 
-/* Does a call wait for the digest of the snapshot? */
+/* Whether a call waits for the digest of the snapshot. */
 static bool is_wanted(const struct replica_check *check)
 {
     for (struct list *item = check->calls.next; item != &check->calls; item = item->next)
@@ -158,7 +159,7 @@ static void rows_done(struct node_background_job *job)
     const char *fault = find_fault(check);
     bool has_result = check->err == OK || check->err == ERR_CORRUPT;
     if (has_result) {
-        checks_of(group)->read_ms = check->since_ms;
+        checks_of(group)->last_check_ms = check->since_ms;
         check->result_index = check->index;
         check->is_intact = fault == NULL;
         check->digest = check->err == OK ? check->found.recomputed : (struct hash128){0};
@@ -207,7 +208,7 @@ void check_snapshot(struct group *group, raft_index index, raft_term term, struc
     try_start(check);
 }
 
-/* Returns why this replica has no state of its own to check, or NULL. */
+/* Returns the reason why this replica cannot be checked, or NULL if it can. */
 static const char *why_unchecked(struct group *group)
 {
     struct raft_status status;
@@ -236,7 +237,7 @@ static void check_replica(struct group *group, struct node_call *call)
     try_start(check);
 }
 
-/* Drops a snapshot that no call came for, and answers calls whose snapshot will not come. */
+/* Drops a snapshot that no call has asked for in time, and answers the calls whose snapshot will never be taken. */
 void check_slot_second(struct group *group)
 {
     struct replica_check *check = checks_of(group)->check;
@@ -298,7 +299,7 @@ void check_slot_free(struct group *group)
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 
-/* Did a majority of the voters report this digest? */
+/* Whether a majority of the voters has reported this digest. */
 static bool has_majority(const struct group *group, const struct node_admin *admin, struct hash128 digest)
 {
     uint32_t voters = 0, holders = 0;
@@ -334,7 +335,7 @@ static bool has_one(const struct node_admin *admin, enum node_checked checked)
     return false;
 }
 
-/* Do two intact replicas have different digests? */
+/* Whether two intact replicas have different digests. */
 static bool is_split(const struct node_admin *admin)
 {
     const struct node_admin_item *first = NULL;
@@ -358,12 +359,6 @@ static void set_result(struct node_admin_item *item, enum node_checked checked, 
 /* Sets the result of each member by comparing all answers. Returns false if no digest is right. */
 static bool compare(const struct group *group, struct node_admin *admin, struct hash128 *ret_right)
 {
-    if (MUTANT(no_compare)) {
-        for (uint32_t i = 0; i < admin->items_count; i++)
-            if (admin->items[i].checked == NODE_DIVERGED)
-                set_result(&admin->items[i], NODE_CHECKED_OK, "");
-        return find_right(group, admin, ret_right);
-    }
     bool is_decided = find_right(group, admin, ret_right);
     bool was_split = is_split(admin);
     for (uint32_t i = 0; i < admin->items_count; i++) {
@@ -375,15 +370,10 @@ static bool compare(const struct group *group, struct node_admin *admin, struct 
         else if (!is_decided)
             set_result(item, was_split ? NODE_DIVERGED : NODE_UNCHECKED, "no_majority");
     }
-    if (MUTANT(unreachable_ok)) {
-        for (uint32_t i = 0; i < admin->items_count; i++)
-            if (admin->items[i].checked == NODE_UNCHECKED)
-                set_result(&admin->items[i], NODE_CHECKED_OK, "");
-    }
     return is_decided;
 }
 
-/* All members have answered, or could not. */
+/* Compares the answers and quarantines wrong replicas. Called when every member has answered or failed. */
 static void all_answered(struct group *group, struct node_call *call, struct node_admin *admin)
 {
     struct node *node = group->node;
@@ -393,7 +383,7 @@ static void all_answered(struct group *group, struct node_call *call, struct nod
     bool has_unchecked = has_one(admin, NODE_UNCHECKED);
     call->admin = admin;
     if (has_diverged && is_decided && group->role != RAFT_LEADER) {
-        /* Only a leader can order installs: the job asks the next one. */
+        /* Only a leader can order installs, so the job must retry with the new leader. */
         waiter_finish(node, call, ERR_NO_LEADER, "the leader changed while the slot was checked");
         return;
     }

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Creates the state of the checks, runs their periodic work, and reports
+ * overdue repairs. checks.h has the overview. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -42,7 +44,7 @@ void checks_forget(struct group *group)
 {
     struct slot_checks *checks = checks_of(group);
     checks->checked_ms = 0;
-    if (group->node->has_damaged_table && !MUTANT(damaged_table_copies_on))
+    if (group->node->has_damaged_table)
         checks->copy_due_ms = group->node->now_ms + NODE_DAMAGED_COPY_MS;
     atomic_store(&group->is_damaged, false);
     digest_forget(group);

@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Do all replicas of a slot hold the same rows, and are they intact? Three mechanisms answer this:
+/* Verifies that all replicas of a slot hold the same rows, and that the rows are intact. There are three mechanisms:
  *
  *   digest.c      compares the replicas' digests every second, without reading rows
  *   check_slot.c  a check reads all rows back from disk on every replica; check_job.c runs it over many slots
  *   damage.c      reacts to a row that failed its checksum when it was read
- *   repair.c      removes damaged blocks from the store's tables
  *
  * A replica that is found to be wrong is quarantined: it serves nothing until a full install has replaced its
  * rows. Thread: loop, unless a comment says otherwise. */
@@ -20,35 +19,36 @@ struct row_applied;
 struct store_snapshot;
 
 struct checks *checks_new(uint32_t slots);
-void checks_free(struct node *node); /* no call and no background work may be open */
+void checks_free(struct node *node); /* no call or background job may be pending */
 void checks_run(struct node *node);  /* each turn */
 void checks_second(struct node *node);
 void checks_get_overdue(const struct node *node, struct node_metrics *ret);
-void checks_end(struct node *node); /* the node stops: ends running checks soon */
-/* The slot's rows were replaced: forgets what was found out about the old ones. */
+void checks_end(struct node *node); /* at shutdown: asks running checks to end */
+/* Discards all digests and check results of the replica. Call it when the slot's rows have been replaced. */
 void checks_forget(struct group *group);
 
 /* ---- digests --------------------------------------------------------------------------------- */
-/* This replica has applied entries up to this state. */
+/* Records the index and digest that this replica has reached by applying entries. */
 void digest_applied(struct group *group, const struct row_applied *state);
-/* Entries [from, to] are about to be applied. Returns the index at which the apply must pause so that
- * digest_applied sees that state, or `to`. */
+/* Returns the last index of [from, to] to apply in one batch. The batch ends early at an index whose digest is
+ * needed for a comparison, so that digest_applied sees it. */
 raft_index digest_pause(const struct group *group, raft_index from, raft_index to);
-/* A DIGESTS frame of a peer. */
+/* Handles a DIGESTS frame from a peer. */
 void digest_receive(struct node *node, node_id from, const struct wire_digest *digests, uint32_t count);
-/* The peer is being brought up to date by an install. */
+/* Notes that an install to the peer has begun, so that the peer's answer to the current digest comparison is
+ * ignored. */
 void digest_note_install(struct group *group, node_id peer);
-/* The last result of comparing that member's state, on the leader, and the index it was compared at. */
+/* On the leader: returns the last result of comparing the member's digest, and sets *ret_index to its log index. */
 enum node_checked digest_checked(const struct group *group, node_id peer, raft_index *ret_index);
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 void check_slot(struct group *group, struct node_call *call); /* NODE_CALL_CHECK */
-/* A CHECK entry was applied. Takes the snapshot of the state after it. */
+/* Called when a CHECK entry has been applied. Takes ownership of snapshot, which is the state after that entry. */
 void check_snapshot(struct group *group, raft_index index, raft_term term, struct store_snapshot *snapshot);
 
 /* ---- damaged rows ---------------------------------------------------------------------------- */
-/* An entry cannot be applied because a row that it needs is damaged; text names the row. The slot applies
- * nothing more until an install has replaced its rows. */
+/* Stops the replica because a committed entry needs a damaged row; text names the row. The replica applies nothing
+ * more until an install has replaced its rows. */
 void damage_stops_apply(struct group *group, const char *text);
 
 #endif

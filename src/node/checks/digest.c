@@ -3,17 +3,17 @@
  * of all rows, so two replicas that are equal at one log index have the same digest there. Only digests of
  * the same index can be compared.
  *
- * Once a second the leader sends its newest state (index and digest) to the others. While many entries are
- * applied the replicas rarely meet at the same index. So each of them also records its state at multiples of
- * NODE_DIGEST_STRIDE, and the leader sends the newest of those. A follower answers from the states it has
- * recorded. If it has not applied that index yet, it pauses its next apply there and answers then. If it is
- * past the index and has no record of it, it answers "unknown".
+ * Once a second the leader sends its newest state (index and digest) to the others, as a *question*. This begins a
+ * *round*. Under load, replicas apply entries in different batches, and rarely stop at the same index. So each replica
+ * also records its state at multiples of NODE_DIGEST_STRIDE, and the leader sends the newest of those. A follower
+ * answers from the states it has recorded. If it has not applied that index yet, it ends a batch of entries exactly
+ * there, and answers then. If it is past the index and has no record of it, it answers "unknown".
  *
- * The digest that a majority of the voters has is right. The leader orders a full install for every member
- * with another one. This member is quarantined: it refuses requests until the install is done. A leader that
- * is itself in the minority quarantines itself and steps down, and the next leader orders the install.
- * Learners do not count, because they cannot lead the slot in its place. While no digest has a majority, the
- * slot refuses appends.
+ * The digest that a majority of the voters has is right. The leader orders a full install for every member with a
+ * different digest. Such a member is quarantined: it refuses requests until the install is done. A leader that is
+ * itself in the minority quarantines itself and steps down, and the next leader orders the install. Learners do not
+ * count for the majority, because they could not replace a quarantined leader. While no digest has a majority, the slot
+ * refuses appends.
  *
  * A member that does not answer is unchecked, not ok. */
 #include <string.h>
@@ -31,18 +31,18 @@
 struct answer {
     node_id peer;
     bool is_voter;
-    bool has_answered;      /* this round, with a digest */
-    bool is_repair_ordered; /* this round it was quarantined */
+    bool has_answered;      /* the member has sent a digest in this round */
+    bool is_repair_ordered; /* the member was quarantined in this round */
     struct hash128 digest;  /* valid if has_answered */
     uint32_t silent;        /* rounds without an answer */
     uint8_t checked;        /* enum node_checked */
-    raft_index index;       /* of the last answer */
-    bool was_behind;        /* it was down or far behind, and has not caught up yet */
-    bool had_install;       /* an install is bringing it up to date */
-    bool is_replaced;       /* this round an install began: its answer may be about the old rows */
+    raft_index index;       /* log index of the last answer */
+    bool was_behind;        /* the member was down or far behind, and has not caught up yet */
+    bool had_install;       /* an install is part of the member's current catch-up */
+    bool is_replaced;       /* an install began in this round, so an answer may describe the old rows */
 };
 
-/* The last states that this replica has applied. */
+/* The last states (log index and digest) that this replica has reached by applying entries. */
 struct ring {
     struct row_applied states[NODE_DIGESTS_KEPT];
     uint32_t count, at;
@@ -57,14 +57,14 @@ struct comparison {
     node_id pending_from;
 
     /* leader */
-    struct row_applied sent; /* the state of this round; index 0: none */
+    struct row_applied sent; /* the state sent in this round; index 0: none */
     raft_term term;          /* of this round */
     struct answer answers[RAFT_MEMBERS_MAX * 2];
     uint32_t answers_count;
-    bool is_voter;        /* this replica */
+    bool is_voter;        /* whether this replica is a voter */
     uint8_t self_checked; /* enum node_checked */
     raft_index self_index;
-    bool is_quarantined; /* this round the leader found itself in the minority */
+    bool is_quarantined; /* the leader found itself in the minority in this round */
 };
 
 static struct comparison *comparison_of(struct group *group)
@@ -174,7 +174,7 @@ void digest_note_install(struct group *group, node_id peer)
         answer->had_install = answer->is_replaced = true;
 }
 
-/* Counts a catch-up by log: the member was away, and log entries alone have brought it up to date. */
+/* Updates the metric of catch-ups when a member that was behind has caught up from the log alone. */
 static void count_catchup_by_log(struct group *group, struct answer *answer, const struct raft_progress_status *peer,
                                  raft_index last)
 {
@@ -193,7 +193,7 @@ static void count_catchup_by_log(struct group *group, struct answer *answer, con
     answer->was_behind = answer->had_install = false;
 }
 
-/* Sets answers to the members of the configuration in force, with what is known of them. */
+/* Rebuilds `answers` for a new round from the current members, keeping what is known about each. */
 static void begin_answers(struct group *group, const struct raft_status *status)
 {
     struct comparison *comparison = comparison_of(group);
@@ -207,10 +207,8 @@ static void begin_answers(struct group *group, const struct raft_status *status)
         answer->has_answered = answer->is_repair_ordered = answer->is_replaced = false;
         count_catchup_by_log(group, answer, &status->peers[i], status->last.index);
         bool is_away = !status->peers[i].active || status->peers[i].install_session != 0;
-        if (++answer->silent > NODE_DIGEST_ROUNDS || is_away) {
-            if (!MUTANT(unreachable_ok))
-                answer->checked = NODE_UNCHECKED;
-        }
+        if (++answer->silent > NODE_DIGEST_ROUNDS || is_away)
+            answer->checked = NODE_UNCHECKED;
     }
     memcpy(comparison->answers, members, count * sizeof(members[0]));
     comparison->answers_count = count;
@@ -247,7 +245,7 @@ static bool find_majority(const struct comparison *comparison, struct hash128 *r
 }
 
 /* Ends the round: if digests differ and none has a majority, appends are refused from now on. */
-static void look_for_split(struct group *group)
+static void detect_split(struct group *group)
 {
     assert(group->role == RAFT_LEADER);
     const struct comparison *comparison = comparison_of(group);
@@ -267,7 +265,8 @@ static void look_for_split(struct group *group)
               group->slot, comparison->sent.index);
 }
 
-/* Returns false if this node cannot compare the slot now. */
+/* Ends the previous round, begins a new one, and sets *ret to the question for the followers. Returns false if this
+ * node cannot compare the slot now. */
 static bool begin_round(struct group *group, struct wire_digest *ret)
 {
     struct node *node = group->node;
@@ -284,10 +283,11 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
         comparison->self_checked = NODE_UNCHECKED;
         group->is_undecided = false;
     }
-    look_for_split(group);
+    detect_split(group);
     begin_answers(group, &status);
     comparison->term = status.term;
-    /* Replicas ahead have recorded the newest stride, replicas behind will still reach it. */
+    /* Prefer the newest index that is a multiple of NODE_DIGEST_STRIDE, unless it was sent already. Replicas that are
+     * ahead have recorded it, and replicas that are behind will stop at it. */
     const struct ring *strides = &comparison->strides;
     if (strides->count > 0) {
         const struct row_applied *newest = &strides->states[(strides->at + NODE_DIGESTS_KEPT - 1) % NODE_DIGESTS_KEPT];
@@ -295,7 +295,8 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
     }
     comparison->sent = own;
     comparison->is_quarantined = false;
-    *ret = (struct wire_digest){.slot = group->slot, .verdict = DIGEST_TOLD, .index = own.index, .digest = own.digest};
+    *ret = (struct wire_digest){
+        .slot = group->slot, .verdict = DIGEST_FROM_LEADER, .index = own.index, .digest = own.digest};
     return true;
 }
 
@@ -338,14 +339,12 @@ static void quarantine_member(struct group *group, struct answer *answer, raft_i
 /* Takes this replica out of service, across restarts, until an install has replaced its rows. */
 static void quarantine(struct group *group)
 {
-    if (!MUTANT(forget_quarantine)) {
-        static const uint8_t mark = 1;
-        store_put_slot_value(disk_batch(group->node), group->slot, STORE_SLOT_QUARANTINE, bytes_of(&mark, 1));
-        disk_want_sync(group->node);
-    }
+    static const uint8_t mark = 1;
+    store_put_slot_value(disk_batch(group->node), group->slot, STORE_SLOT_QUARANTINE, bytes_of(&mark, 1));
+    disk_want_sync(group->node);
     atomic_store(&group->is_diverged, true);
     raft_quarantine(group->raft, true);
-    if (group->state == REPLICA_NORMAL && !MUTANT(quarantine_is_read))
+    if (group->state == REPLICA_NORMAL)
         replica_enter(group, REPLICA_QUARANTINED);
     else if (group->state == REPLICA_HALTED)
         replica_enter(group, REPLICA_DAMAGED);
@@ -386,7 +385,7 @@ void digest_member_is_wrong(struct group *group, node_id member, raft_index inde
         answer = find_answer(comparison_of(group), member);
     if (member == group->node->options.id)
         quarantine_self(group, index);
-    else if (answer != NULL) /* NULL: it has left the slot */
+    else if (answer != NULL) /* NULL: the member has left the slot */
         quarantine_member(group, answer, index, right);
 }
 
@@ -417,19 +416,18 @@ static void compare(struct group *group)
     }
 }
 
-/* A quarantined replica answers with this, whatever its digest is. */
+/* Returns the bitwise complement. A quarantined replica answers with the complement of the leader's digest, so that
+ * the leader recognizes it. */
 static struct hash128 inverse_of(struct hash128 digest)
 {
     return (struct hash128){~digest.low, ~digest.high};
 }
 
-/* Handles the answer of a replica that is quarantined already. It does not count for any digest, and no
- * majority is needed to order its install: members may have left since it was quarantined. Returns false for
- * other answers. */
+/* Handles the answer of a replica that is already quarantined, and returns false for any other answer. Such an
+ * answer counts for no digest. The install is ordered without a majority, because members may have left since the
+ * quarantine. */
 static bool receive_quarantined(struct group *group, struct answer *answer, const struct wire_digest *digest)
 {
-    if (MUTANT(known_bad_counts))
-        return false;
     const struct row_applied *sent = &comparison_of(group)->sent;
     if (!hash128_is_equal(digest->digest, inverse_of(sent->digest)))
         return false;
@@ -458,8 +456,6 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
     if (receive_quarantined(group, answer, digest))
         return;
     bool is_equal = hash128_is_equal(digest->digest, comparison->sent.digest);
-    if (MUTANT(no_compare))
-        is_equal = true;
     STAT_ADD(node, digests_equal_total, is_equal);
     STAT_ADD(node, digests_different_total, !is_equal);
     answer->has_answered = true;
@@ -472,8 +468,8 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
 
 /* ---- the followers --------------------------------------------------------------------------- */
 
-/* The leader says that this replica's digest is wrong. Counts only if the sender is the leader that this
- * replica follows, and if the replica really had another digest. */
+/* Quarantines this replica when the leader reports that its digest is wrong. Ignores the report unless it comes from
+ * the current leader, and this replica's own records confirm the difference. */
 static void receive_verdict(struct group *group, node_id from, const struct wire_digest *digest)
 {
     const struct comparison *comparison = checks_of(group)->comparison;
@@ -496,7 +492,8 @@ static void receive_verdict(struct group *group, node_id from, const struct wire
 static void receive_question(struct group *group, node_id from, const struct wire_digest *digest)
 {
     struct comparison *comparison = comparison_of(group);
-    /* No copy removes a damaged table, so a replica that meets it again would be copied without an end. */
+    /* A full copy does not repair a damaged SST file. So delay the next copy, or the replica would be copied
+     * endlessly. */
     bool defers_copy =
         group->is_diverged && group->node->has_damaged_table && group->node->now_ms < checks_of(group)->copy_due_ms;
     if (group->leader != from || group->state == REPLICA_INSTALLING || defers_copy) {
@@ -504,7 +501,8 @@ static void receive_question(struct group *group, node_id from, const struct wir
         return;
     }
     if (atomic_load(&group->is_diverged)) {
-        /* Its own digest may be equal while its rows are damaged. Each new leader must learn of it. */
+        /* A quarantined replica's digest can be right although its rows are damaged. So it sends a wrong digest on
+         * purpose, and each new leader learns of the quarantine. */
         struct row_applied wrong = {.digest = inverse_of(digest->digest)};
         send_answer(group, from, digest, &wrong);
         return;
@@ -513,7 +511,7 @@ static void receive_question(struct group *group, node_id from, const struct wir
     struct row_applied stored;
     store_last_applied(group->node->store, group->slot, &stored);
     if (own == NULL && digest->index == group->applied && stored.index == digest->index) {
-        digest_applied(group, &stored); /* reached before the last restart, or by an install */
+        digest_applied(group, &stored); /* this state was reached before a restart, or by an install */
         own = &stored;
     }
     if (own == NULL && digest->index > group->applying) {
@@ -530,7 +528,7 @@ void digest_receive(struct node *node, node_id from, const struct wire_digest *d
         if (digests[i].slot >= node->groups_count)
             continue;
         struct group *group = &node->groups[digests[i].slot];
-        if (digests[i].verdict == DIGEST_TOLD)
+        if (digests[i].verdict == DIGEST_FROM_LEADER)
             receive_question(group, from, &digests[i]);
         else if (group->role == RAFT_LEADER)
             receive_answer(group, from, &digests[i]);

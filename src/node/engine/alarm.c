@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Alarms of this node, one per kind, for an operator to look at.
+/* The alarms of this node, at most one per kind. Some kinds report a condition, and end with that condition. The
+ * other kinds (is_kept) report an event: they stay until an operator clears them, even across restarts. So a disk or
+ * memory fault stays visible after the node has repaired its data.
  *
- * Some kinds report a condition, and end with it. The kept ones report an event:
- * they stay until an operator clears them, over restarts too. So a disk or memory fault stays
- * visible after the node has repaired its data.
- *
- * Those that stay are saved as text: the line "lethe-alarms 1", then one line per alarm with kind,
- * since, last, count and detail. The disk thread writes it at most once per second; a node that
- * fails writes it at once. */
+ * Kept alarms are saved as text: the line "lethe-alarms 1", then one line per alarm with kind, first time, last
+ * time, count and detail. The disk thread writes the text at most once per second; a failing node writes it at once. */
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -39,7 +36,7 @@ const char *node_alarm_slug(enum node_alarm_kind kind)
 struct alarms {
     struct mutex lock;
     struct node_alarm list[NODE_ALARM_KINDS]; /* under lock; count 0: not raised */
-    bool has_changed;                         /* likewise: the saved text is old */
+    bool has_changed;                         /* under lock: the alarms must be saved again */
 };
 
 void alarm_new(struct node *node)
@@ -56,7 +53,7 @@ void alarm_free(struct node *node)
     free(node->alarms);
 }
 
-/* The detail is one line of printable text, whatever the arguments contain. */
+/* Formats the alarm's detail as one line of valid UTF-8, whatever the arguments contain. */
 static void set_detail(struct node_alarm *alarm, const char *format, va_list args)
 {
     int len = vsnprintf(alarm->detail, sizeof(alarm->detail), format, args);
@@ -64,7 +61,7 @@ static void set_detail(struct node_alarm *alarm, const char *format, va_list arg
     for (char *at = alarm->detail; *at != '\0'; at++)
         if ((unsigned char)*at < 0x20 || *at == 0x7f)
             *at = ' ';
-    utf8_repair((uint8_t *)alarm->detail, strlen(alarm->detail)); /* it may have been cut */
+    utf8_repair((uint8_t *)alarm->detail, strlen(alarm->detail)); /* truncation may have split a character */
 }
 
 static void raise_with(struct node *node, enum node_alarm_kind kind, bool counts, const char *format, va_list args)
@@ -152,7 +149,7 @@ uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KIN
         if (alarm.count == 0)
             continue;
         if (kinds[kind].is_kept)
-            alarm.active = false; /* the event is over; find_diverged may know better */
+            alarm.active = false; /* the event is past, unless the code below finds that its cause persists */
         if (kind == NODE_ALARM_DIVERGED)
             find_diverged(node, &alarm);
         if (kind == NODE_ALARM_CORRUPT && atomic_load(&node->has_damaged_table)) {
@@ -175,7 +172,7 @@ enum err node_clear_alarm(struct node *node, enum node_alarm_kind kind, struct w
             found = &all[i];
     if (found == NULL)
         return why_set(why, ERR_NOT_FOUND, "the alarm '%s' is not raised", kinds[kind].slug);
-    if (found->active && kind != NODE_ALARM_CLOCK_JUMPED) { /* clearing that one ends its cause */
+    if (found->active && kind != NODE_ALARM_CLOCK_JUMPED) { /* clearing clock_jumped accepts the new time */
         return why_set(why, ERR_CONFLICT, "the cause of the alarm '%s' still exists: %s", kinds[kind].slug,
                        found->detail);
     }
@@ -187,7 +184,7 @@ enum err node_clear_alarm(struct node *node, enum node_alarm_kind kind, struct w
     return OK;
 }
 
-/* ---- saved over restarts --------------------------------------------------------------------- */
+/* ---- saving and loading ---------------------------------------------------------------------- */
 
 void alarm_save(struct node *node)
 {
@@ -210,7 +207,7 @@ void alarm_save(struct node *node)
     buf_done(&text);
 }
 
-/* Reads one line of the saved text. False: malformed. */
+/* Restores the alarm in one line of the saved text. Returns false if the line is malformed. */
 static bool recall_line(struct node *node, const char *line)
 {
     char slug[32];

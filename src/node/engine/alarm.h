@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Raising and ending alarms; operations.h has what clients see of them. Private to the module.
- * Thread: any, unless a comment says otherwise. */
+/* Raises and ends alarms. operations.h has the functions with which clients list and clear them. Private to the
+ * module. Thread: any, unless a comment says otherwise. */
 #ifndef NODE_ALARM_H
 #define NODE_ALARM_H
 
@@ -14,12 +14,13 @@
 
 void alarm_new(struct node *node);
 void alarm_free(struct node *node);
-/* If the alarm is raised already, counts once more and replaces the detail. */
+/* Raises the alarm. If it is raised already, increments its count and replaces its detail. */
 void alarm_raise(struct node *node, enum node_alarm_kind kind, const char *format, ...) PRINTF_LIKE(3, 4);
-/* Likewise, for a condition that is looked at again and again: it counts once. */
+/* As alarm_raise, but does not increment the count of a raised alarm. Use it for a condition that is checked
+ * periodically. */
 void alarm_hold(struct node *node, enum node_alarm_kind kind, const char *format, ...) PRINTF_LIKE(3, 4);
 bool alarm_is_raised(struct node *node, enum node_alarm_kind kind);
-/* Only a kind that ends with its condition */
+/* Ends an alarm whose condition is over. Not allowed for the kinds that stay until an operator clears them. */
 void alarm_end(struct node *node, enum node_alarm_kind kind);
 /* Saves the alarms if they have changed. Thread: disk, or loop when the node fails */
 void alarm_save(struct node *node);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Background jobs: see background.h. */
+/* Queues background jobs and passes them to the threads of their lanes. Also measures how long reads of the store
+ * take, for disk_watch. background.h describes the interface. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -9,18 +10,18 @@
 struct background {
     struct list waiting[NODE_BACKGROUND_READ + 1];
     struct node_background_job *running[NODE_BACKGROUND_LANES]; /* NULL: none */
-    uint64_t tick;                                              /* calls of background_tick_reads */
+    uint64_t tick;                                              /* number of calls of background_tick_reads */
     struct read_lane {
-        atomic_uint reads; /* its thread counts them */
+        atomic_uint reads; /* incremented by the thread when a read of the store begins and when it ends */
         unsigned seen_reads;
-        uint64_t moved_tick; /* when its job began, or a read of it ended */
+        uint64_t moved_tick; /* when the lane's job began, or its last read ended */
     } lanes[NODE_READ_LANES];
     struct watched {
         struct read_lane lane;
-        atomic_uint works; /* calls of node_watch_reader */
+        atomic_uint works; /* number of calls of node_watch_read_thread */
         unsigned seen_works;
-        uint64_t free_tick; /* when its work began, or it was last seen outside a read */
-    } readers[NODE_READERS_MAX];
+        uint64_t free_tick; /* when the thread began its current work, or was last seen outside a read */
+    } read_threads[NODE_READ_THREADS_MAX];
 };
 
 void background_new(struct node *node)
@@ -43,31 +44,32 @@ static struct read_lane *read_lane(const struct node *node, unsigned lane)
     return &node->background->lanes[lane - NODE_BACKGROUND_READ];
 }
 
-void node_watch_reader(struct node *node, uint32_t number)
+void node_watch_read_thread(struct node *node, uint32_t number)
 {
-    assert(number < NODE_READERS_MAX);
-    struct watched *reader = &node->background->readers[number];
-    atomic_fetch_add_explicit(&reader->works, 1, memory_order_relaxed);
-    store_count_reads(&reader->lane.reads);
+    assert(number < NODE_READ_THREADS_MAX);
+    struct watched *thread = &node->background->read_threads[number];
+    atomic_fetch_add_explicit(&thread->works, 1, memory_order_relaxed);
+    store_count_reads(&thread->lane.reads);
 }
 
-/* These threads also do other work, such as sending a backup. So only the time inside reads counts. */
-static void tick_reader(struct watched *reader, uint64_t tick, uint64_t tick_ms, struct background_reads *ret)
+/* Adds the read times of a thread of node_watch_read_thread to *ret. These threads also do other work, such as sending
+ * a backup, so only the time inside reads counts. */
+static void tick_read_thread(struct watched *thread, uint64_t tick, uint64_t tick_ms, struct background_reads *ret)
 {
-    unsigned reads = atomic_load_explicit(&reader->lane.reads, memory_order_relaxed);
-    unsigned works = atomic_load_explicit(&reader->works, memory_order_relaxed);
+    unsigned reads = atomic_load_explicit(&thread->lane.reads, memory_order_relaxed);
+    unsigned works = atomic_load_explicit(&thread->works, memory_order_relaxed);
     bool is_reading = reads % 2 == 1;
-    if (!is_reading || reads != reader->lane.seen_reads)
-        reader->lane.moved_tick = tick;
-    if (!is_reading || works != reader->seen_works)
-        reader->free_tick = tick;
-    reader->lane.seen_reads = reads;
-    reader->seen_works = works;
-    ret->hung_ms = MAX((tick - reader->lane.moved_tick) * tick_ms, ret->hung_ms);
-    ret->oldest_ms = MAX((tick - reader->free_tick) * tick_ms, ret->oldest_ms);
+    if (!is_reading || reads != thread->lane.seen_reads)
+        thread->lane.moved_tick = tick;
+    if (!is_reading || works != thread->seen_works)
+        thread->free_tick = tick;
+    thread->lane.seen_reads = reads;
+    thread->seen_works = works;
+    ret->hung_ms = MAX((tick - thread->lane.moved_tick) * tick_ms, ret->hung_ms);
+    ret->oldest_ms = MAX((tick - thread->free_tick) * tick_ms, ret->oldest_ms);
 }
 
-/* Jobs that wait are younger than those that run. */
+/* Examines only the running jobs: queued jobs are newer, so they cannot be the oldest. */
 struct background_reads background_tick_reads(struct node *node)
 {
     struct background_reads ret = {0};
@@ -78,14 +80,14 @@ struct background_reads background_tick_reads(struct node *node)
             continue;
         struct read_lane *state = read_lane(node, lane);
         unsigned reads = atomic_load_explicit(&state->reads, memory_order_relaxed);
-        if (reads != state->seen_reads && !MUTANT(long_job_is_hung))
+        if (reads != state->seen_reads)
             state->moved_tick = tick;
         state->seen_reads = reads;
         ret.hung_ms = MAX((tick - state->moved_tick) * tick_ms, ret.hung_ms);
         ret.oldest_ms = MAX((tick - job->submitted_tick) * tick_ms, ret.oldest_ms);
     }
-    for (unsigned i = 0; i < NODE_READERS_MAX && !MUTANT(readers_unwatched); i++)
-        tick_reader(&node->background->readers[i], tick, tick_ms, &ret);
+    for (unsigned i = 0; i < NODE_READ_THREADS_MAX; i++)
+        tick_read_thread(&node->background->read_threads[i], tick, tick_ms, &ret);
     return ret;
 }
 

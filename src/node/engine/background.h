@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Slow work next to the loop: reads of the store, in several lanes. Each lane runs one job at a
- * time, in the order they were submitted. Private to the module. Thread: loop, unless a comment
- * says otherwise. */
+/* Runs slow work, mostly reads of the store, outside the loop. Each background lane (driver.h) is a thread that runs
+ * one piece of work at a time, in the order of submission. Such a piece is called a job here, but is unrelated to
+ * /v1/jobs. Private to the module.
+ *
+ * Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_BACKGROUND_H
 #define NODE_BACKGROUND_H
 
@@ -15,21 +17,22 @@ struct node_background_job {
     uint64_t submitted_tick;
     uint8_t lane;                                    /* enum node_background_lane */
     void (*run)(struct node_background_job *job);    /* Thread: background */
-    void (*done)(struct node_background_job *job);   /* it has run; may free job */
-    void (*forget)(struct node_background_job *job); /* the node ends before it has run */
+    void (*done)(struct node_background_job *job);   /* called after run; may free the job */
+    void (*forget)(struct node_background_job *job); /* called instead of done if the node stops first */
 };
 
 void background_new(struct node *node);
-void background_free(struct node *node); /* forgets the jobs that wait */
+void background_free(struct node *node); /* calls `forget` for each queued job */
 void background_submit(struct node *node, struct node_background_job *job);
-/* Takes back a job that has not begun; none of its functions is called. Returns false if it has begun. */
+/* Removes a job from its queue without calling any of its functions. Returns false if the job has already started. */
 bool background_cancel(struct node_background_job *job);
 bool background_is_idle(const struct node *node);
 
-/* How the read threads, and those of node_watch_reader, get on. Time in which the loop did not tick is left out. */
+/* How long the read threads, and the threads of node_watch_read_thread, have been waiting for the disk. The times are
+ * counted in ticks, so they exclude pauses of the loop. */
 struct background_reads {
-    uint64_t hung_ms;   /* the longest time for which a running job has not ended a read */
-    uint64_t oldest_ms; /* since the oldest job that has not ended was submitted */
+    uint64_t hung_ms;   /* the longest time since a busy thread last finished a read */
+    uint64_t oldest_ms; /* time since the oldest unfinished job was submitted */
 };
 struct background_reads background_tick_reads(struct node *node); /* call it at each tick */
 

@@ -1,17 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Cluster time is the boot clock, which never jumps, plus an offset. Once a second the members exchange their wall clocks.
+/* Computes the cluster time: the *boot clock* (time since the machine started, which never jumps) plus an offset. The
+ * members exchange their wall clocks once a second.
  *
- *   1. The time follows the median of the clocks while a majority of the members agrees with it. A node that has seen no
- *      such majority since its start proposes nothing.
- *   2. A step counts when it has lasted for TIME_FRESH_MS. Answers can be that old, so two clocks that are wrong one after
- *      the other can look like a majority. While a step ahead waits, the node proposes nothing: its machine may have been
- *      frozen, and messages with its old time would expire early.
- *   3. Things expire only while a majority confirms the time.
- *   4. The brake: nothing expires while the time is more than TIME_JUMP_MS ahead of the *trusted time*. That is the last
- *      time at which things could expire, here or on a member that answers. An operator who clears the alarm makes the
- *      present time the trusted one. A new or restored cluster has no trusted time, and so no brake.
+ * 1. The time follows the median of the clocks while a majority of the members agrees with that median. A node that
+ *    has seen no such majority since its start proposes nothing.
+ * 2. A clock *step* (a change of more than TIME_STEP_MS) is followed only when it has lasted for TIME_FRESH_MS.
+ *    Replies can be that old, so two clocks that are wrong one after the other could look like a majority. While a
+ *    forward step is pending, the node proposes nothing: its machine may have been suspended, and messages with the
+ *    old time would expire early.
+ * 3. Data expires only while a majority confirms the time.
+ * 4. The *brake*: nothing expires while the time is more than TIME_JUMP_MS ahead of the *trusted time*. The trusted
+ *    time is the last time at which expiry was allowed, on this node or on a member that replies. When an operator
+ *    clears the alarm clock_jumped, the current time becomes the trusted time. A new or restored cluster has no trusted
+ *    time, and so no brake.
  *
- * An alarm is raised whenever one of these rules makes writes or expiry wait. Only the trusted time is stored. */
+ * An alarm is raised whenever one of these rules delays writes or expiry. Only the trusted time is stored. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -23,38 +26,41 @@
 #include "wire/frame.h"
 
 enum {
-    TIME_STEP_MS = 5000, /* clocks agree within this; a larger change is a step */
+    TIME_STEP_MS = 5000, /* clocks that differ by at most this much agree */
     TIME_DAY_MS = 86400000,
     TIME_JUMP_MS = 7 * TIME_DAY_MS,
     TIME_ASK_MS = 1000,      /* interval at which clocks are exchanged */
-    TIME_ASK_FIRST_MS = 100, /* likewise, until the node has a time */
-    TIME_FRESH_MS = 10000,   /* older answers do not count */
-    TIME_TRIP_MAX_MS = 2000, /* slower answers do not count either */
-    TIME_STORE_MS = 60000    /* the stored trusted time is at most this far off */
+    TIME_ASK_FIRST_MS = 100, /* the same interval until a majority has agreed for the first time */
+    TIME_FRESH_MS = 10000,   /* older replies are ignored */
+    TIME_TRIP_MAX_MS = 2000, /* replies with a longer round trip are ignored */
+    TIME_STORE_MS = 60000    /* the trusted time is stored when it has changed by this much */
 };
 #define TIME_LAST_MS 253402300799999ull /* end of the year 9999 */
 #define TIME_NO_OFFSET INT64_MIN
 
-/* An offset is a time less the boot clock of this node. Any thread may read the atomic members. */
+/* All offsets are a Unix time minus the boot clock of this node. Any thread may read the atomic members. */
 struct cluster_time {
     atomic_int_fast64_t offset_ms;
-    atomic_int_fast64_t expiry_offset_ms; /* offset_ms while things may expire, else TIME_NO_OFFSET */
+    atomic_int_fast64_t expiry_offset_ms; /* offset_ms while data may expire, else TIME_NO_OFFSET */
     atomic_bool is_known;
 
-    bool has_time;                  /* rule 1 */
-    int64_t step_ms;                /* rule 2: the offset of the majority, */
-    uint64_t step_since_ms;         /* and the boot clock since which it differs from offset_ms; 0: it does not */
-    uint64_t trusted_ms, stored_ms; /* rule 4; 0: none */
+    bool has_time;                  /* rule 1: a majority has agreed at least once since the start */
+    int64_t step_ms;                /* rule 2: the offset that the majority reported last */
+    uint64_t step_since_ms;         /* rule 2: boot clock when the pending step began; 0: none is pending */
+    uint64_t trusted_ms, stored_ms; /* rule 4: the trusted time, and its value on disk; 0: none */
     bool is_braked;
-    uint64_t asked_ms, joined_ms; /* boot clock: the last question; since when this process belongs to a cluster */
+    /* Times of the boot clock. asked_ms: when the members' clocks were last requested. joined_ms: since when this
+     * process has been in a cluster */
+    uint64_t asked_ms, joined_ms;
 };
 
-/* What the clocks of the members say now. */
+/* Summary of the clocks that the members have reported recently. */
 struct poll {
-    uint32_t members, heard; /* both include this node */
-    int64_t median_ms;       /* an offset; that of this node's clock if no majority agrees */
-    bool is_agreed;          /* a majority of the members is near the median */
-    uint64_t trusted_ms;     /* the latest trusted time of those that were heard */
+    /* number of members that count towards the majority, and of those that have replied, with this node */
+    uint32_t members, heard;
+    int64_t median_ms;   /* the median offset; this node's own offset if no majority agrees */
+    bool is_agreed;      /* a majority of the members is near the median */
+    uint64_t trusted_ms; /* the latest trusted time among the members that have replied */
 };
 
 static uint64_t boot_now(const struct node *node)
@@ -120,7 +126,7 @@ static void send_clock(struct node *node, const struct peer *peer, uint64_t answ
                                 .trusted_ms = node->time->trusted_ms};
     struct buf body = BUF_INIT;
     frame_put_clock(&body, &clock);
-    /* If it is lost, the next round asks again. */
+    /* If the frame is lost, the next exchange repeats the request. */
     (void)node->world.send_frame(node->world.arg, peer->member.id, FRAME_CLOCK, buf_bytes(&body));
     buf_done(&body);
 }
@@ -147,7 +153,8 @@ static int compare(const void *a, const void *b)
     return (left > right) - (left < right);
 }
 
-/* A member that is not a full one counts only while it answers, so that the time does not depend on it. */
+/* Returns whether the peer counts towards the majority even while it does not reply. Learners, nodes that have never
+ * connected and leaving nodes do not, so that their absence cannot stop the time. */
 static bool is_full_member(const struct peer *peer)
 {
     return !peer->learner && !peer->is_awaited && peer->state != MEMBERS_LEAVING;
@@ -157,15 +164,15 @@ static struct poll take_poll(const struct node *node)
 {
     int64_t clocks[NODE_MEMBERS_MAX + 1] = {own_offset(node)};
     struct poll ret = {.members = 1, .heard = 1, .trusted_ms = node->time->trusted_ms};
-    for (uint32_t i = 0; i < node->peers_count && !MUTANT(own_clock_only); i++) {
+    for (uint32_t i = 0; i < node->peers_count; i++) {
         const struct peer *peer = &node->peers[i];
         if (peer->member.id == node->options.id)
             continue;
         if (is_heard(node, peer, TIME_FRESH_MS)) {
             clocks[ret.heard++] = peer->clock_ms;
-            ret.trusted_ms = MAX(ret.trusted_ms, MUTANT(brake_is_local) ? 0 : peer->trusted_ms);
+            ret.trusted_ms = MAX(ret.trusted_ms, peer->trusted_ms);
             ret.members++;
-        } else if (is_full_member(peer) || MUTANT(time_needs_learners)) {
+        } else if (is_full_member(peer)) {
             ret.members++;
         }
     }
@@ -174,7 +181,7 @@ static struct poll take_poll(const struct node *node)
     uint32_t agreeing = 0;
     for (uint32_t i = 0; i < ret.heard; i++)
         agreeing += is_near(clocks[i], ret.median_ms);
-    ret.is_agreed = agreeing * 2 > (MUTANT(minority_moves_time) ? ret.heard : ret.members);
+    ret.is_agreed = agreeing * 2 > ret.members;
     if (!ret.is_agreed)
         ret.median_ms = own_offset(node);
     return ret;
@@ -182,7 +189,7 @@ static struct poll take_poll(const struct node *node)
 
 /* ---- the rules ------------------------------------------------------------------------------- */
 
-/* Rules 1 and 2. Returns whether a majority confirms the time. */
+/* Adjusts the offset by rules 1 and 2. Returns whether a majority confirms the time. */
 static bool follow_majority(struct node *node, const struct poll *poll)
 {
     struct cluster_time *time = node->time;
@@ -193,24 +200,25 @@ static bool follow_majority(struct node *node, const struct poll *poll)
     else if (time->step_since_ms == 0 || !is_near(poll->median_ms, time->step_ms))
         time->step_since_ms = boot_now(node);
     time->step_ms = poll->median_ms;
-    bool must_wait = is_step && boot_now(node) - time->step_since_ms < TIME_FRESH_MS && !MUTANT(majority_at_once);
+    bool must_wait = is_step && boot_now(node) - time->step_since_ms < TIME_FRESH_MS;
     bool is_confirmed = poll->is_agreed && !must_wait;
     if (is_confirmed && is_step)
         log_warn("node", "the clocks of a majority have jumped, following them", "step_ms=%" PRId64, by_ms);
-    if (!time->has_time || is_confirmed) /* half of a small difference, to smooth the errors of measurement */
+    if (!time->has_time || is_confirmed) /* correct only half of a small difference, to smooth measurement errors */
         atomic_store(&time->offset_ms, offset_ms + (time->has_time && !is_step ? by_ms / 2 : by_ms));
     time->has_time |= is_confirmed;
-    bool is_behind = must_wait && by_ms > 0 && !MUTANT(stamps_while_behind);
-    atomic_store(&time->is_known, (time->has_time || MUTANT(time_without_majority)) && !is_behind);
+    bool is_behind = must_wait && by_ms > 0;
+    atomic_store(&time->is_known, time->has_time && !is_behind);
     return is_confirmed;
 }
 
-/* Rule 4, for a time that a majority confirms. */
+/* Sets or releases the brake, and advances the trusted time (rule 4). Call it only while a majority confirms the
+ * time. */
 static void follow_brake(struct node *node, const struct poll *poll)
 {
     struct cluster_time *time = node->time;
     uint64_t now_ms = node_time_ms(node);
-    bool has_jumped = poll->trusted_ms != 0 && now_ms > poll->trusted_ms + TIME_JUMP_MS && !MUTANT(no_brake);
+    bool has_jumped = poll->trusted_ms != 0 && now_ms > poll->trusted_ms + TIME_JUMP_MS;
     if (has_jumped && !time->is_braked) {
         uint64_t days = (now_ms - poll->trusted_ms) / TIME_DAY_MS;
         log_warn("node", "the time has jumped ahead, nothing expires until the alarm is cleared", "days=%" PRIu64,
@@ -230,7 +238,7 @@ static void follow_brake(struct node *node, const struct poll *poll)
 static void store_trusted(struct node *node)
 {
     struct cluster_time *time = node->time;
-    if (llabs((int64_t)time->trusted_ms - (int64_t)time->stored_ms) < TIME_STORE_MS || MUTANT(brake_is_not_stored))
+    if (llabs((int64_t)time->trusted_ms - (int64_t)time->stored_ms) < TIME_STORE_MS)
         return;
     struct buf value = BUF_INIT;
     buf_put_le64(&value, time->trusted_ms);
@@ -243,7 +251,7 @@ static void store_trusted(struct node *node)
 static void report(struct node *node, const struct poll *poll, bool is_confirmed)
 {
     const char *effect = time_is_known(node) ? "nothing expires" : "writes are refused and nothing expires";
-    if (is_confirmed || MUTANT(time_waits_silently)) {
+    if (is_confirmed) {
         alarm_end(node, NODE_ALARM_CLOCK_UNCONFIRMED);
     } else if (poll->is_agreed) {
         alarm_hold(node, NODE_ALARM_CLOCK_UNCONFIRMED,
@@ -271,12 +279,13 @@ static void judge(struct node *node)
     struct cluster_time *time = node->time;
     struct poll poll = take_poll(node);
     bool is_confirmed = follow_majority(node, &poll);
-    /* Nodes that were just added can be a majority. The others get time to tell them the trusted time. */
+    /* Newly added nodes can form a majority that has no trusted time. Wait a while for the older nodes to report
+     * theirs. */
     if (poll.trusted_ms == 0 && poll.heard < poll.members && boot_now(node) - time->joined_ms < TIME_FRESH_MS)
-        is_confirmed &= MUTANT(new_nodes_agree_alone);
+        is_confirmed = false;
     if (is_confirmed)
         follow_brake(node, &poll);
-    bool may_expire = (is_confirmed || (time->has_time && MUTANT(expires_unconfirmed))) && !time->is_braked;
+    bool may_expire = is_confirmed && !time->is_braked;
     atomic_store(&time->expiry_offset_ms, may_expire ? atomic_load(&time->offset_ms) : TIME_NO_OFFSET);
     store_trusted(node);
     report(node, &poll, is_confirmed);
@@ -294,20 +303,21 @@ bool time_turn(struct node *node)
             if (node->peers[i].member.id != node->options.id)
                 send_clock(node, &node->peers[i], 0);
     }
-    bool is_cleared = time->is_braked && !alarm_is_raised(node, NODE_ALARM_CLOCK_JUMPED) && !MUTANT(brake_stays);
+    bool is_cleared = time->is_braked && !alarm_is_raised(node, NODE_ALARM_CLOCK_JUMPED);
     if (is_cleared) {
         time->is_braked = false;
         time->trusted_ms = node_time_ms(node);
     }
-    /* A node that belongs to no cluster yet would bring a trusted time of its own into the one that adds it. */
-    if (atomic_load(&node->history) == 0 && !MUTANT(blank_has_time))
+    /* Apply the rules only in a cluster. Otherwise this node would bring its own trusted time into the cluster that
+     * adds it. */
+    if (atomic_load(&node->history) == 0)
         time->joined_ms = boot_ms;
     else if (is_due || is_cleared || !time->has_time)
         judge(node);
     return time_is_known(node) && !was_known;
 }
 
-/* ---- start and end --------------------------------------------------------------------------- */
+/* ---- creating and freeing -------------------------------------------------------------------- */
 
 void time_new(struct node *node)
 {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Cluster time: the time that all decisions of a node use. It follows the clocks of a majority of the members. node.h has
- * the functions that read it. Private to the module. Thread: loop, unless a comment says otherwise. */
+/* Cluster time: the time that all decisions of a node use. It follows the clocks of a majority of the members. node.h
+ * has the functions that read it. Private to the module. Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_CLUSTER_TIME_H
 #define NODE_CLUSTER_TIME_H
 
@@ -10,17 +10,20 @@
 struct frame_clock;
 
 void time_new(struct node *node);
-/* Reads the stored trusted time. Errors: ERR_CORRUPT, ERR_DISK_FAILED */
+/* Reads the stored *trusted time*: the last time at which data was allowed to expire (rule 4 in cluster_time.c).
+ * Errors: ERR_CORRUPT, ERR_DISK_FAILED */
 MUST_USE enum err time_boot(struct node *node, struct why *why);
 void time_free(struct node *node);
-/* Call it in each turn, before calls are taken. True: the time was not known before, and is now. */
+/* Exchanges clocks when that is due, and updates the time. Call it in each turn, before calls are started. Returns
+ * true if the time has just become known. */
 bool time_turn(struct node *node);
-/* A CLOCK frame has arrived from a member. */
+/* Processes a CLOCK frame from a member, and answers it if it asks for this node's clock. */
 void time_receive(struct node *node, node_id from, const struct frame_clock *clock);
-/* Whether this node may give a time to a command. False until a majority of the clocks has agreed after the start, and
- * while a step ahead does not count yet. Thread: any */
+/* Returns whether this node may timestamp a command. False after the start until a majority of the clocks has
+ * agreed, and while a forward jump of the clocks is not confirmed yet. Thread: any */
 bool time_is_known(const struct node *node);
-/* Whether things may expire: a majority confirms the time now, and the brake is off. Thread: any */
+/* Returns whether data may expire: a majority confirms the time now, and the time has not jumped far ahead (rule 4
+ * in cluster_time.c). Thread: any */
 bool time_is_trusted(const struct node *node);
 
 #endif

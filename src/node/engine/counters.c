@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counters and histograms. */
+/* Updates the node's histograms, and the counters of appended and deleted messages. stats.c reads them for /metrics. */
 #include "node/engine/engine.h"
 #include "wire/command.h"
 

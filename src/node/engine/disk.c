@@ -1,18 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Jobs for the disk thread. A job has up to four parts, run and reported in this order:
+/* Builds the jobs for the disk thread, and detects a slow disk. disk_thread.c runs the jobs. A job has up to four
+ * parts, which are run and reported in this order:
  *
- *   INSTALL  rows of installs, not synced. The last rows of an install come before everything else.
- *   APPLY    committed entries of many groups, not synced. Reported before the sync begins, so that
- *            clients do not wait for it. An entry that would wait for a table is returned with the later ones of its
- *            slot. They are parked until other threads have read the rows (reads.c).
- *   WRITE    one batch of all groups (entries, hard states, compactions), synced; then the promise
- *            file. Packets that promise something leave after that.
- *   CARE     once a second: sync of the promise file, health and free space of the disk.
+ *   INSTALL  Writes rows of installs, without a sync. The last rows of an install come before everything else.
+ *   APPLY    Applies committed entries of many groups, without a sync. It is reported before WRITE begins, so that
+ *            clients do not wait for that sync. An entry that needs a disk read is returned unapplied, with the
+ *            later entries of its slot. These entries are *parked* until other threads have read the rows (reads.c).
+ *   WRITE    Writes and syncs one batch for all groups (entries, hard states, log compactions), then writes the
+ *            promise file. Votes and acknowledgements are sent only after this part.
+ *   UPKEEP   Once a second: syncs the promise file, and checks the health and free space of the disk.
  *
- * WRITE syncs the Raft log, and rows that are not from applied entries. Those of applied entries become durable later
- * (upkeep/flush.c); until then a crash applies the entries again.
+ * WRITE does not sync the rows of applied entries. These become durable later (upkeep/flush.c); after a crash before
+ * then, the entries are applied again.
  *
- * If a part fails, the node ends: a failed write is never repeated (R18). */
+ * If a part fails, the node stops: a failed write is never retried (rule R18 in src/raft/README.md). */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -33,8 +34,8 @@ static bool job_has(const struct node_disk_job *job, enum node_disk_part part)
         return job->has_apply;
     case NODE_DISK_WRITE:
         return job->has_write;
-    case NODE_DISK_CARE:
-        return job->has_care;
+    case NODE_DISK_UPKEEP:
+        return job->has_upkeep;
     case NODE_DISK_PARTS:
         break;
     }
@@ -127,7 +128,7 @@ void disk_new(struct node *node)
     job_init(&disk->jobs[1], node);
     disk->filling = &disk->jobs[0];
     disk->parked = alloc_array(node->groups_count, sizeof(*disk->parked));
-    disk->care_due = true; /* look at the free space at once */
+    disk->upkeep_due = true; /* measure the free space at once */
 }
 
 void disk_forget_tasks(struct node *node)
@@ -140,7 +141,7 @@ void disk_forget_tasks(struct node *node)
 
 void disk_free(struct node *node)
 {
-    assert(node->disk->flying == NULL);
+    assert(node->disk->in_flight == NULL);
     job_done(&node->disk->jobs[0]);
     job_done(&node->disk->jobs[1]);
     for (uint32_t i = 0; i < node->groups_count; i++)
@@ -173,7 +174,7 @@ static void add_entry(struct disk_apply *apply, struct disk_run *run, struct dis
 static struct disk_apply *apply_of(struct node *node, slot_id slot)
 {
     const struct group *group = node_group(node, slot);
-    return disk_is_parked(group) && !MUTANT(parked_is_overtaken) ? disk_parked(group) : &node->disk->filling->apply;
+    return disk_is_parked(group) ? disk_parked(group) : &node->disk->filling->apply;
 }
 
 struct disk_run *disk_add_run(struct node *node, slot_id slot)
@@ -257,8 +258,7 @@ static void drop_runs(struct group *group)
 void disk_drop_applies(struct group *group)
 {
     drop_runs(group);
-    if (!MUTANT(parked_survives_install))
-        apply_done(group->node, disk_parked(group));
+    apply_done(group->node, disk_parked(group));
 }
 
 void disk_drop_tasks(struct group *group)
@@ -298,15 +298,15 @@ void disk_continue_renewal(struct node *node)
     disk_filling(node)->wants_sync = disk_filling(node)->continues_renewal = true;
 }
 
-void disk_want_care(struct node *node)
+void disk_want_upkeep(struct node *node)
 {
-    node->disk->care_due = true;
+    node->disk->upkeep_due = true;
 }
 
 bool disk_is_full(const struct node *node)
 {
     return store_batch_bytes(node->disk->filling->write.batch) >= NODE_BATCH_SOFT_BYTES ||
-           node->disk->filling->apply.bytes >= NODE_APPLY_SOFT_BYTES;
+           node->disk->filling->apply.bytes >= node->options.buffer_bytes;
 }
 
 /* ---- entries that wait for reads ------------------------------------------------------------- */
@@ -321,7 +321,8 @@ bool disk_is_parked(const struct group *group)
     return disk_parked(group)->runs_count > 0;
 }
 
-/* Moves the entries of the slot's runs: all of them, or only those that wait. */
+/* Moves the slot's entries from one job or parked list to another. With is_waiting, moves only the entries that the
+ * disk thread has left unapplied. */
 static void move_runs(struct disk_apply *from, struct disk_apply *to, slot_id slot, bool is_waiting)
 {
     for (uint32_t r = 0; r < from->runs_count; r++) {
@@ -346,8 +347,9 @@ void disk_park(struct group *group, struct disk_apply *from)
     move_runs(&group->node->disk->filling->apply, parked, group->slot, false);
     drop_runs(group);
     assert(parked->entries[0].index == group->applied + 1);
-    bool was_tried = parked->entries[0].kind != 0; /* else the job had no time left to read it from the log */
-    parked->entries[0].parkings += was_tried && !MUTANT(parked_for_ever);
+    /* false: the job ran out of time before it read the entry from the log */
+    bool was_tried = parked->entries[0].kind != 0;
+    parked->entries[0].parkings += was_tried;
     STAT_ADD(group->node, apply_pauses_total, 1);
 }
 
@@ -359,14 +361,14 @@ void disk_resume(struct group *group)
 
 bool disk_uses_msg(const struct node *node)
 {
-    const struct node_disk_job *job = node->disk->flying;
+    const struct node_disk_job *job = node->disk->in_flight;
     return job != NULL && (job->delivered <= NODE_DISK_APPLY || !list_is_empty(&job->write_tasks));
 }
 
-/* ---- handing over ---------------------------------------------------------------------------- */
+/* ---- submitting a job ------------------------------------------------------------------------ */
 
-/* A batch that nothing waits for is synced with the next urgent one, after a second, or when the
- * node stops. */
+/* Returns whether the batch must be written now. A batch that nothing waits for is delayed until an urgent write
+ * joins it, for at most NODE_LAZY_SYNC_MS, or until the node stops. */
 static bool disk_write_is_due(const struct node *node)
 {
     const struct disk_write *write = &node->disk->filling->write;
@@ -374,7 +376,8 @@ static bool disk_write_is_due(const struct node *node)
                                     atomic_load_explicit(&node->draining, memory_order_relaxed));
 }
 
-/* Returns the first task that may run, or NULL. */
+/* Returns the first task that may run (is_held is not set) and has no earlier task of the same slot before it, or
+ * NULL. */
 static struct disk_task *find_free_task(const struct list *tasks)
 {
     for (struct list *item = tasks->next; item != tasks; item = item->next) {
@@ -392,12 +395,12 @@ static bool is_due(const struct node *node)
 {
     const struct disk *disk = node->disk;
     return disk->filling->apply.runs_count > 0 || find_free_task(&disk->filling->install_tasks) != NULL ||
-           disk->care_due || disk_write_is_due(node);
+           disk->upkeep_due || disk_write_is_due(node);
 }
 
 bool disk_is_idle(const struct node *node)
 {
-    return node->disk->flying == NULL && !is_due(node);
+    return node->disk->in_flight == NULL && !is_due(node);
 }
 
 /* Moves all tasks of from to the end of to, except `kept`, which may be NULL. */
@@ -414,52 +417,52 @@ static void move_tasks(struct list *from, struct list *to, const struct disk_tas
 void disk_hand_over(struct node *node)
 {
     struct disk *disk = node->disk;
-    if (disk->flying != NULL || node->is_failed || !is_due(node))
+    if (disk->in_flight != NULL || node->is_failed || !is_due(node))
         return;
     struct node_disk_job *job = disk->filling;
     struct node_disk_job *next = job == &disk->jobs[0] ? &disk->jobs[1] : &disk->jobs[0];
     assert(next->apply.runs_count == 0 && next->installed_count == 0);
     assert(list_is_empty(&next->install_tasks) && list_is_empty(&next->write_tasks));
-    /* A chunk of an install takes milliseconds, and the writes of all groups wait for it. So a job has one. */
+    /* Run at most one chunk of an install per job: a chunk takes milliseconds, and delays the writes of all groups. */
     move_tasks(&job->install_tasks, &next->install_tasks, find_free_task(&job->install_tasks));
     job->has_install = !list_is_empty(&job->install_tasks) || job->installed_count > 0;
     job->has_apply = job->apply.runs_count > 0;
     job->has_write = disk_write_is_due(node);
-    job->has_care = disk->care_due;
+    job->has_upkeep = disk->upkeep_due;
     assert(job->has_write || job->installed_count == 0);
-    if (!job->has_write) { /* its rows wait in the next job */
+    if (!job->has_write) { /* the batch is not due: move it to the next job */
         struct disk_write write = job->write;
         job->write = next->write;
         next->write = write;
         move_tasks(&job->write_tasks, &next->write_tasks, NULL);
     }
-    disk->care_due = false;
+    disk->upkeep_due = false;
     job->next = job->delivered = disk_part_from(job, NODE_DISK_INSTALL);
     disk->filling = next;
-    disk->flying = job;
-    disk->flying_since_ms = node->now_ms;
+    disk->in_flight = job;
+    disk->in_flight_since_ms = node->now_ms;
     node->world.disk_submit(node->world.arg, job);
 }
 
-/* ---- the guard ------------------------------------------------------------------------------- */
+/* ---- detecting a slow disk ------------------------------------------------------------------- */
 
 bool disk_is_slow(const struct node *node)
 {
     return node->disk->is_slow;
 }
 
-/* A node that is stopping must not be elected. One whose disk was slow may be: all disks can be slow at once. */
+/* Returns whether this node may lead. A node that is stopping, or whose disk hangs now, must not. A node whose disk
+ * was slow recently may lead as a last resort, because all disks can be slow at once. */
 static enum raft_may_lead may_lead_now(const struct node *node)
 {
     if (node->was_drained || node->disk->is_hanging)
         return RAFT_LEAD_NO;
     if (node->disk->is_slow)
-        return MUTANT(slow_never_leads) ? RAFT_LEAD_NO : RAFT_LEAD_LAST;
-    return node->disk->is_outrun || (node->has_damaged_table && !MUTANT(damaged_table_leads)) ? RAFT_LEAD_LAST
-                                                                                              : RAFT_LEAD_YES;
+        return RAFT_LEAD_LAST;
+    return node->disk->is_outrun || node->has_damaged_table ? RAFT_LEAD_LAST : RAFT_LEAD_YES;
 }
 
-/* A group with this node as its only member cannot hand over, so a slow disk does not stop it. */
+/* A group whose only member is this node has no other leader to choose, so it may always lead. */
 void disk_report(struct node *node)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -479,10 +482,8 @@ void disk_report(struct node *node)
 
 void disk_overslept(struct node *node, uint64_t ms)
 {
-    if (!MUTANT(sleep_is_the_disks)) {
-        uint64_t age_ms = node->now_ms - node->disk->flying_since_ms;
-        node->disk->flying_since_ms += MIN(ms, age_ms);
-    }
+    uint64_t age_ms = node->now_ms - node->disk->in_flight_since_ms;
+    node->disk->in_flight_since_ms += MIN(ms, age_ms);
 }
 
 static bool has_peer_applied(const struct group *group, raft_index index)
@@ -495,7 +496,9 @@ static bool has_peer_applied(const struct group *group, raft_index index)
     return false;
 }
 
-/* The slots take turns. A node that has handed over runs alone, to learn whether it is still slow. */
+/* Starts a race (see watch_race) for the next slot, round-robin, that this node leads and that has parked entries. A
+ * node that has given up its leaderships after lost races also times slots in which it is a follower, to learn whether
+ * it is still slow. */
 static void begin_race(struct node *node)
 {
     struct disk *disk = node->disk;
@@ -512,7 +515,7 @@ static void lose_race(struct node *node)
     struct disk *disk = node->disk;
     disk->races_lost = node->now_ms - disk->race_lost_ms > NODE_READ_CALM_MS ? 1 : disk->races_lost + 1;
     disk->race_lost_ms = node->now_ms;
-    if (disk->races_lost < NODE_RACES_LOST_MAX || disk->is_slow || MUTANT(outrun_leads_on))
+    if (disk->races_lost < NODE_RACES_LOST_MAX || disk->is_slow)
         return;
     disk->is_outrun = disk->is_late = true;
     disk->late_seen_ms = node->now_ms;
@@ -521,8 +524,10 @@ static void lose_race(struct node *node)
                 "entries wait much longer for their rows than on other nodes: these lead the slots of this node");
 }
 
-/* No time tells a slow disk from a high load. But all replicas apply the same entries, so a leader compares itself with its
- * followers. If they are slow too, it does not compare for a while: one of them is always the first. */
+/* Detects that this node reads more slowly than the others. A fixed time limit cannot distinguish a slow disk from
+ * high load, but all replicas apply the same entries. So a leader *races* its followers: it loses if a follower
+ * applies a parked entry quickly and the leader takes NODE_RACE_FACTOR times as long. If the followers are slow too,
+ * races pause for a while, because some follower would eventually win by chance. */
 static void watch_race(struct node *node)
 {
     struct disk *disk = node->disk;
@@ -545,18 +550,19 @@ static void watch_race(struct node *node)
         disk->late_seen_ms = node->now_ms;
     else if (race->has_quick_peer)
         lose_race(node);
-    else if (group->role == RAFT_LEADER && !MUTANT(races_never_pause))
+    else if (group->role == RAFT_LEADER)
         disk->race_resume_ms = node->now_ms + NODE_READ_CALM_MS;
 }
 
-/* Reads that are slow, but end, are only reported: they can be slow on all nodes at once, and then none would lead. While
- * the node hands over, the alarm says that. */
+/* Raises the alarm slow_disk while work waits long for reads, and ends it afterwards. Slow reads that do finish are
+ * no reason to give up leadership: they can be slow on all nodes at once, and then no node would lead. While is_slow
+ * is set, disk_watch controls the alarm. */
 static void watch_late_reads(struct node *node, uint64_t oldest_ms)
 {
     struct disk *disk = node->disk;
     if (disk->is_slow) {
         disk->is_late = disk->is_outrun = false;
-    } else if (oldest_ms > NODE_READ_LATE_MS && !MUTANT(slow_reads_are_silent)) {
+    } else if (oldest_ms > NODE_READ_LATE_MS) {
         disk->late_seen_ms = node->now_ms;
         if (!disk->is_late) {
             disk->is_late = true;
@@ -574,18 +580,17 @@ static void watch_late_reads(struct node *node, uint64_t oldest_ms)
 
 void disk_watch(struct node *node)
 {
-    uint64_t age_ms = node->disk->flying == NULL ? 0 : node->now_ms - node->disk->flying_since_ms;
+    uint64_t age_ms = node->disk->in_flight == NULL ? 0 : node->now_ms - node->disk->in_flight_since_ms;
     if (age_ms > NODE_DISK_STUCK_MS) {
         node_fail(node, ERR_DISK_FAILED, "a write to the disk did not finish within 30 s");
         return;
     }
-    if (MUTANT(no_disk_watch))
-        return;
-    /* Not the time that an entry is parked: many reads delay it on all replicas at once, and then none would lead. */
+    /* Measure the duration of single reads, not the time for which an entry is parked. An entry that needs many reads
+     * is slow on all replicas at once, and then no node would lead. */
     struct background_reads reads = background_tick_reads(node);
     bool is_write = age_ms > NODE_DISK_SLOW_MS;
     enum raft_may_lead before = may_lead_now(node);
-    node->disk->is_hanging = is_write || (reads.hung_ms > NODE_READ_HUNG_MS && !MUTANT(no_read_watch));
+    node->disk->is_hanging = is_write || reads.hung_ms > NODE_READ_HUNG_MS;
     if (node->disk->is_hanging) {
         node->disk->slow_seen_ms = node->now_ms;
         if (!node->disk->is_slow) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Ends a node that cannot continue. Replaces its world by one that sends nothing, so that no packet or
- * reply is sent after the failure, even if the turn continues. */
+/* Stops a node that cannot continue, and reports damaged rows. node_fail replaces the send functions of struct
+ * node_world with functions that do nothing, so that no packet or reply leaves during the rest of the turn. */
 #include "node/engine/alarm.h"
 #include "node/engine/engine.h"
 
@@ -30,8 +30,6 @@ static bool mute_frame(void *arg, node_id to, uint8_t kind, struct bytes body)
 
 static void node_mute(struct node_world *world)
 {
-    if (MUTANT(fail_goes_on))
-        return;
     world->send = mute_send;
     world->send_request = mute_request;
     world->send_response = mute_response;

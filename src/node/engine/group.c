@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The Raft group of one slot, and what the node keeps for it. */
+/* Small operations on struct group (group.h), the node's state for one slot: the lists of groups that need work,
+ * references to payloads, and packets that wait for the disk. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -22,8 +23,10 @@ void group_dirty(struct group *group)
         list_append(&group->node->dirty, &group->dirty);
 }
 
-/* A leader that fails is given up in its own term, because pre-votes come first. So a term that ends while it has a
- * leader ends by a handover, or by an election that a majority has already agreed to. */
+/* When the leader changes, sets handover_ms to now if the change is orderly, and to 0 if the leader has failed.
+ * After a failure, a follower first has no leader in the same term, because a pre-vote comes before the new term. If
+ * instead the term rises while the group still has a leader, the cause is a transfer, or an election that a majority
+ * has already agreed to. */
 void group_note_leader(struct group *group, node_id leader, raft_term term)
 {
     if (group->leader != 0 && leader != group->leader)
@@ -59,12 +62,15 @@ void group_keep_payload(struct group *group, struct blob *blob)
     group->payloads =
         alloc_grow(group->payloads, group->payloads_count, &group->payloads_capacity, sizeof(struct blob *));
     group->payloads[group->payloads_count++] = blob_ref(blob);
+    group->node->kept_bytes += blob->len;
 }
 
 void group_release_payloads(struct group *group)
 {
-    for (uint32_t i = 0; i < group->payloads_count; i++)
+    for (uint32_t i = 0; i < group->payloads_count; i++) {
+        group->node->kept_bytes -= group->payloads[i]->len;
         blob_unref(group->payloads[i]);
+    }
     group->payloads_count = 0;
 }
 
@@ -111,7 +117,7 @@ void group_set_voters(struct group *group, const struct raft_config *config)
         group->reliance = RELIANCE_SHARED;
     else if (config->learners_count == 0 && config->learners_next_count == 0)
         group->reliance = RELIANCE_ALONE;
-    else /* new learners are not complete; reconfigure.c looks at them each second */
+    else /* with learners: if this node had the only copy, it still has, until reconfigure.c sees a learner catch up */
         group->reliance = group_has_only_copy(group) ? RELIANCE_ONLY_COPY : RELIANCE_ONLY_VOTER;
 }
 

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The Raft group of one slot, and what the node keeps for it. Private to the module. Thread: loop,
- * unless a comment says otherwise. */
+/* Defines struct group: the Raft core of one slot, and all other state that the node has for that slot. An *update*
+ * (struct raft_update) is the output of the core: what to write, send and apply. ready.c carries it out. Private to the
+ * module.
+ *
+ * Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_GROUP_H
 #define NODE_GROUP_H
 
@@ -14,15 +17,17 @@
 
 struct group_calls;
 
+/* A packet that must wait until a write is durable. */
 struct held {
     struct list link;
     struct raft_packet packet;
 };
 
-/* How far the slot depends on this node, by the configuration in force. Each value implies the next one, up to ONLY_VOTER. */
+/* How much the slot depends on this node, by the current Raft configuration. ALONE implies ONLY_COPY, which implies
+ * ONLY_VOTER. */
 enum reliance {
     RELIANCE_ALONE,     /* this node is the only member */
-    RELIANCE_ONLY_COPY, /* there are learners, but none of them is complete */
+    RELIANCE_ONLY_COPY, /* there are learners, but none of them has a complete copy */
     RELIANCE_ONLY_VOTER,
     RELIANCE_SHARED /* other nodes vote */
 };
@@ -32,68 +37,73 @@ struct group {
     slot_id slot;
     struct raft *raft;     /* owned */
     struct list dirty;     /* in node->dirty: the core may have an update */
-    struct list touched;   /* in node->touched: changed since it was last published */
+    struct list touched;   /* in node->touched: changed since stats.c last copied it for other threads */
     struct list undurable; /* in node->undurable: durable_applied < applied */
     /* In node->commits_due: followers get the commit index by commit_due_ms */
     struct list commit_due;
     uint64_t commit_due_ms;
 
-    /* As of the last update of the core */
-    _Atomic uint8_t role; /* enum raft_role. Thread: any reads */
+    /* Copied from the last update of the Raft core */
+    _Atomic uint8_t role; /* enum raft_role. Any thread may read it */
     node_id leader;
     uint64_t leader_since_ms;
-    /* When the last leader made way for a successor; 0: it was lost. Without a replica here, written by members/ */
+    /* When the previous leader handed over its leadership; 0: that leader failed instead. On a node without a replica,
+     * members/ sets this field */
     uint64_t handover_ms;
     raft_term term;
     node_id vote;
     raft_index commit;
-    /* After a start, the log is applied again. Local reads wait for readable_from, or deleted messages would return.
-     * The node is ready after last_at_start. Both decrease if the end of the log is replaced. */
+    /* After a restart, the log is applied again. Local reads wait until readable_from is applied, because deleted
+     * messages would otherwise reappear. The node is ready when last_at_start is applied. Both indexes decrease if
+     * the end of the log is replaced. */
     raft_index readable_from, last_at_start;
-    bool is_restored; /* STORE_SLOT_RESTORED: reads wait until upkeep/expiry.c has deleted what is due */
+    /* The slot was restored from a backup: reads wait until upkeep/expiry.c has deleted the messages that have expired
+     * meanwhile */
+    bool is_restored;
 
     /* The log, including what the disk thread has not written yet */
     struct raft_pos base, last; /* base: the entry before the first one */
     struct tail tail;
     raft_index *config_rows; /* owned: indexes of the configurations on disk, ascending */
     uint32_t config_rows_count, config_rows_capacity;
-    struct blob **payloads; /* owned: given to the core, and not listed in an update yet */
+    struct blob **payloads; /* owned: payloads given to the core, kept until its next update is processed */
     uint32_t payloads_count, payloads_capacity;
-    uint64_t durable_seq; /* the disk has completed the tickets up to this one */
-    struct list held;     /* struct held: packets that wait for a later ticket */
+    uint64_t durable_seq; /* the writes with tickets up to this number are durable (struct disk_ticket) */
+    struct list held;     /* struct held: packets that must not be sent until a later ticket is durable */
     uint32_t held_count;
 
-    /* Entries handed to the disk thread, applied, and durably applied */
+    /* The last entry that was given to the disk thread, the last applied one, and the last one whose rows are
+     * durable */
     raft_index applying, applied, durable_applied;
-    atomic_uint_fast64_t applied_shown; /* applied, for other threads */
+    atomic_uint_fast64_t published_applied; /* a copy of `applied` for other threads */
 
-    /* By the member table, written by members/: who votes in the slot, and who leads it if this
-     * node has no replica */
+    /* Set by members/: the slot's voters by the member table, and its announced leader, for a node without a replica */
     struct members_place place;
     node_id reported_leader;
 
-    /* disk.c: the last arguments of raft_may_lead */
+    /* disk.c: what raft_may_lead last reported to the core: whether this node may lead, and its free disk space */
     enum raft_may_lead may_lead;
     uint32_t free_mb;
-    /* space.c: the first append that was refused for lack of space; 0: none */
+    /* space.c: log index of the first entry that this follower has refused for lack of space; 0: none */
     raft_index refused;
     uint64_t refused_ms, needed_until_ms;
 
-    /* The replica. Thread: any reads */
-    _Atomic enum replica_state state; /* of its rows; changed by replica_enter */
-    /* These are independent of the state, because each is about something other than the rows. */
-    atomic_bool has_amnesia; /* its log has lost entries: copied from the core, which decides it */
-    atomic_bool holds;       /* the member table and the configuration give this node a part in the slot */
+    /* The state of the replica. Any thread may read these fields */
+    _Atomic enum replica_state state; /* the state of the rows; changed by replica_enter */
+    /* The next fields do not describe the rows, and so are independent of `state`. */
+    atomic_bool has_amnesia; /* the log has lost acknowledged entries; copied from the Raft core */
+    atomic_bool holds;       /* this node holds a replica, by the member table and the Raft configuration */
     _Atomic enum reliance reliance;
-    /* Keeps the alarm active, from the discovery of wrong rows through all states until their repair is durable */
+    /* Set from the discovery of wrong rows until their repair is durable, whatever the state. Keeps the alarm
+     * `diverged` active */
     atomic_bool is_diverged;
-    /* A message from any thread to checks/: a read met a damaged row. Only a check can change the state */
+    /* Set by any thread that reads a damaged row, and makes checks/ check the slot. Only that check changes `state` */
     atomic_bool is_damaged;
 
     /* What a leader knows about the whole slot */
-    atomic_bool
-        is_undecided;   /* the replicas differ and no digest has a majority; appends are refused. Thread: any reads */
-    bool is_uncopyable; /* damaged rows of the only copy prevent an install of others */
+    /* The replicas differ and no digest has a majority, so appends are refused. Any thread may read it */
+    atomic_bool is_undecided;
+    bool is_uncopyable; /* damaged rows of the only copy prevent an install on other nodes */
 
     struct group_calls *calls; /* owned by node->calls */
 };
@@ -115,24 +125,25 @@ static inline bool group_is_only_voter(const struct group *group)
 
 void group_init(struct group *group, struct node *node, slot_id slot);
 void group_done(struct group *group);
-/* Call it after every event given to the core: its update is taken in this turn. */
+/* Schedules the core's update, if it has one, for ready_run. Call it after every event that was passed to the core. */
 void group_dirty(struct group *group);
-/* Sets reliance, from the configuration in force. */
+/* Sets group->reliance from the current Raft configuration. */
 void group_set_voters(struct group *group, const struct raft_config *config);
-/* Sets handover_ms. Call it with what the core says, before that is copied to the group. */
+/* Updates handover_ms. Call it with the core's leader and term before they are copied to the group. */
 void group_note_leader(struct group *group, node_id leader, raft_term term);
-/* Whether the core is quarantined. Unlike the state, this lasts during an install. */
+/* Returns whether the Raft core is quarantined. Unlike the state REPLICA_QUARANTINED, the result stays true during an
+ * install. */
 bool group_is_quarantined(const struct group *group);
-/* The state of the group has changed: it is published again. */
+/* Marks the group as changed, so that stats.c publishes it again. */
 void group_touch(struct group *group);
-/* Keeps a reference to a payload until group_release_payloads: the core has it and may list it in
- * its next update. */
+/* Keeps a reference to a payload that was passed to the Raft core, which may return it in its next update.
+ * group_release_payloads drops the references. */
 void group_keep_payload(struct group *group, struct blob *payload);
 void group_release_payloads(struct group *group);
-/* Until its ticket is durable */
+/* Keeps a copy of the packet until the write that it depends on is durable. Drops it if NODE_HELD_MAX packets wait. */
 void group_hold(struct group *group, const struct raft_packet *packet);
 void group_add_config_row(struct group *group, raft_index index);
-/* What the leader knows about another member; NULL if there is none with this id. Borrowed from status. */
+/* Returns the leader's replication progress for a member, or NULL if there is no such member. Points into status. */
 const struct raft_progress_status *group_find_progress(const struct raft_status *status, node_id id);
 
 #endif

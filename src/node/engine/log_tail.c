@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A ring buffer: the place of an entry is its index modulo the capacity. */
+/* The newest log entries of a group in memory (log_tail.h). The tail is a ring buffer: the position of an entry is
+ * its log index modulo the capacity. */
 #include <stdlib.h>
 
 #include "base/alloc.h"

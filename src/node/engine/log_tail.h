@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The newest log entries of a group, in memory, so that they are not read back from the store to be
- * sent or applied. Entries that are not durable yet exist only here: the caller must not evict
- * them. Private to the module. Thread: loop. */
+ * sent or applied. This *log tail* is unrelated to the tail of a channel. Entries that are not durable yet exist only
+ * here: the caller must not evict them. Private to the module. Thread: loop. */
 #ifndef NODE_LOG_TAIL_H
 #define NODE_LOG_TAIL_H
 
@@ -25,7 +25,7 @@ struct tail {
 void tail_done(struct tail *tail);
 /* Takes its own reference to payload. index must be tail->next, unless the tail is empty. */
 void tail_append(struct tail *tail, raft_index index, raft_term term, uint8_t kind, struct blob *payload);
-const struct tail_entry *tail_find(const struct tail *tail, raft_index index); /* NULL: it is only in the store */
+const struct tail_entry *tail_find(const struct tail *tail, raft_index index); /* NULL: the entry is not in the tail */
 void tail_truncate(struct tail *tail, raft_index from);                        /* removes entries >= from */
 void tail_evict(struct tail *tail, raft_index through);                        /* removes entries <= through */
 uint64_t tail_entry_bytes(const struct tail_entry *entry);

@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Finds the most overdue item of each kind of background work (overdue.h). stats.c publishes the result for
+ * /metrics. */
 #include "node/engine/overdue.h"
 
 #include <stddef.h>
 
 enum { MINUTE_MS = 60000, HOUR_MS = 60 * MINUTE_MS };
 
-/* docs/operations.md has this table. */
+/* How long each kind of work may be due before it is reported as overdue. docs/reference/alerts.md has the same
+ * table. */
 static const int64_t allowed_ms[NODE_WORKS] = {
-    [NODE_WORK_PURGE] = 0, /* its items are offered from erasure.deadline on */
+    [NODE_WORK_PURGE] = 0, /* a purge is due only at erasure.deadline, so it gets no extra time */
     [NODE_WORK_EXPIRY] = MINUTE_MS, [NODE_WORK_REPAIR] = HOUR_MS,     [NODE_WORK_JOB] = HOUR_MS,
     [NODE_WORK_RAFT_LOG] = HOUR_MS, [NODE_WORK_DELETE_LOG] = HOUR_MS, [NODE_WORK_CONSUMER] = HOUR_MS,
 };
@@ -16,8 +19,7 @@ void owed_set(struct owed *owed, uint64_t now_ms, const char *blocked_by)
 {
     if (owed->blocked_by == NULL)
         owed->since_ms = (int64_t)now_ms;
-    if (blocked_by != NULL || !MUTANT(overdue_stays))
-        owed->blocked_by = blocked_by;
+    owed->blocked_by = blocked_by;
 }
 
 void overdue_offer(struct node_metrics *ret, enum node_work work, int32_t slot, int64_t due_ms, const char *blocked_by)

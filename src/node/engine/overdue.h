@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* How background work reports that it is late. At each tick, every kind offers its items, and the node publishes the one
- * that is most overdue. Private to the module. Thread: loop, except overdue_offer. */
+/* Finds late background work for the metrics. At each tick, every kind of work (a purge, a repair, ...) reports its
+ * pending items with overdue_offer, and the node publishes the most overdue item of each kind. Private to the module.
+ * Thread: loop, except overdue_offer. */
 #ifndef NODE_OVERDUE_H
 #define NODE_OVERDUE_H
 
@@ -8,16 +9,18 @@
 
 #include "node/node.h"
 
-/* An item that is due and not done. */
+/* Tracks since when an item of work has been due. */
 struct owed {
-    const char *blocked_by; /* static string; NULL: there is no such item */
+    const char *blocked_by; /* what the item waits for, a static string; NULL: nothing is due */
     int64_t since_ms;       /* monotonic time; negative: before the machine started */
 };
 
-/* blocked_by NULL: the item is done. Otherwise it is owed since the first of these calls. */
+/* Records that the item is due and waits for blocked_by, or that it is done (NULL). since_ms keeps the time of the
+ * first call with a reason. */
 void owed_set(struct owed *owed, uint64_t now_ms, const char *blocked_by);
-/* Offers an item that has been due for due_ms. It is overdue when that is more than the time allowed for its kind.
- * slot -1: it belongs to no slot. blocked_by: static string; NULL: nothing, the work is under way. */
+/* Reports an item that has been due for due_ms. Each kind of work is allowed some time; *ret keeps the item that
+ * exceeds this time the most. slot -1: the item belongs to no slot. blocked_by: a static string; NULL: the work is
+ * running. */
 void overdue_offer(struct node_metrics *ret, enum node_work work, int32_t slot, int64_t due_ms, const char *blocked_by);
 void overdue_offer_owed(struct node_metrics *ret, enum node_work work, int32_t slot, const struct owed *owed,
                         uint64_t now_ms);

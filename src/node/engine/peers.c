@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The nodes of the cluster: when each was last heard from, and what it reported about itself.
- * members/ fills the list from the member table. */
+/* Tracks the nodes of the cluster: when each node was last heard from, and what it reported about itself. members/
+ * fills the list from the member table. */
 #include <stdio.h>
 
 #include "node/engine/engine.h"
@@ -102,8 +102,8 @@ node_id group_route(const struct group *group)
         return group->leader == self ? 0 : group->leader;
     if (group->reported_leader != 0 && group->reported_leader != self && node_peer_is_up(node, group->reported_leader))
         return group->reported_leader;
-    /* This node may still vote: after a handover it learns the new leader before that is
-     * reported. */
+    /* This node may still be a voter. After a transfer, its Raft core then knows the new leader before the announcement
+     * of the leaders (members/announce.c) arrives. */
     if (group->leader != 0 && group->leader != self && node_peer_is_up(node, group->leader))
         return group->leader;
     for (uint8_t i = 0; i < group->place.count; i++)

@@ -9,34 +9,34 @@
 
 struct group;
 
-/* One node of the cluster; this node has one too. */
+/* One node of the cluster. The list includes this node itself. */
 struct peer {
     struct node_member member;
     uint64_t contact_ms; /* last packet or link event; 0: never */
-    uint64_t up_ms;      /* it has been heard from without a break since then; 0: it is down */
+    uint64_t up_ms;      /* since when the peer has been up without a break; 0: it is down */
     bool lost;           /* its link broke */
-    /* cluster_time.c: its wall clock less this node's boot clock, and when it told it; 0: never */
+    /* cluster_time.c: the peer's wall clock minus this node's boot clock, and when the peer reported it; 0: never */
     int64_t clock_ms;
     uint64_t clock_heard_ms;
-    uint64_t trusted_ms; /* its trusted time then */
+    uint64_t trusted_ms; /* the peer's trusted time in that report (rule 4 in cluster_time.c) */
 
     /* by the member table */
     uint8_t state; /* enum members_state */
     bool learner;
-    bool is_awaited; /* it was added, and has not connected yet */
+    bool is_awaited; /* the peer was added, and has not connected yet */
     char zone[MEMBERS_ZONE_MAX_BYTES + 1];
-    uint32_t slots; /* that it should hold */
+    uint32_t slots; /* number of slots that the peer should hold */
 
-    /* as it reported itself */
+    /* from the peer's handshake */
     uint64_t incarnation;
     uint32_t feature_level;
     char version[32], said_zone[MEMBERS_ZONE_MAX_BYTES + 1];
-    char refusal[256]; /* why a link to it was refused; "": it was not */
+    char refusal[256]; /* why a connection with the peer was refused; "": it was not */
 };
 
 struct peer *node_find_peer(const struct node *node, node_id id); /* NULL: not a member */
-/* Heard from within NODE_PEER_SILENT_MS. This node itself is always up. peer_is_up: Thread: any,
- * under view_lock */
+/* Return whether the node was heard from within NODE_PEER_SILENT_MS, and its link has not broken since. This node
+ * itself is always up. Any thread may call peer_is_up under view_lock. */
 bool node_peer_is_up(const struct node *node, node_id id);
 bool peer_is_up(const struct node *node, const struct peer *peer, uint64_t now_ms);
 
@@ -44,16 +44,16 @@ bool peer_is_up(const struct node *node, const struct peer *peer, uint64_t now_m
  * view_lock */
 void peers_list_down(const struct node *node, uint64_t now_ms, char *ret_text, size_t size);
 
-void peers_heard(struct node *node, node_id id); /* something arrived from it */
-void peers_lost(struct node *node, node_id id);  /* its link broke */
-/* Each second: nodes that share no slot exchange no packets, but their links report when they last
- * heard something. */
+void peers_heard(struct node *node, node_id id); /* records that data has arrived from the peer */
+void peers_lost(struct node *node, node_id id);  /* records that the link to the peer broke */
+/* Updates the time of the last contact from the links; call it each second. Nodes that share no slot exchange no
+ * Raft packets, and would otherwise seem to be down. */
 void peers_second(struct node *node);
 void peers_greeted(struct node *node, struct peer *peer, const struct node_peer_hello *hello);
-void peers_refused(struct node *node, struct peer *peer, const char *text); /* a handshake failed */
+void peers_refused(struct node *node, struct peer *peer, const char *text); /* records why a handshake failed */
 
-/* The node to ask about a slot that this node does not lead: its leader, as far as this node knows,
- * else any member that is up. 0: none is known. */
+/* Returns the node to ask about a slot that this node does not lead: the leader as far as this node knows. A node
+ * without a replica falls back to any member that is up. Returns 0 if no node is known. */
 node_id group_route(const struct group *group);
 
 #endif

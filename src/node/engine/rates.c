@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Computes the rate limits of checks and full copies from the size of the store, and makes background jobs keep
+ * to them (rates.h). */
 #include "node/engine/rates.h"
 
 #include "node/engine/engine.h"
@@ -8,9 +10,9 @@
 enum {
     CHECK_MIN_BYTES_PER_S = 8 << 20,
     COPY_MIN_BYTES_PER_S = 32 << 20,
-    COMPRESSION = 4, /* the work ends in time if the rows have up to this many times the bytes of their tables */
+    COMPRESSION = 4, /* assumed ratio of the size of rows to the size of their SST files */
     DAY_MS = 24 * 3600 * 1000,
-    BURST_US = 1000000 /* a job that has fallen behind makes up for this much time */
+    BURST_US = 1000000 /* a job that has fallen behind may exceed its rate to make up for at most this much time */
 };
 
 static uint64_t rate_for(uint64_t store_bytes, uint64_t within_ms, uint64_t least)
@@ -24,7 +26,8 @@ uint64_t rate_for_check(uint64_t store_bytes, uint64_t interval_ms)
     return rate_for(store_bytes, interval_ms == 0 ? DAY_MS : interval_ms, CHECK_MIN_BYTES_PER_S);
 }
 
-/* The copy of one slot must also end before its session does, while it shares the rate with others. */
+/* The rate must also let the copy of one slot finish within NODE_CATCHUP_PIN_MS, after which an install is abandoned,
+ * even while NODE_CATCHUP_OUT_MAX installs share the rate. */
 uint64_t rate_for_copy(uint64_t store_bytes, uint32_t slots)
 {
     uint64_t sessions_ms = (uint64_t)NODE_CATCHUP_PIN_MS * MAX(slots, 1) / NODE_CATCHUP_OUT_MAX;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Brings the rows that a command needs into memory before it is applied, so that the loop and the disk thread do not
- * wait for tables. It changes only caches: a command has the same effect with and without it. Private to the module.
- * Thread: loop. */
+/* Prefetches rows: brings the rows that a command needs into memory before the command is applied, so that the loop
+ * and the disk thread do not block on disk reads. A prefetch changes only caches: a command has the same effect with
+ * and without it. Private to the module. Thread: loop. */
 #ifndef NODE_READS_H
 #define NODE_READS_H
 
@@ -10,41 +10,48 @@
 #include "node/engine/background.h"
 #include "node/engine/group.h"
 
-struct look; /* the lookups of one command or call that have not ended */
-/* Makes the reads of some work, and ignores their results. Thread: loop or background */
+struct prefetch; /* the reads for one command or call */
+/* A function that makes the reads which some work will need, and ignores their results. Thread: loop or background */
 typedef void reads_function(struct node *node, slot_id slot, uint64_t arg);
 
 void reads_new(struct node *node);
-void reads_free(struct node *node); /* after background_free. All looks of reads_check must be released */
-void reads_turn(struct node *node); /* continues the looks; then call disk_hand_over */
+/* Call it after background_free. All prefetches of reads_check and reads_fetch must be released. */
+void reads_free(struct node *node);
+void reads_turn(struct node *node); /* continues the prefetches; call disk_hand_over afterwards */
 bool reads_are_idle(const struct node *node);
 
-/* An entry was added to the log. If reads are slow at present, its rows are read while it is replicated. */
+/* Reports a new log entry. If lookups have recently needed the disk, prefetches the entry's rows while it is
+ * replicated. */
 void reads_expect(struct group *group, raft_index index, struct blob *command);
-/* The group has parked entries (disk.h). Reads their rows, and calls disk_resume when those of the first one are read. */
+/* Prefetches the rows of the group's parked entries: committed entries that wait for a disk read (disk.h). Calls
+ * disk_resume when the first entry's rows are read. */
 void reads_for_parked(struct group *group);
 
-/* Finds out whether the rows of a command can be read. Returns NULL if that is known at once: *ret_err and why have the
- * result. Otherwise the caller owns the look until look_release.
- * Errors: ERR_CORRUPT, ERR_DISK_FAILED  the node ends */
-struct look *reads_check(struct group *group, struct blob *command, enum err *ret_err, struct why *why);
-/* Returns NULL if all that `read` reads is in memory. Otherwise a read thread calls it, and the caller owns the look. */
-struct look *reads_fetch(struct group *group, reads_function *read, uint64_t arg);
-/* Errors: ERR_WOULD_WAIT  it has not ended; as reads_check */
-MUST_USE enum err look_result(const struct look *look, struct why *why);
-void look_release(struct look *look); /* cancels the reads that have not begun. NULL is allowed */
+/* Checks that the rows that a command needs are not damaged. Returns NULL if the result is known at once; *ret_err and
+ * why then have it. Otherwise returns a prefetch, which the caller owns until prefetch_release.
+ * Errors: ERR_CORRUPT       a row is damaged
+ *         ERR_DISK_FAILED   the node will stop */
+struct prefetch *reads_check(struct group *group, struct blob *command, enum err *ret_err, struct why *why);
+/* Returns NULL if all rows that `read` needs are in memory. Otherwise a read thread calls `read`, and the caller
+ * owns the returned prefetch until prefetch_release. */
+struct prefetch *reads_fetch(struct group *group, reads_function *read, uint64_t arg);
+/* Returns the result of a prefetch.
+ * Errors: ERR_WOULD_WAIT (the prefetch has not ended), and those of reads_check */
+MUST_USE enum err prefetch_result(const struct prefetch *prefetch, struct why *why);
+void prefetch_release(struct prefetch *prefetch); /* also cancels queued reads; NULL is allowed */
 
-/* For periodic work of the loop that reads rows of a slot. The owner zeroes it, and frees it after background_free. */
+/* State of reads_pass, for periodic work of the loop that reads rows of a slot. The owner zeroes it, and frees it
+ * after background_free. */
 struct reads_gate {
     struct node_background_job job;
     slot_id slot;
     uint64_t arg;
     reads_function *read;
-    uint32_t rounds; /* of a read thread, since the work was last done */
+    uint32_t rounds; /* prefetches since reads_pass last returned true */
     bool is_reading;
 };
-/* Whether the work can be done now: its rows are in memory, or a read thread has read them NODE_LOOK_ROUNDS times.
- * Otherwise a read thread reads them; ask again later. */
+/* Returns true if the work can be done now: the rows that `read` needs are in memory, or were prefetched
+ * NODE_PREFETCH_ROUNDS times. Otherwise starts a prefetch and returns false; ask again later. */
 bool reads_pass(struct reads_gate *gate, struct group *group, reads_function *read, uint64_t arg);
 
 #endif

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The table of a replica's states. README.md says what causes each transition. */
+/* The state machine of a replica: what each state allows, and which states may follow it. README.md says what causes
+ * each transition. */
 #include "node/engine/replica.h"
 
 #define BIT(state) (1u << REPLICA_##state)
@@ -35,10 +36,8 @@ void replica_enter(struct group *group, enum replica_state next)
 
 bool replica_may(const struct group *group, enum replica_right right)
 {
-    if (right == REPLICA_READ && replica_is_absent(group) && !MUTANT(stranger_serves))
+    if (right == REPLICA_READ && replica_is_absent(group))
         return false;
-    if (right == REPLICA_READ && group->state == REPLICA_HALTED && MUTANT(halted_is_read))
-        return true;
     return (states[group->state].rights & right) != 0 && !group->has_amnesia;
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The state of this node's replica of a slot (node/replica_state.h), and what it allows. Thread: any, unless a comment says
- * otherwise. */
+/* The state of this node's replica of a slot (node/replica_state.h), and what it allows. Thread: any, unless a comment
+ * says otherwise. */
 #ifndef NODE_REPLICA_H
 #define NODE_REPLICA_H
 
@@ -8,26 +8,30 @@
 
 enum replica_right { REPLICA_READ = 1, REPLICA_VOTE = 2, REPLICA_LEAD = 4 };
 
-/* Makes a transition, which must be in the table of replica.c. Thread: loop */
+/* Changes the state. The table in replica.c must allow the transition. Thread: loop */
 void replica_enter(struct group *group, enum replica_state next);
 
-/* The Raft core enforces REPLICA_VOTE and REPLICA_LEAD. A leader that loses REPLICA_LEAD keeps its role until it has handed
- * the slot over, at most for an election timeout. Meanwhile it proposes nothing. */
+/* Returns whether the replica may be read, vote or lead. The Raft core enforces REPLICA_VOTE and REPLICA_LEAD. A
+ * leader that loses REPLICA_LEAD keeps its role until it has transferred leadership, at most for an election
+ * timeout. Meanwhile it proposes nothing. */
 bool replica_may(const struct group *group, enum replica_right right);
 
-/* This node has no part in the slot: it has no rows, or old ones. */
+/* Returns whether this node neither holds nor leads the slot. It then has no rows of the slot, or only outdated
+ * ones. */
 static inline bool replica_is_absent(const struct group *group)
 {
     return !group->holds && group->role != RAFT_LEADER;
 }
 
-/* The rows are those of one log index. Otherwise an install or a removal has left none, or some of them. */
+/* Returns whether the rows are the complete state at one log index. False during an install, and during or after a
+ * removal. */
 bool replica_is_complete(const struct group *group);
-/* Committed entries are not applied, because one of them needs a damaged row. */
+/* Returns whether applying has stopped because a committed entry needs a damaged row. */
 bool replica_is_halted(const struct group *group);
-/* It has no row and no log entry, and was not removed either. An unfinished copy has rows, and has applied nothing. */
+/* Returns whether the replica has never had data, even if the node itself is not blank: it has no log entry and has
+ * applied nothing. False for a removed replica and for an unfinished install. */
 bool replica_is_blank(const struct group *group);
-/* The rows are removed, or being removed. */
+/* Returns whether the rows are removed or being removed. */
 bool replica_is_removed(const struct group *group);
 
 #endif

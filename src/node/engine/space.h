@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Free space on the disk, and what a node does without it (space.c). Private to the module. Thread:
- * loop, unless a comment says otherwise. */
+/* Measures the free space on the disk, and decides what a node refuses when space runs out. space.c has the rules.
+ * Private to the module. Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_SPACE_H
 #define NODE_SPACE_H
 
@@ -8,42 +8,71 @@
 
 struct group;
 
-/* What the disk thread measured. */
-struct space_seen {
-    uint64_t total_bytes, free_bytes; /* total 0: a store in memory, which has no size */
-    uint64_t table_bytes;             /* of the database */
-    uint64_t written_bytes;           /* to it, since the start */
-    uint64_t spare_bytes;             /* free_bytes without the space of a removed ballast */
-    bool is_soft, is_hard;            /* spare_bytes is below the mark */
-    bool is_ballast_used;             /* free_bytes is below the hard mark: the space of the ballast is used up */
-    bool is_exhausted;                /* no room even for deletes */
-    bool is_closed;                   /* nor for those of another leader */
+/* The soft and the hard limit are the options storage.soft_free_bytes and storage.hard_free_bytes. */
+enum space_level {
+    SPACE_ENOUGH,
+    SPACE_LOW,   /* spare_bytes is below the soft limit */
+    SPACE_FULL,  /* spare_bytes is below the hard limit */
+    SPACE_SPENT, /* free_bytes is below the hard limit too: the space of the ballast file is used up */
+    SPACE_LEVELS
+};
+
+/* The reserve is what a node may still write once the disk is too full for a flush of the store (store_has_space):
+ * an eighth of the free space at that time, at most 1 MiB. The state is UNUSED at SPACE_ENOUGH, and while the
+ * ballast file exists. Otherwise it does not depend on the level. */
+enum space_reserve {
+    RESERVE_UNUSED,
+    RESERVE_IN_USE,    /* the disk has no space to flush the store's rows from memory to a table */
+    RESERVE_EXHAUSTED, /* since then, the store has written more than the reserve */
+    RESERVE_OVERDRAWN, /* it has written more than twice the reserve */
+    RESERVE_STATES
+};
+
+struct space_measurement {
+    uint64_t total_bytes, free_bytes; /* of the disk. A store in memory has no size: both are 0 */
+    uint64_t spare_bytes;             /* free_bytes without the space of a released ballast file */
+    uint64_t table_bytes;             /* the size of the database's tables */
+    uint64_t written_bytes;           /* to the database, since the start */
+    enum space_level level;
+    enum space_reserve reserve;
 };
 
 void space_new(struct node *node, const struct node_boot *boot);
 void space_free(struct node *node);
-/* node->options changed */
+/* Applies a change of the limits in node->options. */
 void space_follow_options(struct node *node, const struct node_options *before);
-bool space_is_low(const struct node *node);                          /* below the soft mark. Thread: any */
-bool space_refuses_appends(const struct group *group);               /* led here; its disks are full */
-bool space_refuses(const struct group *group, struct bytes encoded); /* this command, for that reason */
-/* Led here; this disk, or those of most others, have no room even for a command of this kind that stores no message. */
-bool space_is_exhausted_for(const struct group *group, uint8_t kind);
-bool space_has_share(const struct node *node); /* false: entries have to wait for the next look at the free space */
-/* Counts an entry for the log. Not one that was refused: each look tries it again, and it would cause the next look. */
-void space_take(struct node *node, uint64_t bytes);
-/* Says why space_refuses_appends, and what to do. */
-void space_explain(const struct group *group, struct why *why);
-uint32_t space_free_mb(const struct node *node);           /* for raft_may_lead: at least 1. Thread: any */
+
+/* Measures the free space, and creates or releases the ballast file. Thread: disk */
+void space_measure(struct node *node, struct space_measurement *ret);
+/* Acts on a measurement, and begins a new share (space_has_share). Returns true if the old share was used up: calls
+ * may have waited, and must be retried. */
+bool space_update(struct node *node, const struct space_measurement *measured);
+
+bool space_is_low(const struct node *node); /* whether the level is SPACE_LOW or worse. Thread: any */
+/* Returns spare_bytes in MiB as this node reports it to other members. That is at least 2, or 1 if the reserve is
+ * exhausted. Thread: any */
+uint32_t space_free_mb(const struct node *node);
 uint64_t space_table_bytes(const struct node *node);       /* as last measured. Thread: any */
-uint32_t space_low_mb(const struct node_options *options); /* the soft mark in MiB, rounded up */
+uint32_t space_low_mb(const struct node_options *options); /* the soft limit in MiB, rounded up */
 
-void space_look(struct node *node, struct space_seen *ret); /* Thread: disk */
-/* Thread: loop. Returns whether entries may have waited for this look, see space_has_share. */
-bool space_seen(struct node *node, const struct space_seen *seen);
-
-/* Limits what this node accepts as a follower to the free space. Returns packet, or a shortened
- * copy in *cut, or NULL if it accepts nothing. */
+/* Whether this node leads the slot, and refuses appends because its disk or most disks of the slot are low. */
+bool space_refuses_appends(const struct group *group);
+/* Sets why to the error for space_refuses_appends: which disks are low, and what to do. */
+void space_explain(const struct group *group, struct why *why);
+/* Whether this node leads the slot, and refuses a client's encoded command for lack of space. */
+bool space_refuses(const struct group *group, struct bytes encoded);
+/* Whether this node leads the slot, and refuses even a command of this kind that stores no message, such as a delete. */
+bool space_is_exhausted_for(const struct group *group, uint8_t kind);
+/* Limits a packet to what this node can store as a follower. Returns packet unchanged, or a shortened copy stored in
+ * *cut, or NULL if nothing can be accepted. */
 const struct raft_packet *space_admit(struct group *group, const struct raft_packet *packet, struct raft_packet *cut);
+
+/* Between two measurements, a node accepts log entries only up to a fraction of the free space: its share. Returns
+ * whether some of the share is left. If not, new entries must wait for the next measurement. */
+bool space_has_share(const struct node *node);
+/* Subtracts an accepted log entry from the share, and asks for a measurement once half of the share is used. Do not
+ * call it for a refused entry: that entry is retried after each measurement, and so would cause measurements without
+ * end. */
+void space_take(struct node *node, uint64_t bytes);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* This node's part of a certificate of erasure: a signed statement about its own files, and one delete or one job that
- * deleted a user's messages. */
+/* Produces this node's part of a certificate of erasure: a signed statement that the node's files no longer contain
+ * the messages of one delete, or of one deletion job. src/certificate defines the statement. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -10,7 +10,7 @@
 #include "node/engine/engine.h"
 #include "node/erasure/erasure.h"
 
-/* Nodes with a replica, also if it is to be removed. */
+/* Returns the voters and learners of the slot's Raft configuration, including those that are about to be removed. */
 static struct certificate_replicas replicas_of(const struct group *group)
 {
     struct certificate_replicas replicas = {.count = 0};
@@ -23,10 +23,10 @@ static struct certificate_replicas replicas_of(const struct group *group)
     return replicas;
 }
 
-/* What every statement of this node has. */
+/* Returns a statement with the fields that identify this node and its cluster. */
 static struct certificate_statement begin_statement(const struct node *node)
 {
-    return (struct certificate_statement){.cluster = node->identity_shown,
+    return (struct certificate_statement){.cluster = node->published_identity,
                                           .node = node->options.id,
                                           .incarnation = store_identity(node->store)->incarnation,
                                           .build = LETHE_VERSION,
@@ -39,7 +39,7 @@ void purge_attest(struct group *group, raft_index delete_index, struct node_admi
     struct node *node = group->node;
     struct arena arena;
     struct msg_delete_record record;
-    if (node->world.key == NULL || (item->purged < delete_index && !MUTANT(attest_early)))
+    if (node->world.key == NULL || item->purged < delete_index)
         return;
     arena_init(&arena);
     struct certificate_statement statement = begin_statement(node);
@@ -66,31 +66,27 @@ void purge_read_for_status(struct node *node, slot_id slot, uint64_t delete_inde
     if (delete_index == 0)
         return;
     arena_init(&arena);
-    enum err err = store_find_purge_time(node->store, slot, delete_index, &(struct row_mark){0});
+    enum err err = store_find_purge_time(node->store, slot, delete_index, &(struct row_purge_marker){0});
     if (err == OK)
         err = msg_get_delete(node->msg, slot, delete_index, &arena, &(struct msg_delete_record){0}, NULL);
-    (void)err; /* the loop meets it again */
+    (void)err; /* this only fills the cache; the loop's own read reports the error */
     arena_done(&arena);
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
+/* The statement about a job, while it is collected from this node's slots. */
 struct job_view {
     struct node *node;
     struct arena *arena;
-    struct certificate_job job; /* from the first slot that knows it */
+    struct certificate_job job; /* taken from the first slot that has a record of the job */
     struct certificate_slot *slots;
     struct certificate_statement statement;
-    uint32_t unknown;     /* slots here that do not know the job */
+    uint32_t unknown;     /* number of local slots without a record of the job */
     const char *leftover; /* why rows of removed replicas may still be in the files; NULL: there are none */
 };
 
-/* The log index that a purge must reach. The end of a block changes the row later, and must not move this. */
-static raft_index end_of(const struct row_user_deletion *row)
-{
-    return MUTANT(unblock_takes_back_purge) ? row->changed_index : row->ended_index;
-}
-
+/* Adds the job's totals in one slot to the statement. The first slot also supplies the description of the job. */
 static void add_slot(struct job_view *view, const struct group *group, const struct row_user_deletion *row)
 {
     struct certificate_statement *statement = &view->statement;
@@ -100,7 +96,7 @@ static void add_slot(struct job_view *view, const struct group *group, const str
                                              .selection = row->selection,
                                              .has_blocked = row->has_blocked,
                                              .slots_count = view->node->groups_count};
-        selection_withhold(&view->job.selection); /* also a blocked user */
+        selection_withhold(&view->job.selection); /* omit the user's name, even if the user is blocked */
         fields_keep(view->arena, delete_origin_fields(&view->job.origin));
         fields_keep(view->arena, selection_fields(&view->job.selection));
     }
@@ -109,35 +105,34 @@ static void add_slot(struct job_view *view, const struct group *group, const str
                                                                       .deletes = row->deletes,
                                                                       .messages = row->messages,
                                                                       .last_index = row->last_index,
-                                                                      .end_index = end_of(row),
+                                                                      .end_index = row->ended_index,
                                                                       .began_ms = row->began_ms,
                                                                       .ended_ms = row->ended_ms};
 }
 
-/* Returns why this node cannot sign for the slot, or NULL. */
-static const char *judge(struct job_view *view, struct group *group, const struct row_user_deletion *row)
+/* Adds the slot to the statement if the job is done and purged there, and returns NULL. Otherwise returns the reason
+ * why this node cannot sign yet. */
+static const char *try_add_slot(struct job_view *view, struct group *group, const struct row_user_deletion *row)
 {
     if (row->state == USER_DELETION_RUNNING)
         return "running";
     if (row->state == USER_DELETION_CANCELLED)
         return "cancelled";
-    uint64_t purged_ms = purge_get_time(group, end_of(row));
-    if (purged_ms == 0 && !MUTANT(attest_job_early))
+    uint64_t purged_ms = purge_get_time(group, row->ended_index);
+    if (purged_ms == 0)
         return purge_blocked_by(group) == NULL ? "not purged yet" : purge_blocked_by(group);
     view->statement.purged_ms = MAX(view->statement.purged_ms, purged_ms);
     add_slot(view, group, row);
     return NULL;
 }
 
-static enum err look_at_slot(struct job_view *view, struct group *group, struct bytes job, const char **ret_reason)
+/* Looks up the job in one slot, and adds the slot to the statement. Sets *ret_reason if the slot keeps this node
+ * from signing yet. */
+static enum err collect_slot(struct job_view *view, struct group *group, struct bytes job, const char **ret_reason)
 {
     bool holds = atomic_load(&group->holds), is_known = false;
     if (!holds) {
-        bool has_data = group->state != REPLICA_REMOVED && !replica_is_blank(group);
-        has_data &= group->applied != 0 || !MUTANT(attest_despite_copy);
-        view->leftover = has_data                        ? "removing a replica"
-                         : purge_has_removed_rows(group) ? "not purged yet"
-                                                         : view->leftover;
+        view->leftover = view->leftover == NULL ? purge_find_leftover(group) : view->leftover;
         return OK;
     }
     if (!replica_is_complete(group)) {
@@ -145,23 +140,25 @@ static enum err look_at_slot(struct job_view *view, struct group *group, struct 
         return OK;
     }
     struct store_iter *iter = store_iter_user_deletions(view->node->store, NULL, group->slot);
-    store_iter_newest_first(iter); /* most certificates are for recent jobs, and the loop reads this */
+    /* Search from the newest job: most certificates are for recent jobs, and the search blocks the node loop. */
+    store_iter_newest_first(iter);
     while (!is_known && store_iter_next(iter)) {
         const struct row_user_deletion *row = store_iter_user_deletion(iter);
         is_known = bytes_is_equal(row->job, job);
         if (is_known)
-            *ret_reason = judge(view, group, row);
+            *ret_reason = try_add_slot(view, group, row);
     }
     view->unknown += !is_known;
     return store_iter_done(iter);
 }
 
-static enum err look_at_slots(struct job_view *view, struct bytes job, struct why *why)
+/* Builds the statement from all slots of this node. Errors: as purge_attest_job, and those of reading the store. */
+static enum err collect_slots(struct job_view *view, struct bytes job, struct why *why)
 {
     struct node *node = view->node;
     const char *reason = NULL;
     for (uint32_t i = 0; i < node->groups_count && reason == NULL; i++) {
-        enum err err = look_at_slot(view, &node->groups[i], job, &reason);
+        enum err err = collect_slot(view, &node->groups[i], job, &reason);
         if (err == ERR_CORRUPT)
             damage_found(node, i);
         else if (err != OK)
@@ -178,6 +175,7 @@ static enum err look_at_slots(struct job_view *view, struct bytes job, struct wh
     return reason == NULL ? OK : why_set(why, ERR_CONFLICT, "%s", reason);
 }
 
+/* Signs the statement, and appends its encoding to out. A node without replicas sends no signature. */
 static void sign(struct job_view *view, struct buf *out)
 {
     struct node *node = view->node;
@@ -207,10 +205,10 @@ void purge_read_for_job(struct node *node, slot_id slot, uint64_t job_hash)
         raft_index end = 0;
         while (end == 0 && store_iter_next(iter))
             if (purge_hash_job(store_iter_user_deletion(iter)->job) == job_hash)
-                end = MAX(end_of(store_iter_user_deletion(iter)), 1);
-        enum err err = store_iter_done(iter); /* purge_attest_job meets it again */
+                end = MAX(store_iter_user_deletion(iter)->ended_index, 1);
+        enum err err = store_iter_done(iter); /* purge_attest_job repeats the read, and reports errors */
         if (err == OK)
-            err = store_find_purge_time(node->store, i, end, &(struct row_mark){0});
+            err = store_find_purge_time(node->store, i, end, &(struct row_purge_marker){0});
         (void)err;
     }
 }
@@ -223,7 +221,7 @@ enum err purge_attest_job(struct node *node, struct bytes job, struct buf *out, 
     arena_init(&arena);
     struct job_view view = {.node = node, .arena = &arena, .statement = begin_statement(node)};
     view.slots = arena_alloc(&arena, node->groups_count * sizeof(*view.slots));
-    enum err err = look_at_slots(&view, job, why);
+    enum err err = collect_slots(&view, job, why);
     if (err == OK)
         sign(&view, out);
     arena_done(&arena);

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes a node's part of the certificate of a job. Pure. */
+/* Encodes and decodes a node's signed statement about a job (attest.c), for sending it to the node that assembles
+ * the certificate. */
 #include "base/codec.h"
 #include "certificate/certificate.h"
 #include "node/erasure/erasure.h"
 
-/* A part whose texts have a length. */
+/* A certificate_part in the form that the codec needs: its strings are byte ranges, and its job and slots are
+ * writable. */
 struct attested {
     struct bytes cluster, build;
     struct certificate_job job;
@@ -23,6 +25,7 @@ static void slot_fields(struct codec *codec, struct certificate_slot *slot)
                   &slot->ended_ms);
 }
 
+/* Encodes or decodes the statement, depending on the direction of the codec. */
 static void attested_fields(struct codec *codec, struct attested *attested)
 {
     struct certificate_job *job = &attested->job;

@@ -3,8 +3,9 @@
  *
  *   user_deletion.c  deletes the messages that a selector matches
  *   purge.c          removes the bytes of deleted messages from all files. purge_due.c decides when, purge_keys.c finds
- *                    their keys, and purge_counts.c counts them for the metrics
- *   attest.c         signs that this is done; attest_codec.c has the format of the answer
+ *                    their keys, purge_position.c stores how far each slot is purged, and purge_counts.c counts the
+ *                    pending deletes for the metrics
+ *   attest.c         signs a statement that a purge is done; attest_codec.c encodes the statement
  *
  * Thread: loop. */
 #ifndef NODE_ERASURE_H
@@ -21,58 +22,68 @@ struct store_purge;
 /* ---- deleted messages in the files of this node ----------------------------------------------- */
 struct purge *purge_new(uint32_t slots);
 void purge_free(struct purge *purge); /* no background work may be open */
+/* Advances the purge by one step. The node loop calls it (turn.c). */
 void purge_tick(struct node *node);
-void purge_look(struct group *group); /* there may be something new to purge */
-void purge_deleted(struct group *group, const struct msg_delete_result *deleted); /* was applied */
-void purge_dropped(struct group *group); /* the disk's batch removes the rows of the replica */
-/* An install begins: the rows will be those of this log index. A replica that lost its log can get older rows than it
- * had, with messages whose bytes were purged here. */
+void purge_reread(struct group *group); /* makes the next scan reread the slot's delete log and purge marker */
+void purge_deleted(struct group *group, const struct msg_delete_result *deleted); /* counts an applied delete */
+void purge_dropped(struct group *group); /* call it when the next disk job removes the replica's rows */
+/* Called when an install begins that brings the rows to log index `index`. `index` can be lower than the index up to
+ * which this node has purged: a replica that lost its log can receive older rows than it had, including messages that
+ * were already purged here. */
 void purge_replaced(struct group *group, raft_index index, bool is_full);
-/* The disk's batch removes entries from the log that were not applied. Their payloads stay in its files
- * until a purge has reached the log index `from`. */
+/* Called when the next disk job discards log entries that were never applied. Their payloads stay in the log's
+ * files until a purge has reached log index `from`. */
 void purge_discarded(struct group *group, raft_index from);
-/* Deletes up to this log index are purged from all files of this node; 0: none. */
+/* Returns the log index up to which deletes are purged from all files of this node; 0 if none is. */
 raft_index purge_get(struct group *group);
-/* When this node first had the deletes up to this log index purged, in ms since 1970; 0: it has not. The answer stays
- * the same until the floor of the delete log passes the index. Reads a row: see purge_read_for_status. */
+/* Returns when this node finished purging the deletes up to `index`, in ms since 1970, or 0 if it has not. The
+ * result stays the same while the delete log can have a record at the index. Reads a row, which purge_read_for_status
+ * can load beforehand. */
 uint64_t purge_get_time(struct group *group, raft_index index);
 const char *purge_blocked_by(const struct group *group); /* what the slot's next purge waits for (static), or NULL */
-/* Whether rows of a replica that was removed from this node may still be in its files. */
-bool purge_has_removed_rows(struct group *group);
-/* Signs that the delete is purged here, if that is so. item has the answers of purge_get and purge_get_time. */
+/* For a slot that this node does not hold: returns why its files may still have rows of the slot (static), or NULL. */
+const char *purge_find_leftover(struct group *group);
+/* If the delete is purged on this node, signs a statement about that into item->attested. The caller must have set
+ * item->purged and item->purged_ms from purge_get and purge_get_time. */
 void purge_attest(struct group *group, raft_index delete_index, struct node_admin_item *item);
-/* Reads the rows that purge_get_time and purge_attest need, as a reads_function. Thread: any */
+/* Loads into the cache the rows that purge_get_time and purge_attest need. A callback for prefetches
+ * (engine/reads.h). Thread: any */
 void purge_read_for_status(struct node *node, slot_id slot, uint64_t delete_index);
-/* Reads the rows that purge_attest_job needs in all slots, as a reads_function. Thread: any */
+/* Loads into the cache the rows of all slots that purge_attest_job needs. A callback for prefetches
+ * (engine/reads.h); job_hash comes from purge_hash_job. Thread: any */
 void purge_read_for_job(struct node *node, slot_id slot, uint64_t job_hash);
 uint64_t purge_hash_job(struct bytes job);
-/* Signs that this node has purged everything that a job deleted (NODE_JOB_ASK_ATTEST), and appends what
- * node_attested_decode reads.
- * Errors: ERR_NOT_FOUND  no slot knows the job
- *         ERR_CONFLICT   not yet; why has the reason */
+/* Signs that this node has purged everything that a job deleted (NODE_JOB_ASK_ATTEST). Appends the signed statement
+ * to out, for node_attested_decode.
+ * Errors: ERR_NOT_FOUND if no slot knows the job; ERR_CONFLICT if the node cannot sign yet, with the reason in why. */
 MUST_USE enum err purge_attest_job(struct node *node, struct bytes job, struct buf *out, struct why *why);
-/* Appends what node_attested_decode reads: the node's statement about a job, and its signature. */
+/* Appends a node's statement about a job and its signature to buf, for node_attested_decode. */
 void attested_encode(struct buf *buf, const struct certificate_part *part);
 void purge_get_metrics(const struct node *node, struct node_metrics *ret);
 
-/* A slot in a pass: the deletes in (purged, target]. */
+/* What one run of the purge (a *pass*) does for one slot: it purges the deletes with a log index in
+ * (purged, target]. */
 struct purge_part {
     slot_id slot;
     raft_index purged, target;
-    bool is_dropped; /* it has rows of a removed replica */
+    bool is_dropped; /* the files may have rows of a removed or replaced replica */
 };
-/* Adds the keys of the part to files; all keys of the slot if it has about `max` ranges or more. Thread: any */
+/* Adds the key ranges of the part's deletes to `files`, the list of key ranges to purge. Adds the whole slot instead
+ * if there are about `max` ranges or more. Thread: any */
 void purge_add_keys(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
                     struct store_purge *files);
 
-/* ---- jobs that delete the messages of one user ------------------------------------------------ */
+/* ---- jobs that delete the messages of a selector ---------------------------------------------- */
 struct user_deletions_work *user_deletions_new(uint32_t slots);
 void user_deletions_free(struct user_deletions_work *work, uint32_t slots); /* no background work may be open */
+/* Call it once a second: makes the next turn check all slots for work. */
 void user_deletions_second(struct node *node);
-void user_deletions_get_overdue(const struct group *group,
-                                struct node_metrics *ret); /* of a slot that this node leads */
+/* Reports the running jobs of a slot that this node leads to *ret, which keeps the most overdue one. */
+void user_deletions_get_overdue(const struct group *group, struct node_metrics *ret);
+/* Call it in each turn: starts the next search, and proposes the end of finished jobs. */
 void user_deletions_turn(struct node *node);
-/* A USER_DELETION command was applied. encoded is NULL if the loop does not have it. */
+/* Call it when a USER_DELETION command, which begins or ends a job, was applied at `index`. encoded is the command,
+ * or NULL if it is no longer in memory; the slot's jobs are then read from the store. */
 void user_deletion_changed(struct group *group, raft_index index, const struct blob *encoded);
 
 #endif

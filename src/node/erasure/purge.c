@@ -1,17 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Removes the bytes of deleted messages from the files of this node.
  *
- * No read returns a message after its delete, but its bytes stay in tables of RocksDB and in the Raft log. A pass takes
- * the slots that are due (purge_due.c), each up to its applied index, and has four steps:
- *
- *   TABLES  RocksDB rewrites the tables that have the deleted keys (purge_keys.c, store_purge).
- *   LOG     The slots remove the applied entries from their Raft logs. Members that are up get some time to receive them.
- *   FILES   The log begins new files and deletes the old ones.
- *   SAVE    Each slot stores its new position, with the time.
- *
- * A position states: at this time, no file of this node had a message that was deleted up to this log index, nor any log
- * entry up to it. What comes later cannot make that false. So a position goes back only when the replica loses its rows:
- * when it is removed, or replaced by an older one. */
+ * No read returns a message after its delete, but its bytes stay in the tables (SST files) of RocksDB and in the Raft
+ * log. A *pass* removes them for all slots that are due (purge_due.c), each up to the index that the slot had applied
+ * when the pass began. The pass rewrites the tables, shortens the Raft logs, replaces the log's files, and finally
+ * stores up to which log index each slot is purged: the slot's *position* (purge_position.c). One pass runs at a time.
+ * The array `states` lists its transitions. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -24,153 +18,115 @@
 #include "sys/failpoint.h"
 #include "sys/log.h"
 
-enum step { STEP_NONE, STEP_TABLES, STEP_LOG, STEP_FILES, STEP_SAVE };
+enum pass_state {
+    PASS_IDLE,        /* no pass runs; the slots are scanned once a second */
+    PASS_PLANNED,     /* the slots of the pass are chosen */
+    PASS_REWRITING,   /* a background thread rewrites the tables that have deleted keys */
+    PASS_TABLES_KEPT, /* old tables cannot be deleted yet, for example because of a RocksDB snapshot */
+    PASS_SHORTENING,  /* the slots remove the applied entries from their Raft logs */
+    PASS_SHORTENED,   /* those entries are left only as bytes in the log's files */
+    PASS_RENEWING,    /* the disk thread begins new log files, and deletes the old files */
+    PASS_CLEAN,       /* no file has the deleted bytes */
+    PASS_SAVING,      /* the disk thread writes the new positions */
+    PASS_STATES
+};
 
 struct purge {
-    struct purge_slot *slots; /* owned */
-    uint8_t step;             /* enum step */
-    const char *blocked_by;   /* static string: what this pass waits for; NULL: nothing */
-    const char *postponed_by; /* static string: why the last pass could not rewrite the tables, or NULL */
-    uint64_t resume_ms;       /* no pass begins earlier */
-    uint32_t next;            /* slot that is read next without an event */
-    uint64_t looked_ms, began_ms, step_ms, retry_ms;
-    uint64_t clean_ms;   /* cluster time at which the files were clean */
-    uint32_t newest_log; /* the files up to this one are to be deleted */
-    struct disk_task task;
-    bool is_saving;
+    struct purge_slot *slots; /* owned; one for each slot */
+    enum pass_state state;
+    uint64_t entered_ms; /* when the state was entered. Times are monotonic, except clean_ms */
 
-    struct node_background_job job;
-    bool is_busy; /* the background thread owns the fields below */
-    struct store_purge files;
-    struct purge_part *parts; /* owned; room for all slots */
+    uint64_t scanned_ms;      /* of the last scan */
+    slot_id next_reread;      /* the first slot that the next scan rereads in rotation (scan_slots) */
+    uint64_t resume_ms;       /* no pass begins before this time */
+    const char *postponed_by; /* static string: why the last pass could not rewrite the tables, or NULL */
+
+    uint64_t began_ms;      /* of the current pass */
+    const char *blocked_by; /* static string: what the pass waits for, or NULL */
+    uint32_t last_old_log;  /* RENEWING: the log files up to this number must be deleted */
+    uint64_t clean_ms;      /* CLEAN, SAVING: the cluster time at which the files became clean */
+    struct disk_task save;
+
+    /* In PASS_REWRITING, the background thread reads `parts`, and owns the fields after parts_count. */
+    struct node_background_job rewrite;
+    struct purge_part *parts; /* owned: what the pass does for each of its slots; has room for all slots */
     uint32_t parts_count;
+    struct store_purge files;
+    /* kept_by, err and why are the results of store_purge. kept_by says what prevents the deletion of old tables;
+     * NULL: nothing. */
     const char *kept_by;
     enum err err;
     struct why why;
 };
 
-struct purge_slot *purge_slot_of(const struct group *group)
+static void scan_and_plan(struct node *node), start_rewrite(struct node *node), retry_rewrite(struct node *node),
+    shorten_logs(struct node *node), renew_log(struct node *node), check_log_files(struct node *node),
+    start_save(struct node *node);
+
+#define BIT(state) (1u << PASS_##state)
+
+static const struct {
+    void (*tick)(struct node *node); /* NULL: another thread works, and rewrite_done or save_done leaves the state */
+    unsigned next;                   /* the states that may follow */
+} states[PASS_STATES] = {
+    [PASS_IDLE] = {scan_and_plan, BIT(PLANNED)},
+    [PASS_PLANNED] = {start_rewrite, BIT(REWRITING)},
+    [PASS_REWRITING] = {NULL, BIT(SHORTENING) | BIT(TABLES_KEPT) | BIT(IDLE)},
+    [PASS_TABLES_KEPT] = {retry_rewrite, BIT(REWRITING)},
+    [PASS_SHORTENING] = {shorten_logs, BIT(SHORTENED)},
+    [PASS_SHORTENED] = {renew_log, BIT(RENEWING)},
+    [PASS_RENEWING] = {check_log_files, BIT(RENEWING) | BIT(CLEAN)},
+    [PASS_CLEAN] = {start_save, BIT(SAVING)},
+    [PASS_SAVING] = {NULL, BIT(IDLE)},
+};
+
+/* Moves the pass to its next state. blocked_by says what that state waits for: a static string, or NULL. */
+static void enter(struct node *node, enum pass_state next, const char *blocked_by)
 {
-    return &group->node->purge->slots[group->slot];
+    struct purge *purge = node->purge;
+    assert(states[purge->state].next & 1u << next);
+    purge->state = next;
+    purge->entered_ms = node->now_ms;
+    purge->blocked_by = blocked_by;
 }
 
-/* ---- positions ------------------------------------------------------------------------------- */
-
-/* Returns the slot with its position. A position with a time and without an index is that of a removed replica. */
-static struct purge_slot *load(struct group *group)
+static uint64_t ms_in_state(const struct node *node)
 {
-    struct purge_slot *slot = purge_slot_of(group);
-    if (slot->is_loaded)
-        return slot;
-    enum err err = store_get_mark(group->node->store, group->slot, STORE_SLOT_PURGED, &slot->purged);
-    slot->is_loaded = true;
-    slot->is_dropped = slot->purged.log_index == 0 && slot->purged.time_ms != 0;
-    slot->dropped_ms = group->node->now_ms;
-    if (err == ERR_CORRUPT) { /* no other replica has this position, so the whole slot is purged again */
-        purge_dropped(group);
-        damage_found(group->node, group->slot);
-    } else if (err != OK) {
-        node_fail(group->node, err, "cannot read which deletes are purged");
+    return node->now_ms - node->purge->entered_ms;
+}
+
+/* Takes all slots out of the pass. Deletes that the pass has not purged count as pending again. */
+static void end_pass(struct node *node)
+{
+    struct purge *purge = node->purge;
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        purge_counts_end_pass(&purge->slots[i].counts, false);
+        purge->slots[i].part = NULL;
     }
-    return slot;
+    store_purge_done(&purge->files);
+    enter(node, PASS_IDLE, NULL);
 }
 
-void purge_dropped(struct group *group)
-{
-    struct purge_slot *slot = purge_slot_of(group);
-    struct store_batch *batch = disk_batch(group->node);
-    if (MUTANT(purge_members_only))
-        return;
-    slot->purged = (struct row_mark){.log_index = 0, .time_ms = 1};
-    slot->dropped_ms = group->node->now_ms;
-    slot->is_loaded = slot->is_dropped = true;
-    slot->is_taken = false;
-    slot->times_floor = 0;
-    slot->counts = (struct purge_counts){0};
-    store_remove_purge_times(batch, group->slot, UINT64_MAX);
-    store_put_purged(batch, group->slot, slot->purged);
-}
+/* ---- IDLE: choosing the slots of a pass ------------------------------------------------------- */
 
-void purge_put_mark(struct group *group, enum store_slot_key kind, raft_index index)
-{
-    store_put_mark(disk_batch(group->node), group->slot, kind, (struct row_mark){index, node_time_ms(group->node)});
-}
-
-void purge_discarded(struct group *group, raft_index from)
-{
-    if (!MUTANT(discarded_stays))
-        purge_put_mark(group, STORE_SLOT_REMAINS, from);
-}
-
-void purge_replaced(struct group *group, raft_index index, bool is_full)
-{
-    struct purge_slot *slot = load(group);
-    /* An install discards log entries, and can bring ended jobs. A delta also removes dedup rows, and a full copy all. */
-    enum store_slot_key kind = group->applied == 0 ? STORE_SLOT_REMAINS
-                               : is_full           ? STORE_SLOT_REPLACED
-                                                   : STORE_SLOT_EXPIRED;
-    purge_put_mark(group, kind, MAX(index, group->applied + (group->last.index > group->applied)));
-    bool is_older = slot->purged.log_index > index || (slot->is_taken && slot->target > index);
-    if ((is_older && !MUTANT(purge_survives_install)) || MUTANT(install_forgets_purges))
-        purge_dropped(group);
-    if (!MUTANT(purge_needs_event)) /* the install can end before the next look */
-        purge_look(group);
-    slot->is_taken &= group->node->purge->is_saving; /* other slots do not wait for the install */
-    slot->counts = (struct purge_counts){0};
-}
-
-raft_index purge_get(struct group *group)
-{
-    const struct purge_slot *slot = load(group);
-    return slot->due.since_ms != 0 && MUTANT(request_takes_back_purge) ? 0 : slot->purged.log_index;
-}
-
-uint64_t purge_get_time(struct group *group, raft_index index)
-{
-    struct row_mark first, last = load(group)->purged;
-    purge_slot_of(group)->due.is_urgent |= MUTANT(read_starts_purge);
-    if (index == 0 || index > last.log_index)
-        return 0;
-    enum err err = store_find_purge_time(group->node->store, group->slot, index, &first);
-    if (err != OK && err != ERR_NOT_FOUND && err != ERR_CORRUPT)
-        node_fail(group->node, err, "cannot read when a delete was purged");
-    /* If the time is gone or damaged, that of the last purge is true as well. */
-    return err == OK && !MUTANT(purged_at_moves) ? first.time_ms : last.time_ms;
-}
-
-bool purge_has_removed_rows(struct group *group)
-{
-    bool has_entries = replica_is_removed(group) && group->last.index > group->base.index; /* after a crash */
-    return load(group)->is_dropped || has_entries;
-}
-
-const char *purge_blocked_by(const struct group *group)
-{
-    const struct purge *purge = group->node->purge;
-    const struct purge_slot *slot = purge_slot_of(group);
-    if (slot->due.since_ms == 0 && !slot->is_dropped)
-        return NULL;
-    return purge->postponed_by != NULL ? purge->postponed_by : purge->blocked_by;
-}
-
-/* ---- which slots a pass takes ----------------------------------------------------------------- */
-
-/* Finds out what each slot has to purge. Events only say which slots to read first: each one is also read in turn. */
-static void look(struct node *node)
+/* Updates what each slot has to purge. A slot rereads its delete log and its purge marker after an event, such as a
+ * delete (purge_reread). Each scan also makes a few slots reread them in rotation, so that a missed event cannot prevent
+ * a purge. */
+static void scan_slots(struct node *node)
 {
     struct purge *purge = node->purge;
     uint64_t max_records = NODE_PURGE_COUNT_MAX;
-    for (uint32_t i = 0; i <= node->groups_count / NODE_COMPACT_GROUPS && !MUTANT(purge_needs_event); i++) {
-        purge_look(&node->groups[purge->next]);
-        purge->next = (purge->next + 1) % node->groups_count;
+    for (uint32_t i = 0; i <= node->groups_count / NODE_COMPACT_GROUPS; i++) {
+        purge_reread(&node->groups[purge->next_reread]);
+        purge->next_reread = (purge->next_reread + 1) % node->groups_count;
     }
     for (struct group *group = node->groups; group < node->groups + node->groups_count && !node->is_failed; group++) {
-        struct purge_slot *slot = load(group);
-        enum err err = purge_due_read(group, slot);
+        purge_position_load(group);
+        enum err err = purge_due_read(group, purge_slot_of(group));
         if (err == OK && replica_is_complete(group))
-            err = purge_counts_read(group, slot, &max_records);
+            err = purge_counts_read(group, purge_slot_of(group), &max_records);
         if (err == ERR_CORRUPT) {
-            purge_look(group);
+            purge_reread(group);
             damage_found(node, group->slot);
         } else if (err != OK) {
             node_fail(node, err, "cannot read which deletes are purged");
@@ -178,265 +134,256 @@ static void look(struct node *node)
     }
 }
 
-/* The log of the slot cannot be shortened before its install has ended. And until the disk thread has removed the rows of a
- * replica, the new tables would have them too. */
-static bool must_wait(const struct group *group)
+static bool has_unpurged_bytes(const struct purge_slot *slot)
 {
-    return (group->state == REPLICA_INSTALLING && group->applied > group->base.index) ||
-           (group->state == REPLICA_REMOVING && !MUTANT(purge_before_removal));
+    return slot->due.since_ms != 0 || slot->position.state == POSITION_DROPPED;
 }
 
-/* A pass for urgent deletes has only their slots, so that it is short, unless other deletes are due as well. Returns
- * false if nothing is due. */
-static bool take_slots(struct node *node)
+/* Whether a pass can purge the slot now. A log cannot be shortened during an install. And while the rows of a replica
+ * are being removed, rewritten tables would still have them. */
+static bool can_purge(const struct group *group)
+{
+    bool is_log_held = group->state == REPLICA_INSTALLING && group->applied > group->base.index;
+    return !is_log_held && group->state != REPLICA_REMOVING;
+}
+
+/* Adds the slot to the pass that is being planned. */
+static void add_part(struct purge *purge, const struct group *group)
+{
+    struct purge_slot *slot = purge_slot_of(group);
+    struct purge_part *part = &purge->parts[purge->parts_count++];
+    /* No delete of an incomplete replica counts as purged: its install can write messages after the rewrite. */
+    *part = (struct purge_part){.slot = group->slot,
+                                .purged = slot->position.index,
+                                .target = replica_is_complete(group) ? group->applied : 0,
+                                .is_dropped = slot->position.state == POSITION_DROPPED};
+    slot->part = part;
+    purge_counts_begin_pass(&slot->counts);
+}
+
+/* Fills purge->parts, which stay empty if nothing is due. If the only due slots are those with a request for an
+ * immediate purge (is_urgent), the pass has only those, so that it is short. If another slot is due, the pass has all
+ * slots with unpurged bytes. */
+static void choose_slots(struct node *node)
 {
     struct purge *purge = node->purge;
-    bool has_urgent = false, has_old = false;
+    bool takes_all = false;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct purge_slot *slot = &purge->slots[i];
-        bool is_ready = purge_is_due(node, slot) && !must_wait(&node->groups[i]);
-        has_urgent |= is_ready && slot->due.is_urgent;
-        has_old |= is_ready && !slot->due.is_urgent;
+        takes_all |= !slot->due.is_urgent && purge_is_due(node, slot) && can_purge(&node->groups[i]);
     }
-    bool takes_all = has_old && !(has_urgent && MUTANT(purge_urgent_only));
     purge->parts_count = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
-        struct purge_slot *slot = &purge->slots[i];
-        /* An install can write messages after the tables were purged. */
-        slot->target = !replica_is_complete(&node->groups[i]) ? 0 : node->groups[i].applied;
-        bool is_pending = (slot->due.since_ms != 0 || slot->is_dropped) && !must_wait(&node->groups[i]);
-        slot->is_taken = is_pending && (slot->due.is_urgent || takes_all);
-        if (slot->is_taken) {
-            purge_counts_begin_pass(&slot->counts);
-            purge->parts[purge->parts_count++] =
-                (struct purge_part){i, slot->purged.log_index, slot->target, slot->is_dropped};
-        }
+        const struct purge_slot *slot = &purge->slots[i];
+        if (has_unpurged_bytes(slot) && can_purge(&node->groups[i]) && (slot->due.is_urgent || takes_all))
+            add_part(purge, &node->groups[i]);
     }
-    return has_urgent || has_old;
 }
 
-/* ---- a pass ---------------------------------------------------------------------------------- */
-
-static void begin_step(struct node *node, enum step step)
+/* Once a second, updates what each slot has to purge, and begins a pass if a slot is due. */
+static void scan_and_plan(struct node *node)
 {
     struct purge *purge = node->purge;
-    purge->step = (uint8_t)step;
-    purge->step_ms = node->now_ms;
-    purge->retry_ms = 0;
-    purge->blocked_by = NULL;
-}
-
-static void end_pass(struct node *node)
-{
-    struct purge *purge = node->purge;
-    for (uint32_t i = 0; i < node->groups_count; i++) {
-        struct purge_slot *slot = &purge->slots[i];
-        purge_counts_end_pass(&slot->counts, false);
-        slot->is_taken = false;
+    if (node->now_ms < purge->scanned_ms + NODE_SECOND_MS)
+        return;
+    purge->scanned_ms = node->now_ms;
+    scan_slots(node);
+    if (node->is_failed || node->now_ms < purge->resume_ms)
+        return;
+    choose_slots(node);
+    if (purge->parts_count == 0) {
+        purge->postponed_by = NULL;
+        return;
     }
-    store_purge_done(&purge->files);
-    begin_step(node, STEP_NONE);
+    purge->began_ms = node->now_ms;
+    enter(node, PASS_PLANNED, NULL);
 }
 
-/* Ends a pass that cannot continue. The next one has what is due then. */
-static void postpone(struct node *node, const char *cause, uint64_t pause_ms)
+/* ---- PLANNED, REWRITING, TABLES_KEPT: the tables ---------------------------------------------- */
+
+static void start_rewrite(struct node *node)
 {
-    struct purge *purge = node->purge;
-    if (purge->postponed_by != cause || pause_ms == NODE_PURGE_PAUSE_MS)
-        log_warn("node", "the purge of deleted messages is postponed", "blocked_by=%s", cause);
-    end_pass(node);
-    purge->postponed_by = cause;
-    purge->resume_ms = node->now_ms + pause_ms;
+    enter(node, PASS_REWRITING, node->purge->blocked_by);
+    background_submit(node, &node->purge->rewrite);
 }
 
-static void begin_log_step(struct node *node)
+static void retry_rewrite(struct node *node)
 {
-    for (uint32_t i = 0; i < node->groups_count; i++)
-        node->purge->slots[i].log_to = node->groups[i].applied;
-    begin_step(node, STEP_LOG);
+    if (ms_in_state(node) >= NODE_PURGE_RETRY_MS)
+        start_rewrite(node);
 }
 
-static void files_run(struct node_background_job *job)
-{
-    struct purge *purge = job->node->purge;
-    bool has_keys = purge->files.ranges_count > 0;
-    for (uint32_t i = 0; i < purge->parts_count && !has_keys; i++)
-        purge_add_keys(job->node->store, job->node->msg, &purge->parts[i], NODE_PURGE_RANGES_MAX / purge->parts_count,
-                       &purge->files);
-    purge->err = store_purge(job->node->store, &purge->files, &purge->kept_by, &purge->why);
-}
-
-static void files_done(struct node_background_job *job)
+/* Finds the key ranges of the pass, and rewrites the tables that have them. Thread: background */
+static void rewrite_run(struct node_background_job *job)
 {
     struct node *node = job->node;
     struct purge *purge = node->purge;
-    assert(purge->is_busy);
-    purge->is_busy = false;
-    if (purge->err == ERR_CORRUPT) { /* it is repaired first */
+    bool is_retry = purge->files.ranges_count > 0; /* the first run has found the keys */
+    for (uint32_t i = 0; i < purge->parts_count && !is_retry; i++)
+        purge_add_keys(node->store, node->msg, &purge->parts[i], NODE_PURGE_RANGES_MAX / purge->parts_count,
+                       &purge->files);
+    purge->err = store_purge(node->store, &purge->files, &purge->kept_by, &purge->why);
+}
+
+/* Ends a pass that cannot rewrite the tables. After the pause, a new pass chooses its slots again. */
+static void postpone(struct node *node, const char *cause, uint64_t pause_ms)
+{
+    struct purge *purge = node->purge;
+    if (purge->postponed_by != cause)
+        log_warn("node", "the purge of deleted messages is postponed", "blocked_by=%s", cause);
+    purge->postponed_by = cause;
+    purge->resume_ms = node->now_ms + pause_ms;
+    end_pass(node);
+}
+
+/* Handles the result of rewrite_run on the node loop: postpones the pass, waits for old tables to go, or continues
+ * with the Raft log. */
+static void rewrite_done(struct node_background_job *job)
+{
+    struct node *node = job->node;
+    struct purge *purge = node->purge;
+    if (purge->err == ERR_CORRUPT) { /* the table must be repaired first */
         postpone(node, "damaged_table", 0);
-    } else if (purge->err == ERR_DISK_FULL) { /* attempts take a tenth of the time at most */
-        uint64_t took_ms = node->now_ms - purge->step_ms;
-        postpone(node, "disk", 10 * (MIN(took_ms, NODE_PURGE_PAUSE_MS)));
-    } else if (purge->err != OK) { /* store_poll reports errors of the database */
+        /* pause ten times as long as the attempt took, so that failed attempts use little of the time */
+    } else if (purge->err == ERR_DISK_FULL) {
+        postpone(node, "disk", 10 * MIN(ms_in_state(node), NODE_PURGE_PAUSE_MS));
+    } else if (purge->err != OK) { /* if the database itself has failed, store_poll stops the node */
         log_warn("node", "cannot purge deleted messages, trying again later", "detail=%s", LOG_QUOTED(purge->why.text));
         postpone(node, "error", NODE_PURGE_PAUSE_MS);
-    } else if (purge->kept_by != NULL && !MUTANT(purge_blind)) {
+    } else if (purge->kept_by != NULL) {
         purge->postponed_by = NULL;
-        purge->blocked_by = purge->kept_by;
-        purge->retry_ms = node->now_ms + NODE_PURGE_RETRY_MS;
+        enter(node, PASS_TABLES_KEPT, purge->kept_by);
     } else {
         purge->postponed_by = NULL;
-        begin_log_step(node);
+        for (uint32_t i = 0; i < node->groups_count; i++)
+            purge->slots[i].log_to = node->groups[i].applied;
+        enter(node, PASS_SHORTENING, NULL);
     }
 }
 
-static void files_forget(struct node_background_job *job)
-{
-    job->node->purge->is_busy = false;
-}
+/* ---- SHORTENING, SHORTENED, RENEWING: the Raft log -------------------------------------------- */
 
-/* Returns whether the logs are short enough. The entries of slots that are not taken may stay. Without them, fewer
- * entries have to be written again. */
-static bool shorten_logs(struct node *node)
+/* Shortens the Raft logs of all slots, also of those outside the pass, so that fewer entries must be copied when the
+ * log's files are replaced. For up to NODE_PURGE_WAIT_MS, waits until the members that are up have received the
+ * entries. After that, waits only until the logs of the pass's own slots are shortened. */
+static void shorten_logs(struct node *node)
 {
     struct purge *purge = node->purge;
-    bool is_patient = node->now_ms - purge->step_ms < NODE_PURGE_WAIT_MS;
-    const char *blocked_by = NULL;
+    bool is_patient = ms_in_state(node) < NODE_PURGE_WAIT_MS;
+    purge->blocked_by = NULL;
     for (uint32_t i = 0; i < node->groups_count; i++) {
-        const char *why = raft_log_shorten(&node->groups[i], purge->slots[i].log_to, is_patient);
-        if (why != NULL && (is_patient || purge->slots[i].is_taken))
-            blocked_by = why;
+        const char *blocked_by = raft_log_shorten(&node->groups[i], purge->slots[i].log_to, is_patient);
+        if (blocked_by != NULL && (is_patient || purge->slots[i].part != NULL))
+            purge->blocked_by = blocked_by;
     }
-    purge->blocked_by = blocked_by;
-    return blocked_by == NULL;
+    if (purge->blocked_by == NULL)
+        enter(node, PASS_SHORTENED, NULL);
 }
 
-static void replace_log_files(struct node *node)
+/* Asks the disk thread to replace all current files of the Raft log. */
+static void renew_log(struct node *node)
 {
-    struct purge *purge = node->purge;
+    uint32_t oldest;
+    store_get_log_files(node->store, &oldest, &node->purge->last_old_log);
+    disk_renew_log(node);
+    enter(node, PASS_RENEWING, "raft_log");
+}
+
+/* Ends PASS_RENEWING when all old files of the Raft log are gone. Repeats the request if that takes too long. */
+static void check_log_files(struct node *node)
+{
     uint32_t oldest, newest;
     store_get_log_files(node->store, &oldest, &newest);
-    if (purge->blocked_by == NULL) {
-        purge->newest_log = newest;
-        purge->blocked_by = "raft_log";
+    if (oldest > node->purge->last_old_log) {
+        node->purge->clean_ms = node_time_ms(node);
+        enter(node, PASS_CLEAN, NULL);
+    } else if (ms_in_state(node) > NODE_PURGE_WAIT_MS) { /* the disk was full, or more entries must be copied */
         disk_renew_log(node);
-    } else if (oldest > purge->newest_log || MUTANT(purge_keeps_log)) {
-        begin_step(node, STEP_SAVE);
-        purge->clean_ms = node_time_ms(node);
-    } else if (node->now_ms - purge->step_ms > NODE_PURGE_WAIT_MS) {
-        purge->step_ms = node->now_ms; /* the disk was full, or there is more to write again */
-        disk_renew_log(node);
+        enter(node, PASS_RENEWING, "raft_log");
     }
 }
 
+/* ---- CLEAN, SAVING: the positions ------------------------------------------------------------- */
+
+/* Adds the new positions of the pass's slots to the next disk job, with a sync. */
+static void start_save(struct node *node)
+{
+    struct purge *purge = node->purge;
+    FAILPOINT("purge.save");
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        if (purge->slots[i].part != NULL)
+            purge_position_save(&node->groups[i], purge->slots[i].part->target, purge->clean_ms);
+    disk_add_task(node, NODE_DISK_WRITE, &purge->save);
+    disk_want_sync(node);
+    enter(node, PASS_SAVING, NULL);
+}
+
+/* Does nothing: start_save has already added the positions to the disk job. The task exists so that save_done runs
+ * when they are on disk. */
 static enum err save_run(struct disk_task *task, struct store_batch *batch, struct why *why)
 {
-    (void)task, (void)batch, (void)why; /* save_positions has filled the batch */
+    (void)task, (void)batch, (void)why;
     return OK;
 }
 
+/* Called when the positions are durable. The slots now count as purged, and the pass ends. */
 static void save_done(struct disk_task *task)
 {
-    struct purge *purge = CONTAINER_OF(task, struct purge, task);
-    struct node *node = purge->job.node;
+    struct purge *purge = CONTAINER_OF(task, struct purge, save);
+    struct node *node = purge->rewrite.node;
     uint32_t slots = 0;
     FAILPOINT("purge.saved");
-    for (uint32_t i = 0; i < node->groups_count; i++) {
-        struct purge_slot *slot = &purge->slots[i];
-        if (slot->is_taken) {
-            slot->purged = (struct row_mark){slot->target, purge->clean_ms};
-            slot->is_dropped = false;
-            slot->due = (struct purge_due){0};
-            purge_counts_end_pass(&slot->counts, true);
-            slots++;
-        }
+    for (struct purge_slot *slot = purge->slots; slot < purge->slots + node->groups_count; slot++) {
+        if (slot->part == NULL)
+            continue;
+        slot->position.state = POSITION_CURRENT;
+        slot->position.index = slot->part->target;
+        slot->position.time_ms = purge->clean_ms;
+        slot->due = (struct purge_due){0};
+        purge_counts_end_pass(&slot->counts, true);
+        slots++;
     }
-    purge->is_saving = false;
     STAT_ADD(node, purges_total, 1);
     log_info("node", "deleted messages purged from all files", "slots=%" PRIu32 " ms=%" PRIu64, slots,
              node->now_ms - purge->began_ms);
     end_pass(node);
 }
 
-static void save_forget(struct disk_task *task)
-{
-    CONTAINER_OF(task, struct purge, task)->is_saving = false;
-}
-
-static void put_position(struct node *node, slot_id id)
-{
-    struct purge_slot *slot = &node->purge->slots[id];
-    struct store_batch *batch = disk_batch(node);
-    if (slot->target == 0) { /* all rows of a removed replica are purged */
-        store_put_slot_value(batch, id, STORE_SLOT_PURGED, BYTES_NONE);
-        return;
-    }
-    if (slot->due.floor > slot->times_floor) { /* no one can ask about these deletes any more */
-        store_remove_purge_times(batch, id, slot->due.floor);
-        slot->times_floor = slot->due.floor;
-    }
-    if (slot->target > slot->purged.log_index)
-        store_put_purged(batch, id, (struct row_mark){slot->target, node->purge->clean_ms});
-}
-
-static void save_positions(struct node *node)
-{
-    struct purge *purge = node->purge;
-    FAILPOINT("purge.save");
-    for (uint32_t i = 0; i < node->groups_count; i++)
-        if (purge->slots[i].is_taken)
-            put_position(node, i);
-    purge->is_saving = true;
-    disk_add_task(node, NODE_DISK_WRITE, &purge->task);
-    disk_want_sync(node);
-}
-
-static void continue_pass(struct node *node)
-{
-    struct purge *purge = node->purge;
-    switch ((enum step)purge->step) {
-    case STEP_NONE:
-        break;
-    case STEP_TABLES:
-        purge->step_ms = node->now_ms;
-        purge->is_busy = true;
-        background_submit(node, &purge->job);
-        break;
-    case STEP_LOG:
-        if (shorten_logs(node))
-            begin_step(node, STEP_FILES);
-        break;
-    case STEP_FILES:
-        replace_log_files(node);
-        break;
-    case STEP_SAVE:
-        save_positions(node);
-        break;
-    }
-}
+/* ---- entry points ----------------------------------------------------------------------------- */
 
 void purge_tick(struct node *node)
 {
-    struct purge *purge = node->purge;
-    if (node->is_failed || node->was_drained || purge->is_busy || purge->is_saving || node->now_ms < purge->retry_ms)
-        return;
-    if (purge->step != STEP_NONE) {
-        continue_pass(node);
-        return;
-    }
-    if (node->now_ms < purge->looked_ms + NODE_SECOND_MS)
-        return;
-    purge->looked_ms = node->now_ms;
-    look(node);
-    if (node->is_failed || node->now_ms < purge->resume_ms)
-        return;
-    if (take_slots(node)) {
-        purge->job.node = node;
-        purge->began_ms = node->now_ms;
-        begin_step(node, STEP_TABLES);
-    } else {
-        purge->postponed_by = NULL;
-    }
+    if (!node->is_failed && !node->was_drained && states[node->purge->state].tick != NULL)
+        states[node->purge->state].tick(node);
+}
+
+struct purge_slot *purge_slot_of(const struct group *group)
+{
+    return &group->node->purge->slots[group->slot];
+}
+
+bool purge_is_saving(const struct node *node)
+{
+    return node->purge->state == PASS_SAVING;
+}
+
+const char *purge_blocked_by(const struct group *group)
+{
+    const struct purge *purge = group->node->purge;
+    if (!has_unpurged_bytes(purge_slot_of(group)))
+        return NULL;
+    return purge->postponed_by != NULL ? purge->postponed_by : purge->blocked_by;
+}
+
+/* Work is cancelled only when the node stops. The pass stays in its state, and purge_free frees its memory. */
+static void rewrite_forget(struct node_background_job *job)
+{
+    (void)job;
+}
+
+static void save_forget(struct disk_task *task)
+{
+    (void)task;
 }
 
 struct purge *purge_new(uint32_t slots)
@@ -444,9 +391,9 @@ struct purge *purge_new(uint32_t slots)
     struct purge *purge = alloc_zero(sizeof(*purge));
     purge->slots = alloc_array(slots, sizeof(*purge->slots));
     purge->parts = alloc_array(slots, sizeof(*purge->parts));
-    purge->job = (struct node_background_job){
-        .lane = NODE_BACKGROUND_COMPACTION, .run = files_run, .done = files_done, .forget = files_forget};
-    purge->task = (struct disk_task){.run = save_run, .done = save_done, .forget = save_forget};
+    purge->rewrite = (struct node_background_job){
+        .lane = NODE_BACKGROUND_COMPACTION, .run = rewrite_run, .done = rewrite_done, .forget = rewrite_forget};
+    purge->save = (struct disk_task){.run = save_run, .done = save_done, .forget = save_forget};
     return purge;
 }
 

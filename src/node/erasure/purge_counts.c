@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counts the deletes that are not purged yet. Only the metrics use these numbers. */
+/* Counts the deletes that are not purged yet, for the metrics only. New deletes are counted when they are applied.
+ * Deletes that were applied before the counting began are read from the delete log, a few at a time. */
 #include "node/engine/limits.h"
 #include "node/erasure/purge_state.h"
 
@@ -13,18 +14,21 @@ static void add(struct purge_count *sum, struct purge_count part)
 void purge_deleted(struct group *group, const struct msg_delete_result *deleted)
 {
     struct purge_counts *counts = &purge_slot_of(group)->counts;
-    purge_look(group);
+    purge_reread(group);
     if (!counts->is_counting)
         return;
     add(&counts->left, (struct purge_count){1, deleted->deleted_count, deleted->deleted_bytes});
-    purge_due_add(group->node, &purge_slot_of(group)->due, deleted->deleted_at_ms); /* the metrics agree at once */
+    /* Record the delete's time now, not at the next scan, so that the metric unpurged_since_s agrees with the
+     * counts. */
+    purge_due_add(group->node, &purge_slot_of(group)->due, deleted->deleted_at_ms);
 }
 
+/* Prefetches the delete records that purge_counts_read counts next. */
 static void read_ahead(struct node *node, slot_id slot, uint64_t counted)
 {
     enum err err =
         msg_sum_deletes(node->msg, slot, counted, UINT64_MAX, NODE_PURGE_COUNT_MAX, &(struct msg_deletes_sum){0}, NULL);
-    (void)err; /* purge_counts_read meets it again */
+    (void)err; /* this only fills the cache; purge_counts_read reports the error */
 }
 
 enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_t *max)
@@ -33,7 +37,7 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
     struct msg_deletes_sum sum = {0};
     if (!counts->is_counting)
         *counts =
-            (struct purge_counts){.is_counting = true, .counted = slot->purged.log_index, .old_end = group->applied};
+            (struct purge_counts){.is_counting = true, .counted = slot->position.index, .old_end = group->applied};
     if (counts->counted >= counts->old_end || *max == 0 ||
         !reads_pass(&slot->counts_gate, group, read_ahead, counts->counted))
         return OK;
@@ -74,8 +78,8 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret)
         uint64_t since_s = slot->due.since_ms / 1000;
         add(&sum, slot->counts.taken);
         add(&sum, slot->counts.left);
-        is_loaded &= slot->is_loaded;
-        is_counted &= slot->is_loaded && slot->counts.counted >= slot->counts.old_end;
+        is_loaded &= slot->position.state != POSITION_UNREAD;
+        is_counted &= slot->position.state != POSITION_UNREAD && slot->counts.counted >= slot->counts.old_end;
         has_old |= slot->counts.has_old;
         purge_offer_overdue(&node->groups[i], ret);
         if (since_s != 0 && (ret->unpurged_since_s == 0 || since_s < ret->unpurged_since_s))

@@ -1,16 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides when a slot must be purged.
  *
- * A slot has something to purge if its delete log or its mark (store_put_mark) is ahead of its position. That is due at
- * half of erasure.deadline. It is due at once if a delete or a job has asked for that, or if the disk is nearly full.
+ * A slot has something to purge if its delete log or its purge marker has a higher log index than the one up to
+ * which the slot is purged. The marker (store_put_purge_marker) records bytes that belong to no delete, such as a
+ * payload that was logged but never stored. The purge is due after half of the option erasure.deadline, or at once
+ * if a delete or a job has asked for that, or if the disk is nearly full.
  *
- * All this follows from the store, so a restart or an install cannot lose it. No read of a client has any part in it. */
+ * All of this is derived from the store, so a restart or an install cannot lose a due purge. Clients' reads have no
+ * effect on it. */
 #include "node/engine/cluster_time.h"
 #include "node/engine/limits.h"
 #include "node/engine/space.h"
 #include "node/erasure/purge_state.h"
 
-void purge_look(struct group *group)
+void purge_reread(struct group *group)
 {
     purge_slot_of(group)->due.is_read = false;
 }
@@ -24,10 +27,11 @@ void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time
     due->is_undated |= time_ms > node_time_ms(node) + NODE_PURGE_DROPPED_MS; /* a clock was wrong */
 }
 
+/* Updates slot->due from the delete log: the time of the oldest unpurged delete, and whether a purge is urgent. */
 static enum err read_deletes(struct group *group, struct purge_slot *slot)
 {
     struct node *node = group->node;
-    raft_index purged = slot->purged.log_index;
+    raft_index purged = slot->position.index;
     struct msg_slot_state state;
     struct msg_deletes_sum first = {0};
     enum err err = msg_get_slot_state(node->msg, group->slot, &state, NULL);
@@ -36,7 +40,7 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     if (err != OK)
         return err;
     slot->due.is_read = true;
-    slot->due.floor = state.floor;
+    slot->due.floor = state.requested_floor;
     slot->due.is_urgent = state.erase > purged;
     slot->due.is_undated |= state.floor > purged; /* the oldest records are gone */
     if (first.count > 0)
@@ -46,40 +50,47 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     return OK;
 }
 
-static enum err read_mark(struct group *group, struct purge_slot *slot)
+/* Updates slot->due from the slot's purge marker. */
+static enum err read_marker(struct group *group, struct purge_slot *slot)
 {
-    struct row_mark mark;
-    enum err err = store_get_mark(group->node->store, group->slot, STORE_SLOT_REMAINS, &mark);
-    if (err == ERR_CORRUPT) /* no install repairs a mark, so one that covers the whole log replaces it */
-        purge_put_mark(group, STORE_SLOT_REMAINS, MAX(group->last.index, group->applied));
+    struct row_purge_marker marker;
+    enum err err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_REMAINS, &marker);
+    /* markers are not replicated, so no install repairs this row: write a new marker that covers the whole log */
+    if (err == ERR_CORRUPT)
+        purge_put_marker(group, STORE_SLOT_REMAINS, MAX(group->last.index, group->applied));
     if (err != OK)
         return err;
-    /* A mark can be ahead of the applied entries. It counts as far as a pass can go. */
-    if (MIN(mark.log_index, group->applied) > slot->purged.log_index) {
-        purge_due_add(group->node, &slot->due, mark.time_ms);
-        slot->due.is_undated |= !slot->was_read; /* it may have replaced far older marks before the start */
+    /* A marker can have a higher index than the applied entries. A purge ends at the applied index, so the marker
+     * counts only up to there. */
+    if (MIN(marker.log_index, group->applied) > slot->position.index) {
+        purge_due_add(group->node, &slot->due, marker.time_ms);
+        /* A slot stores only its latest marker. At the first read after a start, older unpurged markers may have
+         * been overwritten, so their age is unknown. */
+        slot->due.is_undated |= !slot->has_read_marker;
     }
-    slot->was_read = true;
+    slot->has_read_marker = true;
     slot->due.read_at = group->applied;
     return OK;
 }
 
-static void read_mark_ahead(struct node *node, slot_id slot, uint64_t purged)
+/* Prefetches the row that read_marker needs. */
+static void read_marker_ahead(struct node *node, slot_id slot, uint64_t purged)
 {
     (void)purged;
-    enum err err = store_get_mark(node->store, slot, STORE_SLOT_REMAINS, &(struct row_mark){0});
-    (void)err; /* read_mark meets it again */
+    enum err err = store_get_purge_marker(node->store, slot, STORE_SLOT_REMAINS, &(struct row_purge_marker){0});
+    (void)err; /* this only fills the cache; read_marker reports the error */
 }
 
+/* Prefetches the rows that read_deletes and read_marker need. */
 static void read_all_ahead(struct node *node, slot_id slot, uint64_t purged)
 {
     if (msg_get_slot_state(node->msg, slot, &(struct msg_slot_state){0}, NULL) == OK &&
         msg_sum_deletes(node->msg, slot, purged, UINT64_MAX, 1, &(struct msg_deletes_sum){0}, NULL) == OK)
-        read_mark_ahead(node, slot, purged);
+        read_marker_ahead(node, slot, purged);
 }
 
-/* An incomplete replica cannot be purged. What it owes is overdue by monotonic time, because cluster time can stand
- * still without a majority. */
+/* Records that the purge waits for an install, because an incomplete replica cannot be purged. The delay is measured
+ * in monotonic time, because cluster time can stand still without a majority. */
 static void wait_for_install(struct group *group, struct purge_slot *slot)
 {
     uint64_t time_ms = node_time_ms(group->node), since_ms = slot->due.since_ms;
@@ -96,24 +107,26 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
         return OK;
     }
     slot->install.blocked_by = NULL;
-    bool needs_mark = !due->is_read || (due->since_ms == 0 && due->read_at != group->applied);
-    if (!needs_mark ||
-        !reads_pass(&slot->due_gate, group, due->is_read ? read_mark_ahead : read_all_ahead, slot->purged.log_index))
+    bool needs_marker = !due->is_read || (due->since_ms == 0 && due->read_at != group->applied);
+    if (!needs_marker ||
+        !reads_pass(&slot->due_gate, group, due->is_read ? read_marker_ahead : read_all_ahead, slot->position.index))
         return OK;
     enum err err = due->is_read ? OK : read_deletes(group, slot);
-    return err == OK ? read_mark(group, slot) : err;
+    return err == OK ? read_marker(group, slot) : err;
 }
 
-/* A removed replica, and deletes of unknown age, wait only a moment, so that one pass covers many slots. */
+/* Whether the slot should be purged now; the first comment of this file has the rules. The rows of a removed
+ * replica, and deletes of unknown age, are due after NODE_PURGE_DROPPED_MS. This short delay lets one run of the
+ * purge cover many slots. */
 bool purge_is_due(const struct node *node, const struct purge_slot *slot)
 {
     const struct purge_due *due = &slot->due;
     uint64_t age_ms = node->options.erase_deadline_ms / 2;
-    if (slot->is_dropped && node->now_ms - slot->dropped_ms >= NODE_PURGE_DROPPED_MS)
+    if (slot->position.state == POSITION_DROPPED && node->now_ms - slot->position.dropped_ms >= NODE_PURGE_DROPPED_MS)
         return true;
     if (due->since_ms == 0)
         return false;
-    uint64_t known_for_ms = node->now_ms - due->known_ms; /* no wall clock can stop this */
+    uint64_t known_for_ms = node->now_ms - due->known_ms; /* monotonic, so a wrong clock cannot delay the purge */
     return due->is_urgent || space_is_low(node) || due->since_ms < node_ago_ms(node, age_ms) ||
            known_for_ms >= age_ms || (due->is_undated && known_for_ms >= NODE_PURGE_DROPPED_MS);
 }
@@ -134,8 +147,8 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret)
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot,
                       (int64_t)(node->now_ms - deadline_ms) - slot->install.since_ms, slot->install.blocked_by);
     }
-    if (slot->is_dropped) {
-        uint64_t due_ms = slot->dropped_ms + NODE_PURGE_DROPPED_MS + deadline_ms;
+    if (slot->position.state == POSITION_DROPPED) {
+        uint64_t due_ms = slot->position.dropped_ms + NODE_PURGE_DROPPED_MS + deadline_ms;
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, (int64_t)(node->now_ms - due_ms), blocked_by);
     }
 }

@@ -1,11 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the keys that the purge of a slot must cover, so that its cost follows what was deleted. */
+/* Finds the key ranges that the purge of a slot must rewrite (purge.c), so that the cost of a purge depends on how
+ * much was deleted, and not on the size of the slot. */
 #include "node/engine/engine.h"
 #include "node/erasure/erasure.h"
 
-enum { RECORD_RANGES_MAX = 16 }; /* a delete with more counts as one range, from its first seq to its last */
+/* If a delete has more ranges than this, they are purged as one range, from its first to its last seq. */
+enum { RECORD_RANGES_MAX = 16 };
 
-/* Returns false if there are too many, if a record no longer names its channel, or if they cannot be read. */
+/* Adds to `files`, the list of key ranges to purge, those of the deletes with a log index in (part->purged,
+ * part->target]. Returns false if the whole slot must be purged instead: there are `max` ranges or more, a record's
+ * channel was forgotten so that its keys are unknown, or the delete log cannot be read. */
 static bool add_deletes(struct store *store, const struct purge_part *part, uint32_t max, struct store_purge *files)
 {
     uint32_t limit = files->ranges_count + max;
@@ -23,28 +27,32 @@ static bool add_deletes(struct store *store, const struct purge_part *part, uint
     return store_iter_done(iter) == OK && is_named && files->ranges_count < limit;
 }
 
-/* Also true if the mark cannot be read. */
+/* Whether the slot has a purge marker of this kind that is newer than its last purge (part->purged). Also true if
+ * the marker cannot be read. */
 static bool is_marked(struct store *store, const struct purge_part *part, enum store_slot_key kind)
 {
-    struct row_mark mark;
-    return store_get_mark(store, part->slot, kind, &mark) != OK || mark.log_index > part->purged;
+    struct row_purge_marker marker;
+    return store_get_purge_marker(store, part->slot, kind, &marker) != OK || marker.log_index > part->purged;
 }
 
-/* Whatever cannot be read is purged as a whole; the loop reports the damage. Entries are applied meanwhile, so what says
- * that records are missing is read after the records. */
+/* Adds the key ranges to purge: those of the new delete records, or the whole slot if records may be missing or a
+ * row cannot be read (the node loop reports the damage). The floor and the purge marker STORE_SLOT_REPLACED, which a
+ * full install writes, tell whether records are missing. They must be read after the records, because the node may
+ * remove records while this function runs. */
 void purge_add_keys(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
                     struct store_purge *files)
 {
     struct msg_slot_state state;
     bool is_known = !part->is_dropped && add_deletes(store, part, max, files) &&
-                    msg_get_slot_state(msg, part->slot, &state, NULL) == OK &&
-                    (state.floor <= part->purged || MUTANT(purge_trusts_records)) &&
+                    msg_get_slot_state(msg, part->slot, &state, NULL) == OK && state.floor <= part->purged &&
                     !is_marked(store, part, STORE_SLOT_REPLACED);
     if (!is_known) {
         store_purge_add_slot(files, part->slot);
         return;
     }
-    store_purge_add_family(files, part->slot, STORE_USERS); /* a job that has ended no longer knows its user */
+    /* A job may have deleted user rows, whose keys contain the user's name. A finished job no longer stores that
+     * name, so the keys are unknown: purge the whole index of users. */
+    store_purge_add_family(files, part->slot, STORE_USERS);
     if (is_marked(store, part, STORE_SLOT_EXPIRED))
         store_purge_add_family(files, part->slot, STORE_DEDUP);
 }

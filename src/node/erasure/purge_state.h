@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the purge: what purge.c, purge_due.c and purge_counts.c share. Thread: loop. */
+/* The purge state of one slot, shared by the files purge*.c. erasure.h says what each file does. A *pass* is one run
+ * of the purge, over one or more slots. A slot's *position* is the log index up to which it is purged. Thread: loop. */
 #ifndef NODE_PURGE_STATE_H
 #define NODE_PURGE_STATE_H
 
@@ -8,15 +9,31 @@
 #include "node/engine/reads.h"
 #include "node/erasure/erasure.h"
 
-/* What a slot has to purge (purge_due.c). All zeros: nothing is known yet. */
+enum purge_position_state {
+    POSITION_UNREAD,  /* not yet read from the store; purge_position_load ends this state */
+    POSITION_CURRENT, /* the files have no rows other than those of the present replica */
+    POSITION_DROPPED, /* they may have rows of a removed or replaced replica; a pass makes the position CURRENT again */
+};
+
+/* How far the slot is purged (purge_position.c). */
+struct purge_position {
+    enum purge_position_state state;
+    raft_index index;       /* the deletes up to this log index are purged; DROPPED: 0 */
+    uint64_t time_ms;       /* the cluster time of that purge, if index > 0 */
+    uint64_t dropped_ms;    /* DROPPED: the monotonic time since which this process knows the state */
+    raft_index times_floor; /* the store no longer has the times of the purges up to this index */
+};
+
+/* What a slot has to purge (purge_due.c). All zeros: nothing is known yet. The flags are independent of each other. */
 struct purge_due {
-    uint64_t since_ms;  /* time of the oldest delete or mark that is not purged; 0: there is none */
-    uint64_t known_ms;  /* monotonic time since which this process knows of it */
+    uint64_t since_ms;  /* cluster time of the oldest delete or marker that is not purged; 0: there is none */
+    uint64_t known_ms;  /* monotonic time at which this process first set since_ms */
     bool is_urgent;     /* a delete or a job has asked for an immediate purge */
-    bool is_undated;    /* since_ms may be far too late */
-    bool is_read;       /* no delete was applied since the store was read */
-    raft_index read_at; /* the applied index when the mark was read */
-    raft_index floor;   /* the delete log had no record up to this index */
+    bool is_undated;    /* the oldest delete or marker may be much older than since_ms */
+    bool is_read;       /* the delete log was read, and no delete was applied since */
+    raft_index read_at; /* the applied index when the purge marker was last read */
+    /* the floor of the requested deletes at the last read: the delete log had no record up to this index */
+    raft_index floor;
 };
 
 struct purge_count {
@@ -25,48 +42,57 @@ struct purge_count {
 
 /* The deletes of a slot that are not purged, for the metrics (purge_counts.c). */
 struct purge_counts {
-    struct purge_count taken, left; /* those of the current pass, and the others */
-    /* Deletes up to old_end were applied before the counting began. Their records are read up to `counted`. */
+    struct purge_count taken, left; /* the deletes in the current pass, and all others */
+    bool is_counting;               /* false: all other fields are zero */
+    /* "Old" deletes are those up to log index old_end, which were applied before the counting began. They are counted
+     * by reading their records, which is done up to log index `counted` so far. */
     raft_index counted, old_end;
-    bool is_counting;
-    bool has_old; /* some of these deletes are not purged: the size of their messages is unknown */
+    bool has_old; /* some old deletes are not purged, and the size of their messages is unknown */
 };
 
 struct purge_slot {
-    /* The position: deletes up to its log index were purged at its time. It is loaded at its first use. */
-    struct row_mark purged;
-    bool is_loaded;
-    bool is_dropped;        /* rows of a removed replica are not purged, */
-    uint64_t dropped_ms;    /* and this process has known it since then (monotonic time) */
-    raft_index times_floor; /* the times of the purges up to this index were removed */
+    struct purge_position position;
 
     struct purge_due due;
-    bool was_read;       /* this process has read the mark before */
-    struct owed install; /* an install postpones the purge */
+    bool has_read_marker; /* the purge marker was read at least once since the process started */
+    struct owed install;  /* set while an install postpones the purge */
     struct purge_counts counts;
+    /* The prefetches (engine/reads.h) of the rows that purge_due.c and purge_counts.c read. */
     struct reads_gate due_gate, counts_gate;
 
-    bool is_taken;     /* the current pass purges the slot, */
-    raft_index target; /* up to this index */
-    raft_index log_to; /* the current pass removes the Raft log up to this entry */
+    const struct purge_part *part; /* the slot's part in the current pass; NULL: the pass does not purge the slot */
+    raft_index log_to;             /* the current pass removes the Raft log up to this entry, even if `part` is NULL */
 };
 
 /* ---- purge.c ---------------------------------------------------------------------------------- */
 struct purge_slot *purge_slot_of(const struct group *group); /* does not load the position */
-void purge_put_mark(struct group *group, enum store_slot_key kind, raft_index index);
+bool purge_is_saving(const struct node *node); /* whether the disk thread is writing the positions of a pass */
+
+/* ---- purge_position.c ------------------------------------------------------------------------- */
+/* Returns the slot's position, and reads it from the store at the first call. */
+const struct purge_position *purge_position_load(struct group *group);
+/* Adds to the disk's batch that the slot was purged up to `index` at time_ms. */
+void purge_position_save(struct group *group, raft_index index, uint64_t time_ms);
+/* Adds a marker with the current time to the disk's batch; see store_put_purge_marker. */
+void purge_put_marker(struct group *group, enum store_slot_key kind, raft_index index);
 
 /* ---- purge_due.c ------------------------------------------------------------------------------ */
-/* Brings `due` up to date, unless its rows must first be read from the disk. Errors: ERR_CORRUPT, ERR_DISK_FAILED */
+/* Brings slot->due up to date. If the rows for that are not in memory, only starts a prefetch. Errors: ERR_CORRUPT,
+ * ERR_DISK_FAILED */
 MUST_USE enum err purge_due_read(struct group *group, struct purge_slot *slot);
-/* Notes that something from this time is not purged. */
+/* Notes that a delete or a purge marker with the cluster time time_ms is not purged yet. */
 void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time_ms);
 bool purge_is_due(const struct node *node, const struct purge_slot *slot);
+/* Reports the slot's pending purge to *ret, which keeps the most overdue work (engine/overdue.h). */
 void purge_offer_overdue(const struct group *group, struct node_metrics *ret);
 
 /* ---- purge_counts.c --------------------------------------------------------------------------- */
-/* Counts some of the old deletes. Reads at most *max records, and subtracts them. Errors: as purge_due_read */
+/* Counts some of the deletes that were applied before the counting began. Reads at most *max records, and subtracts
+ * their number from *max. Errors: as purge_due_read */
 MUST_USE enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_t *max);
+/* Records that the pass which begins now covers the deletes counted so far. */
 void purge_counts_begin_pass(struct purge_counts *counts);
+/* Drops the counts of the pass's deletes if they are purged. Otherwise they count as pending again. */
 void purge_counts_end_pass(struct purge_counts *counts, bool is_purged);
 
 #endif

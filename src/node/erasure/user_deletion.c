@@ -1,19 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Carries out the jobs that delete the messages of a selection, in the slots that this node leads.
+/* Carries out the jobs that delete the messages of a selection, in the slots that this node leads. In each slot, a job
+ * begins and ends with a USER_DELETION command (BEGIN and END).
  *
- *   LIST  reads the running jobs of the slot when this node becomes the leader. Later ones are added as they begin.
- *   FIND  reads the next messages that a job covers, from one snapshot. The loop proposes ordinary deletes for them, and
- *         continues when these are applied. When a pass over all channels finds nothing, the messages are gone here.
- *         With forget_channels, passes of the same kind then propose to forget the channels without messages. A plan
- *         for that is expensive and large, so the job keeps it, and proposes a part in each step.
- *   END   When every member has applied what the last pass saw, the leader proposes the end of the job. A member
- *         that is down counts, too: while its Raft log lacks the deletes, the job has not ended. If the job asked for an
- *         immediate purge, the last delete of a pass begins it, also while a member is down, and the end of the job again.
- *         It also waits while another job looks for channels of one of its users to forget: END removes their rows.
+ * A *sweep* is one pass of a job over all channels of its slot. It consists of *steps*. In each step, a background
+ * thread finds the next messages or channels, the loop proposes ordinary commands for them, and the slot waits until
+ * these are applied. A job sweeps again and again until a sweep finds nothing, and then enters its next state (enum
+ * job_state).
  *
- * The slots take turns, each with its oldest job, so the jobs of a backlog end in order. No step reads other jobs.
- *
- * Damaged rows are left out, and the job does not end until they are repaired. A new leader begins with LIST. What was deleted before is not found again. */
+ * The node runs one step at a time. The slots are served in rotation, and each works on its oldest job, so jobs
+ * usually end in the order in which they began. A sweep skips damaged rows, and its job does not end until they are
+ * repaired. All progress is kept in memory: a new leader lists the running jobs and begins each again, but finds
+ * only what is left. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -29,74 +26,126 @@
 #include "sys/log.h"
 #include "wire/command.h"
 
-/* ENDs of all slots that are proposed and not applied. When a member returns, a whole backlog can end. */
+/* The most END commands that may be proposed but not yet applied, for all slots together. Jobs cannot end while a
+ * member is down. Without this limit, all of them would end at once when the member returns. */
 enum { ENDS_MAX = 256 };
 
+/* A job passes through these states in order. It is freed when its END is applied. */
+enum job_state {
+    JOB_DELETING,   /* its sweeps find messages, and propose DELETE */
+    JOB_FORGETTING, /* only with forget_channels: its sweeps find empty channels, and propose FORGET */
+    JOB_CLEAN,      /* nothing is left; it waits until every member, even one that is down, has applied the commands */
+    JOB_ENDING,     /* its END is proposed */
+};
+
+/* The FORGET commands that a job has found. Finding them is expensive, so the job keeps them, and proposes some in
+ * each step. */
 struct plan {
     struct arena arena;
     struct msg_forgets forgets;
-    uint32_t next, end; /* the commands of this step */
+    uint32_t next, end; /* the current step has the commands in [next, end) */
+};
+
+/* The progress of a job's current sweep. */
+struct sweep {
+    struct channel next; /* the next step begins here; its id is owned. Empty id: at the first channel */
+    uint64_t next_seq;
+    bool has_found;  /* some step has found messages or channels */
+    bool has_damage; /* some step has skipped damaged rows */
 };
 
 /* A running job in a slot that this node leads. */
-struct deletion {
-    struct list link;
-    struct bytes id, users; /* owned; users: from_uid of its selection */
-    bool wants_forget;
-    raft_index log_index;
+struct job {
+    struct list link; /* in led_slot.searching or led_slot.clean */
+    enum job_state state;
+    struct bytes id, users; /* owned; users is the from_uid of the selection */
+    bool wants_forget;      /* forget_channels of the selection */
+    raft_index log_index;   /* of its BEGIN */
     uint64_t began_ms;
-    uint64_t deletes, messages, last_index; /* when it is clean */
-    struct channel next;                    /* where the pass continues; id owned. No id: from the beginning */
-    uint64_t next_seq;
-    struct plan *plan;      /* owned; NULL: none is left, or the background thread has it */
-    bool has_found;         /* this pass has found messages */
-    bool has_damage;        /* this pass has left out damaged rows */
-    bool forgets;           /* the messages are gone, and the passes look for channels to forget */
-    bool is_ending;         /* its END was proposed */
-    raft_index clean_index; /* at which a whole pass has found no messages, and left out none */
-    uint64_t retry_ms;      /* the last pass met damage, and the next one waits until then; else 0 */
+
+    struct sweep sweep;
+    struct plan *plan;        /* FORGETTING: owned; NULL if all its commands are proposed, or while the task holds it */
+    uint64_t damage_retry_ms; /* if damaged rows hold the job up, its next step waits until this time; else 0 */
+
+    uint64_t deletes, messages, last_index; /* after DELETING: the totals for its END */
+    raft_index clean_index;                 /* from CLEAN on: the applied index at which the last sweep found nothing */
 };
 
 struct led_slot {
-    raft_term term;               /* of this node's leadership when the jobs were listed; 0: never */
-    bool is_changed;              /* they must be listed again */
-    bool has_more_ends;           /* jobs wait only for the ENDs of earlier ones */
-    struct list searching, clean; /* of struct deletion, owned; oldest first */
-    raft_index waits_for;         /* commands up to this index were proposed, the last one at since_ms */
-    uint64_t since_ms;
-    uint64_t retry_ms; /* after an error or a refused command: not before this time */
+    struct list searching; /* owned jobs that are DELETING or FORGETTING, oldest first */
+    struct list clean;     /* owned jobs that are CLEAN or ENDING */
+    raft_term listed_term; /* the term in which this node last read the jobs from the store; 0: never */
+    bool must_list;        /* the two lists may be stale although listed_term is current: read them again */
+    bool has_more_ends;    /* more jobs are ready to end, but ENDS_MAX was reached */
+    raft_index proposed;   /* the index of the last command that a step has proposed */
+    uint64_t proposed_ms;  /* and its time */
+    uint64_t retry_ms;     /* after an error or a refused command, no step begins before this time */
+};
+
+enum task_kind { TASK_NONE, TASK_LIST_JOBS, TASK_FIND_MESSAGES, TASK_FIND_CHANNELS, TASK_KINDS };
+
+/* The part of a step that reads the store. A background thread owns this struct, except `job`, until task_done. */
+struct task {
+    struct node_background_job background;
+    enum task_kind kind; /* TASK_NONE: no step is running */
+    slot_id slot;
+    raft_term term;
+    struct arena arena; /* for the results */
+    enum err err;
+    struct why why;
+
+    /* LIST_JOBS */
+    /* The slot's applied index when the task began. Jobs that begin after it are added by user_deletion_changed. */
+    raft_index applied;
+    struct msg_user_deletions listed;
+
+    /* FIND_MESSAGES, FIND_CHANNELS */
+    struct job *job;                 /* NULL if the job has ended meanwhile. Thread: loop */
+    struct msg_user_query query;     /* its below_index is the job's log_index */
+    struct msg_user_deletion stored; /* the job's row */
+    struct msg_user found;           /* FIND_MESSAGES */
+    struct plan *plan;               /* FIND_CHANNELS; owned */
 };
 
 struct user_deletions_work {
-    struct led_slot *slots; /* owned */
-    slot_id next;           /* slot that is looked at next */
-    bool is_active;         /* a slot may have something to do now */
-    bool is_time_to_end;    /* in a backlog, the jobs of one second end together, with one write of the log */
-
-    struct deletion *item; /* that is being searched; NULL: none, or it has ended meanwhile */
-    struct node_background_job job;
-    bool is_busy; /* the background thread owns the fields below */
-    slot_id slot;
-    raft_index log_index; /* FIND: of the job. LIST: the applied index; the loop adds later jobs */
-    bool is_list;
-    raft_term term;
-    struct msg_user_query query;
-    struct msg_user_deletion deletion; /* FIND: the job */
-    struct arena arena;
-    struct msg_user_deletions listed;
-    struct msg_user found;
-    bool forgets;      /* FIND looks for channels, and fills plan */
-    struct plan *plan; /* owned */
-    enum err err;
-    struct why why;
+    struct led_slot *slots; /* owned; one for each slot */
+    slot_id next;           /* the slot that is served next */
+    bool is_active;         /* some slot may have work; if false, the slots are checked again in the next second */
+    /* Propose the ENDs that are due. Normally set once a second, so that many ENDs share one write of the log. */
+    bool is_time_to_end;
+    struct task task;
 };
 
-static struct user_deletions_work *work_of(const struct node *node)
+static struct led_slot *led_slot_of(const struct group *group)
 {
-    return node->user_deletions;
+    return &group->node->user_deletions->slots[group->slot];
 }
 
-static void free_plan(struct plan **plan)
+/* ---- the jobs of a slot ------------------------------------------------------------------------ */
+
+static struct job *job_at(struct list *link)
+{
+    return CONTAINER_OF(link, struct job, link);
+}
+
+static struct bytes copy_of(struct bytes bytes)
+{
+    return bytes.len == 0 ? BYTES_NONE : bytes_of(alloc_copy(bytes.data, bytes.len), bytes.len);
+}
+
+static struct job *job_new(struct bytes id, const struct selection *selection, raft_index log_index, uint64_t began_ms)
+{
+    struct job *job = alloc_zero(sizeof(*job));
+    *job = (struct job){.state = JOB_DELETING,
+                        .id = copy_of(id),
+                        .users = copy_of(selection->from_uid),
+                        .wants_forget = selection->forget_channels,
+                        .log_index = log_index,
+                        .began_ms = began_ms};
+    return job;
+}
+
+static void plan_free(struct plan **plan)
 {
     if (*plan != NULL)
         arena_done(&(*plan)->arena);
@@ -104,17 +153,124 @@ static void free_plan(struct plan **plan)
     *plan = NULL;
 }
 
-/* ---- background thread ------------------------------------------------------------------------- */
-
-/* Leaves out the deletes that would stop the slot. */
-static enum err leave_out_damaged(const struct group *group, struct user_deletions_work *work)
+static void job_free(struct task *task, struct job *job)
 {
-    struct msg_user *found = &work->found;
-    struct msg_user_channel *kept = arena_alloc(&work->arena, found->channels_count * sizeof(*kept) + 1);
+    if (task->job == job)
+        task->job = NULL;
+    list_remove(&job->link);
+    free((void *)job->id.data);
+    free((void *)job->users.data);
+    free((void *)job->sweep.next.id.data);
+    plan_free(&job->plan);
+    free(job);
+}
+
+/* Frees the jobs of a list that began at the log index `through` or earlier. */
+static void free_jobs(struct task *task, struct list *jobs, raft_index through)
+{
+    for (struct list *at = jobs->next, *next; at != jobs; at = next) {
+        next = at->next;
+        if (job_at(at)->log_index <= through)
+            job_free(task, job_at(at));
+    }
+}
+
+/* Frees the job with this id, and returns whether the list had it. Jobs end in order, so it is usually the first. */
+static bool free_job_with_id(struct task *task, struct list *jobs, struct bytes id)
+{
+    for (struct list *at = jobs->next; at != jobs; at = at->next) {
+        if (bytes_is_equal(job_at(at)->id, id)) {
+            job_free(task, job_at(at));
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Ends a step. With has_more, the next step begins at `next`; otherwise the sweep ends. Returns true if the sweep
+ * has ended, and has found no work and skipped no damaged row. */
+static bool end_step(struct sweep *sweep, bool has_more, struct channel next, uint64_t next_seq)
+{
+    bool is_empty = !has_more && !sweep->has_found && !sweep->has_damage;
+    free((void *)sweep->next.id.data);
+    if (has_more) {
+        sweep->next = (struct channel){next.type, copy_of(next.id)};
+        sweep->next_seq = next_seq;
+    } else {
+        *sweep = (struct sweep){0};
+    }
+    return is_empty;
+}
+
+/* Moves a job to its next state after an empty sweep, which has seen the log up to `applied`. */
+static void advance(struct group *group, struct job *job, raft_index applied)
+{
+    job->state = job->state == JOB_DELETING && job->wants_forget ? JOB_FORGETTING : JOB_CLEAN;
+    if (job->state != JOB_CLEAN)
+        return;
+    job->clean_index = applied;
+    list_remove(&job->link);
+    list_append(&led_slot_of(group)->clean, &job->link);
+    group->node->user_deletions->next = (group->slot + 1) % group->node->groups_count;
+}
+
+/* Proposes a command of a step. If that fails, pauses the slot and returns false; the next sweep finds the rest. */
+static bool propose(struct group *group, struct command *command)
+{
+    struct led_slot *slot = led_slot_of(group);
+    struct raft_pos pos;
+    if (route_propose_own(group, command, &pos) != OK) {
+        slot->retry_ms = group->node->now_ms + NODE_SECOND_MS;
+        return false;
+    }
+    slot->proposed = pos.index;
+    slot->proposed_ms = group->node->now_ms;
+    return true;
+}
+
+/* ---- the tasks: *_run runs on a background thread, and *_done on the loop ---------------------- */
+
+static enum err list_jobs_run(const struct group *group, struct task *task)
+{
+    task->listed = (struct msg_user_deletions){0};
+    return msg_list_user_deletions(group->node->msg, task->slot, BYTES_NONE, &task->arena, &task->listed, &task->why);
+}
+
+/* Replaces the jobs in memory by those read from the store. Jobs that began after task->applied stay as they are. */
+static void list_jobs_done(struct group *group, struct task *task)
+{
+    struct led_slot *slot = led_slot_of(group);
+    free_jobs(task, &slot->searching, task->applied);
+    free_jobs(task, &slot->clean, task->applied);
+    struct list *later = slot->searching.next; /* the listed jobs are inserted before this link */
+    for (uint32_t i = 0; i < task->listed.count; i++) {
+        const struct msg_user_deletion *row = &task->listed.items[i];
+        if (row->ended_ms == 0 && row->log_index <= task->applied)
+            list_append(later, &job_new(row->job, &row->selection, row->log_index, row->began_ms)->link);
+    }
+}
+
+/* Reads the job's row into task->stored. Errors: ERR_NOT_FOUND if the job is not running, and those of the store */
+static enum err read_job(const struct group *group, struct task *task, bool wants_totals)
+{
+    enum err err = msg_get_running_job(group->node->msg, task->slot, task->query.below_index, wants_totals,
+                                       &task->arena, &task->stored, &task->why);
+    if (err == OK) {
+        task->query.selection = task->stored.selection;
+        task->stored.origin.request_id = task->stored.job; /* the delete log names the job as the request */
+    }
+    return err;
+}
+
+/* Removes from task->found the channels whose deletes would meet a damaged row, and so would halt the replica. */
+static enum err skip_damaged(const struct group *group, struct task *task)
+{
+    struct msg_user *found = &task->found;
+    struct msg_user_channel *kept = arena_alloc(&task->arena, found->channels_count * sizeof(*kept) + 1);
     uint32_t count = 0;
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_user_channel *one = &found->channels[i];
-        enum err err = upkeep_check_delete(group, one->channel, one->ranges, one->ranges_count, &work->why);
+        enum err err = upkeep_check_delete(group, one->channel, one->ranges, one->ranges_count, &task->why);
         if (err == OK)
             kept[count++] = *one;
         else if (err == ERR_CORRUPT)
@@ -127,278 +283,196 @@ static enum err leave_out_damaged(const struct group *group, struct user_deletio
     return OK;
 }
 
-static enum err plan_forgets(const struct group *group, struct user_deletions_work *work)
+static enum err find_messages_run(const struct group *group, struct task *task)
 {
-    const struct msg_forgets_query query = {.slot = work->slot,
-                                            .selection = work->query.selection,
-                                            .below_index = work->query.below_index,
-                                            .after = work->query.next};
-    struct plan *plan = work->plan;
-    enum err err = OK;
+    task->found = (struct msg_user){0};
+    enum err err = read_job(group, task, false);
+    if (err == OK)
+        err = msg_get_user(group->node->msg, &task->query, &task->arena, &task->found, &task->why);
+    if (err == OK)
+        err = skip_damaged(group, task);
+    /* this may be the job's last sweep: read the totals for its END */
+    if (err == OK && task->found.channels_count == 0 && !task->found.more)
+        err = read_job(group, task, true);
+    return err;
+}
+
+/* Proposes a DELETE for each channel found. If the job erases, the last DELETE of each sweep has COMMAND_ERASE,
+ * which starts a purge. So the purge does not wait for the job's END, which a member that is down would delay. */
+static void find_messages_done(struct group *group, struct task *task)
+{
+    struct job *job = task->job;
+    const struct msg_user *found = &task->found;
+    if (found->has_damage)
+        damage_found(group->node, group->slot);
+    for (uint32_t i = 0; i < found->channels_count; i++) {
+        const struct msg_user_channel *channel = &found->channels[i];
+        bool is_last = !found->more && i + 1 == found->channels_count;
+        struct command command = {.kind = COMMAND_DELETE,
+                                  .flags = task->stored.erases && is_last ? COMMAND_ERASE : 0,
+                                  .delete_ = {.channel = channel->channel,
+                                              .ranges = channel->ranges,
+                                              .ranges_count = channel->ranges_count,
+                                              .origin = task->stored.origin}};
+        if (!propose(group, &command))
+            break;
+    }
+    job->sweep.has_found |= found->channels_count > 0;
+    job->sweep.has_damage |= found->has_damage;
+    if (!found->more)
+        job->damage_retry_ms = job->sweep.has_damage ? group->node->now_ms + NODE_SECOND_MS : 0;
+    if (end_step(&job->sweep, found->more, found->next, found->next_seq)) {
+        job->deletes = task->stored.deletes;
+        job->messages = task->stored.messages;
+        job->last_index = task->stored.last_index;
+        advance(group, job, found->applied_index);
+    }
+}
+
+/* Makes a plan unless the job has one, and checks that the commands of this step meet no damaged row. */
+static enum err find_channels_run(const struct group *group, struct task *task)
+{
+    enum err err = read_job(group, task, false);
+    if (err != OK)
+        return err;
+    struct plan *plan = task->plan;
     if (plan == NULL) {
-        plan = work->plan = alloc_zero(sizeof(*plan));
+        const struct msg_forgets_query query = {.slot = task->slot,
+                                                .selection = task->query.selection,
+                                                .below_index = task->query.below_index,
+                                                .after = task->query.next};
+        plan = task->plan = alloc_zero(sizeof(*plan));
         arena_init(&plan->arena);
-        err = msg_plan_forgets(group->node->msg, &query, &plan->arena, &plan->forgets, &work->why);
+        err = msg_plan_forgets(group->node->msg, &query, &plan->arena, &plan->forgets, &task->why);
     }
     plan->next = plan->end;
     plan->end = MIN(plan->next + NODE_USER_FORGETS, plan->forgets.count);
     for (uint32_t i = plan->next; err == OK && i < plan->end; i++) {
         const struct command command = {.kind = COMMAND_FORGET, .forget = plan->forgets.commands[i]};
-        err = upkeep_check_command(group, &command, &work->why);
+        err = upkeep_check_command(group, &command, &task->why);
     }
     return err;
 }
 
-static void job_run(struct node_background_job *job)
+static void find_channels_done(struct group *group, struct task *task)
 {
-    struct user_deletions_work *work = CONTAINER_OF(job, struct user_deletions_work, job);
-    struct msg *msg = job->node->msg;
-    work->listed = (struct msg_user_deletions){0};
-    work->found = (struct msg_user){0};
-    if (work->is_list) {
-        work->err = msg_list_user_deletions(msg, work->slot, BYTES_NONE, &work->arena, &work->listed, &work->why);
-        return;
-    }
-    work->err = msg_get_running_job(msg, work->slot, work->log_index, false, &work->arena, &work->deletion, &work->why);
-    if (work->err != OK)
-        return;
-    work->query.selection = work->deletion.selection;
-    if (work->forgets) {
-        work->deletion.origin.request_id = work->deletion.job;
-        work->err = plan_forgets(&job->node->groups[work->slot], work);
-        return;
-    }
-    work->err = msg_get_user(msg, &work->query, &work->arena, &work->found, &work->why);
-    if (work->err == OK)
-        work->err = leave_out_damaged(&job->node->groups[work->slot], work);
-    if (work->err == OK && work->found.channels_count == 0 && !work->found.more)
-        work->err =
-            msg_get_running_job(msg, work->slot, work->log_index, true, &work->arena, &work->deletion, &work->why);
-    work->deletion.origin.request_id = work->deletion.job; /* of its deletes */
-}
-
-/* ---- loop -------------------------------------------------------------------------------------- */
-
-static struct deletion *item_at(struct list *link)
-{
-    return CONTAINER_OF(link, struct deletion, link);
-}
-
-static struct deletion *new_item(struct bytes id, const struct selection *selection, raft_index log_index,
-                                 uint64_t began_ms)
-{
-    struct deletion *item = alloc_zero(sizeof(*item));
-    item->id = bytes_of(alloc_copy(id.data, id.len), id.len);
-    if (selection->from_uid.len > 0)
-        item->users = bytes_of(alloc_copy(selection->from_uid.data, selection->from_uid.len), selection->from_uid.len);
-    item->wants_forget = selection->forget_channels;
-    item->log_index = log_index;
-    item->began_ms = began_ms;
-    return item;
-}
-
-static void forget_item(struct user_deletions_work *work, struct deletion *item)
-{
-    if (work->item == item)
-        work->item = NULL;
-    list_remove(&item->link);
-    free((void *)item->id.data);
-    free((void *)item->users.data);
-    free((void *)item->next.id.data);
-    free_plan(&item->plan);
-    free(item);
-}
-
-/* Forgets the jobs that began at this index or earlier. */
-static void forget_items(struct user_deletions_work *work, struct list *items, raft_index through)
-{
-    for (struct list *at = items->next, *next; at != items; at = next) {
-        next = at->next;
-        if (item_at(at)->log_index <= through)
-            forget_item(work, item_at(at));
-    }
-}
-
-static void take_list(struct user_deletions_work *work, struct led_slot *slot)
-{
-    forget_items(work, &slot->searching, work->log_index);
-    forget_items(work, &slot->clean, work->log_index);
-    struct list *later = slot->searching.next; /* the listed jobs are inserted before it */
-    for (uint32_t i = 0; i < work->listed.count; i++) {
-        const struct msg_user_deletion *job = &work->listed.items[i];
-        if (job->ended_ms == 0 && job->log_index <= work->log_index)
-            list_append(later, &new_item(job->job, &job->selection, job->log_index, job->began_ms)->link);
-    }
-}
-
-static enum err propose_delete(struct group *group, const struct msg_user_deletion *job,
-                               const struct msg_user_channel *channel, bool is_last, struct raft_pos *ret_pos)
-{
-    struct command command = {.kind = COMMAND_DELETE,
-                              .flags = job->erases && is_last ? COMMAND_ERASE : 0,
-                              .delete_ = {.channel = channel->channel,
-                                          .ranges = channel->ranges,
-                                          .ranges_count = channel->ranges_count,
-                                          .origin = job->origin}};
-    return route_propose_own(group, &command, ret_pos);
-}
-
-static void continue_at(struct deletion *item, const struct msg_user *found)
-{
-    free((void *)item->next.id.data);
-    item->next = (struct channel){0};
-    if (found->more) {
-        struct bytes id = found->next.id;
-        item->next = (struct channel){found->next.type, bytes_of(alloc_copy(id.data, id.len), id.len)};
-        item->next_seq = found->next_seq;
-    }
-}
-
-static void set_clean(struct group *group, struct led_slot *slot, struct deletion *item, raft_index index)
-{
-    item->clean_index = index;
-    list_remove(&item->link);
-    list_append(&slot->clean, &item->link);
-    work_of(group->node)->next = (group->slot + 1) % group->node->groups_count;
-}
-
-static void take_found(struct group *group, struct led_slot *slot, struct deletion *item)
-{
-    struct user_deletions_work *work = work_of(group->node);
-    const struct msg_user *found = &work->found;
-    if (found->has_damage) {
-        item->has_damage = true;
-        damage_found(group->node, group->slot);
-    }
-    for (uint32_t i = 0; i < found->channels_count; i++) {
-        struct raft_pos pos;
-        bool is_last = !found->more && i + 1 == found->channels_count;
-        if (propose_delete(group, &work->deletion, &found->channels[i], is_last, &pos) != OK) {
-            item->has_found = true; /* the next pass finds the others */
-            slot->retry_ms = group->node->now_ms + NODE_SECOND_MS;
+    struct job *job = task->job;
+    const struct msg_forgets *forgets = &task->plan->forgets;
+    for (uint32_t i = task->plan->next; i < task->plan->end; i++) {
+        bool is_last = !forgets->more && i + 1 == forgets->count;
+        struct command command = {.kind = COMMAND_FORGET,
+                                  .flags = task->stored.erases && is_last ? COMMAND_ERASE : 0,
+                                  .forget = forgets->commands[i]};
+        command.forget.origin = task->stored.origin;
+        command.forget.name_key = group->node->world.random_u64(group->node->world.arg);
+        if (!propose(group, &command))
             break;
-        }
-        slot->waits_for = pos.index;
-        slot->since_ms = group->node->now_ms;
     }
-    item->has_found |= found->channels_count > 0;
-    continue_at(item, found);
-    if (found->more)
-        return;
-    bool is_clean = !item->has_found && (!item->has_damage || MUTANT(job_ends_with_damage));
-    item->retry_ms = item->has_damage ? group->node->now_ms + NODE_SECOND_MS : 0;
-    item->has_found = item->has_damage = false;
-    if (!is_clean)
-        return;
-    item->deletes = work->deletion.deletes;
-    item->messages = work->deletion.messages;
-    item->last_index = work->deletion.last_index;
-    item->forgets = item->wants_forget;
-    if (!item->forgets)
-        set_clean(group, slot, item, found->applied_index);
+    job->sweep.has_found |= forgets->count > 0;
+    job->damage_retry_ms = 0;
+    if (task->plan->end < forgets->count) { /* the next step continues this plan */
+        job->plan = task->plan;
+        task->plan = NULL;
+    } else if (end_step(&job->sweep, forgets->more, forgets->last, 0)) {
+        advance(group, job, forgets->applied_index);
+    }
 }
 
-static void take_plan(struct group *group, struct led_slot *slot, struct deletion *item)
+static const struct {
+    enum err (*run)(const struct group *group, struct task *task);
+    void (*done)(struct group *group, struct task *task); /* only if `run` has succeeded and its result still applies */
+} tasks[TASK_KINDS] = {
+    [TASK_LIST_JOBS] = {list_jobs_run, list_jobs_done},
+    [TASK_FIND_MESSAGES] = {find_messages_run, find_messages_done},
+    [TASK_FIND_CHANNELS] = {find_channels_run, find_channels_done},
+};
+
+static void task_run(struct node_background_job *background)
 {
-    struct user_deletions_work *work = work_of(group->node);
-    const struct msg_user_deletion *job = &work->deletion;
-    const struct msg_forgets *plan = &work->plan->forgets;
-    for (uint32_t i = work->plan->next; i < work->plan->end; i++) {
-        struct raft_pos pos;
-        bool erases = job->erases && !plan->more && i + 1 == plan->count;
-        struct command command = {
-            .kind = COMMAND_FORGET, .flags = erases ? COMMAND_ERASE : 0, .forget = plan->commands[i]};
-        command.forget.origin = job->origin;
-        if (route_propose_own(group, &command, &pos) != OK) { /* the next pass finds the others */
-            slot->retry_ms = group->node->now_ms + NODE_SECOND_MS;
-            break;
-        }
-        slot->waits_for = pos.index;
-        slot->since_ms = group->node->now_ms;
-    }
-    item->has_found |= plan->count > 0;
-    item->retry_ms = 0;
-    if (work->plan->end < plan->count) {
-        item->plan = work->plan;
-        work->plan = NULL;
-        return;
-    }
-    continue_at(item, &(struct msg_user){.more = plan->more, .next = plan->last});
-    if (plan->more)
-        return;
-    if (!item->has_found)
-        set_clean(group, slot, item, plan->applied_index);
-    item->has_found = false;
+    struct task *task = CONTAINER_OF(background, struct task, background);
+    task->err = tasks[task->kind].run(&background->node->groups[task->slot], task);
 }
 
-static void job_done(struct node_background_job *job)
+/* Makes the task ready for the next step. Also called if the node stops before the task has run. */
+static void task_clear(struct node_background_job *background)
 {
-    struct user_deletions_work *work = CONTAINER_OF(job, struct user_deletions_work, job);
-    struct node *node = job->node;
-    struct group *group = &node->groups[work->slot];
-    struct led_slot *slot = &work->slots[work->slot];
-    work->is_busy = false;
-    work->is_active = true;
-    if (work->err == ERR_CORRUPT || !replica_is_complete(group)) {
-        if (work->err == ERR_CORRUPT)
-            damage_found(node, group->slot);
-        if (work->item != NULL && replica_is_complete(group)) {
-            work->item->retry_ms = node->now_ms + NODE_SECOND_MS;
-        } else {
-            slot->retry_ms = node->now_ms + NODE_SECOND_MS;
-            slot->is_changed = true;
-        }
-    } else if (work->err != OK && (work->err != ERR_NOT_FOUND || work->is_list)) {
-        node_fail(node, work->err, work->why.text);
-    } else if (group->role != RAFT_LEADER || group->term != work->term) {
-        slot->is_changed = true;
-    } else if (work->is_list) {
-        take_list(work, slot);
-    } else if (work->item != NULL && work->err == ERR_NOT_FOUND) {
-        forget_item(work, work->item); /* its BEGIN was a repeated one, or it has just ended */
-    } else if (work->item != NULL && work->forgets) {
-        take_plan(group, slot, work->item);
-    } else if (work->item != NULL) {
-        take_found(group, slot, work->item);
-    }
-    work->item = NULL;
-    free_plan(&work->plan);
-    arena_clear(&work->arena);
+    struct task *task = CONTAINER_OF(background, struct task, background);
+    task->kind = TASK_NONE;
+    task->job = NULL;
+    plan_free(&task->plan);
+    arena_clear(&task->arena);
 }
 
-static void job_forget(struct node_background_job *job)
+static void task_done(struct node_background_job *background)
 {
-    struct user_deletions_work *work = CONTAINER_OF(job, struct user_deletions_work, job);
-    work->is_busy = false;
-    free_plan(&work->plan);
+    struct task *task = CONTAINER_OF(background, struct task, background);
+    struct node *node = background->node;
+    struct group *group = &node->groups[task->slot];
+    struct led_slot *slot = led_slot_of(group);
+    bool is_list = task->kind == TASK_LIST_JOBS;
+    /* The job has no running row: it has just ended, or its BEGIN only repeated an earlier one. */
+    bool is_job_gone = !is_list && task->err == ERR_NOT_FOUND;
+    if (task->err == ERR_CORRUPT)
+        damage_found(node, group->slot);
+
+    if (task->err == ERR_CORRUPT && task->job != NULL && replica_is_complete(group)) {
+        task->job->damage_retry_ms = node->now_ms + NODE_SECOND_MS; /* the other jobs of the slot continue */
+    } else if (task->err == ERR_CORRUPT || !replica_is_complete(group)) {
+        slot->retry_ms = node->now_ms + NODE_SECOND_MS;
+        slot->must_list = true;
+    } else if (task->err != OK && !is_job_gone) {
+        node_fail(node, task->err, task->why.text);
+    } else if (group->role != RAFT_LEADER || group->term != task->term) {
+        slot->must_list = true;
+    } else if (is_job_gone && task->job != NULL) {
+        job_free(task, task->job);
+    } else if (is_list || task->job != NULL) {
+        tasks[task->kind].done(group, task);
+    }
+    node->user_deletions->is_active = true;
+    task_clear(background);
 }
 
-/* FIND for item; LIST if it is NULL. */
-static void submit(struct group *group, struct deletion *item)
+static void start_task(struct group *group, struct task *task, enum task_kind kind)
 {
-    struct user_deletions_work *work = work_of(group->node);
-    work->slot = group->slot;
-    work->item = item;
-    work->is_list = item == NULL;
-    work->log_index = item == NULL ? group->applied : item->log_index;
-    work->term = group->term;
-    if (item != NULL) {
-        work->forgets = item->forgets;
-        work->plan = item->plan;
-        item->plan = NULL;
-        /* A copy, because the job can end while it is searched. */
-        struct channel next = {item->next.type, arena_copy(&work->arena, item->next.id)};
-        work->query = (struct msg_user_query){.slot = group->slot,
-                                              .wants = MSG_USER_RANGES,
-                                              .skips_damaged = !MUTANT(job_blocks_others),
-                                              .rows_max = NODE_USER_ROWS,
-                                              .limit = NODE_USER_DELETES,
-                                              .below_index = item->log_index,
-                                              .next = next,
-                                              .next_seq = item->next_seq};
-    }
-    work->is_busy = true;
-    background_submit(group->node, &work->job);
+    task->kind = kind;
+    task->slot = group->slot;
+    task->term = group->term;
+    task->applied = group->applied;
+    background_submit(group->node, &task->background);
+}
+
+static void start_step(struct group *group, struct task *task, struct job *job)
+{
+    /* The query has a copy of the id, because the job can end while the task runs. */
+    struct channel next = {job->sweep.next.type, arena_copy(&task->arena, job->sweep.next.id)};
+    task->query = (struct msg_user_query){.slot = group->slot,
+                                          .wants = MSG_USER_RANGES,
+                                          .skips_damaged = true,
+                                          .rows_max = NODE_USER_ROWS,
+                                          .limit = NODE_USER_DELETES,
+                                          .below_index = job->log_index,
+                                          .next = next,
+                                          .next_seq = job->sweep.next_seq};
+    task->job = job;
+    task->plan = job->plan;
+    job->plan = NULL;
+    start_task(group, task, job->state == JOB_DELETING ? TASK_FIND_MESSAGES : TASK_FIND_CHANNELS);
+}
+
+/* ---- ending jobs ------------------------------------------------------------------------------- */
+
+/* Whether this node may propose commands for the slot's jobs. A new leader first applies an entry of its own term,
+ * because an earlier entry may end a job. */
+static bool may_work(const struct group *group)
+{
+    return group->role == RAFT_LEADER && !group->is_undecided && group->node->now_ms >= led_slot_of(group)->retry_ms &&
+           raft_term_at(group->raft, group->applied) == raft_current_term(group->raft);
+}
+
+static bool needs_list(const struct group *group)
+{
+    return led_slot_of(group)->must_list || led_slot_of(group)->listed_term != group->term;
 }
 
 /* Whether every member of the slot has applied the log up to index. */
@@ -409,16 +483,10 @@ static bool is_applied_everywhere(const struct group *group, raft_index index)
     bool ret = group->applied >= index;
     for (uint32_t i = 0; i < status.peers_count; i++)
         ret = ret && status.peers[i].applied >= index;
-    return ret || MUTANT(job_ends_early);
+    return ret;
 }
 
-/* A new leader may still have to apply the end of a job. */
-static bool may_work(const struct group *group, const struct led_slot *slot)
-{
-    return group->role == RAFT_LEADER && !group->is_undecided && group->node->now_ms >= slot->retry_ms &&
-           raft_term_at(group->raft, group->applied) == raft_current_term(group->raft);
-}
-
+/* Whether two values of from_uid have a name in common. Both are sorted. */
 static bool share_a_user(struct bytes these, struct bytes those)
 {
     struct bytes one, other;
@@ -429,72 +497,77 @@ static bool share_a_user(struct bytes these, struct bytes those)
     return has_more;
 }
 
-/* Whether a job that forgets channels has still to find them by the rows that the end of item would remove. */
-static bool are_rows_needed(const struct led_slot *slot, const struct deletion *item)
+/* The END of a job removes the user rows of the users that it selects. Returns whether another job still needs those
+ * rows, to find the channels that it must forget. */
+static bool are_rows_needed(const struct led_slot *slot, const struct job *job)
 {
     for (struct list *at = slot->searching.next; at != &slot->searching; at = at->next)
-        if (item_at(at)->wants_forget && share_a_user(item->users, item_at(at)->users))
-            return !MUTANT(job_ends_before_forget);
+        if (job_at(at)->wants_forget && share_a_user(job->users, job_at(at)->users))
+            return true;
     return false;
 }
 
-static void end_clean_jobs(struct group *group)
+static enum err propose_end(struct group *group, const struct job *job)
 {
-    struct user_deletions_work *work = work_of(group->node);
-    struct led_slot *slot = &work->slots[group->slot];
+    struct command command = {.kind = COMMAND_USER_DELETION,
+                              .user_deletion = {.step = USER_DELETION_END,
+                                                .job = job->id,
+                                                .deletes = job->deletes,
+                                                .messages = job->messages,
+                                                .last_index = job->last_index}};
+    return route_propose_own(group, &command, &(struct raft_pos){0});
+}
+
+static void end_clean_jobs(struct group *group, const struct task *task)
+{
+    struct led_slot *slot = led_slot_of(group);
+    uint32_t ends = 0, ends_max = MAX(ENDS_MAX / group->node->groups_count, 1);
+    bool is_listing = task->kind == TASK_LIST_JOBS && task->slot == group->slot;
     slot->has_more_ends = false;
-    bool is_listing = work->is_busy && work->is_list && work->slot == group->slot;
-    if (slot->is_changed || slot->term != group->term || is_listing || !may_work(group, slot))
+    if (needs_list(group) || is_listing || !may_work(group))
         return;
-    uint32_t room = MAX(ENDS_MAX / group->node->groups_count, 1);
     for (struct list *at = slot->clean.next; at != &slot->clean; at = at->next) {
-        struct deletion *item = item_at(at);
-        struct command command = {.kind = COMMAND_USER_DELETION,
-                                  .user_deletion = {.step = USER_DELETION_END,
-                                                    .job = item->id,
-                                                    .deletes = item->deletes,
-                                                    .messages = item->messages,
-                                                    .last_index = item->last_index}};
-        struct raft_pos pos;
-        slot->has_more_ends = room == 0;
-        if (room == 0)
+        struct job *job = job_at(at);
+        if (ends == ends_max) {
+            slot->has_more_ends = true;
             return;
-        if (item->is_ending) {
-            room--;
-            continue;
         }
-        if (!is_applied_everywhere(group, item->clean_index))
-            return;
-        if (are_rows_needed(slot, item))
-            continue;
-        if (route_propose_own(group, &command, &pos) != OK)
-            return;
-        item->is_ending = true;
-        room--;
+        if (job->state == JOB_CLEAN) {
+            if (!is_applied_everywhere(group, job->clean_index))
+                return;
+            if (are_rows_needed(slot, job))
+                continue;
+            if (propose_end(group, job) != OK)
+                return;
+            job->state = JOB_ENDING;
+        }
+        ends++;
     }
 }
 
-/* Returns whether the slot has begun to read, or waits for its deletes. The other slots then wait, too, but not long:
- * so few deletes are under way at a time. */
-static bool look(struct group *group)
+/* ---- entry points ------------------------------------------------------------------------------ */
+
+/* Starts the slot's next task, if it has one. Returns false if the rotation should move on to the next slot. While
+ * the slot's commands are not applied, the rotation stays here for up to a second, so that the node has few such
+ * commands in flight. */
+static bool take_turn(struct group *group, struct task *task)
 {
-    struct user_deletions_work *work = work_of(group->node);
-    struct led_slot *slot = &work->slots[group->slot];
+    struct led_slot *slot = led_slot_of(group);
     uint64_t now_ms = group->node->now_ms;
-    if (!may_work(group, slot))
+    if (!may_work(group))
         return false;
-    if (slot->is_changed || slot->term != group->term) {
-        slot->term = group->term;
-        slot->is_changed = false;
-        slot->waits_for = 0;
-        submit(group, NULL);
+    if (needs_list(group)) {
+        slot->listed_term = group->term;
+        slot->must_list = false;
+        slot->proposed = 0;
+        start_task(group, task, TASK_LIST_JOBS);
         return true;
     }
-    if (group->applied < slot->waits_for)
-        return now_ms - slot->since_ms < NODE_SECOND_MS;
+    if (group->applied < slot->proposed)
+        return now_ms - slot->proposed_ms < NODE_SECOND_MS;
     for (struct list *at = slot->searching.next; at != &slot->searching; at = at->next) {
-        if (now_ms >= item_at(at)->retry_ms) {
-            submit(group, item_at(at));
+        if (now_ms >= job_at(at)->damage_retry_ms) {
+            start_step(group, task, job_at(at));
             return true;
         }
     }
@@ -503,73 +576,61 @@ static bool look(struct group *group)
 
 void user_deletions_turn(struct node *node)
 {
-    struct user_deletions_work *work = work_of(node);
-    if (!work->is_active || work->is_busy || node->was_drained || node->is_failed)
+    struct user_deletions_work *work = node->user_deletions;
+    if (!work->is_active || work->task.kind != TASK_NONE || node->was_drained || node->is_failed)
         return;
     uint32_t idle = 0;
-    for (; idle < node->groups_count && !look(&node->groups[work->next]); idle++)
+    for (; idle < node->groups_count && !take_turn(&node->groups[work->next], &work->task); idle++)
         work->next = (work->next + 1) % node->groups_count;
-    work->is_active = idle < node->groups_count; /* otherwise until the next second */
+    work->is_active = idle < node->groups_count;
     for (uint32_t i = 0; i < node->groups_count && (work->is_time_to_end || !work->is_active); i++)
-        end_clean_jobs(&node->groups[i]);
+        end_clean_jobs(&node->groups[i], &work->task);
     work->is_time_to_end = false;
 }
 
 void user_deletions_second(struct node *node)
 {
-    work_of(node)->is_active = work_of(node)->is_time_to_end = true;
+    node->user_deletions->is_active = node->user_deletions->is_time_to_end = true;
 }
 
-static void offer_overdue(const struct group *group, const struct list *items, struct node_metrics *ret)
+static void offer_overdue(const struct group *group, const struct list *jobs, struct node_metrics *ret)
 {
-    for (struct list *at = items->next; at != items; at = at->next) {
-        const struct deletion *item = item_at(at);
-        const char *blocked_by = replica_is_halted(group) || item->retry_ms != 0 ? "damaged"
-                                 : group->is_undecided                           ? "undecided"
-                                 : item->clean_index != 0                        ? "replica_behind"
-                                                                                 : NULL;
-        overdue_offer(ret, NODE_WORK_JOB, (int32_t)group->slot, (int64_t)(node_time_ms(group->node) - item->began_ms),
+    for (struct list *at = jobs->next; at != jobs; at = at->next) {
+        const struct job *job = job_at(at);
+        const char *blocked_by = replica_is_halted(group) || job->damage_retry_ms != 0 ? "damaged"
+                                 : group->is_undecided                                 ? "undecided"
+                                 : job->state >= JOB_CLEAN                             ? "replica_behind"
+                                                                                       : NULL;
+        overdue_offer(ret, NODE_WORK_JOB, (int32_t)group->slot, (int64_t)(node_time_ms(group->node) - job->began_ms),
                       blocked_by);
     }
 }
 
 void user_deletions_get_overdue(const struct group *group, struct node_metrics *ret)
 {
-    const struct led_slot *slot = &work_of(group->node)->slots[group->slot];
-    if (slot->term == group->term) {
+    const struct led_slot *slot = led_slot_of(group);
+    if (slot->listed_term == group->term) {
         offer_overdue(group, &slot->clean, ret);
         offer_overdue(group, &slot->searching, ret);
     }
 }
 
-/* Jobs end in their order, so it is nearly always the first item. */
-static bool forget_job(struct user_deletions_work *work, struct list *items, struct bytes id)
-{
-    for (struct list *at = items->next; at != items; at = at->next) {
-        if (bytes_is_equal(item_at(at)->id, id)) {
-            forget_item(work, item_at(at));
-            return true;
-        }
-    }
-    return false;
-}
-
 void user_deletion_changed(struct group *group, raft_index index, const struct blob *encoded)
 {
-    struct user_deletions_work *work = work_of(group->node);
-    struct led_slot *slot = &work->slots[group->slot];
+    struct user_deletions_work *work = group->node->user_deletions;
+    struct led_slot *slot = led_slot_of(group);
     struct command command;
-    const struct command_user_deletion *step = &command.user_deletion;
+    const struct command_user_deletion *change = &command.user_deletion;
     work->is_active = true;
     work->is_time_to_end |= slot->has_more_ends;
-    purge_look(group);
-    if (slot->term != group->term || encoded == NULL ||
+    purge_reread(group);
+    if (slot->listed_term != group->term || encoded == NULL ||
         command_decode(blob_bytes(encoded), &group->node->scratch, &command, NULL) != OK)
-        slot->is_changed = true; /* LIST finds out */
-    else if (step->step == USER_DELETION_BEGIN)
-        list_append(&slot->searching, &new_item(step->job, &step->selection, index, command.time_ms)->link);
-    else if (step->step != USER_DELETION_UNBLOCK && !forget_job(work, &slot->clean, step->job))
-        (void)forget_job(work, &slot->searching, step->job);
+        slot->must_list = true;
+    else if (change->step == USER_DELETION_BEGIN)
+        list_append(&slot->searching, &job_new(change->job, &change->selection, index, command.time_ms)->link);
+    else if (change->step != USER_DELETION_UNBLOCK && !free_job_with_id(&work->task, &slot->clean, change->job))
+        (void)free_job_with_id(&work->task, &slot->searching, change->job);
 }
 
 struct user_deletions_work *user_deletions_new(uint32_t slots)
@@ -580,20 +641,20 @@ struct user_deletions_work *user_deletions_new(uint32_t slots)
         list_init(&work->slots[i].searching);
         list_init(&work->slots[i].clean);
     }
-    arena_init(&work->arena);
-    work->job = (struct node_background_job){
-        .lane = NODE_BACKGROUND_CATCHUP, .run = job_run, .done = job_done, .forget = job_forget};
+    arena_init(&work->task.arena);
+    work->task.background = (struct node_background_job){
+        .lane = NODE_BACKGROUND_CATCHUP, .run = task_run, .done = task_done, .forget = task_clear};
     return work;
 }
 
 void user_deletions_free(struct user_deletions_work *work, uint32_t slots)
 {
     for (uint32_t i = 0; i < slots; i++) {
-        forget_items(work, &work->slots[i].searching, UINT64_MAX);
-        forget_items(work, &work->slots[i].clean, UINT64_MAX);
+        free_jobs(&work->task, &work->slots[i].searching, UINT64_MAX);
+        free_jobs(&work->task, &work->slots[i].clean, UINT64_MAX);
     }
-    free_plan(&work->plan);
-    arena_done(&work->arena);
+    plan_free(&work->task.plan);
+    arena_done(&work->task.arena);
     free(work->slots);
     free(work);
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* RocksDB compacts its tables continuously. A compaction job rewrites all of them, for operators who want
- * the bytes of deleted messages removed now. It compacts one family after the other on a
- * background thread of its own, because one family can take minutes. */
+/* The compaction job, which rewrites all of RocksDB's SST files, or those of one column family. RocksDB also compacts
+ * continuously; the job is for operators who want the bytes of deleted messages removed now. It compacts one family
+ * after another on its own background thread, because a family can take minutes. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -14,12 +14,12 @@
 #include "sys/log.h"
 
 struct compaction {
-    atomic_bool is_wanted; /* a job may be queued. Thread: any */
-    atomic_int wanted;     /* its family; STORE_FAMILIES: all. Thread: any */
+    atomic_bool is_wanted; /* the loop must look in the job table for a queued compaction. Thread: any */
+    atomic_int wanted;     /* the queued job's family; STORE_FAMILIES: all. Thread: any */
 
     bool is_running;
     char job[NODE_JOB_ID_BYTES];
-    int first, at, end; /* enum store_family */
+    int first, at, end; /* enum store_family: the job covers [first, end), and has reached `at` */
 
     bool is_busy; /* the background thread owns the fields below */
     struct node_background_job work;
@@ -46,7 +46,7 @@ static void family_run(struct node_background_job *work)
     struct store *store = work->node->store;
     enum store_family family = (enum store_family)compaction->at;
     compaction->err = OK;
-    if (compaction->at == compaction->first) { /* the first one also rewrites rows of the others */
+    if (compaction->at == compaction->first) { /* measure all now: compacting one family also changes the others */
         compaction->err = store_flush(store, &compaction->why);
         for (int i = 0; i < STORE_FAMILIES; i++)
             compaction->before_bytes[i] = store_family_bytes(store, (enum store_family)i);
@@ -157,7 +157,7 @@ enum err node_start_compaction(struct node *node, const char *family, char *ret_
         return why_set(why, ERR_DRAINING, "%s", err_sentence(ERR_DRAINING));
     err = jobs_add(node->job_table, NODE_JOB_COMPACTION, -1, wanted == STORE_FAMILIES ? STORE_FAMILIES : 1,
                    node_time_ms(node), ret_id, why);
-    if (err == OK) { /* no other compaction job is open, so no other thread sets `wanted` */
+    if (err == OK) { /* no other compaction job is queued or running, so no other thread sets `wanted` */
         atomic_store(&node->compaction->wanted, wanted);
         atomic_store(&node->compaction->is_wanted, true);
         node->world.wake(node->world.arg);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The job of node_start_compaction: RocksDB rewrites this node's tables. Thread: loop. */
+/* The job of node_start_compaction: RocksDB rewrites this node's SST files. Thread: loop. */
 #ifndef NODE_COMPACTION_H
 #define NODE_COMPACTION_H
 
@@ -7,7 +7,7 @@ struct node;
 struct compaction;
 
 struct compaction *compaction_new(void);
-void compaction_free(struct compaction *compaction); /* no family may be with the background thread */
+void compaction_free(struct compaction *compaction); /* the background thread must be idle */
 void compaction_turn(struct node *node);             /* each turn: starts a queued job */
 
 #endif

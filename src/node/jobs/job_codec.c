@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes requests about jobs, and their responses (job_requests.c). Pure. */
+/* Encodes and decodes requests about jobs, and their responses (job_requests.c). The functions have no side effects. */
 #include <string.h>
 
 #include "base/codec.h"
@@ -26,13 +26,13 @@ node_id node_job_owner(struct bytes id)
     return is_ours ? (node_id)owner : 0;
 }
 
-/* ---- responses: each function describes a value for both directions, see base/codec.h -------------- */
+/* ---- responses: each function both writes and reads its value, see base/codec.h ------------------- */
 
 /* All items of a job fit into one response: an item takes at most 32 bytes besides its reason. */
 static_assert(NODE_JOB_ITEMS_MAX * (sizeof(((struct node_job_item *)0)->reason) + 32) < COMMAND_MAX_BYTES + 512 * 1024,
               "a job is sent as one response");
 
-/* NULL and "" are the same. */
+/* Writes or reads an optional string. An empty string is read as NULL. */
 static void text_field(struct codec *codec, const char **text)
 {
     struct bytes block = *text == NULL ? BYTES_NONE : bytes_of_string(*text);

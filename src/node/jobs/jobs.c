@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An array of at most NODE_JOBS_MAX jobs, oldest first, under one lock. When it is full, a new job replaces
- * the oldest one that has ended. A job is open while it is queued or running. */
+/* The table of a node's jobs (jobs.h): an array of at most NODE_JOBS_MAX jobs, oldest first, under one lock. When
+ * the array is full, a new job replaces the oldest job that has ended. A job is "open" while it is queued or
+ * running. */
 #include "node/jobs/jobs.h"
 
 #include <inttypes.h>
@@ -14,10 +15,10 @@
 #include "sys/thread.h"
 
 struct job {
-    struct node_job shown; /* items: owned */
+    struct node_job view; /* the job as clients see it; view.items is owned */
     uint32_t items_capacity;
     uint64_t total, done;
-    uint64_t seen_done, seen_ms; /* `done` has had this value since then (monotonic time); 0: not seen yet */
+    uint64_t seen_done, seen_ms; /* `done` has equalled seen_done since seen_ms (monotonic); 0: not seen yet */
 };
 
 struct jobs {
@@ -47,7 +48,7 @@ void jobs_free(struct jobs *jobs)
     if (jobs == NULL)
         return;
     for (uint32_t i = 0; i < jobs->count; i++)
-        free(jobs->items[i].shown.items);
+        free(jobs->items[i].view.items);
     mutex_done(&jobs->lock);
     free(jobs);
 }
@@ -76,13 +77,13 @@ const char *node_job_state_slug(enum node_job_state state)
 
 static bool is_open(const struct job *job)
 {
-    return job->shown.state == NODE_JOB_QUEUED || job->shown.state == NODE_JOB_RUNNING;
+    return job->view.state == NODE_JOB_QUEUED || job->view.state == NODE_JOB_RUNNING;
 }
 
 static struct job *find_open(struct jobs *jobs, enum node_job_kind kind)
 {
     for (uint32_t i = 0; i < jobs->count; i++)
-        if (jobs->items[i].shown.kind == kind && is_open(&jobs->items[i]))
+        if (jobs->items[i].view.kind == kind && is_open(&jobs->items[i]))
             return &jobs->items[i];
     return NULL;
 }
@@ -90,26 +91,26 @@ static struct job *find_open(struct jobs *jobs, enum node_job_kind kind)
 static struct job *find(struct jobs *jobs, struct bytes id)
 {
     for (uint32_t i = 0; i < jobs->count; i++)
-        if (bytes_is_equal(bytes_of_string(jobs->items[i].shown.id), id))
+        if (bytes_is_equal(bytes_of_string(jobs->items[i].view.id), id))
             return &jobs->items[i];
     return NULL;
 }
 
-/* Returns NULL if the job has ended. */
+/* Returns the job with this id, or NULL if it is unknown or has ended. */
 static struct job *find_open_id(struct jobs *jobs, const char *id)
 {
     struct job *job = find(jobs, bytes_of_string(id));
     return job != NULL && is_open(job) ? job : NULL;
 }
 
-/* Returns false if all jobs are open. */
+/* If the table is full, drops the oldest job that has ended. Returns false if all jobs are open. */
 static bool make_room(struct jobs *jobs)
 {
     if (jobs->count < NODE_JOBS_MAX)
         return true;
     for (uint32_t i = 0; i < jobs->count; i++) {
         if (!is_open(&jobs->items[i])) {
-            free(jobs->items[i].shown.items);
+            free(jobs->items[i].view.items);
             memmove(&jobs->items[i], &jobs->items[i + 1], (jobs->count - i - 1) * sizeof(struct job));
             jobs->count--;
             return true;
@@ -125,19 +126,19 @@ enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t slot, uint
     mutex_lock(&jobs->lock);
     const struct job *same = find_open(jobs, kind);
     if (same != NULL) {
-        err = why_set(why, ERR_CONFLICT, "job '%s' is of the same kind (%s) and has not ended", same->shown.id,
+        err = why_set(why, ERR_CONFLICT, "job '%s' is of the same kind (%s) and has not ended", same->view.id,
                       node_job_kind_slug(kind));
     } else if (!make_room(jobs)) {
         err = why_set(why, ERR_BUSY, "%d jobs are queued or running: wait for one to end, or cancel it", NODE_JOBS_MAX);
     } else {
         struct job *job = &jobs->items[jobs->count++];
         *job = (struct job){.total = total};
-        job->shown.kind = kind;
-        job->shown.slot = slot;
-        job->shown.created_ms = wall_ms;
-        (void)snprintf(job->shown.id, sizeof(job->shown.id), "%" PRIu64 "-%" PRIu64 "-%" PRIu64, (uint64_t)jobs->self,
+        job->view.kind = kind;
+        job->view.slot = slot;
+        job->view.created_ms = wall_ms;
+        (void)snprintf(job->view.id, sizeof(job->view.id), "%" PRIu64 "-%" PRIu64 "-%" PRIu64, (uint64_t)jobs->self,
                        jobs->boot, ++jobs->made);
-        memcpy(ret_id, job->shown.id, NODE_JOB_ID_BYTES);
+        memcpy(ret_id, job->view.id, NODE_JOB_ID_BYTES);
     }
     mutex_unlock(&jobs->lock);
     return err;
@@ -147,12 +148,12 @@ bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_ms, ch
 {
     mutex_lock(&jobs->lock);
     struct job *job = find_open(jobs, kind);
-    bool is_new = job != NULL && job->shown.state == NODE_JOB_QUEUED;
+    bool is_new = job != NULL && job->view.state == NODE_JOB_QUEUED;
     if (is_new) {
-        job->shown.state = NODE_JOB_RUNNING;
-        job->shown.started_ms = wall_ms;
-        memcpy(ret_id, job->shown.id, NODE_JOB_ID_BYTES);
-        *ret_slot = job->shown.slot;
+        job->view.state = NODE_JOB_RUNNING;
+        job->view.started_ms = wall_ms;
+        memcpy(ret_id, job->view.id, NODE_JOB_ID_BYTES);
+        *ret_slot = job->view.slot;
     }
     mutex_unlock(&jobs->lock);
     return is_new;
@@ -177,7 +178,7 @@ void jobs_get_overdue(struct jobs *jobs, uint64_t now_ms, struct node_metrics *r
             job->seen_done = job->done;
             job->seen_ms = now_ms;
         }
-        overdue_offer(ret, NODE_WORK_JOB, (int32_t)job->shown.slot, (int64_t)(now_ms - job->seen_ms), "no_progress");
+        overdue_offer(ret, NODE_WORK_JOB, (int32_t)job->view.slot, (int64_t)(now_ms - job->seen_ms), "no_progress");
     }
     mutex_unlock(&jobs->lock);
 }
@@ -186,12 +187,12 @@ void jobs_add_item(struct jobs *jobs, const char *id, const struct node_job_item
 {
     mutex_lock(&jobs->lock);
     struct job *job = find_open_id(jobs, id);
-    if (job != NULL && job->shown.items_count == NODE_JOB_ITEMS_MAX) {
-        job->shown.items_left_out++;
+    if (job != NULL && job->view.items_count == NODE_JOB_ITEMS_MAX) {
+        job->view.items_left_out++;
     } else if (job != NULL) {
-        job->shown.items =
-            alloc_grow(job->shown.items, job->shown.items_count, &job->items_capacity, sizeof(struct node_job_item));
-        job->shown.items[job->shown.items_count++] = *item;
+        job->view.items =
+            alloc_grow(job->view.items, job->view.items_count, &job->items_capacity, sizeof(struct node_job_item));
+        job->view.items[job->view.items_count++] = *item;
     }
     mutex_unlock(&jobs->lock);
 }
@@ -200,7 +201,7 @@ bool jobs_is_cancelled(struct jobs *jobs, const char *id)
 {
     mutex_lock(&jobs->lock);
     const struct job *job = find(jobs, bytes_of_string(id));
-    bool ret = job == NULL || job->shown.state == NODE_JOB_CANCELLED;
+    bool ret = job == NULL || job->view.state == NODE_JOB_CANCELLED;
     mutex_unlock(&jobs->lock);
     return ret;
 }
@@ -210,25 +211,25 @@ void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, cons
     mutex_lock(&jobs->lock);
     struct job *job = find_open_id(jobs, id);
     if (job != NULL) {
-        job->shown.state = state;
-        job->shown.ended_ms = wall_ms;
+        job->view.state = state;
+        job->view.ended_ms = wall_ms;
         if (text != NULL)
-            (void)snprintf(job->shown.text, sizeof(job->shown.text), "%s", text);
+            (void)snprintf(job->view.text, sizeof(job->view.text), "%s", text);
     }
     mutex_unlock(&jobs->lock);
 }
 
 /* ---- what clients see ------------------------------------------------------------------------ */
 
-/* The time left is estimated from the time that the parts so far took. */
+/* Fills *ret with the job as clients see it. The remaining time is extrapolated from the parts done so far. */
 static void show(const struct job *job, uint64_t wall_ms, struct node_job *ret)
 {
-    *ret = job->shown;
+    *ret = job->view;
     uint64_t parts = NODE_JOB_PROGRESS_MAX;
-    bool is_done = job->shown.state == NODE_JOB_DONE;
+    bool is_done = job->view.state == NODE_JOB_DONE;
     ret->progress = (uint32_t)(is_done ? parts : job->total == 0 ? 0 : job->done * parts / job->total);
-    if (job->shown.state == NODE_JOB_RUNNING && job->done > 0 && wall_ms > job->shown.started_ms) {
-        uint64_t spent_ms = wall_ms - job->shown.started_ms;
+    if (job->view.state == NODE_JOB_RUNNING && job->done > 0 && wall_ms > job->view.started_ms) {
+        uint64_t spent_ms = wall_ms - job->view.started_ms;
         ret->eta_ms = spent_ms * (job->total - job->done) / job->done;
     }
 }
@@ -239,10 +240,10 @@ bool jobs_get(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct arena
     const struct job *job = find(jobs, id);
     if (job != NULL) {
         show(job, wall_ms, ret);
-        size_t size = job->shown.items_count * sizeof(struct node_job_item);
+        size_t size = job->view.items_count * sizeof(struct node_job_item);
         ret->items = arena_alloc(arena, size + 1);
         if (size > 0)
-            memcpy(ret->items, job->shown.items, size);
+            memcpy(ret->items, job->view.items, size);
     }
     mutex_unlock(&jobs->lock);
     return job != NULL;
@@ -280,7 +281,7 @@ void jobs_why_absent(struct jobs *jobs, struct bytes id, struct why *why)
                       text, (uint64_t)jobs->self);
     } else {
         (void)why_set(why, ERR_NOT_FOUND, "there is no job '%s': node %" PRIu64 " has the jobs '%s' to '%s'", text,
-                      (uint64_t)jobs->self, jobs->items[0].shown.id, jobs->items[jobs->count - 1].shown.id);
+                      (uint64_t)jobs->self, jobs->items[0].view.id, jobs->items[jobs->count - 1].view.id);
     }
     mutex_unlock(&jobs->lock);
 }
@@ -293,11 +294,11 @@ enum err jobs_cancel(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struc
     if (job == NULL) {
         err = ERR_NOT_FOUND;
     } else if (!is_open(job)) {
-        err = why_set(why, ERR_CONFLICT, "job '%s' has ended: it is %s", job->shown.id,
-                      node_job_state_slug((enum node_job_state)job->shown.state));
+        err = why_set(why, ERR_CONFLICT, "job '%s' has ended: it is %s", job->view.id,
+                      node_job_state_slug((enum node_job_state)job->view.state));
     } else {
-        job->shown.state = NODE_JOB_CANCELLED;
-        job->shown.ended_ms = wall_ms;
+        job->view.state = NODE_JOB_CANCELLED;
+        job->view.ended_ms = wall_ms;
     }
     mutex_unlock(&jobs->lock);
     if (err == ERR_NOT_FOUND)

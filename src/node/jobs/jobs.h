@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The table of a node's jobs: work that outlasts a request, such as a check or a compaction. The
- * table only records. The module that carries out a job starts it with jobs_begin, reports what it has done,
- * and polls jobs_is_cancelled. The table is in memory: a restart empties it. node.h has what clients see of
- * a job. Thread: any, unless a comment says otherwise. */
+/* The table of a node's jobs: work that outlasts a request, such as a check or a compaction. The table only records
+ * their state. The module that carries out a job starts it with jobs_begin, reports what it has done, and polls
+ * jobs_is_cancelled. The table is in memory: a restart empties it. node.h has what clients see of a job. Thread: any,
+ * unless a comment says otherwise. */
 #ifndef NODE_JOBS_H
 #define NODE_JOBS_H
 
@@ -32,19 +32,20 @@ void jobs_add_item(struct jobs *jobs, const char *id, const struct node_job_item
 /* state: DONE, FAILED (text says why) or CANCELLED */
 void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, const char *text, uint64_t wall_ms);
 
-/* Offers each open job, as due since its last progress. now_ms: monotonic time. */
+/* Reports each queued or running job to the metrics of overdue work, as late since its last progress. now_ms is
+ * monotonic time. */
 void jobs_get_overdue(struct jobs *jobs, uint64_t now_ms, struct node_metrics *ret);
 
 bool jobs_is_cancelled(struct jobs *jobs, const char *id);
 
-/* node_get_job, node_list_jobs and node_cancel_job, on the table alone. */
+/* These implement node_get_job, node_list_jobs and node_cancel_job for the jobs in this table. */
 bool jobs_get(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct arena *arena, struct node_job *ret);
 uint32_t jobs_list(struct jobs *jobs, uint64_t wall_ms, struct arena *arena, struct node_job **ret);
 MUST_USE enum err jobs_cancel(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct why *why);
-/* Sets why to ERR_NOT_FOUND and says which jobs there are, or which node has this one. */
+/* Sets why to ERR_NOT_FOUND, with a text that names the node that owns job `id`, or else the ids that this node has. */
 void jobs_why_absent(struct jobs *jobs, struct bytes id, struct why *why);
 
-/* Appends what node_job_answer_decode reads. */
+/* Appends the encoding of job to buf, for node_job_answer_decode. */
 void jobs_encode(struct buf *buf, const struct node_job *job);
 
 #endif

@@ -1,15 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Once a second the leader of slot 0 announces to every node who leads which slot, and the member table if
- * the node has an older one. The answer says which slots that node leads, and whether they are as the table
- * wants them. So a node without a replica of slot 0 knows the members, a node without a replica of a slot
- * knows where to forward calls, and the leader of slot 0 knows when a change is complete.
+/* Distributes the member table and the list of leaders. Once a second, the leader of slot 0 sends each node an
+ * announcement with the leader of every slot, and with the member table if the node's copy is older. The node
+ * answers with a report: which slots it leads, and which of them are *settled*: their Raft configuration matches the
+ * member table. In this way nodes without a replica of slot 0 learn the members, nodes without a replica of a slot
+ * learn where to forward calls, and the leader of slot 0 learns when a change is complete.
  *
- * A blank node receives an announcement from every node that has accepted it. It has the identity of the cluster, so
- * the blank node becomes a part of it (bootstrap.c).
+ * Every node that has accepted a connection with a blank node also sends an announcement to that node. That
+ * announcement includes the cluster identity, with which the blank node joins the cluster (bootstrap.c).
  *
- * An announcement is the body of a CALL_ADMIN: le64 revision, varint slots (0: the sender does not lead slot
- * 0) with a varint leader each, block table (empty: unchanged), block cluster (wire/identity.h; empty: known).
- * The answer: le64 revision, block with one byte of REPORT_ bits per slot. */
+ * An announcement is the body of a CALL_ADMIN: le64 revision, varint number of slots (0 if the sender does not lead
+ * slot 0), a varint leader per slot, block table (empty if unchanged), block cluster identity (wire/identity.h;
+ * empty unless the receiver is blank). A report is: le64 revision, block with one byte of REPORT_ bits per slot. A
+ * block is a sequence of bytes with a length prefix. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -35,7 +37,7 @@ static bool is_fresh(const struct node *node, const struct report *report)
     return report->heard_ms != 0 && node->now_ms - report->heard_ms < FRESH_MS;
 }
 
-/* What this node reports about a slot. */
+/* Returns the REPORT_ bits that this node reports for the slot. */
 static uint8_t own_bits(const struct group *group)
 {
     if (group->role != RAFT_LEADER)
@@ -57,8 +59,9 @@ node_id announce_find_leader(const struct node *node, slot_id slot)
     return atomic_load(&group->holds) ? group->leader : 0;
 }
 
-/* The reports of the nodes are not simultaneous, and a new leader of slot 0 has none yet. So a slot can seem to have no
- * leader for a round or two. That counts as a handover, from the last sign of life of the leader. */
+/* Records the slot's leader as announced. Reports arrive at different times, and a new leader of slot 0 has none
+ * yet, so a slot can seem leaderless for a second or two. A node without a replica treats this gap as a leadership
+ * transfer that began when it last heard from the former leader. */
 static void set_reported_leader(struct group *group, node_id id)
 {
     if (group->reported_leader == id)
@@ -70,7 +73,7 @@ static void set_reported_leader(struct group *group, node_id id)
     group_touch(group);
 }
 
-/* A slot that was settled once stays so until the next table. */
+/* Records which slots are reported as settled. A slot then counts as settled until the table changes. */
 static void note_settled(struct node *node)
 {
     struct membership *membership = node->membership;
@@ -178,7 +181,7 @@ static void announce(struct node *node, struct report *report)
     announcement->node = node;
     announcement->to = report->node;
     struct node_call *call = &announcement->call;
-    call->kind = NODE_CALL_TELL;
+    call->kind = NODE_CALL_ANNOUNCE;
     call->command = encode_announcement(node, revision != 0 && (is_blank || report->revision != revision), is_blank);
     call->deadline_ms = node->now_ms + TIMEOUT_MS;
     call->priv.started_us = node_now_us(node);
@@ -190,7 +193,7 @@ static void announce(struct node *node, struct report *report)
         waiter_finish(node, call, ERR_CLOSED, NULL);
 }
 
-/* Valid until the next call. */
+/* Returns the report of node `id`, and creates it if needed. The pointer is valid until report_of is called again. */
 static struct report *report_of(struct node *node, node_id id)
 {
     struct membership *membership = node->membership;
@@ -204,8 +207,8 @@ static struct report *report_of(struct node *node, node_id id)
     return report;
 }
 
-/* A node that joins, or was down, may not know the leader of slot 0 and refuse it. It needs the table from a
- * node that it knows. So every node sends each table once to each peer. */
+/* Sends each new table once to each peer. Every node does this, because a node that is joining or was down may not
+ * know the leader of slot 0, and would refuse its connection. */
 static void send_table(struct node *node)
 {
     uint64_t revision = node->membership->table.revision;
@@ -221,7 +224,7 @@ static void send_table(struct node *node)
     }
 }
 
-/* Tells a blank node which cluster has accepted it. */
+/* Invites a blank peer to this cluster, by an announcement that includes the cluster identity. */
 static void invite(struct node *node, const struct peer *peer)
 {
     node_id id = peer->member.id;
@@ -236,7 +239,7 @@ void announce_peer_up(struct node *node, const struct peer *peer)
     struct report *report = find_report(node->membership, peer->member.id);
     notes_of(node, peer)->needs_table = true;
     if (report != NULL)
-        report->revision = 0; /* it may have crashed before it had stored the table */
+        report->revision = 0; /* the peer may have crashed before it stored the table */
     invite(node, peer);
 }
 
@@ -248,8 +251,9 @@ void announce_second(struct node *node)
         send_table(node);
         return;
     }
-    /* If every node holds every slot, all know the leaders. */
-    if (node->membership->table.revision == 0 && node->membership->table.rows_count <= node->options.replica_count)
+    /* Announcements are unnecessary while every node holds every slot, because all nodes know the leaders. */
+    const struct members *table = &node->membership->table;
+    if (table->revision == 0 && table->rows_count <= table->replica_count)
         return;
     note_settled(node);
     for (slot_id slot = 0; slot < node->groups_count; slot++)
@@ -270,8 +274,8 @@ void announce_free(struct membership *membership)
 
 /* ---- receiving ------------------------------------------------------------------------------- */
 
-/* Returns false if the bytes are invalid. */
-static bool take_leaders(struct node *node, struct reader *reader)
+/* Reads the leaders in an announcement, and records those from a member. Returns false if the bytes are invalid. */
+static bool take_leaders(struct node *node, struct reader *reader, bool is_from_member)
 {
     uint64_t count = reader_varint(reader);
     if (!reader->failed && count == 0)
@@ -282,9 +286,20 @@ static bool take_leaders(struct node *node, struct reader *reader)
         uint64_t id = reader_varint(reader);
         if (reader->failed || id > WIRE_NODE_ID_MAX)
             return false;
-        set_reported_leader(&node->groups[slot], id);
+        if (is_from_member)
+            set_reported_leader(&node->groups[slot], id);
     }
     return true;
+}
+
+/* Whether to believe a node that is not a member here. It may have been added while this node was away, and be needed for
+ * a majority. But as long as a member leads slot 0, that member sends every new table. */
+static bool accepts_table(const struct node *node, node_id from, const struct members *table)
+{
+    const struct group *first = &node->groups[0];
+    node_id leader = atomic_load(&first->holds) ? first->leader : first->reported_leader;
+    return (leader == 0 || !node_peer_is_up(node, leader)) && table->revision > node->membership->table.revision &&
+           members_find(table, from) != NULL;
 }
 
 void member_announcement(struct group *group, struct node_call *call)
@@ -292,7 +307,9 @@ void member_announcement(struct group *group, struct node_call *call)
     struct node *node = group->node;
     struct reader reader = reader_of(blob_bytes(call->command));
     uint64_t revision = reader_le64(&reader);
-    bool is_valid = take_leaders(node, &reader);
+    node_id from = forward_sender(node, call);
+    bool is_from_member = node_find_peer(node, from) != NULL;
+    bool is_valid = take_leaders(node, &reader, is_from_member);
     struct bytes bytes = reader_block(&reader), cluster = reader_block(&reader);
     struct members table = {0};
     if (!is_valid || !reader_is_done(&reader) || (bytes.len > 0 && members_decode(bytes, &table, NULL) != OK)) {
@@ -304,6 +321,11 @@ void member_announcement(struct group *group, struct node_call *call)
         enum err err = offer_take(node, cluster, &table);
         members_done(&table);
         waiter_finish(node, call, err, NULL);
+        return;
+    }
+    if (!is_from_member && !accepts_table(node, from, &table)) {
+        members_done(&table);
+        waiter_finish(node, call, ERR_UNREADY, NULL);
         return;
     }
     if (bytes.len > 0)

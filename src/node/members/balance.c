@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Spreads the leaders of all slots evenly over the nodes. One function plans; it has two users:
+/* Spreads the leaders of all slots evenly over the nodes. balance_plan computes the moves, and has two callers:
  *
- *   balance_second      each second a node hands over a few of the slots that it leads itself
- *   node_plan_leaders   an operator asks for a plan for all slots
+ *   - balance_second: each second, a node transfers a few of the slots that it leads
+ *   - node_plan_leaders: an operator asks for a plan for all slots
  *
- * A move always goes from a node to one that leads at least two slots less, so no move is ever reversed.
+ * A slot moves only to a node that leads at least two slots fewer, so no move is ever reversed.
  *
- * A node hands over only to peers that can lead at once: up for a while, near the end of the log, with free
- * disk space. A peer may look fine from here and still not win its election, for example because it does not
- * reach a majority. Until that is known, the slot takes no writes. Such a peer is offered one slot again
- * after a delay that doubles each time. */
+ * A node transfers slots only to peers that can lead at once: they have been up for a while, are near the end of the
+ * log, and have free disk space. Such a peer can still lose its election, for example because it cannot reach a
+ * majority, and the slot accepts no writes meanwhile. After such a failure the peer is offered only one slot, after
+ * a delay that doubles each time. */
 #include "node/members/balance.h"
 
 #include "node/engine/disk.h"
@@ -19,29 +19,29 @@
 #include "sys/log.h"
 
 enum {
-    MOVES_MAX = 4, /* per second */
-    LAG_MAX = 64,  /* entries */
+    MOVES_MAX = 4, /* leadership transfers that this node starts per second */
+    LAG_MAX = 64,  /* a peer that lacks more entries is not offered the slot */
     UP_MS = 3000,
     RETRY_MS = 20000,
     RETRY_MAX_MS = 600000
 };
 
-/* ---- the plan: pure -------------------------------------------------------------------------- */
+/* ---- the plan: no side effects --------------------------------------------------------------- */
 
 /* Returns the candidate that leads the fewest slots, or BALANCE_NO_NODE. */
-static uint8_t find_candidate(const struct balance_slot *slot, const uint32_t *room,
+static uint8_t find_candidate(const struct balance_slot *slot, const uint32_t *capacity,
                               const struct node_leader_plan *plan)
 {
     uint8_t best = BALANCE_NO_NODE;
     for (uint8_t i = 0; i < slot->candidates_count; i++) {
         uint8_t node = slot->candidates[i];
-        if (room[node] > 0 && (best == BALANCE_NO_NODE || plan->nodes[node].after < plan->nodes[best].after))
+        if (capacity[node] > 0 && (best == BALANCE_NO_NODE || plan->nodes[node].after < plan->nodes[best].after))
             best = node;
     }
     return best;
 }
 
-void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *room, uint32_t most,
+void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *capacity, uint32_t most,
                   struct node_leader_plan *plan)
 {
     while (plan->moves_count < most) {
@@ -50,7 +50,7 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ro
         for (uint32_t i = 0; i < slots_count; i++) {
             if (slots[i].leader == BALANCE_NO_NODE)
                 continue;
-            uint8_t to = find_candidate(&slots[i], room, plan);
+            uint8_t to = find_candidate(&slots[i], capacity, plan);
             uint32_t from_leads = plan->nodes[slots[i].leader].after;
             if (to != BALANCE_NO_NODE && from_leads > plan->nodes[to].after + best_gain) {
                 best = i;
@@ -65,7 +65,7 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ro
         plan->moves[plan->moves_count++] = (struct node_leader_move){.slot = best, .from = from->node, .to = to->node};
         from->after--;
         to->after++;
-        room[best_to]--;
+        capacity[best_to]--;
         slots[best].leader = BALANCE_NO_NODE; /* one move per slot */
     }
 }
@@ -78,7 +78,7 @@ static uint8_t find_node(const struct node_leader_plan *plan, node_id id)
     return BALANCE_NO_NODE;
 }
 
-/* Counts the slot for its leader. Nodes must be complete. */
+/* Sets the slot's leader and increments that node's counts. plan must already list all nodes. */
 static void set_leader(struct balance_slot *slot, node_id leader, struct node_leader_plan *plan)
 {
     slot->leader = find_node(plan, leader);
@@ -101,26 +101,25 @@ void balance_add_slot(struct balance_slot *slot, const struct node_slot *view, s
         add_candidate(slot, find_node(plan, view->voters[i]));
 }
 
-/* ---- each node by itself: loop --------------------------------------------------------------- */
+/* ---- automatic balancing: loop --------------------------------------------------------------- */
 
 static bool may_retry(const struct node *node, const struct peer_notes *notes)
 {
     return notes->failed_ms == 0 || node->now_ms - notes->failed_ms >= notes->failed_wait_ms;
 }
 
-/* The peer did not become leader of a slot that was handed to it. */
+/* Records that a leadership transfer to the peer has failed, and doubles the delay before the next attempt. */
 static void note_failure(const struct node *node, struct peer_notes *notes)
 {
-    if (may_retry(node, notes)) { /* else this was handed over together with the last one */
+    if (may_retry(node, notes)) { /* transfers that were started together count as one failure */
         uint64_t wait_ms = 2 * notes->failed_wait_ms;
         notes->failed_wait_ms = wait_ms < RETRY_MS ? RETRY_MS : wait_ms > RETRY_MAX_MS ? RETRY_MAX_MS : wait_ms;
     }
     notes->failed_ms = node->now_ms;
 }
 
-/* Finds out whether the last moves succeeded. If this node leads the slot still or again, the peer did not
- * win. */
-static void look_at_moves(struct node *node)
+/* Checks the results of earlier transfers. A transfer has failed if it is over and this node leads the slot. */
+static void check_moves(struct node *node)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
@@ -131,8 +130,6 @@ static void look_at_moves(struct node *node)
         raft_status(group->raft, &status);
         bool is_open =
             group->role == RAFT_LEADER ? status.transferring : group->leader == 0 && atomic_load(&group->holds);
-        if (MUTANT(balance_forgets))
-            is_open = group->role == RAFT_LEADER && status.transferring;
         if (is_open)
             continue;
         const struct peer *peer = node_find_peer(node, slot->handed_to);
@@ -145,8 +142,8 @@ static void look_at_moves(struct node *node)
     }
 }
 
-/* How many slots may be handed to the peer now. */
-static uint32_t room_of(const struct node *node, const struct peer *peer)
+/* Returns how many slots may be transferred to the peer now. */
+static uint32_t capacity_of(const struct node *node, const struct peer *peer)
 {
     const struct peer_notes *notes = notes_of(node, peer);
     bool is_up = peer->contact_ms != 0 && !peer->lost && peer->up_ms != 0 &&
@@ -158,9 +155,10 @@ static uint32_t room_of(const struct node *node, const struct peer *peer)
     return notes->failed_wait_ms != 0 ? 1 : UINT32_MAX;
 }
 
-/* Adds the members that can lead the slot at once, and takes the room of peers whose disk is nearly full. */
+/* Adds the members that could lead the slot at once as candidates. Sets the capacity of peers with a nearly full
+ * disk to 0. */
 static void add_candidates(const struct group *group, const struct node_leader_plan *plan, struct balance_slot *slot,
-                           uint32_t *room)
+                           uint32_t *capacity)
 {
     uint32_t low_mb = space_low_mb(&group->node->options);
     struct raft_status status;
@@ -169,7 +167,7 @@ static void add_candidates(const struct group *group, const struct node_leader_p
         const struct raft_progress_status *peer = &status.peers[i];
         uint8_t node = find_node(plan, peer->peer);
         if (node != BALANCE_NO_NODE && peer->disk_free_mb != 0 && peer->disk_free_mb < low_mb)
-            room[node] = 0;
+            capacity[node] = 0;
         if (!status.transferring && !status.config_pending && peer->active && peer->may_lead &&
             peer->state == RAFT_REPLICATE && peer->match + LAG_MAX >= status.last.index) {
             add_candidate(slot, node);
@@ -201,46 +199,47 @@ static void hand_over(struct node *node, const struct node_leader_move *move)
              move->to);
 }
 
-/* Does a peer with room lead at least two slots less than this node? */
-static bool is_uneven(const struct node *node, const struct node_leader_plan *plan, const uint32_t *room)
+/* Whether a peer with spare capacity leads at least two slots fewer than this node. */
+static bool is_uneven(const struct node *node, const struct node_leader_plan *plan, const uint32_t *capacity)
 {
     uint8_t self = find_node(plan, node->options.id);
     for (uint32_t i = 0; i < plan->nodes_count && self != BALANCE_NO_NODE; i++)
-        if (room[i] > 0 && plan->nodes[self].before > plan->nodes[i].before + 1)
+        if (capacity[i] > 0 && plan->nodes[self].before > plan->nodes[i].before + 1)
             return true;
     return false;
 }
 
 void balance_second(struct node *node)
 {
-    look_at_moves(node);
+    check_moves(node);
     if (!node->options.balance || disk_is_slow(node) || space_is_low(node) ||
         atomic_load_explicit(&node->draining, memory_order_relaxed)) {
         return;
     }
     struct node_leader_move moves[MOVES_MAX];
     struct node_leader_plan plan = {.moves = moves};
-    uint32_t room[NODE_MEMBERS_MAX];
+    uint32_t capacity[NODE_MEMBERS_MAX];
     for (uint32_t i = 0; i < node->peers_count; i++) {
         plan.nodes[plan.nodes_count] = (struct node_leader_count){.node = node->peers[i].member.id};
-        room[plan.nodes_count++] = room_of(node, &node->peers[i]);
+        capacity[plan.nodes_count++] = capacity_of(node, &node->peers[i]);
     }
     struct balance_slot *slots = arena_zero(&node->scratch, node->groups_count * sizeof(*slots));
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct group *group = &node->groups[i];
         bool holds = atomic_load(&group->holds);
-        /* A new leader of slot 0 has no reports yet. It would count too few slots for the others, and pass slot 0 on. */
+        /* If this node has just become the leader of slot 0, wait until the other nodes have reported which slots they
+         * lead (announce.c). Without these reports it would count too few slots for them, and transfer slot 0 again. */
         if (!holds && group->reported_leader == 0 && group->handover_ms != 0 &&
-            node->now_ms - group->handover_ms < UP_MS && !MUTANT(balance_without_reports))
+            node->now_ms - group->handover_ms < UP_MS)
             return;
         set_leader(&slots[i], holds ? group->leader : group->reported_leader, &plan);
     }
-    if (!is_uneven(node, &plan, room))
+    if (!is_uneven(node, &plan, capacity))
         return;
     for (uint32_t i = 0; i < node->groups_count; i++)
         if (node->groups[i].role == RAFT_LEADER)
-            add_candidates(&node->groups[i], &plan, &slots[i], room);
-    balance_plan(slots, node->groups_count, room, MOVES_MAX, &plan);
+            add_candidates(&node->groups[i], &plan, &slots[i], capacity);
+    balance_plan(slots, node->groups_count, capacity, MOVES_MAX, &plan);
     for (uint32_t i = 0; i < plan.moves_count; i++)
         hand_over(node, &plan.moves[i]);
 }

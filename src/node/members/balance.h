@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Plans which slots should change their leader, so that all nodes lead about the same number of slots. Pure. */
+/* Plans which slots should change their leader, so that all nodes lead about the same number of slots. The functions
+ * have no side effects. The automatic balancing (balance.c) and node_plan_leaders both use them. */
 #ifndef NODE_BALANCE_H
 #define NODE_BALANCE_H
 
@@ -7,20 +8,22 @@
 
 enum { BALANCE_NO_NODE = UINT8_MAX };
 
-/* Nodes are indexes into the plan's nodes. */
+/* A slot as the planner sees it. Each node is given as an index into node_leader_plan.nodes. */
 struct balance_slot {
-    uint8_t leader; /* BALANCE_NO_NODE: the slot has none, or it is not known */
+    uint8_t leader; /* BALANCE_NO_NODE: the slot has no known leader */
     uint8_t candidates_count;
-    uint8_t candidates[RAFT_MEMBERS_MAX]; /* nodes that could lead the slot instead */
+    uint8_t candidates[RAFT_MEMBERS_MAX]; /* nodes that could lead the slot */
 };
 
-/* Fills a zeroed slot, with all voters as candidates, and counts it for its leader. plan must have all nodes. */
+/* Fills *slot, which the caller has zeroed, from `view`, the slot's current status. All voters become candidates,
+ * even the leader. Adds 1 to the leader's `before` and `after` counts in `plan`, which must already list all nodes. */
 void balance_add_slot(struct balance_slot *slot, const struct node_slot *view, struct node_leader_plan *plan);
 
-/* Adds at most `most` moves to plan, one per slot, and changes `after` of its nodes. On entry plan has all
- * nodes, with the slots that they lead, and memory for the moves. room: how many more slots each node may
- * lead. Uses up slots and room. */
-void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *room, uint32_t most,
+/* Chooses changes of leader (moves), one per slot at most, and appends them to `plan` until it has `most`. Updates
+ * each node's `after`: how many slots it will then lead. On entry, `plan` must list all nodes with the number of
+ * slots that they lead, and have memory for the moves. capacity[i] is the number of additional slots that node i may
+ * lead. Modifies slots and capacity. */
+void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *capacity, uint32_t most,
                   struct node_leader_plan *plan);
 
 #endif

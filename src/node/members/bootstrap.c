@@ -1,18 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* How a data directory comes to belong to a cluster. A cluster begins once: its identity (wire/identity.h) is made by
- * one node, and every other node receives it. Until then a node is blank: it does not vote, store entries or answer
- * reads. Its id, and those that it has for the others, are provisional.
+/* Creates a cluster, or joins one. A cluster is created exactly once: one node makes its random identity
+ * (wire/identity.h), and every other node receives it. Until then a node is blank: it does not vote, store entries
+ * or answer reads. The ids that it uses for itself and for other nodes are provisional.
  *
- *   - A node that is the only one in 'cluster.members' begins a cluster at its first start.
- *   - Of several blank nodes, the one with the first name begins the cluster, when it is connected to all of
- *     'cluster.members' and each of them is blank. It stores who they are, with their data directories: the first
- *     member table, which is also the first Raft configuration of each slot.
- *   - Every other blank node waits until a node of a cluster has accepted it, and receives identity, first table and
- *     present table from it (announce.c). It finds its id there by its name.
+ *   - A node that is the only one in 'cluster.members' creates a cluster at its first start.
+ *   - Of several blank nodes, the one whose name sorts first creates the cluster, when it is connected to all of
+ *     'cluster.members' and each of them is blank. It stores these nodes, with the ids of their data directories
+ *     (incarnations), as the first member table. That table also gives the first Raft configuration of each slot.
+ *   - Every other blank node waits until a node of a cluster has accepted its connection, and receives identity, first
+ *     table and current table from that node (announce.c). It looks up its id in the table by name.
  *
- * So members that lost their disks cannot begin a second cluster: the member with the data is connected and not blank, or
- * it is missing, or it calls (grow.c). An interrupted start can continue, because any node of the cluster can send the
- * identity to the others. */
+ * Nodes that lost their disks therefore cannot create a second cluster. A node in 'cluster.members' that still has data
+ * prevents that: if it is reachable, it is not blank, and otherwise not all nodes are connected. A member outside that
+ * list prevents a second cluster as soon as it connects (grow.c). An interrupted creation can continue, because any
+ * node of the cluster can send the identity to the others. */
 #include <stdio.h>
 #include <string.h>
 
@@ -22,7 +23,7 @@
 #include "sys/failpoint.h"
 #include "sys/log.h"
 
-enum { SILENT_MS = 10000, LOG_EVERY_MS = 30000 };
+enum { LOG_AFTER_MS = 10000, LOG_EVERY_MS = 30000 };
 
 bool members_is_blank(const struct node *node)
 {
@@ -54,13 +55,14 @@ static void set_id(struct node *node, node_id id)
     jobs_set_self(node->job_table, id);
 }
 
-/* Stores the identity and this node's id, synced: from then on this node may vote and store entries. table: NULL, or the newest one. */
+/* Stores the cluster identity and this node's id, and syncs. Afterwards the node may vote and store entries. Also
+ * stores `table` if it is not NULL and is newer than the first table. */
 static enum err store_identity_row(struct node *node, const struct cluster_identity *identity,
                                    const struct members *first, const struct members *table, struct why *why)
 {
     struct buf row = BUF_INIT;
     struct store_batch *batch = store_batch_new(node->store);
-    if (store_identity(node->store)->node_id != node->options.id && !MUTANT(id_not_stored))
+    if (store_identity(node->store)->node_id != node->options.id)
         store_put_node_id(batch, node->store, node->options.id);
     cluster_identity_encode_row(&row, identity, first);
     store_put_slot_value(batch, 0, STORE_SLOT_CLUSTER, buf_bytes(&row));
@@ -74,8 +76,9 @@ static enum err store_identity_row(struct node *node, const struct cluster_ident
     return err;
 }
 
-/* Begins a cluster with the nodes of first, or takes part in one. This happens once in the life of a data directory,
- * when the node has nothing else to do, so the loop waits for the disk. Takes the content of first and table. */
+/* Makes this blank node a member of a new or existing cluster, and restarts the node's Raft groups. Blocks the loop
+ * until the disk has synced, which is harmless because a blank node has no other work. Moves the contents out of
+ * *first (the cluster's first member table) and *table (its current one). */
 static void begin(struct node *node, node_id id, const struct cluster_identity *identity, struct members *first,
                   struct members *table)
 {
@@ -108,6 +111,7 @@ static struct cluster_identity new_identity(const struct node *node)
 {
     struct cluster_identity ret = {.began_ms = node_time_ms(node)};
     for (size_t i = 0; i < sizeof(ret.id); i += sizeof(uint64_t)) {
+        /* With trusts_founders (tests), all nodes must make the same identity without connecting. */
         uint64_t random = node->options.trusts_founders ? 1 : node->world.random_u64(node->world.arg);
         memcpy(ret.id + i, &random, sizeof(random));
     }
@@ -162,14 +166,15 @@ enum err bootstrap_boot(struct node *node, struct why *why)
 
 /* ---- several empty nodes --------------------------------------------------------------------- */
 
-/* The members are sorted by name, on all nodes. */
+/* Whether this node's name sorts first in 'cluster.members'. All nodes sort that list by name. */
 static bool is_first(const struct node *node)
 {
     return node->options.members[0].id == node->options.id;
 }
 
-/* Returns a node of 'cluster.members' that is not connected, or that has data (*ret_has_data); 0: all are connected and
- * blank. A connection exists only if the other node's 'cluster.members' names this one. */
+/* Returns a node of 'cluster.members' that prevents a new cluster from beginning: it is not connected, or it has
+ * data (then *ret_has_data is set). Returns 0 if all are connected and blank. A node connects only if its own
+ * 'cluster.members' lists this node. */
 static node_id find_missing(const struct node *node, bool *ret_has_data)
 {
     node_id missing = 0;
@@ -178,11 +183,11 @@ static node_id find_missing(const struct node *node, bool *ret_has_data)
         node_id id = node->options.members[i].id;
         const struct peer *peer = node_find_peer(node, id);
         bool is_up = id == node->options.id || (peer != NULL && node_peer_is_up(node, id));
-        if (id != node->options.id && is_up && !notes_of(node, peer)->is_blank && !MUTANT(founds_beside_data)) {
+        if (id != node->options.id && is_up && !notes_of(node, peer)->is_blank) {
             *ret_has_data = true;
             return id;
         }
-        if (!is_up && !MUTANT(founds_without_all))
+        if (!is_up)
             missing = id;
     }
     return missing;
@@ -202,6 +207,7 @@ static void begin_with_all(struct node *node)
     members_done(&table);
 }
 
+/* Reports why this node is still blank, in /readyz and, after LOG_AFTER_MS, in the log. */
 static void explain(struct node *node, node_id missing, bool has_data)
 {
     char text[NODE_NOTICE_MAX_BYTES];
@@ -231,7 +237,7 @@ static void explain(struct node *node, node_id missing, bool has_data)
                        peer->member.name);
     }
     members_notice(node, text);
-    if (node->now_ms - node->membership->started_ms >= SILENT_MS) {
+    if (node->now_ms - node->membership->started_ms >= LOG_AFTER_MS) {
         log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "this node belongs to no cluster yet", "detail=%s",
                   LOG_QUOTED(text));
     }
@@ -249,7 +255,7 @@ void bootstrap_tick(struct node *node)
     }
     bool has_data = false;
     node_id missing = find_missing(node, &has_data);
-    bool was_called = node->membership->growth.caller[0] != 0 && !MUTANT(founds_while_called);
+    bool was_called = node->membership->growth.caller[0] != 0;
     if (missing == 0 && is_first(node) && !was_called && node_rejection(node) == OK)
         begin_with_all(node);
     else
@@ -275,7 +281,8 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
     uint64_t incarnation = store_identity(node->store)->incarnation;
     const struct members_row *self =
         members_find_named(table->revision > 0 ? table : &next.first, node->options.name, incarnation);
-    /* A member without a data directory in the table is this node, unless another node has met it with another one. */
+    /* Refuse unless the member `self` is this node. That is so if the member has this node's incarnation. It is also so
+     * if the member has no incarnation yet, and no peer has refused this node for having a new data directory. */
     if (self == NULL || (self->incarnation != incarnation && (self->incarnation != 0 || node_rejection(node) != OK))) {
         members_done(&next.first);
         return ERR_NEW_DIRECTORY;
@@ -289,7 +296,7 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
     } else {
         members_copy(&next.first, &next.table);
     }
-    if (!is_founder)
+    if (!is_founder) /* a node that joins later gets its Raft configurations from the leaders */
         members_done(&next.first);
     offer_clear(offer);
     *offer = next;

@@ -1,11 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Changes of the member table. The leader of slot 0 makes the next table from the one in force, and proposes
- * it with a command that takes effect only if that table is still in force. So of two simultaneous changes
- * the second one is refused. Everything that can be checked is checked before.
+/* Changes the member table. The leader of slot 0 validates a request, builds the next table from the current one,
+ * and proposes it. The command takes effect only if the current table is unchanged when it is applied, so of two
+ * simultaneous changes the second is refused.
  *
- * Without a request the leader records what it learns about nodes: the data directory of a new node (from
- * then on no other one is accepted under its id), its build and addresses, and when a leaving node has no
- * slots left. */
+ * The leader also makes changes without a request. It records the incarnation of a new node, after which no other
+ * data directory is accepted under that id. It records each node's feature level, zone and HTTP address. And it
+ * marks a leaving node as removed once all slots are settled.
+ *
+ * A *row* is one member's item in the table. A slot's *place* is the set of nodes that the table assigns it to; the
+ * slot is *settled* when its Raft configuration matches the table. An *operation* is a requested change, which runs
+ * until all slots are settled (operation.c). */
 #include <stdio.h>
 #include <string.h>
 
@@ -17,7 +21,7 @@
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
-static enum err refuse_address(const char *address, struct why *why)
+static enum err check_address(const char *address, struct why *why)
 {
     const char *colon = strrchr(address, ':');
     unsigned port = 0;
@@ -48,7 +52,8 @@ node_id change_choose_id(const struct members *table, node_id wanted)
     return id;
 }
 
-/* The member that the change replaces by a new one with the same name; NULL: it does something else. */
+/* If the change replaces a member by a new member with the same name, returns the old member. Otherwise returns
+ * NULL. */
 static const struct members_row *find_namesake(const struct members *table, const struct node_member_change *change)
 {
     const struct members_row *row = change->what == NODE_MEMBER_ADD ? members_find(table, change->replaces) : NULL;
@@ -70,7 +75,22 @@ static enum err check_name(const struct members *table, const struct node_member
     return OK;
 }
 
-/* Sets change->id if it is 0. */
+/* Limits the number of permanent learners. While a slot moves, its new nodes are learners too, and all learners must
+ * fit into its Raft configuration. */
+static enum err check_learners(const struct members *table, struct why *why)
+{
+    uint32_t learners = 0, capacity = MAX(RAFT_MEMBERS_MAX - table->replica_count, 1);
+    for (uint32_t i = 0; i < table->rows_count; i++)
+        learners += members_is_live(&table->rows[i]) && table->rows[i].learner;
+    if (learners <= capacity)
+        return OK;
+    return why_set(
+        why, ERR_CONFLICT,
+        "the cluster would have %u learners, and with %u replicas %u is the maximum: promote or remove one first",
+        learners, table->replica_count, capacity);
+}
+
+/* Validates the new node and adds its row to the table. Chooses change->id if it is 0. */
 static enum err add_row(struct members *table, struct node_member_change *change, struct why *why)
 {
     if (change->id == 0)
@@ -79,7 +99,7 @@ static enum err add_row(struct members *table, struct node_member_change *change
     if (err == OK && change->replaces == change->id)
         err = why_set(why, ERR_BAD_PARAMETER, "a new node cannot replace itself: 'replaces' must be a member");
     if (err == OK)
-        err = refuse_address(change->address, why);
+        err = check_address(change->address, why);
     if (err != OK)
         return err;
     for (uint32_t i = 0; i < table->rows_count; i++) {
@@ -96,24 +116,13 @@ static enum err add_row(struct members *table, struct node_member_change *change
         return why_set(why, ERR_CONFLICT, "a cluster can have at most %d nodes, and %d with those that were removed",
                        MEMBERS_LIVE_MAX, MEMBERS_ROWS_MAX);
     }
-    uint32_t learners = 0;
-    for (uint32_t i = 0; i < table->rows_count; i++)
-        learners += members_is_live(&table->rows[i]) && table->rows[i].learner;
-    /* While a slot moves, its configuration also contains the new nodes. */
-    uint32_t room = table->replica_count < RAFT_MEMBERS_MAX ? RAFT_MEMBERS_MAX - table->replica_count : 1;
-    if (change->learner && learners >= room) {
-        return why_set(why, ERR_CONFLICT,
-                       "the cluster has %u learners, and %u is the maximum: promote or remove one "
-                       "first",
-                       learners, room);
-    }
     struct members_row *row = members_insert(table, change->id);
     row->state = MEMBERS_ACTIVE;
     row->learner = change->learner;
     memcpy(row->name, change->name, sizeof(row->name));
     (void)snprintf(row->address, sizeof(row->address), "%s", change->address);
     (void)snprintf(row->zone, sizeof(row->zone), "%s", change->zone);
-    return OK;
+    return change->learner ? check_learners(table, why) : OK;
 }
 
 static enum err set_leaving(struct members *table, node_id id, struct why *why)
@@ -152,8 +161,9 @@ static enum err set_state(struct members *table, const struct node_member_change
     return OK;
 }
 
-/* The new member gets what the old one had. No other replica moves, so the change needs no node that may be lost too. */
-static void succeed(const struct members_row *old, struct members *next, node_id id)
+/* Gives member `id` the state and the slots of `old`, and its zone if `id` has none. No other replica moves, so the
+ * change does not depend on other nodes, which may be lost too. */
+static void inherit_slots(const struct members_row *old, struct members *next, node_id id)
 {
     struct members_row *row = members_find(next, id);
     row->state = old->state;
@@ -171,7 +181,7 @@ static uint32_t count_up(const struct node *node, const struct members_place *pl
     return ret;
 }
 
-/* Where the slot was before the running operation. NULL: it is in its new place, or did not move. */
+/* Returns the slot's place before the running operation, or NULL if the slot is settled or is not being moved. */
 static const struct members_place *find_old_place(const struct node *node, slot_id slot)
 {
     const struct membership *membership = node->membership;
@@ -184,8 +194,8 @@ static const struct members_place *find_old_place(const struct node *node, slot_
     return NULL;
 }
 
-/* For each slot a majority must be up, before and after the change. A slot that is still moving to nodes that
- * are down remains where it was. */
+/* Checks that a majority of each slot's nodes is up, both before and after the change. If an earlier change is still
+ * moving a slot, a majority in the slot's old place is enough for the time before. */
 static enum err check_quorums(const struct node *node, const struct members *from, const struct members *to,
                               struct why *why)
 {
@@ -207,8 +217,9 @@ static enum err check_quorums(const struct node *node, const struct members *fro
     return OK;
 }
 
-/* Allows one change at a time. Excepted are adding nodes, ending a drain, and removing a node that is down
- * or replacing it under its name, because these may be needed to complete the running change. */
+/* Refuses a change while an earlier one is still moving slots. Cancels and dry runs are exempt. So are the changes
+ * that the earlier one may need in order to finish: adding a node, ending a drain, removing a node that is down, and
+ * replacing a node under its own name. */
 static enum err check_no_other(const struct node *node, const struct node_member_change *change, struct why *why)
 {
     bool removes_down_node = (change->what == NODE_MEMBER_REMOVE && !node_peer_is_up(node, change->id)) ||
@@ -216,7 +227,7 @@ static enum err check_no_other(const struct node *node, const struct node_member
     bool is_free = (change->what == NODE_MEMBER_ADD && change->replaces == 0) || change->what == NODE_MEMBER_UNDRAIN ||
                    change->what == NODE_MEMBER_CANCEL || change->dry_run;
     const struct members_operation *operation = &node->membership->table.operation;
-    /* Then all slots are settled, even if a new leader of slot 0 has not received all reports. */
+    /* If the last operation is done, all slots are settled, even if a new leader of slot 0 has not been told so yet. */
     bool is_over = operation->state == MEMBERS_OPERATION_NONE || operation->state == MEMBERS_OPERATION_DONE;
     uint32_t settled = announce_count_settled(node);
     if (is_over || removes_down_node || is_free || settled == node->groups_count)
@@ -247,7 +258,8 @@ static enum err propose_table(struct node *node, const struct members *table, st
     return err;
 }
 
-/* A change is being written, or this leader has not applied all earlier ones. */
+/* Whether this leader's table may be out of date: it has not applied all committed entries, or its own last
+ * proposal. */
 static bool is_behind(const struct node *node)
 {
     const struct group *group = &node->groups[0];
@@ -288,8 +300,8 @@ bool change_update_row(const struct node *node, struct members_row *row)
            strcmp(old.http_address, row->http_address) != 0 || strcmp(old.zone, row->zone) != 0;
 }
 
-/* Returns the highest feature level that all nodes support, and a node with that level. Leaving nodes do not
- * count. */
+/* Returns the highest feature level that all nodes support, and sets *ret_node to a node that supports no higher one.
+ * Leaving nodes do not count. */
 static uint32_t lowest_level(const struct members *table, node_id *ret_node)
 {
     uint32_t lowest = UINT32_MAX;
@@ -343,7 +355,7 @@ static enum err finalize(struct members *next, struct why *why)
     return OK;
 }
 
-/* An operation cannot be cancelled after another one has started: that one was planned from its result. */
+/* Refuses to cancel an operation that is not the last one, because later operations were planned from its result. */
 static enum err refuse_earlier(const struct members *table, uint64_t revision, struct why *why)
 {
     const struct members_operation *operation = operation_find_earlier(table, revision);
@@ -358,11 +370,12 @@ static enum err refuse_earlier(const struct members *table, uint64_t revision, s
                          operation->state == MEMBERS_OPERATION_DONE ? "done" : "cancelled");
 }
 
-/* Two members with one name have one address. So a cancel must not exchange the one that runs for one that does not. */
+/* Refuses to cancel the replacement of a node under its own name, unless the old member is up and its successor will
+ * leave. Both members have the same address, so only one of them can be running. */
 static enum err check_returns(const struct node *node, const struct members *next, struct why *why)
 {
     const struct members *table = &node->membership->table;
-    for (uint32_t i = 0; i < table->rows_count && !MUTANT(cancels_to_lost_disk); i++) {
+    for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i], *successor = table_find_successor(table, row);
         if (successor == NULL || members_find(next, row->id)->state == MEMBERS_LEAVING)
             continue;
@@ -375,7 +388,7 @@ static enum err check_returns(const struct node *node, const struct members *nex
     return OK;
 }
 
-/* Changes the rows of next, without placing slots. */
+/* Applies the change to next, but does not plan where the slots go. */
 static enum err change_rows(const struct node *node, struct node_member_change *change, struct members *next,
                             struct why *why)
 {
@@ -405,6 +418,10 @@ static enum err change_rows(const struct node *node, struct node_member_change *
     case NODE_MEMBER_FINALIZE:
         return finalize(next, why);
     case NODE_MEMBER_PLAN:
+        if (change->replica_count == 0)
+            break;
+        next->replica_count = change->replica_count;
+        return check_learners(next, why);
     case NODE_MEMBER_WHATS:
         break;
     }
@@ -424,11 +441,11 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
     if (next->feature_level == 0)
         next->feature_level = lowest_level(next, &oldest);
     const struct members_row *namesake = find_namesake(table, change);
-    if (namesake != NULL && node_peer_is_up(node, namesake->id) && !MUTANT(replaces_live_member))
+    if (namesake != NULL && node_peer_is_up(node, namesake->id))
         return why_set(why, ERR_CONFLICT, "another process with the name %s is a member, and is up", namesake->name);
     enum err err = change_rows(node, change, next, why);
     if (err == OK && namesake != NULL)
-        succeed(namesake, next, change->id);
+        inherit_slots(namesake, next, change->id);
     bool is_planned = change->what != NODE_MEMBER_CANCEL && change->what != NODE_MEMBER_FINALIZE;
     if (err == OK &&
         (count_state(next, true) == 0 || (is_planned && namesake == NULL && !placement_plan(next, node->groups_count))))
@@ -436,8 +453,9 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
     if (err == OK && is_planned)
         operation_start(table, next, change, node_time_ms(node));
     bool takes_away = change->what == NODE_MEMBER_REMOVE || change->what == NODE_MEMBER_DRAIN ||
-                      change->what == NODE_MEMBER_CANCEL || change->replaces != 0;
-    if (err == OK && takes_away && !MUTANT(replaces_without_majority))
+                      change->what == NODE_MEMBER_CANCEL || change->replaces != 0 ||
+                      next->replica_count < table->replica_count;
+    if (err == OK && takes_away)
         err = check_quorums(node, table, next, why);
     return err == OK ? check_no_other(node, change, why) : err;
 }
@@ -452,7 +470,7 @@ void member_change(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_BAD_PARAMETER, NULL);
         return;
     }
-    table_look(node);
+    table_refresh(node);
     if (is_behind(node)) {
         waiter_finish(node, call, ERR_CONFIG_PENDING, "another change is being written: retry in a moment");
         return;
@@ -485,7 +503,7 @@ void member_change(struct group *group, struct node_call *call)
 
 void member_change_applied(struct node *node, struct node_call *call, const struct msg_result *result)
 {
-    table_look(node);
+    table_refresh(node);
     bool is_taken = result != NULL && result->members_err == OK;
     waiter_finish(node, call, is_taken ? OK : ERR_CONFLICT,
                   is_taken ? NULL : "another change was made first: look at the nodes and retry");
@@ -496,7 +514,7 @@ void member_placement(struct group *group, struct node_call *call)
     struct node *node = group->node;
     if (route_to_leader(group, call))
         return;
-    table_look(node);
+    table_refresh(node);
     const struct members *table = &node->membership->table;
     const struct placement_progress progress = {.slots = node->groups_count,
                                                 .settled = announce_count_settled(node),
@@ -507,14 +525,15 @@ void member_placement(struct group *group, struct node_call *call)
 
 /* ---- changes without a request --------------------------------------------------------------- */
 
-/* No slot loses a member that is up, so there is no majority to check. */
+/* Unlike change_make_table, this function does not check that majorities are up, because no slot loses a member that is
+ * up. */
 void change_make_return(const struct node *node, const struct members_row *row, struct members *next)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *successor = table_find_successor(table, row);
     members_copy(table, next);
     next->revision++;
-    succeed(successor, next, row->id);
+    inherit_slots(successor, next, row->id);
     members_find(next, successor->id)->state = MEMBERS_LEAVING;
     operation_cancel_additions(next, row->name, node_time_ms(node));
 }
@@ -546,8 +565,8 @@ enum err change_add_configured(struct node *node, struct why *why)
     return err;
 }
 
-/* Once all slots are settled, the operation is done and leaving nodes are removed. Returns false if nothing
- * changes. */
+/* Ends the running operations and marks leaving nodes as removed, once all slots are settled. Returns whether next
+ * changed. */
 static bool end_changes(const struct node *node, struct members *next)
 {
     if (announce_count_settled(node) < node->groups_count)
@@ -579,7 +598,7 @@ void change_second(struct node *node)
             is_all &= next.rows[i].incarnation != 0;
         }
     }
-    /* The first table is made when all initial members have connected: it records their data directories. */
+    /* Revision 1 is proposed when all initial members have connected, so that it records their incarnations. */
     did = table->revision == 0 ? is_all : did;
     if (table->revision != 0)
         did |= end_changes(node, &next);
@@ -589,6 +608,6 @@ void change_second(struct node *node)
         did |= table->revision != 0;
     }
     if (did)
-        (void)change_propose(node, &next); /* refused: the next second tries again */
+        (void)change_propose(node, &next); /* if refused, this is retried in a second */
     members_done(&next);
 }

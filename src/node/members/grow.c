@@ -1,22 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A cluster of one node adds the other nodes of its 'cluster.members' automatically. Once a second it connects to each of
- * them and reads its identity. If all are blank and their 'cluster.members' names this node, it adds them in one step, as
- * 'lethectl node add' would.
+/* Grows a cluster of one node to the nodes in its 'cluster.members', and detects a node that runs apart from its
+ * real cluster. Once a second, the single node *probes* each listed node: it connects only to ask who is there. If all
+ * are blank and list this node too, it adds them in one step, as 'lethectl node add' would.
  *
- * A node that believes it is alone may have an old or empty data directory, while its real cluster runs. So after a start it
- * serves nothing until it has asked these nodes, and until members that it does not know have had time to call it.
+ * A node that believes it is alone may have an old or empty data directory, while its real cluster runs elsewhere.
+ * So after a start it serves nothing until it has probed the listed nodes, and unknown members have had time to
+ * connect to it. It reacts to the nodes that it finds as follows:
  *
- *   - A node of the same cluster that the table lacks proves that the data directory is old: only this node could have
- *     added it. The node refuses all requests, permanently.
- *   - If a node has data of another cluster, this node cannot know which data is the right one. It serves reads, so that its
- *     messages can be exported, and refuses writes. The alarm other_cluster stores that. It ends when the other data
- *     directory is empty, or when an operator clears it.
- *   - A node with the identity and the id of this one has a copy of its data directory. That counts as another cluster.
- *   - Nodes of the cluster from which this one was restored or recovered stop nothing: the operator has chosen the data.
+ *   - A node of the same cluster that is missing from the table proves that this data directory is old, because only
+ *     this node could have added the other node. This node then refuses all requests, permanently.
+ *   - If a node has data of another cluster, this node cannot know which data is right. It raises the alarm
+ *     other_cluster and refuses writes, but serves reads so that its messages can be exported. The alarm ends when
+ *     the other data directory is empty, or when an operator clears it.
+ *   - A node with the same cluster identity and node id has a copy of this data directory. That counts as another
+ *     cluster.
+ *   - Nodes of the cluster from which this one was restored or recovered only cause a warning: the operator has
+ *     chosen the data.
  *
- * A cluster of several nodes does not ask, so a node of another cluster cannot stop it. The exception is its first start.
- * Its nodes may have lost their disks, while members that were added later have data. These call within seconds. A blank
- * node that was called begins no cluster (bootstrap.c). If the cluster has begun already, the node raises the same alarm. */
+ * A cluster of several nodes does not probe, so a node of another cluster cannot stop it. The exception is its first
+ * start: the listed nodes may all have lost their disks, while members that were added later still have data. Those
+ * members connect within seconds. A blank node to which such a member has connected begins no cluster (bootstrap.c).
+ * If the cluster has already begun, the node raises other_cluster. */
 #include <stdio.h>
 #include <string.h>
 
@@ -25,13 +29,13 @@
 #include "sys/log.h"
 
 enum {
-    LISTEN_MS = 3000, /* a member that cannot reach this node tries again every 2 s */
-    YOUNG_MS = 10000, /* for calls after a blank start. It delays nothing, so it allows for slow lookups of names */
+    LISTEN_MS = 3000, /* wait after startup for unknown members, which reconnect every 2 s */
+    YOUNG_MS = 10000, /* how long unknown members are noticed after a blank start; allows for slow DNS */
     LOG_EVERY_MS = 30000
 };
 
-/* Returns the next member of the options, from `at` on, that the cluster never had; members_count: there is none. Only
- * an operator can add a removed node again. */
+/* Returns the first index from `at` on in options.members whose name the cluster has never had, or members_count if
+ * there is none. Removed nodes are skipped, because only an operator may add them again. */
 static uint32_t next_missing(const struct node *node, uint32_t at)
 {
     while (at < node->options.members_count &&
@@ -57,7 +61,7 @@ static void add_all(struct node *node)
 {
     struct why why = {0};
     if (!is_alone(node) || change_must_wait(node))
-        return; /* the next second tries again */
+        return; /* retried in a second */
     enum err err = change_add_configured(node, &why);
     if (err != OK) {
         note(why.text[0] != 0 ? why.text : err_sentence(err));
@@ -75,7 +79,8 @@ static void ask(struct node *node, uint32_t at)
     node->membership->growth.number = is_asked ? number : 0;
 }
 
-/* Refuses writes while the alarm is raised. An operator may clear it at any time. */
+/* Makes the node refuse writes exactly while the alarm other_cluster is raised. An operator may clear the alarm at
+ * any time. */
 static void follow_alarm(struct node *node)
 {
     struct node_alarm alarms[NODE_ALARM_KINDS];
@@ -101,29 +106,30 @@ static void refuse_writes(struct node *node)
               LOG_QUOTED(node->notice));
 }
 
-/* The other node has data. Which of both data directories is the right one? */
+/* Handles another node that has data, and was found while this node is the only member. The comment at the top of the
+ * file lists the cases. */
 static void dispute(struct node *node, node_id id, const char *name, const struct cluster_identity *theirs)
 {
     const struct cluster_identity *own = &node->membership->identity;
     struct growth *growth = &node->membership->growth;
     if (!is_alone(node))
         return;
-    bool is_copy = cluster_identity_is_same(theirs, own) && id == node->options.id && !MUTANT(copy_ignored);
+    bool is_copy = cluster_identity_is_same(theirs, own) && id == node->options.id;
     if (cluster_identity_is_same(theirs, own) && !is_copy) {
-        if (members_find(&node->membership->table, id) == NULL && !MUTANT(relative_ignored)) {
+        if (members_find(&node->membership->table, id) == NULL) {
             growth->relative = id;
             table_update_rejection(node);
         }
         return;
     }
-    if (cluster_identity_is_same(theirs, &node->membership->predecessor) && !MUTANT(predecessor_disputes)) {
+    if (cluster_identity_is_same(theirs, &node->membership->predecessor)) {
         log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node",
                   "a node of the cluster that this one has replaced is running: stop it, and empty its data directory",
                   "name=%s", name);
         return;
     }
     (void)snprintf(growth->stranger, sizeof(growth->stranger), "%s", name);
-    if (atomic_load(&node->is_disputed) || MUTANT(stranger_ignored))
+    if (atomic_load(&node->is_disputed))
         return;
     if (is_copy) {
         alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
@@ -144,8 +150,6 @@ void node_called(struct node *node, node_id from, const char *name, const struct
     ASSERT_THREAD(&node->loop);
     struct membership *membership = node->membership;
     struct growth *growth = &membership->growth;
-    if (MUTANT(callers_ignored))
-        return;
     bool is_young = growth->was_blank && node->now_ms - membership->started_ms < YOUNG_MS;
     if ((members_is_blank(node) || is_young) && !table_knows_name(&membership->table, name)) {
         (void)snprintf(growth->caller, sizeof(growth->caller), "%s", name);
@@ -159,12 +163,13 @@ static bool began_with_others(const struct node *node)
     return node->membership->first.rows_count > 1;
 }
 
-/* This node has a cluster now. Has that begun beside the one of the caller? */
-static void judge_caller(struct node *node)
+/* Raises other_cluster if this node has begun a new cluster with others, although the node that connected earlier
+ * (growth->caller) belongs to a different one. Called once this node is no longer blank. */
+static void check_caller(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
     if (began_with_others(node) && !cluster_identity_is_same(&growth->caller_identity, node_identity(node)) &&
-        !atomic_load(&node->is_disputed) && !MUTANT(late_caller_ignored)) {
+        !atomic_load(&node->is_disputed)) {
         alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
                     "this cluster began with empty nodes, but node %s has data of the cluster %s, with this node as "
                     "a member: bring the data directories back, or see 'lethed restore'",
@@ -174,8 +179,8 @@ static void judge_caller(struct node *node)
     growth->caller[0] = 0;
 }
 
-/* Returns whether the node can be added. */
-static bool judge(struct node *node, const struct node_member *member, const struct node_found *found)
+/* Handles the answer to the probe of a listed node. Returns whether that node can be added. */
+static bool check_probed(struct node *node, const struct node_member *member, const struct node_found *found)
 {
     struct why why = {0};
     enum err err = probe_check(node, member->name, member->address, found, &why);
@@ -200,7 +205,7 @@ bool grow_found(struct node *node, uint64_t number, const struct node_found *fou
     if (growth->number == 0 || growth->number != number)
         return false;
     growth->number = 0;
-    growth->is_ready &= judge(node, &node->options.members[growth->at], found);
+    growth->is_ready &= check_probed(node, &node->options.members[growth->at], found);
     uint32_t next = next_missing(node, growth->at + 1);
     if (next < node->options.members_count) {
         ask(node, next);
@@ -214,7 +219,7 @@ bool grow_found(struct node *node, uint64_t number, const struct node_found *fou
     return true;
 }
 
-/* Returns false if there is nobody to ask. */
+/* Starts a round of probes unless one is running. Returns whether a probe is pending. */
 static bool ask_all(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
@@ -228,13 +233,14 @@ static bool ask_all(struct node *node)
     return growth->number != 0;
 }
 
-bool grow_is_unsure(const struct node *node)
+bool grow_must_wait(const struct node *node)
 {
-    return !node->membership->growth.is_sure || node->membership->growth.relative != 0;
+    return !node->membership->growth.may_serve || node->membership->growth.relative != 0;
 }
 
-/* The table is the newest of this data directory only when the log of slot 0 is applied. */
-static void judge_relative(struct node *node)
+/* Declares the data directory outdated if growth->relative, a node with data of this cluster, is still missing from the
+ * member table. Waits until slot 0's log is applied, because the log may contain a newer table. */
+static void check_relative(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
     char text[NODE_NOTICE_MAX_BYTES];
@@ -245,12 +251,12 @@ static void judge_relative(struct node *node)
                        "node %u is a member of this cluster, but the data directory of this node "
                        "is from a time before that",
                        (unsigned)growth->relative);
-        table_is_outdated(node, text);
+        table_set_outdated(node, text);
         growth->relative = 0;
     }
 }
 
-/* Every other node of the table has accepted this one. */
+/* Whether the table has other nodes, and all of them have accepted a connection with this node. */
 static bool is_accepted(const struct node *node)
 {
     for (uint32_t i = 0; i < node->peers_count; i++)
@@ -265,15 +271,15 @@ void grow_tick(struct node *node)
     follow_alarm(node);
     bool has_grown = !is_alone(node) && !began_with_others(node);
     if (atomic_load(&node->is_disputed) && (has_grown || node->options.listen[0] == 0))
-        end_dispute(node); /* an operator has decided */
+        end_dispute(node); /* an operator has added nodes, or has configured this node to run alone */
     if (growth->caller[0] != 0 && !members_is_blank(node))
-        judge_caller(node);
+        check_caller(node);
     if (growth->relative != 0)
-        judge_relative(node);
-    if (!growth->is_sure) {
+        check_relative(node);
+    if (!growth->may_serve) {
         bool has_asked = growth->has_asked || !ask_all(node);
         bool has_listened = node->now_ms - node->membership->started_ms >= LISTEN_MS;
-        growth->is_sure = (has_asked && has_listened) || is_accepted(node);
+        growth->may_serve = (has_asked && has_listened) || is_accepted(node);
     }
     table_update_rejection(node);
 }

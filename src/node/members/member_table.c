@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The member table as this node knows it. Revision 0 is the one with which the cluster began (bootstrap.c); later
- * ones come from slot 0's state or from an announcement, and the newest one counts. Each node also stores it next
- * to slot 0's state, so that a node without a replica of slot 0 has it after a restart. The table decides which
- * peers this node connects to, which slots it holds, and whether it belongs to the cluster at all. The options only
- * say whom a blank node connects to, and at which address this node reaches a member. */
+/* This node's copy of the member table. The table decides which peers this node connects to, which slots it holds,
+ * and whether it belongs to the cluster at all.
+ *
+ * Revision 0 is the table with which the cluster began (bootstrap.c). Later revisions come from slot 0's state or from
+ * another node (announce.c), and the newest revision wins. Each node stores its copy under a separate key, so that a
+ * node without a replica of slot 0 still has it after a restart. The option 'cluster.members' only says which nodes a
+ * blank node connects to, and overrides the addresses of members. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -80,7 +82,7 @@ void table_from_options(const struct node *node, struct members *ret)
     }
 }
 
-/* This node alone, with all slots: its data was restored or recovered. */
+/* Builds a table in which this node is the only member and holds all slots. Used after a restore or a recovery. */
 static void table_of_one(const struct node *node, struct members *ret)
 {
     struct members all = {0};
@@ -95,7 +97,7 @@ static void table_of_one(const struct node *node, struct members *ret)
 
 const char *node_address_of(const struct node *node, const struct members_row *row)
 {
-    for (uint32_t i = 0; !MUTANT(table_address) && i < node->options.members_count; i++)
+    for (uint32_t i = 0; i < node->options.members_count; i++)
         if (strcmp(node->options.members[i].name, row->name) == 0)
             return node->options.members[i].address;
     return row->address;
@@ -151,7 +153,8 @@ const struct members_row *table_find_successor(const struct members *table, cons
     return named->state == MEMBERS_LEAVING ? NULL : named;
 }
 
-/* Whether the row is one of several members with one name, of which one has the slot. */
+/* Whether several members that are not removed have the row's name, and one of them is among the slot's nodes (`place`)
+ * or is a learner of all slots. */
 static bool shares_place(const struct members *table, const struct members_row *row, const struct members_place *place)
 {
     uint32_t count = 0;
@@ -166,12 +169,17 @@ static bool shares_place(const struct members *table, const struct members_row *
     return count > 1 && is_placed;
 }
 
+bool members_may_be_former_replica(const struct group *group, node_id id)
+{
+    return group->node->membership->table.operation.state != MEMBERS_OPERATION_NONE && !members_may_return(group, id);
+}
+
 bool members_may_return(const struct group *group, node_id id)
 {
     const struct members *table = &group->node->membership->table;
     const struct members_operation *operation = &table->operation;
     const struct members_row *row = members_find(table, id);
-    if (!members_is_live(row) || MUTANT(leaving_counts_as_purged))
+    if (!members_is_live(row))
         return false;
     for (uint32_t i = 0; i < operation->moves_count && row->state == MEMBERS_LEAVING; i++)
         if (operation->moves[i].slot == group->slot && members_has(&operation->moves[i].from, id))
@@ -208,7 +216,8 @@ void members_config_changed(struct group *group)
     const struct members_row *row = members_find(table, self);
     bool is_learner = row != NULL && row->learner && row->state == MEMBERS_ACTIVE;
     bool is_wanted = members_has(&group->place, self) || is_learner || table->revision == 0;
-    /* The configuration alone is not enough: a replica that was removed from it may never receive that entry. */
+    /* The configuration alone is not enough: a replica that was removed from it may never receive the entry with the
+     * new configuration. */
     bool holds = is_member && is_wanted && !replica_is_removed(group);
     if (holds != atomic_load(&group->holds)) {
         atomic_store(&group->holds, holds);
@@ -218,7 +227,8 @@ void members_config_changed(struct group *group)
         read_leave(group);
 }
 
-/* A learner that is being added must have caught up once. Later it may be down. */
+/* Returns false while a running change of the members adds a learner that has not caught up in this slot. After the
+ * change, a learner that is down does not keep the slot from counting as settled (table_is_settled). */
 static bool new_learner_is_ready(const struct group *group, const struct raft_status *status)
 {
     const struct node *node = group->node;
@@ -254,7 +264,8 @@ bool table_is_settled(const struct group *group)
 
 /* ---- nodes that may not take part ------------------------------------------------------------ */
 
-/* The content of the tombstone of a node with an old data directory. Any other content: the node was removed. */
+/* STORE_SLOT_TOMBSTONE records why this node must refuse all requests. This value means that the data directory is
+ * an old copy. Any other value means that the node was removed. */
 #define TOMBSTONE_OLD_DIRECTORY "outdated"
 
 void table_update_rejection(struct node *node)
@@ -262,11 +273,11 @@ void table_update_rejection(struct node *node)
     const struct membership *membership = node->membership;
     bool is_rejected = false;
     for (uint32_t i = 0; i < node->peers_count; i++)
-        is_rejected |= membership->notes[i].rejects_folder;
+        is_rejected |= membership->notes[i].rejects_directory;
     enum err err = membership->is_removed          ? ERR_REMOVED
                    : membership->has_old_directory ? ERR_OLD_DIRECTORY
                    : is_rejected                   ? ERR_NEW_DIRECTORY
-                   : grow_is_unsure(node)          ? ERR_STARTING
+                   : grow_must_wait(node)          ? ERR_STARTING
                                                    : OK;
     atomic_store(&node->rejection, err);
 }
@@ -281,7 +292,7 @@ static void set_removed(struct node *node, const char *detail)
               "detail=%s", LOG_QUOTED(detail));
 }
 
-static void set_old_folder(struct node *node, const char *detail)
+static void set_old_directory(struct node *node, const char *detail)
 {
     node->membership->has_old_directory = true;
     table_update_rejection(node);
@@ -292,7 +303,7 @@ static void set_old_folder(struct node *node, const char *detail)
               "detail=%s", LOG_QUOTED(detail));
 }
 
-/* Stores why this node may not take part, so that it knows after a restart without any peer. */
+/* Stores why this node must refuse all requests, so that it still knows after a restart without asking a peer. */
 static void store_tombstone(struct node *node, const char *text)
 {
     store_put_slot_value(disk_batch(node), 0, STORE_SLOT_TOMBSTONE, bytes_of_string(text));
@@ -307,15 +318,16 @@ static void table_removes_self(struct node *node, const char *detail)
     }
 }
 
-/* A member that has lost its data: its blank data directory is not the one that the cluster knows. */
+/* Records whether the peer refuses this blank node because it knows the node's name with another data directory.
+ * This happens when a member has lost its data. */
 static void set_rejected(struct node *node, struct peer *peer, bool is_rejected)
 {
     struct peer_notes *notes = notes_of(node, peer);
     if (is_rejected)
         copy_text(node->membership->rejected_for, NODE_NOTICE_MAX_BYTES, peer->refusal);
-    if (notes->rejects_folder == is_rejected || (is_rejected && !members_is_blank(node)))
+    if (notes->rejects_directory == is_rejected || (is_rejected && !members_is_blank(node)))
         return;
-    notes->rejects_folder = is_rejected;
+    notes->rejects_directory = is_rejected;
     bool was_rejected = node_rejection(node) != OK && node_rejection(node) != ERR_STARTING;
     table_update_rejection(node);
     if (is_rejected && !was_rejected) {
@@ -326,10 +338,10 @@ static void set_rejected(struct node *node, struct peer *peer, bool is_rejected)
     }
 }
 
-void table_is_outdated(struct node *node, const char *detail)
+void table_set_outdated(struct node *node, const char *detail)
 {
     if (!node->membership->has_old_directory && !node->membership->is_removed) {
-        set_old_folder(node, detail);
+        set_old_directory(node, detail);
         store_tombstone(node, TOMBSTONE_OLD_DIRECTORY);
     }
 }
@@ -343,8 +355,8 @@ void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer,
         table_removes_self(node, text);
     else if (err == ERR_NEW_DIRECTORY)
         set_rejected(node, peer, true);
-    else if (err == ERR_OLD_DIRECTORY && !MUTANT(outdated_forgets))
-        table_is_outdated(node, text);
+    else if (err == ERR_OLD_DIRECTORY)
+        table_set_outdated(node, text);
 }
 
 void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
@@ -367,7 +379,7 @@ void members_notice(struct node *node, const char *text)
 
 /* ---- a new table ----------------------------------------------------------------------------- */
 
-/* Under view_lock. */
+/* Publishes the ids of the removed nodes. The caller holds view_lock. */
 static void show_removed(struct node *node, const struct members *table)
 {
     static_assert((int)NODE_REMOVED_MAX == (int)MEMBERS_ROWS_MAX, "all rows fit");
@@ -377,6 +389,7 @@ static void show_removed(struct node *node, const struct members *table)
             node->removed[node->removed_count++] = table->rows[i].id;
 }
 
+/* Rebuilds node->peers from the member table, keeping the state of known peers, and publishes the result. */
 static void update_peers(struct node *node)
 {
     struct membership *membership = node->membership;
@@ -394,13 +407,13 @@ static void update_peers(struct node *node)
             notes[count] = *notes_of(node, old);
         }
         notes[count].needs_table = true;
-        notes[count].rejects_folder &= members_is_blank(node);
+        notes[count].rejects_directory &= members_is_blank(node);
         struct peer *peer = &peers[count++];
         peer->member.id = row->id;
         memcpy(peer->member.name, row->name, NAME_SIZE);
         copy_text(peer->member.address, NODE_ADDRESS_MAX_BYTES, node_address_of(node, row));
-        /* The table may have an address from before the node's last restart. */
-        bool is_self_reported = peer->incarnation != 0; /* the node reported its address itself */
+        /* Prefer the HTTP address that the peer reported itself: the table's may predate the peer's last restart. */
+        bool is_self_reported = peer->incarnation != 0;
         if (row->id == node->options.id)
             copy_text(peer->member.http_address, NODE_ADDRESS_MAX_BYTES, node->options.http_address);
         else if (!is_self_reported && row->http_address[0] != 0)
@@ -414,22 +427,24 @@ static void update_peers(struct node *node)
             peer->slots += (row->learner && row->state == MEMBERS_ACTIVE) || members_has(&table->places[k], row->id);
     }
     memcpy(membership->notes, notes, sizeof(notes));
-    if (table->replica_count != node->replica_count_shown && table->replica_count != node->options.replica_count) {
-        log_warn("node", "'cluster.replica_count' has no effect: the cluster keeps the number with which it began",
+    if (table->replica_count != node->published_replica_count && table->replica_count != node->options.replica_count) {
+        log_warn("node",
+                 "'cluster.replica_count' differs from the number in use: a restore would use it, and 'lethectl "
+                 "replicas set' changes the number now",
                  "replicas=%u configured=%" PRIu64, (unsigned)table->replica_count, node->options.replica_count);
     }
     mutex_lock(&node->view_lock);
     memcpy(node->peers, peers, count * sizeof(*peers));
     node->peers_count = count;
     show_removed(node, table);
-    node->revision_shown = table->revision;
+    node->published_revision = table->revision;
     if (!members_is_blank(node)) {
-        (void)snprintf(node->identity_shown, sizeof(node->identity_shown), "%.16s",
+        (void)snprintf(node->published_identity, sizeof(node->published_identity), "%.16s",
                        cluster_identity_text(&membership->identity).text);
     }
-    node->cluster_shown = membership->identity;
-    node->replica_count_shown = table->replica_count;
-    node->level_shown = table->feature_level;
+    node->published_cluster = membership->identity;
+    node->published_replica_count = table->replica_count;
+    node->published_level = table->feature_level;
     mutex_unlock(&node->view_lock);
     free(peers);
 }
@@ -450,7 +465,8 @@ static void follow_table(struct node *node)
     node->view_due = true;
 }
 
-/* A cluster of a higher feature level may use commands that this build cannot apply. */
+/* Refuses a table with a higher feature level than this build's, because the cluster may then use commands that this
+ * build cannot apply. */
 static enum err check_level(const struct node *node, const struct members *table, struct why *why)
 {
     uint32_t own = node->options.feature_level;
@@ -461,7 +477,7 @@ static enum err check_level(const struct node *node, const struct members *table
                                                  table->feature_level, own);
 }
 
-/* A node that is alone has the name that its options give it. */
+/* If this node is the only member, sets its name in the table to the configured name. */
 static void rename_self(const struct node *node, struct members *table)
 {
     struct members_row *self = members_find(table, node->options.id);
@@ -508,14 +524,16 @@ void table_adopt(struct node *node, struct members *table)
     table_set(node, table);
 }
 
-/* During an install, the rows of slot 0 are not consistent yet. */
+/* Whether slot 0's table should be read again. False during an install, while the slot's rows are inconsistent. */
 static bool may_have_changed(const struct node *node)
 {
     const struct membership *membership = node->membership;
     const struct group *group = &node->groups[0];
-    return (!membership->has_looked || membership->looked_at != group->applied) && replica_is_complete(group);
+    return (!membership->has_read_table || membership->table_read_index != group->applied) &&
+           replica_is_complete(group);
 }
 
+/* Reads the table only to bring it into the cache, so that table_refresh does not block the loop on the disk. */
 static void read_table_ahead(struct node *node, slot_id slot, uint64_t arg)
 {
     (void)arg;
@@ -526,12 +544,12 @@ static void read_table_ahead(struct node *node, slot_id slot, uint64_t arg)
     store_value_done(&value);
 }
 
-void table_look(struct node *node)
+void table_refresh(struct node *node)
 {
     if (!may_have_changed(node))
         return;
-    node->membership->has_looked = true;
-    node->membership->looked_at = node->groups[0].applied;
+    node->membership->has_read_table = true;
+    node->membership->table_read_index = node->groups[0].applied;
     struct members table = {0};
     struct why why = {0};
     enum err err = table_load(node->store, STORE_SLOT_MEMBERS, &table, &why);
@@ -544,7 +562,7 @@ void table_look(struct node *node)
 
 /* ---- start and end --------------------------------------------------------------------------- */
 
-/* Puts the newest table in force: of slot 0, or stored from an announcement, or the first one. */
+/* Loads the newest table among slot 0's state, this node's stored copy, and the cluster's first table. */
 static enum err boot_table(struct node *node, struct why *why)
 {
     struct members *table = &node->membership->table;
@@ -566,9 +584,10 @@ static enum err boot_table(struct node *node, struct why *why)
     }
     members_done(&own);
     members_done(&announced);
-    /* If another node of the options has the stored name, this is its data directory, or a copy of it. */
+    /* Do not rename this node if 'cluster.members' still lists the stored name. The data directory then belongs to
+     * that node, or is a copy of it, and check_name refuses it. */
     const struct members_row *self = members_find(table, node->options.id);
-    if (self != NULL && (!options_have_name(node, self->name) || MUTANT(copy_is_renamed)))
+    if (self != NULL && !options_have_name(node, self->name))
         rename_self(node, table);
     if (err == OK)
         err = check_name(node, table, why);
@@ -578,6 +597,7 @@ static enum err boot_table(struct node *node, struct why *why)
 enum err members_boot(struct node *node, struct why *why)
 {
     struct membership *membership = node->membership = alloc_zero(sizeof(*membership));
+    node->may_be_former_replica = members_may_be_former_replica;
     membership->slots = alloc_array(node->groups_count, sizeof(struct slot_membership));
     enum err err = bootstrap_boot(node, why);
     if (err == OK)
@@ -589,7 +609,7 @@ enum err members_boot(struct node *node, struct why *why)
     struct bytes tombstone;
     err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_TOMBSTONE, &value, &tombstone);
     if (err == OK && bytes_is_equal(tombstone, bytes_of_string(TOMBSTONE_OLD_DIRECTORY)))
-        set_old_folder(node, "known from an earlier start");
+        set_old_directory(node, "known from an earlier start");
     else if (err == OK && tombstone.len > 0)
         set_removed(node, "known from an earlier start");
     store_value_done(&value);
@@ -603,11 +623,12 @@ void members_start(struct node *node)
     update_peers(node);
     for (uint32_t i = 0; i < node->groups_count; i++)
         members_config_changed(&node->groups[i]);
-    /* Without an address, no node can call. A node that needs other voters cannot serve beside them. */
+    /* Skip the wait after startup (grow.c) if this node does not listen for peers, or if every slot needs other
+     * voters. In the second case the node cannot serve apart from its cluster. */
     bool can_serve_alone = false;
     for (uint32_t i = 0; i < node->groups_count; i++)
         can_serve_alone |= group_is_only_voter(&node->groups[i]);
-    node->membership->growth.is_sure = !can_serve_alone || node->options.listen[0] == 0 || MUTANT(serves_unasked);
+    node->membership->growth.may_serve = !can_serve_alone || node->options.listen[0] == 0;
     table_update_rejection(node);
     replace_raise_alarm(node);
 }
@@ -628,9 +649,9 @@ void members_free(struct node *node)
 void members_tick(struct node *node)
 {
     struct membership *membership = node->membership;
-    if (!membership->has_looked ||
+    if (!membership->has_read_table ||
         (may_have_changed(node) && reads_pass(&membership->table_gate, &node->groups[0], read_table_ahead, 0))) {
-        table_look(node);
+        table_refresh(node);
     }
     bootstrap_tick(node);
     grow_tick(node);
@@ -692,7 +713,7 @@ bool node_has_peers(struct store *store, bool otherwise)
     members_done(&first);
     members_done(&announced);
     members_done(&own);
-    return is_read && !MUTANT(peers_by_options) ? live > 1 : otherwise;
+    return is_read ? live > 1 : otherwise;
 }
 
 uint32_t node_feature_level(const struct node *node)
@@ -704,10 +725,8 @@ enum err node_admits(const struct node *node, node_id peer, uint64_t incarnation
                      bool has_identity, struct why *why)
 {
     const struct members *table = &node->membership->table;
-    if (MUTANT(any_incarnation))
-        return OK;
     const struct members_row *row = members_find(table, peer);
-    if (row == NULL && has_identity && !MUTANT(old_table_refuses))
+    if (row == NULL && has_identity)
         return OK;
     if (row == NULL)
         return why_set(why, ERR_WRONG_IDENTITY, "node %u is not a member: add it first", (unsigned)peer);
@@ -718,7 +737,7 @@ enum err node_admits(const struct node *node, node_id peer, uint64_t incarnation
     }
     if (row->incarnation != 0 && row->incarnation != incarnation)
         return why_set(why, ERR_NEW_DIRECTORY, "the cluster knows node %u with another data directory", (unsigned)peer);
-    if (!MUTANT(old_build_let_in) && feature_level < table->feature_level) {
+    if (feature_level < table->feature_level) {
         return why_set(why, ERR_WRONG_FORMAT,
                        "node %u supports feature level %u, and the cluster uses level %u: start it "
                        "with a newer build",
@@ -735,10 +754,10 @@ static bool votes_in_slot_0(const struct node *node, node_id id)
            wire_ids_have(status.config.voters_old, status.config.voters_old_count, id);
 }
 
-/* A new node is admitted as soon as the table has it, so that it can receive the table from any node. But as
- * long as the table does not say which data directory belongs to it, two nodes that are cut off from each
- * other could accept different ones. So until then only the leader of slot 0, which records it, accepts its
- * Raft packets. Initial members that vote in slot 0 are excepted: they elect this leader. */
+/* Whether this node accepts Raft packets from the peer. A new node may connect as soon as it is in the table, so
+ * that any node can send it the table. But until the table records its incarnation, two partitioned nodes could
+ * accept different data directories under its id. So until then only the leader of slot 0, which records the
+ * incarnation, accepts its packets. Voters of slot 0 are exempt, because they are needed to elect that leader. */
 static bool accepts_peer(const struct node *node, node_id peer)
 {
     const struct members *table = &node->membership->table;
@@ -750,7 +769,7 @@ static bool accepts_peer(const struct node *node, node_id peer)
 bool members_accept(const struct group *group, const struct raft_packet *packet)
 {
     const struct node *node = group->node;
-    bool is_in_cluster = MUTANT(blank_takes_part) || !members_is_blank(node);
+    bool is_in_cluster = !members_is_blank(node);
     return is_in_cluster && node_rejection(node) == OK && accepts_peer(node, packet->from) &&
            removal_accepts_packets(group);
 }

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The operation of an operator that changes the member table, for example adding a node. The table records it
- * together with what it changed. So it is a job that survives restarts, any leader of slot 0 can report its
- * progress, and it can be cancelled until it is done. Then what it changed is forgotten. Of the operations
- * before it the table keeps only the results. */
+/* Operations: changes of the member table that an operator requests, for example adding a node. The table records
+ * the last operation together with the values that it replaced. So the operation survives restarts, any leader of
+ * slot 0 can report its progress, and it can be cancelled until it is done. The old values are dropped when it ends.
+ * For earlier operations, the table keeps only their state and times. An operation is done when all slots are
+ * *settled*: their Raft configurations match the table. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,7 +11,7 @@
 #include "base/alloc.h"
 #include "node/members/placement.h"
 
-/* Records how the rows were that differ. */
+/* Records the old state of each member that the operation changes. */
 static void record_rows(const struct members *from, struct members *next)
 {
     struct members_operation *operation = &next->operation;
@@ -25,7 +26,7 @@ static void record_rows(const struct members *from, struct members *next)
     }
 }
 
-/* Records where the slots were that move. */
+/* Records the previous nodes of each slot that the operation moves. */
 static void record_moves(const struct members *from, struct members *next)
 {
     struct members_operation *operation = &next->operation;
@@ -35,7 +36,8 @@ static void record_moves(const struct members *from, struct members *next)
             operation->moves[operation->moves_count++] = (struct members_moved){.slot = i, .from = from->places[i]};
 }
 
-/* Keeps the previous operation, without what it changed. If it runs, it is done when all slots are settled. */
+/* Appends the previous operation to next->earlier, without its undo information. If it is still running, it will end
+ * together with the new operation, when all slots are settled. */
 static void keep_earlier(const struct members *from, struct members *next)
 {
     if (from->operation.state == MEMBERS_OPERATION_NONE)
@@ -62,6 +64,8 @@ void operation_start(const struct members *from, struct members *next, const str
                                                  .node = change->id,
                                                  .replaced = change->replaces,
                                                  .started_ms = wall_ms};
+    if (from->replica_count != next->replica_count)
+        next->operation.replica_count = from->replica_count;
     record_rows(from, next);
     record_moves(from, next);
 }
@@ -137,7 +141,8 @@ static enum err check_running(const struct members_operation *operation, uint64_
     return OK;
 }
 
-/* A node that the operation added leaves again. Its id cannot be reused. */
+/* Undoes the operation's changes to the members. A node that the operation added is set to leaving, not deleted,
+ * because its id must never be reused. */
 static void restore_rows(struct members *next)
 {
     for (uint32_t i = 0; i < next->operation.rows_count; i++) {
@@ -163,6 +168,8 @@ enum err operation_cancel(struct members *next, uint64_t revision, uint64_t wall
     if (err != OK)
         return err;
     restore_rows(next);
+    if (operation->replica_count != 0)
+        next->replica_count = operation->replica_count;
     for (uint32_t i = 0; i < operation->moves_count; i++) {
         const struct members_moved *moved = &operation->moves[i];
         next->places[moved->slot] = moved->from;

@@ -6,10 +6,9 @@
  *   2. If two replicas of a slot are in one zone and another zone has none, one of them moves there.
  *   3. Missing replicas go to the nodes with the fewest slots, to zones without a replica first.
  *   4. While a node has at least two slots more than another one, a slot moves between them. If
- *      zones forbid that move, it goes through other nodes: each of them gets one slot and gives one
- *      away.
+ *      zones forbid that move, a chain of moves is used: each node in between gets one slot and gives one away.
  *
- * The result depends only on the table. Pure. */
+ * A slot's *place* is the set of its nodes. The result depends only on the member table. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -21,7 +20,7 @@ struct holder {
     node_id id;
     const char *zone;
     uint32_t load;    /* slots that it holds */
-    bool is_draining; /* holds only what the other nodes cannot */
+    bool is_draining; /* gets a slot only if there are too few active nodes */
 };
 
 struct plan {
@@ -126,7 +125,7 @@ static struct holder *find_worst(struct plan *plan, const struct members_place *
     return worst;
 }
 
-/* Step 1. Also counts the load of the nodes. */
+/* Step 1: drops the nodes that may no longer hold the slot, and counts the load of the others. */
 static void keep(struct plan *plan, struct members_place *place)
 {
     struct members_place old = *place;
@@ -136,8 +135,8 @@ static void keep(struct plan *plan, struct members_place *place)
             give(plan, place, old.ids[i]);
 }
 
-/* Step 2. */
-static void part_zones(struct plan *plan, struct members_place *place)
+/* Step 2: moves replicas that share a zone to zones without a replica. */
+static void spread_zones(struct plan *plan, struct members_place *place)
 {
     for (uint8_t i = 0; i < RAFT_MEMBERS_MAX && place->count > 1; i++) {
         struct holder *worst = find_worst(plan, place);
@@ -150,7 +149,7 @@ static void part_zones(struct plan *plan, struct members_place *place)
     }
 }
 
-/* Finds a slot that can move between two nodes without a loss for its zones. NULL: there is none. */
+/* Returns the place of a slot that can move between the two nodes without worsening its spread over zones, or NULL. */
 static struct members_place *find_move(struct plan *plan, const struct holder *from, const struct holder *to)
 {
     for (uint32_t i = 0; i < plan->table->places_count; i++) {
@@ -172,8 +171,8 @@ static bool move_one(struct plan *plan, const struct holder *from, const struct 
     return true;
 }
 
-/* Step 4 through other nodes: finds the shortest chain of moves (breadth first) from the fullest node to one
- * that has at least two slots less. */
+/* Step 4 as a chain: finds the shortest chain of moves (breadth first) from holder `first` to a node with at least
+ * two slots fewer, and makes these moves. Returns false if that fails. */
 static bool move_by_chain(struct plan *plan, uint32_t first)
 {
     uint32_t queue[MEMBERS_LIVE_MAX], parent[MEMBERS_LIVE_MAX], count = 0, last = first;
@@ -192,13 +191,14 @@ static bool move_by_chain(struct plan *plan, uint32_t first)
         }
     }
     bool did = last != first;
-    /* From the end of the chain, so that a node does not pass on the slot that it has just got. */
+    /* Start at the end of the chain, so that a node does not pass on the slot that it has just received. */
     for (uint32_t k = last; did && k != first; k = parent[k])
         did = move_one(plan, &plan->holders[parent[k]], &plan->holders[k]);
     return did;
 }
 
-/* Step 4, once. Returns false if the load is even, or if zones forbid every move. */
+/* Step 4: moves one slot away from a node with the most slots. Returns false if the load is even, or if zones forbid
+ * every move. */
 static bool move_to_emptiest(struct plan *plan)
 {
     uint32_t from = 0, to = 0;
@@ -252,7 +252,7 @@ bool placement_plan(struct members *table, uint32_t slots)
         keep(&plan, &table->places[i]);
     for (uint32_t i = 0; i < slots; i++) {
         struct members_place *place = &table->places[i];
-        part_zones(&plan, place);
+        spread_zones(&plan, place);
         while (place->count > plan.want)
             take(&plan, place, find_worst(&plan, place)->id);
         while (place->count < plan.want)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Binary form of changes of the cluster's members, and of the placement of slots. Pure.
- * Each function ..._fields describes a value for both directions, see base/codec.h. */
+/* Encodes and decodes the bodies of membership calls: a requested change, and the placement of slots that is
+ * returned as a plan or as progress. Each ..._fields function both writes and reads its value, see base/codec.h. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -31,6 +31,7 @@ static void change_fields(struct codec *codec, struct node_member_change *change
     codec_check(codec, change->id > 0 || change->what == NODE_MEMBER_ADD);
     codec_u64(codec, &change->replaces, WIRE_NODE_ID_MAX);
     CODEC_NUMBERS(codec, &change->revision);
+    codec_u8(codec, &change->replica_count, RAFT_MEMBERS_MAX);
     codec_string(codec, change->address, sizeof(change->address));
     codec_string(codec, change->zone, sizeof(change->zone));
     codec_string(codec, change->name, sizeof(change->name));
@@ -63,7 +64,7 @@ static uint32_t slots_of(const struct members *table, node_id id)
     return ret;
 }
 
-/* Where the slot is by that table; nowhere if the table does not place it yet. */
+/* Returns the nodes that the table assigns the slot to, or an empty set if the table does not have the slot yet. */
 static const struct members_place *place_of(const struct members *table, uint32_t slot)
 {
     static const struct members_place nowhere;
@@ -101,7 +102,8 @@ static void add_moves(struct node_placement *ret, const struct members *from, co
     }
 }
 
-static struct node_operation order_of(const struct members_operation *operation, uint32_t moves, uint32_t moves_settled)
+static struct node_operation operation_of(const struct members_operation *operation, uint32_t moves,
+                                          uint32_t moves_settled)
 {
     return (struct node_operation){.state = operation->state,
                                    .what = operation->what,
@@ -124,14 +126,14 @@ static struct node_placement *placement_of(const struct members *from, const str
     ret->slots = now->slots;
     add_nodes(ret, from, to);
     add_moves(ret, from, to);
-    bool is_plan = from != to || to->revision == 0; /* none of its moves has started */
+    bool is_plan = from != to || to->revision == 0; /* no move has started yet */
     ret->settled = is_plan ? now->slots - ret->moves_count : now->settled;
-    /* A new learner of all slots moves none, so its progress counts all slots. */
+    /* Adding a learner moves no slot, but copies every slot. So its progress is counted over all slots. */
     bool is_all = to->operation.moves_count == 0 && to->operation.what == NODE_MEMBER_ADD;
-    ret->operation = order_of(&to->operation, is_all ? now->slots : to->operation.moves_count,
-                              is_all ? now->settled : now->moves_settled);
+    ret->operation = operation_of(&to->operation, is_all ? now->slots : to->operation.moves_count,
+                                  is_all ? now->settled : now->moves_settled);
     for (; ret->earlier_count < to->earlier_count; ret->earlier_count++)
-        ret->earlier[ret->earlier_count] = order_of(&to->earlier[ret->earlier_count], now->slots, now->settled);
+        ret->earlier[ret->earlier_count] = operation_of(&to->earlier[ret->earlier_count], now->slots, now->settled);
     return ret;
 }
 
@@ -148,7 +150,7 @@ static void node_fields(struct codec *codec, struct node_placed *node)
     codec_u32(codec, &node->slots_after, SLOTS_MAX);
 }
 
-static void order_fields(struct codec *codec, struct node_operation *operation)
+static void operation_fields(struct codec *codec, struct node_operation *operation)
 {
     codec_u8(codec, &operation->state, NODE_OPERATION_CANCELLED);
     codec_u8(codec, &operation->what, NODE_MEMBER_WHATS - 1);
@@ -165,7 +167,7 @@ static void move_fields(struct codec *codec, struct node_move *move)
     wire_ids_fields(codec, move->to, &move->to_count);
 }
 
-/* All but the moves, of which it has the number. */
+/* Writes or reads a placement up to moves_count. The caller handles the moves. */
 static void placement_fields(struct codec *codec, struct node_placement *placement)
 {
     CODEC_NUMBERS(codec, &placement->revision);
@@ -176,10 +178,10 @@ static void placement_fields(struct codec *codec, struct node_placement *placeme
     codec_count(codec, &placement->nodes_count, NODE_MEMBERS_MAX);
     for (uint32_t i = 0; i < placement->nodes_count; i++)
         node_fields(codec, &placement->nodes[i]);
-    order_fields(codec, &placement->operation);
+    operation_fields(codec, &placement->operation);
     codec_count(codec, &placement->earlier_count, NODE_OPERATIONS_EARLIER_MAX);
     for (uint32_t i = 0; i < placement->earlier_count; i++)
-        order_fields(codec, &placement->earlier[i]);
+        operation_fields(codec, &placement->earlier[i]);
     codec_count(codec, &placement->moves_count, SLOTS_MAX);
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Asks a node who it is before it is added to the cluster. So the operator learns at once of a wrong address,
- * cluster or name, a data directory that is not empty, or a build that is too old. */
+/* Probes a node before it is added to the cluster: connects to its address and reads its identity. So the operator
+ * learns at once of a wrong address, cluster or name, a data directory that is not empty, or a build that is too
+ * old. */
 #include <string.h>
 
 #include "node/calls/calls.h"
@@ -67,16 +68,14 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
     struct node_member_change change;
     struct why why = {0};
     node->now_ms = node_now_us(node) / 1000;
-    node->world.wake(node->world.arg); /* a turn sends the result */
+    node->world.wake(node->world.arg); /* the loop's next turn sends the result */
     if (grow_found(node, number, found) || replace_found(node, number, found))
         return;
     if (call == NULL || !placement_read_change(blob_bytes(call->command), &change))
         return;
     list_remove(&call->priv.link);
     call->priv.is_probed = true;
-    enum err err = OK;
-    if (!MUTANT(adds_unseen))
-        err = probe_check(node, change.name, change.address, found, &why);
+    enum err err = probe_check(node, change.name, change.address, found, &why);
     if (err != OK) {
         waiter_finish(node, call, err, why.text);
         return;

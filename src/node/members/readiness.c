@@ -1,32 +1,36 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Whether this node's replicas are up to date, so that a rolling update may stop the next node. The node decides this
- * from its own state, without a request to another one.
+/* Decides whether this node is ready. A node is ready if no other node would serve better: it knows the leaders, and
+ * its replicas are up to date, so that a rolling update may stop the next node. An election, or a slot without a
+ * majority, affects all nodes alike, and so makes no node unready. The node uses only its own state, and sends no
+ * request.
  *
- * The measure is the age of a replica: the time since it had applied everything that was committed. Unlike a number of
- * entries, it does not grow with the load. It does grow without a leader, because this node cannot tell whether the
- * others have stopped or continue without it. */
+ * The measure for a replica is its age: the time since it last had applied all committed entries. Unlike a number of
+ * entries, the age does not grow with the load. It does grow while the replica has no leader, because this node
+ * cannot tell whether the others have stopped or continue without it. */
 #include <stdio.h>
 
 #include "node/members/state.h"
-#include "wire/config.h"
 
-/* A node is up to date from the first age on, and behind from the second, which is longer than several elections. */
+/* A node becomes up to date when no replica is older than FRESH_TICKS, and stays so until one is older than
+ * STALE_TICKS. STALE_TICKS is longer than several elections. */
 enum { FRESH_TICKS = 30, STALE_TICKS = 150 };
+enum { ELECTION_TICKS = 60 }; /* time allowed to notice the loss of a leader, elect the next one, and announce it */
 
 static bool is_joining(const struct node *node)
 {
     const struct members *table = &node->membership->table;
     bool ret = members_is_blank(node) || !members_is_live(members_find(table, node->options.id)) ||
                operation_is_adding(table, node->options.id);
-    return ret && !MUTANT(ready_while_joining);
+    return ret;
 }
 
-/* Whether the slots of this node's name belong to another data directory. They lack a replica while this one runs. */
+/* Returns whether another member with this node's name is replacing this one, and updates the notice for /readyz.
+ * The two members cannot run at the same time, so the successor's slots lack a replica while this node runs. */
 static bool follow_successor(struct node *node)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *successor = table_find_successor(table, members_find(table, node->options.id));
-    bool is_superseded = successor != NULL && !MUTANT(ready_while_replaced);
+    bool is_superseded = successor != NULL;
     char text[NODE_NOTICE_MAX_BYTES] = "";
     if (is_superseded) {
         (void)snprintf(text, sizeof(text),
@@ -40,40 +44,65 @@ static bool follow_successor(struct node *node)
     return is_superseded;
 }
 
-/* Whether most voters of the slot are down, while this node reaches most of the cluster. Then it is not cut off, and
- * the slot must not take the nodes of all other slots out of service. */
-static bool has_stopped(const struct node *node, const struct raft_config *config)
+static bool is_cut_off(const struct node *node)
 {
-    uint32_t voters = 0, nodes = 0;
-    for (uint32_t i = 0; i < node->peers_count; i++) {
-        node_id id = node->peers[i].member.id;
-        bool is_up = node_peer_is_up(node, id);
-        nodes += is_up;
-        voters += is_up && wire_ids_have(config->voters, config->voters_count, id);
-    }
-    return voters <= config->voters_count / 2u && nodes > node->peers_count / 2;
+    uint32_t up = 0;
+    for (uint32_t i = 0; i < node->peers_count; i++)
+        up += node_peer_is_up(node, node->peers[i].member.id);
+    return up <= node->peers_count / 2;
 }
 
-/* After a start, this node may have a vote that it does not know of, so it waits for all slots that it has or gets.
- * Later, a slot that moves here counts only when it votes: the removal of one node moves slots to all others. */
+/* Whether most voters of the slot are down, although this node reaches most of the cluster. In that case no node serves
+ * the slot. */
+static bool has_stopped(const struct group *group)
+{
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    const node_id *voters = group->holds ? status.config.voters : group->place.ids;
+    uint32_t count = group->holds ? status.config.voters_count : group->place.count, up = 0;
+    for (uint32_t i = 0; i < count; i++)
+        up += node_peer_is_up(group->node, voters[i]);
+    return up <= count / 2 && !is_cut_off(group->node);
+}
+
+/* Whether this node knows no leader of the slot, while another node may know one. */
+static bool lacks_leader(struct group *group)
+{
+    const struct node *node = group->node;
+    struct slot_membership *slot = membership_of(group);
+    if (group->holds ? group->leader != 0 : node_peer_is_up(node, group->reported_leader)) {
+        slot->led_ms = node->now_ms;
+        return false;
+    }
+    if (slot->led_ms == 0 || is_cut_off(node))
+        return true;
+    if (node->now_ms - slot->led_ms <= ELECTION_TICKS * node->options.tick_ms)
+        return false;
+    /* Without a replica, a node knows what the leader of slot 0 has announced. */
+    return group->holds ? !has_stopped(group) : group->reported_leader != 0 && !has_stopped(&node->groups[0]);
+}
+
+/* Whether the slot keeps this node from being ready. Until the node has been ready once, every slot that it holds or
+ * is assigned counts, because it may be a voter without knowing it yet. Afterwards, a slot that is moving here
+ * counts only once this node votes in it. Otherwise removing one node would make all others unready. */
 static bool is_behind(const struct group *group, uint64_t max_ticks)
 {
     const struct node *node = group->node;
-    bool has_arrived = node->membership->has_arrived;
+    bool was_up_to_date = node->membership->was_up_to_date;
     bool votes = raft_is_voter(group->raft, node->options.id);
     bool is_placed = members_has(&group->place, node->options.id);
     if (is_placed && !votes)
-        return !has_arrived && !MUTANT(ready_while_joining);
-    /* Until the leader confirms the move. It is not asked about an empty replica. */
+        return !was_up_to_date;
+    /* A replica that is moving away counts until the leader confirms the move (remove_replica.c). An empty replica does
+     * not count, because no such confirmation is ever requested for it. */
     bool is_moving_away = votes && group->last.index > 0 && !replica_is_leaving(group) && !replica_is_removed(group);
-    if (group_is_only_voter(group) || !(group->holds || (!has_arrived && (is_placed || is_moving_away))))
+    if (group_is_only_voter(group) || !(group->holds || (!was_up_to_date && (is_placed || is_moving_away))))
         return false;
     struct raft_status status;
     raft_status(group->raft, &status);
     if (group->state != REPLICA_NORMAL || status.amnesia || status.installing)
-        return !MUTANT(ready_while_behind);
-    return status.stale_ticks > max_ticks && !(has_arrived && has_stopped(node, &status.config)) &&
-           !MUTANT(ready_while_behind);
+        return true;
+    return status.stale_ticks > max_ticks && !(was_up_to_date && has_stopped(group));
 }
 
 struct node_readiness members_readiness(struct node *node)
@@ -81,10 +110,12 @@ struct node_readiness members_readiness(struct node *node)
     struct membership *membership = node->membership;
     uint64_t max_ticks = membership->is_up_to_date ? STALE_TICKS : FRESH_TICKS;
     struct node_readiness ret = {.is_joining = follow_successor(node) || is_joining(node)};
-    for (slot_id slot = 0; slot < node->groups_count; slot++)
+    for (slot_id slot = 0; slot < node->groups_count; slot++) {
+        ret.slots_unled += lacks_leader(&node->groups[slot]);
         if (is_behind(&node->groups[slot], max_ticks) && ret.slots_behind++ == 0)
             ret.first_behind = slot;
+    }
     membership->is_up_to_date = !ret.is_joining && ret.slots_behind == 0;
-    membership->has_arrived |= membership->is_up_to_date;
+    membership->was_up_to_date |= membership->is_up_to_date;
     return ret;
 }

@@ -4,17 +4,17 @@
  *
  *   1. It adds new nodes as learners. They count in no quorum and are brought up to date by log or
  *      install. From then on the delete log keeps the records that they need.
- *   2. When all of them are complete, the voters become those of the table; a change of several
+ *   2. When all of them have caught up, the voters become those of the table; a change of several
  *      voters goes through a joint configuration. A majority of the new voters must be up and near
  *      the end of the log, so a slot never depends on incomplete replicas.
  *
- * A voter with damaged rows cannot lead. If no new voter can, the leader stays a voter until one of them is
- * repaired. If the damaged voter is one of two, it becomes a learner until then: while its rows are replaced,
- * it acknowledges nothing.
+ * A voter with damaged rows cannot lead. If no new voter can, the leader stays a voter until one of them is repaired.
+ * If the damaged voter is one of two, it becomes a learner during the repair, because it acknowledges no entries while
+ * its rows are replaced.
  *
  * The next step follows from the table and the configuration alone, so a new leader continues where the last
  * one stopped. A node moves at most MOVES_MAX slots at a time. A node that may not lead (draining, leaving)
- * hands over. */
+ * transfers its leaderships. */
 #include <string.h>
 
 #include "node/members/state.h"
@@ -33,15 +33,16 @@ static void add_id(node_id *ids, uint8_t *count, node_id id)
     ids[at] = id;
 }
 
-/* Does the table say which data directory the node has? Otherwise another one could vote in its place. */
+/* Whether the table records the node's incarnation. Until it does, the node must not become a voter, because another
+ * data directory could vote under its id. */
 static bool is_recorded(const struct node *node, node_id id)
 {
     const struct members_row *row = members_find(&node->membership->table, id);
     return row != NULL && row->incarnation != 0;
 }
 
-/* The applied index of a peer is from its last packet. So it is compared with the index that was applied here two
- * seconds ago. */
+/* A peer's applied index is only as recent as its last packet, so it is compared with the leader's applied index of
+ * two seconds ago. */
 bool peer_is_complete(const struct group *group, const struct raft_status *status,
                       const struct raft_progress_status *peer)
 {
@@ -60,7 +61,7 @@ static bool is_complete(const struct group *group, const struct raft_status *sta
 static bool is_damaged(const struct raft_status *status, node_id id)
 {
     const struct raft_progress_status *peer = group_find_progress(status, id);
-    return !MUTANT(damaged_may_lead) && peer != NULL && peer->damaged;
+    return peer != NULL && peer->damaged;
 }
 
 static bool is_same(const struct raft_config *config, const struct raft_config *target)
@@ -70,14 +71,15 @@ static bool is_same(const struct raft_config *config, const struct raft_config *
            memcmp(config->learners, target->learners, sizeof(config->learners[0]) * config->learners_count) == 0;
 }
 
-/* Is the node a member of the slot, or up so that it can become one? */
+/* Whether the node is a member of the slot, or is up and so can become one. */
 static bool is_reachable(const struct group *group, const struct raft_config *config, node_id id)
 {
     return wire_ids_have(config->voters, config->voters_count, id) ||
            wire_ids_have(config->learners, config->learners_count, id) || node_peer_is_up(group->node, id);
 }
 
-/* Is a node being brought up to date, so that the slot counts as moving? */
+/* Whether a learner of the configuration `target` that is up still has to catch up or to become a voter. The slot then
+ * counts against MOVES_MAX. `learners` lists the nodes that the member table keeps as learners permanently. */
 static bool is_moving(const struct group *group, const struct raft_status *status, const struct raft_config *target,
                       const node_id *learners, uint8_t count)
 {
@@ -98,7 +100,8 @@ static bool has_new(const struct raft_config *config, const struct raft_config *
     return false;
 }
 
-/* Is it one of two voters, with damaged rows? Nothing would be committed while it is repaired. */
+/* Whether node `id` must become a learner for a while: it is one of two voters and has damaged rows. As a voter, it
+ * would block all commits during its repair. */
 static bool must_pause(const struct raft_status *status, node_id id)
 {
     const struct raft_config *config = &status->config;
@@ -106,7 +109,7 @@ static bool must_pause(const struct raft_status *status, node_id id)
            wire_ids_have(config->voters, 2, status->self) && is_damaged(status, id);
 }
 
-/* Sets the members of the table, and this node as a voter if no other one can lead. */
+/* Sets *ret to the configuration that the table asks for. Keeps this node as a voter if no other voter can lead. */
 static void set_final(const struct raft_status *status, const struct members_place *place, const node_id *learners,
                       uint8_t learners_count, struct raft_config *ret)
 {
@@ -124,12 +127,13 @@ static void set_final(const struct raft_status *status, const struct members_pla
 }
 
 struct step {
-    struct raft_config config; /* after the step */
+    struct raft_config config; /* the configuration to propose */
     bool is_move;              /* a node is being brought up to date */
-    bool begins;               /* with this step */
+    bool begins;               /* this step adds a learner */
 };
 
-/* Returns false if no step is possible now; ret->is_move is valid nevertheless. */
+/* Computes the slot's next configuration change. Returns false if none is possible now; ret->is_move is set even
+ * then. */
 static bool next_step(const struct group *group, const struct raft_status *status, struct step *ret)
 {
     const struct raft_config *config = &status->config;
@@ -199,7 +203,8 @@ static void move_group(struct group *group, const struct raft_status *status, ui
     }
 }
 
-/* This node should not lead. It may win an election again if no other member can. */
+/* Transfers leadership to the best eligible peer, because this node is draining or leaving. The node may win an
+ * election again if no other member can. */
 static void hand_over(struct group *group, const struct raft_status *status)
 {
     node_id best = 0;
@@ -216,8 +221,8 @@ static void hand_over(struct group *group, const struct raft_status *status)
         (void)balance_hand_over(group, best);
 }
 
-/* Finds out whether a learner could answer reads instead of the only voter. */
-static void look_for_copies(struct group *group, const struct raft_status *status)
+/* If this node is the only voter, records in group->reliance whether a learner has a complete copy too. */
+static void update_reliance(struct group *group, const struct raft_status *status)
 {
     bool has_only_copy = group_is_only_voter(group);
     for (uint32_t i = 0; i < status->peers_count; i++)
@@ -248,7 +253,7 @@ void reconfigure_second(struct node *node)
             continue;
         struct raft_status status;
         raft_status(group->raft, &status);
-        look_for_copies(group, &status);
+        update_reliance(group, &status);
         if (!may_move(group, &status))
             continue;
         if (!may_lead && status.peers_count > 0) {

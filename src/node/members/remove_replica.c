@@ -1,21 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Removes this node's replica of a slot that has moved to other nodes.
  *
- * Until the move is certain, the replica may be the only one that has what the old majority wrote. So two
- * conditions must hold: the member table places the slot on other nodes, and the slot's leader confirms, with
- * the same table, that a configuration without this node is committed. The leader names its last committed
- * entry. A replica with a more recent log may have been taken back meanwhile, and stays. Indexes alone do not show that: the
- * log can end with a configuration of an earlier term that was never committed.
+ * Until the move is certain, the replica may be the only one with entries that the old majority committed. So two
+ * conditions must hold: the member table places the slot on other nodes, and the slot's leader, using the same
+ * table, confirms that a configuration without this node is committed. The leader also sends the term and index of
+ * its last committed entry. If the replica's log is more recent than that, the replica may have been added back
+ * meanwhile, and is kept. Comparing indexes alone is not enough: the log can end with a configuration of an earlier
+ * term that was never committed.
  *
- * After the first confirmation the replica no longer campaigns. After leave_delay_ms, during which a
- * cancelled move costs nothing, the leader is asked again. Then one batch removes the slot's state and its
- * log, and writes the marker of an install (marker_of_removed). Entries that are not applied go too, because the
- * node will learn of no delete of their messages. The empty log begins at the leader's commit index, which is at
- * least as recent as its end was. So the node keeps its promises: it gives no vote that it would have refused.
- * The rows are written before the log. If a crash leaves entries, the removal is repeated.
+ * After the first confirmation the replica no longer campaigns. The node asks again after leave_delay_ms; if the move
+ * is cancelled within that time, the replica is reused and needs no new copy. Then one batch removes the slot's state
+ * and log, and writes an install marker (marker_of_removed). Unapplied entries are removed too, because this node would
+ * never learn of deletes of their messages. The empty log begins at the leader's commit position, which is at least as
+ * recent as the old log's end. So the node grants no vote that it would have refused before. The state is written
+ * before the log; if a crash leaves log entries behind, the removal is repeated.
  *
- * The Raft core is made again from the store, as after a restart. It counts as installing: it does not campaign,
- * acknowledge or serve. If the slot returns, it receives a full install like a new node. */
+ * The Raft core is then recreated from the store, as after a restart. It counts as installing: it does not campaign,
+ * acknowledge or serve. If the slot returns, the replica receives a full install like a new node. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -48,7 +49,7 @@ static bool is_removable(const struct group *group)
     bool has_data = !replica_is_blank(group);
     if (replica_is_removed(group))
         has_data = group->state == REPLICA_REMOVED && group->last.index > group->base.index;
-    return has_data && group->role != RAFT_LEADER && is_placed_elsewhere(group) && !MUTANT(moved_replica_stays);
+    return has_data && group->role != RAFT_LEADER && is_placed_elsewhere(group);
 }
 
 static void set_removal(struct group *group, enum removal removal)
@@ -67,7 +68,8 @@ struct question {
     struct group *group;
 };
 
-/* An answer from another table, older or newer, confirms nothing. *ret_commit: the leader's last committed entry. */
+/* Whether the leader's answer confirms that the replica may be removed. An answer based on another revision of the
+ * member table, older or newer, is no confirmation. Sets *ret_commit to the leader's last committed entry. */
 static bool is_confirmed(const struct group *group, const struct node_call *call, struct raft_pos *ret_commit)
 {
     if (call->err != OK || call->answer == NULL)
@@ -187,7 +189,7 @@ bool removal_may_tick(const struct group *group)
     return membership_of(group)->removal != REMOVAL_CONFIRMED && removal_accepts_packets(group);
 }
 
-/* The disk thread has no work for the group, and none is waiting. */
+/* Whether no work for the group is running or queued, so that its data can be removed. */
 static bool is_idle(const struct group *group)
 {
     struct raft_status status;
@@ -234,7 +236,7 @@ static void remove_replica(struct group *group)
     raft_log_remove_applied(group, batch);
     struct raft_pos commit = membership_of(group)->commit;
     struct raftlog_state hard = {status.term, status.vote, status.commit};
-    if (commit.index > 0 && !MUTANT(removed_keeps_entries)) {
+    if (commit.index > 0) {
         store_reset_log(batch, group->slot, commit.index, commit.term);
         hard = commit.term > status.term ? (struct raftlog_state){.term = commit.term} : hard;
         hard.commit = commit.index;
@@ -259,7 +261,8 @@ bool replica_is_leaving(const struct group *group)
     return membership_of(group)->removal != REMOVAL_NONE || group->state == REPLICA_REMOVING;
 }
 
-/* Then it misses deletes, and no leader reports that. */
+/* Whether the replica has not been up to date for STALE_MS. The replica then misses deletes, and no leader reports that
+ * in its metrics. */
 static bool is_stale(const struct group *group)
 {
     struct raft_status status;
@@ -269,7 +272,7 @@ static bool is_stale(const struct group *group)
 
 void removal_second(struct node *node)
 {
-    bool may_remove = true; /* one per second: RocksDB rewrites tables after it */
+    bool may_remove = true; /* one removal per second, because each makes RocksDB rewrite SST files */
     if (node_rejection(node) != OK)
         return;
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -280,8 +283,6 @@ void removal_second(struct node *node)
             slot->removal = REMOVAL_NONE;
             continue;
         }
-        if (MUTANT(leaves_on_doubt) && slot->removal < REMOVAL_DUE)
-            slot->removal = REMOVAL_DUE;
         if (slot->removal == REMOVAL_DUE && !list_is_empty(&group->undurable))
             flush_want(node);
         if (slot->removal == REMOVAL_DUE && may_remove && is_idle(group)) {

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A node that has lost its disk replaces itself. It returns blank under its name, and the other nodes refuse it, because
- * they know that name with another data directory. The leader of slot 0 then asks who is at the member's address. If it
- * is that blank node, the leader does what 'lethectl node replace' does: the name gets a new member with a new id, which
- * takes the slots of the old one. So the node never votes with what it has forgotten.
+/* Automatically replaces a node that has lost its disk. The node returns blank under its old name, and the other
+ * nodes refuse it, because they know that name with another data directory. The leader of slot 0 then probes the
+ * member's address. If it finds the blank node there, it does what 'lethectl node replace' does: it adds a member
+ * with the same name and a new id, which takes over the old member's slots. So the node never votes under an id
+ * whose log and votes it has lost.
  *
- * If an old data directory returns while its member is still leaving, and the newest one is gone, the two members change
- * places again, whatever has happened since. The old member has forgotten nothing. */
+ * If the node comes back with its old data before the old member is removed, and the new member is down, the
+ * replacement is reversed. That is always safe, because the old member has lost no data. */
 #include <stdio.h>
 #include <string.h>
 
@@ -15,13 +16,14 @@
 
 enum {
     LOG_EVERY_MS = 30000,
-    /* Each replacement uses a row of the table permanently. */
+    /* Each replacement permanently uses up an id in the member table. So a name is replaced automatically at most
+     * PER_HOUR_MAX times an hour, and only while the table is less than half full. */
     HOUR_MS = 3600000,
     PER_HOUR_MAX = 5,
     ROWS_MAX = MEMBERS_ROWS_MAX / 2
 };
 
-/* The name whose member the operation replaces by another one with that name; NULL: it does something else. */
+/* If the operation replaces a member by one with the same name, returns that name. Otherwise returns NULL. */
 static const char *replaced_name(const struct members *table, const struct members_operation *operation)
 {
     const struct members_row *old = members_find(table, operation->replaced);
@@ -46,17 +48,20 @@ static uint32_t count_recent(const struct node *node, const char *name)
     return ret;
 }
 
-/* One node at a time. But a replacement that has interrupted another operation ends only with that one, which may need
- * this node. */
+/* Returns the name of the node whose replacement must finish before `name` is replaced, or NULL. Normally nodes are
+ * replaced one at a time. But the running replacement may have interrupted an earlier operation, and then both end
+ * only when all slots are settled. The earlier one may be moving slots to `name`, and so cannot end until `name` is
+ * replaced: waiting would deadlock. A cancelled operation counts too, because it may still be moving slots back. */
 static const char *find_other(const struct members *table, const char *name)
 {
     const char *other = running_name(table);
     bool has_interrupted =
         table->earlier_count > 0 && table->earlier[table->earlier_count - 1].state != MEMBERS_OPERATION_DONE;
-    return other == NULL || strcmp(other, name) == 0 || has_interrupted || MUTANT(replaces_all_at_once) ? NULL : other;
+    return other == NULL || strcmp(other, name) == 0 || has_interrupted ? NULL : other;
 }
 
-/* The table says where slots should be. That a slot has a majority where it is now, only its leader shows. */
+/* Checks that every slot has a leader that is up. Only a leader shows that the slot's current configuration has a
+ * majority; the table only says where slots should be. */
 static enum err check_leaders(const struct node *node, struct why *why)
 {
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
@@ -73,7 +78,8 @@ static enum err check_leaders(const struct node *node, struct why *why)
     return OK;
 }
 
-/* Makes the table in which a new member replaces the one of row, or says why that must wait. The caller frees *next. */
+/* Builds the table in which a new member `id` replaces the member `row`, or returns an error that says why the
+ * replacement must wait. The caller frees *next. */
 static enum err plan(const struct node *node, const struct members_row *row, node_id id, struct members *next,
                      struct why *why)
 {
@@ -81,14 +87,13 @@ static enum err plan(const struct node *node, const struct members_row *row, nod
     const char *other = find_other(table, row->name);
     if (row->state == MEMBERS_LEAVING)
         return why_set(why, ERR_CONFLICT, "it is being removed: add it again afterwards");
-    if (!node->options.auto_replace && !MUTANT(replaces_unasked)) {
+    if (!node->options.auto_replace) {
         return why_set(why, ERR_CONFLICT, "'cluster.auto_replace' is off: run 'lethectl node replace %u %s@%.60s'",
                        (unsigned)row->id, row->name, node_address_of(node, row));
     }
-    if (count_recent(node, row->name) >= PER_HOUR_MAX + (uint32_t)MUTANT(replaces_too_often) ||
-        table->rows_count >= ROWS_MAX)
+    if (count_recent(node, row->name) >= PER_HOUR_MAX || table->rows_count >= ROWS_MAX)
         return why_set(why, ERR_CONFLICT, "that happened too often: check its volume, and run 'lethectl node replace'");
-    enum err err = MUTANT(replaces_without_majority) ? OK : check_leaders(node, why);
+    enum err err = check_leaders(node, why);
     if (err != OK)
         return err;
     if (other != NULL)
@@ -119,13 +124,14 @@ bool replace_found(struct node *node, uint64_t number, const struct node_found *
     if (membership->suspect_probe == 0 || membership->suspect_probe != number)
         return false;
     membership->suspect_probe = 0;
-    table_look(node);
+    table_refresh(node);
     const struct members_row *row = members_find(&membership->table, membership->suspect);
     if (change_must_wait(node) || !members_is_live(row) || found->incarnation == row->incarnation ||
         probe_check(node, row->name, row->address, found, NULL) != OK) {
-        return true; /* its handshakes fail for another reason */
+        return true; /* no change is possible now, or the probe did not find the member's blank node */
     }
-    /* While the table has no data directory of the member, the first one that this node meets counts. */
+    /* Without an incarnation in the table, the member may simply be starting for the first time. Leave it alone,
+     * unless this node has seen its data directory change. */
     if (row->incarnation == 0 && !notes_of(node, node_find_peer(node, row->id))->has_new_directory)
         return true;
     struct members next = {0};
@@ -136,7 +142,9 @@ bool replace_found(struct node *node, uint64_t number, const struct node_found *
                   "name=%s detail=%s", row->name, LOG_QUOTED(why.text));
     } else {
         struct members_row *new = members_find(&next, id);
-        new->incarnation = found->incarnation; /* so no node can give this id to a later data directory */
+        /* Record the data directory now, so that a second loss of the disk is noticed even before the new member has
+         * joined. */
+        new->incarnation = found->incarnation;
         new->feature_level = found->feature_level;
         if (change_propose(node, &next) == OK) {
             log_warn("node", "a node has lost its data, replacing it", "name=%s node=%u replaces=%u", row->name,
@@ -158,9 +166,9 @@ static bool is_back(const struct node *node, const struct members_row *row)
 static void keep_if_back(struct node *node)
 {
     const struct members *table = &node->membership->table;
-    for (uint32_t i = 0; i < table->rows_count && node->options.auto_replace && !MUTANT(old_disk_waits); i++) {
+    for (uint32_t i = 0; i < table->rows_count && node->options.auto_replace; i++) {
         const struct members_row *row = &table->rows[i];
-        if (!is_back(node, row) || (MUTANT(only_last_disk_returns) && table->operation.replaced != row->id))
+        if (!is_back(node, row))
             continue;
         struct members next = {0};
         change_make_return(node, row, &next);
@@ -186,9 +194,9 @@ void replace_second(struct node *node)
     struct membership *membership = node->membership;
     if (change_must_wait(node))
         return;
-    table_look(node);
+    table_refresh(node);
     keep_if_back(node);
-    /* In turns, so that a node that must wait does not keep another one waiting. */
+    /* Probe the peers round robin, so that a peer whose replacement must wait does not block the others. */
     for (uint32_t i = 0; i < node->peers_count && membership->suspect_probe == 0; i++) {
         const struct peer *peer = &node->peers[membership->suspect_turn++ % node->peers_count];
         struct peer_notes *notes = notes_of(node, peer);
@@ -207,7 +215,8 @@ void replace_raise_alarm(struct node *node)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
-    /* A member that has returned was not added by a running operation. */
+    /* Raise the alarm only while this node is being added to the cluster. A node that has returned with its old data is
+     * not being added. */
     if (self == NULL || self->state == MEMBERS_LEAVING || !operation_is_adding(table, self->id))
         return;
     for (uint32_t i = 0; i < table->rows_count; i++) {

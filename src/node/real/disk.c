@@ -1,25 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs one job at a time, and reports each of its parts. Either the disk thread does it, and the loop prepares the next
- * job meanwhile, or the loop itself. With few processors that is faster, because no thread has to be woken
- * (docs/performance.md).
+/* A disk job consists of parts (enum node_disk_part). This file runs the jobs in the daemon, one at a time, and
+ * reports each finished part to the node loop. Normally the disk thread runs a job while the loop prepares the next
+ * one. On a machine with few processors the loop runs short jobs itself, which is faster because no thread has to be
+ * woken (docs/performance.md).
  *
- * The loop answers no other node during a sync. So it takes jobs only while they are short; after slow ones the thread
- * takes them for a while. If the loop hangs in a job, the two threads change roles until that job is done. So time limits
- * and the watch on the disk work whichever thread hangs. */
+ * The loop cannot answer other nodes during a sync. So after slow jobs, the disk thread runs all jobs for a while.
+ * If the loop's thread hangs in a job, the disk thread runs the loop in its place until that job is done. So
+ * timeouts and the detection of a slow disk work whichever thread hangs. */
 #include "node/real/real.h"
 #include "sys/clock.h"
+#include "sys/process.h"
 
 enum {
     FEW_PROCESSORS = 4,
-    SHORT_US = 3000,         /* the loop runs jobs whose parts take less on average */
-    EXCESS_MAX_US = 250000,  /* when they have taken this much more in total, */
-    SLOW_FOR_MS = 10000,     /* the thread takes the next ones for this time */
-    STALLED_US = 500000,     /* after a part like this, the thread takes them longer, */
-    STALLED_FOR_MS = 300000, /* so that the node reports a slow disk if it happens again */
-    LOOK_MS = 500,           /* interval at which the thread looks at the loop */
+    SHORT_US = 3000,        /* the loop runs jobs only while their parts take less than this on average */
+    EXCESS_MAX_US = 250000, /* limit for excess_us, the sum of the times by which parts have exceeded SHORT_US */
+    SLOW_FOR_MS = 10000,    /* when excess_us passes EXCESS_MAX_US, the disk thread runs all jobs for this long */
+    STALLED_US = 500000,    /* a part that takes longer than this has stalled */
+    /* After a stall, the disk thread runs all jobs for this long instead of SLOW_FOR_MS. More stalls are likely, and
+     * each one on the loop's thread stops the loop until the disk thread takes over. */
+    STALLED_FOR_MS = 300000,
+    CHECK_MS = 500, /* interval at which the disk thread checks whether the loop hangs */
 };
 
-/* Runs the loop if its thread hangs in a job. Under lock, which it releases meanwhile. */
+/* Runs the event loop on the disk thread if the loop's own thread hangs in a job. Call it under disk->lock, which it
+ * releases while it runs the loop. */
 static void stand_in(struct real_disk *disk)
 {
     struct real *real = disk->arg;
@@ -41,7 +46,7 @@ static struct node_disk_job *disk_wait(struct real_disk *disk)
 {
     mutex_lock(&disk->lock);
     while (disk->job == NULL && !disk->is_stopped) {
-        cond_wait_for(&disk->has_job, &disk->lock, LOOK_MS);
+        cond_wait_for(&disk->has_job, &disk->lock, CHECK_MS);
         stand_in(disk);
     }
     struct node_disk_job *job = disk->job;
@@ -50,7 +55,7 @@ static struct node_disk_job *disk_wait(struct real_disk *disk)
     return job;
 }
 
-/* Reports a part that is done, and runs the others. */
+/* Reports the part that has just finished, then runs and reports the remaining parts of the job. */
 static void finish_job(struct real_disk *disk, struct node_disk_job *job, bool has_more)
 {
     for (;; has_more = node_disk_run(job)) {
@@ -68,7 +73,7 @@ static void disk_run(void *arg)
         finish_job(disk, job, node_disk_run(job));
 }
 
-/* The loop's thread takes the loop back from the disk thread. */
+/* Makes the disk thread stop running the event loop, and resumes the loop on its own thread. */
 static void take_back(struct real_disk *disk)
 {
     struct real *real = disk->arg;
@@ -76,7 +81,7 @@ static void take_back(struct real_disk *disk)
     net_loop_wake(real->loop);
     mutex_lock(&disk->lock);
     while (!disk->is_returned)
-        cond_wait_for(&disk->has_job, &disk->lock, LOOK_MS);
+        cond_wait_for(&disk->has_job, &disk->lock, CHECK_MS);
     disk->is_returned = false;
     mutex_unlock(&disk->lock);
     atomic_store(&disk->is_back, false);
@@ -90,7 +95,7 @@ enum err real_disk_start(struct real_disk *disk, void (*on_part)(void *arg), voi
     cond_init(&disk->has_job);
     disk->on_part = on_part;
     disk->arg = arg;
-    disk->has_few_processors = thread_count_processors() <= FEW_PROCESSORS;
+    disk->has_few_processors = process_get_limits("").processors <= FEW_PROCESSORS;
     return thread_start(&disk->thread, "lethe-disk", disk_run, disk);
 }
 
@@ -112,7 +117,8 @@ void real_disk_submit(struct real_disk *disk, struct node_disk_job *job)
     cond_signal(&disk->has_job);
 }
 
-/* A leaky bucket for each part. It overflows if the part is slow on average, or very slow once. */
+/* For each kind of part, excess_us sums up the time above SHORT_US, and faster parts reduce the sum (a leaky bucket).
+ * So the sum exceeds its limit if the part is slow on average, or very slow once. */
 void real_disk_took(struct real_disk *disk, enum node_disk_part part, uint64_t took_us, uint64_t now_ms)
 {
     uint64_t *excess_us = &disk->excess_us[part];
@@ -135,11 +141,11 @@ bool real_disk_run_here(struct real_disk *disk, struct node *node)
     while (has_more) {
         enum node_disk_part part = node_disk_next(job);
         if (part != NODE_DISK_APPLY)
-            node_report_news(node); /* clients must not wait for a sync that is not theirs */
+            node_notify_listener(node); /* wake clients first, so that they do not wait for an unrelated sync */
         uint64_t began_us = clock_mono_us();
         atomic_store(&disk->here_since_ms, began_us / 1000);
         has_more = node_disk_run(job);
-        if (atomic_exchange(&disk->here_since_ms, 0) == 0) {
+        if (atomic_exchange(&disk->here_since_ms, 0) == 0) { /* the disk thread has taken over the loop (stand_in) */
             finish_job(disk, job, has_more);
             take_back(disk);
             return true;
@@ -149,7 +155,7 @@ bool real_disk_run_here(struct real_disk *disk, struct node *node)
         if (node_disk_done(node, job))
             ((struct real *)disk->arg)->job = NULL;
         if (has_more)
-            links_flush(disk->arg); /* other nodes wait for answers, and the next part may sync */
+            links_flush(disk->arg); /* send replies to other nodes now, because the next part may sync */
     }
     return true;
 }

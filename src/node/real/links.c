@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Connects the node with src/net, in both directions. Thread: loop. */
+/* Connects the node to src/net: passes network events to the node, and implements the functions of struct node_world
+ * that send. Also stores the incarnation and start counter of each peer. Thread: loop. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,20 +11,23 @@
 #include "sys/log.h"
 #include "wire/call.h"
 #include "wire/frame.h"
+#include "wire/limits.h"
 
-/* ---- the identity of other nodes ------------------------------------------------------------- */
+/* ---- incarnations and start counters of peers ------------------------------------------------ */
 
 _Static_assert((int)PEER_NONCE_BYTES == (int)NET_NONCE_BYTES && (int)STORE_NONCE_BYTES == (int)NET_NONCE_BYTES,
                "the nonce of a start");
 
-/* Saves the identity of another node, synced, before it is accepted: so no vote or acknowledgement
- * from it arrives before the row is durable. This happens once per start of that node, not on each
- * connection. The loop waits for the disk here. If the disk hangs, this node is silent until it
- * continues; it could not promise anything in that time anyway. */
+/* Stores and syncs a peer's incarnation and start counter before its connection is accepted, so that no vote or
+ * acknowledgement from the peer arrives before the row is durable. This happens once per start of the peer, not for
+ * each connection.
+ *
+ * The loop blocks on the disk here. If the disk hangs, this node is silent, but it could not vote or acknowledge
+ * entries during that time anyway. */
 static enum err on_peer_learn(const struct net_identity *peer, struct why *why, void *arg)
 {
     struct real *real = arg;
-    /* The member table may be newer than the links. */
+    /* Check again, because src/net may have an older member table than the node. */
     enum err err = node_admits(real->node, peer->id, peer->incarnation, peer->feature_level, true, why);
     if (err != OK)
         return err;
@@ -33,12 +37,13 @@ static enum err on_peer_learn(const struct net_identity *peer, struct why *why, 
     store_put_peer(batch, peer->id, &row);
     err = store_write(real->store, batch, true, why);
     store_batch_free(batch);
-    if (err != OK) /* it may or may not be written */
+    if (err != OK) /* the row may or may not be on disk */
         real_fatal(real, err, why->text);
     return err;
 }
 
-/* A damaged row must not count as "never met": then any node with that id would be accepted. */
+/* Loads a peer's stored incarnation and start counter, if any, into *member. A damaged row is an error: treating the
+ * peer as unknown would accept any node with its id. */
 static enum err recall_peer(struct real *real, struct net_member *member, struct why *why)
 {
     struct row_peer row;
@@ -156,7 +161,7 @@ bool links_probe(void *arg, uint64_t number, const char *address)
     return true;
 }
 
-/* ---- from the node to src/net (NULL: there are no other nodes) ------------------------------- */
+/* ---- from the node to src/net (real->net is NULL without other nodes) ------------------------ */
 
 bool links_send(void *arg, node_id to, enum node_lane lane, const struct raft_packet *packet)
 {
@@ -165,7 +170,7 @@ bool links_send(void *arg, node_id to, enum node_lane lane, const struct raft_pa
            net_send_packet(real->net, to, lane == NODE_LANE_URGENT ? NET_URGENT : NET_BULK, packet);
 }
 
-/* src/net adds the header itself. */
+/* Sends an encoded frame and frees the buffer. Strips the frame header, because src/net adds its own. */
 static bool links_send_whole(struct real *real, node_id to, uint8_t kind, struct buf *frame)
 {
     struct bytes body = bytes_of(frame->data + FRAME_HEADER_BYTES, frame->len - FRAME_HEADER_BYTES);
@@ -248,8 +253,8 @@ void links_get_stats(void *arg, struct node_link_stats *ret)
 
 /* ---- the nodes to connect to ----------------------------------------------------------------- */
 
-/* Fills ret with the nodes of the table, and their identities as the table and this node have saved
- * them. */
+/* Fills ret with the nodes of the member table, and with their incarnations from the table and from this node's
+ * store. */
 static enum err links_members(struct real *real, const struct members *table, struct net_member *ret,
                               uint32_t *ret_count, struct why *why)
 {
@@ -264,7 +269,8 @@ static enum err links_members(struct real *real, const struct members *table, st
         enum err err = row->id == node_self(real->node) || member->is_removed ? OK : recall_peer(real, member, why);
         if (err != OK)
             return err;
-        /* The table has the incarnation only; this node may have more about the same one. */
+        /* The table's incarnation takes precedence. The stored start counter and its nonce are valid only for the same
+         * incarnation. */
         if (row->incarnation != 0) {
             bool is_same = member->incarnation == row->incarnation;
             member->incarnation = row->incarnation;
@@ -317,6 +323,8 @@ enum err links_start(struct real *real, const struct node_options *options, stru
     net.feature_level = options->feature_level;
     net.software = LETHE_VERSION;
     net.zone = options->zone;
+    /* The largest packet must fit. */
+    net.bulk_max_bytes = MAX(options->buffer_bytes, (uint64_t)COMMAND_MAX_BYTES * 3 / 2);
     for (uint32_t i = 0; i < options->members_count; i++)
         if (strcmp(options->members[i].name, options->name) == 0)
             net.peer_address = options->members[i].address;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* node_start and node_stop, and the world of the daemon. */
+/* Runs a node in the daemon. node_start opens the store, starts the threads, and gives the node a struct node_world
+ * with real clocks, files and sockets. node_stop shuts it down. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -65,15 +66,15 @@ static enum err real_start_lane(struct real *real, unsigned lane, struct why *wh
 {
     static const char *const names[] = {"lethe-back", "lethe-check", "lethe-compact", "lethe-flush", "lethe-rows"};
     const char *name = names[MIN(lane, (unsigned)NODE_BACKGROUND_READ)];
-    /* Clients wait for reads. Too many rows in memory stop writes. */
-    bool is_patient = lane < NODE_BACKGROUND_FLUSH;
-    if (real_background_start(&real->background[lane], name, is_patient, world_wake, real) != OK)
+    /* Reads and flushes keep normal priority: clients wait for reads, and a late flush stops writes. */
+    bool is_low_priority = lane < NODE_BACKGROUND_FLUSH;
+    if (real_background_start(&real->background[lane], name, is_low_priority, world_wake, real) != OK)
         return why_set(why, ERR_INTERNAL, "cannot start the thread '%s'", name);
     real->lanes_count = lane + 1;
     return OK;
 }
 
-/* Most nodes never need more than a few read threads, so these start with their first job. */
+/* Most nodes need only a few read threads, so each read thread starts when it gets its first job. */
 static void world_background_submit(void *arg, struct node_background_job *job)
 {
     struct real *real = arg;
@@ -92,7 +93,7 @@ static void world_background_submit(void *arg, struct node_background_job *job)
 static bool world_pause_us(void *arg, uint64_t us)
 {
     (void)arg;
-    (void)usleep((useconds_t)us); /* after an early return, the job calls it again */
+    (void)usleep((useconds_t)us); /* if the sleep is interrupted, the job pauses again */
     return true;
 }
 
@@ -113,7 +114,8 @@ static enum err world_save_alarms(void *arg, struct bytes text, struct why *why)
     return file_write_atomic(real->alarms_path, text, 0600, why);
 }
 
-/* A damaged file does not prevent the start: it is logged, and replaced when an alarm changes. */
+/* Loads the saved alarms. A damaged file does not prevent the start: it is logged, and replaced when an alarm
+ * changes. */
 static void real_recall_alarms(struct real *real)
 {
     struct buf text = BUF_INIT;
@@ -208,10 +210,11 @@ static uint64_t real_turn(void *arg)
     real_watch_step(&real->watch);
     node_turn(real->node);
     real_watch_step(&real->watch);
-    /* The next turn follows at once, but the links are read first: one sync then covers all that arrived during this job. */
+    /* Run a short disk job on this thread. The next turn follows at once, but the connections are read first, so
+     * that one sync covers everything that has arrived during this job. */
     bool did_job = real_disk_run_here(&real->disk, real->node);
     bool is_over = real_is_over(real);
-    node_report_news(real->node);
+    node_notify_listener(real->node);
     if (is_over) {
         node_release_loop(real->node);
         return 0;
@@ -236,7 +239,8 @@ static char *real_path(const struct node_options *options, const char *name)
     return copy;
 }
 
-/* Looks for the ballast file. One of another size is removed; the node creates a new one. */
+/* Sets boot->has_ballast if the ballast file exists with the configured size. Removes a file of another size; the
+ * node creates a new one later. */
 static enum err real_find_ballast(struct real *real, const struct node_options *options, struct node_boot *boot,
                                   struct why *why)
 {
@@ -248,7 +252,7 @@ static enum err real_find_ballast(struct real *real, const struct node_options *
     return err != OK || boot->has_ballast ? err : ballast_set(real->ballast_path, 0, why);
 }
 
-/* Removes the ballast, for a store without space to be opened. False: there was none. */
+/* Removes the ballast file, so that the store can be opened on a full disk. Returns whether it removed the file. */
 static bool real_free_ballast(struct real *real, struct node_boot *boot)
 {
     struct why why;
@@ -271,9 +275,10 @@ static enum err real_remove_leftovers(const char *data_dir, struct file_disk *re
     return file_disk_of(data_dir, ret_disk, why);
 }
 
-/* RocksDB 7.8 aborts the process if the disk becomes full while it opens. */
-static enum err real_check_room(struct real *real, const struct node_options *options, struct node_boot *boot,
-                                struct why *why)
+/* Makes sure that the disk has enough free space to open the store, if necessary by removing unfinished files and
+ * the ballast. RocksDB 7.8 aborts the process if the disk becomes full while it opens a database. */
+static enum err real_check_space(struct real *real, const struct node_options *options, struct node_boot *boot,
+                                 struct why *why)
 {
     struct file_disk disk;
     enum err err = file_disk_of(options->data_dir, &disk, why);
@@ -290,7 +295,7 @@ static enum err real_check_room(struct real *real, const struct node_options *op
     return err;
 }
 
-/* The files are private whatever the mode of the directory is, but their names and sizes are not. */
+/* Warns if other users can list the data directory. They cannot read the files, but they see names and sizes. */
 static void real_check_access(const char *data_dir)
 {
     if (file_is_open_to_others(data_dir))
@@ -302,22 +307,16 @@ struct real_memory {
     uint64_t memtables, channels, blocks;
 };
 
-/* By default, most memory is left to the cache of the operating system, which holds tables in their compressed form.
- * Memtables above STORE_MEMTABLE_BYTES would make purges and the start after a crash slower. */
+/* Divides storage.memory_bytes among the caches. Memtables get at most STORE_MEMTABLE_BYTES, because larger ones
+ * would slow down purges and recovery from a crash. */
 static struct real_memory real_divide_memory(const struct node_options *options)
 {
-    uint64_t limit = process_memory_limit("");
-    uint64_t bytes = options->memory_bytes != 0 ? options->memory_bytes : MAX(limit / 4, CONFIG_MEMORY_MIN_BYTES);
+    uint64_t bytes = MAX(options->memory_bytes, CONFIG_MEMORY_MIN_BYTES);
     struct real_memory ret = {.memtables = MIN(bytes / 2, (uint64_t)STORE_MEMTABLE_BYTES), .channels = bytes / 4};
     ret.blocks = bytes - ret.memtables - ret.channels;
-    log_info("node", "memory for caches",
-             "total_mib=%llu memtables_mib=%llu channels_mib=%llu blocks_mib=%llu limit_mib=%llu",
+    log_info("node", "memory for caches", "total_mib=%llu memtables_mib=%llu channels_mib=%llu blocks_mib=%llu",
              (unsigned long long)bytes >> 20, (unsigned long long)ret.memtables >> 20,
-             (unsigned long long)ret.channels >> 20, (unsigned long long)ret.blocks >> 20,
-             (unsigned long long)limit >> 20);
-    if (bytes > limit / 4 * 3)
-        log_warn("node", "'storage.memory_bytes' leaves too little memory, so the system may kill the node: lower it",
-                 "total_mib=%llu limit_mib=%llu", (unsigned long long)bytes >> 20, (unsigned long long)limit >> 20);
+             (unsigned long long)ret.channels >> 20, (unsigned long long)ret.blocks >> 20);
     return ret;
 }
 
@@ -328,15 +327,17 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     store_options_init(&store);
     store.dir = options->data_dir;
     store.create = true;
-    /* Only other nodes can replace a damaged log. 'cluster.members' may name more or fewer than the cluster has. */
+    /* Accept a damaged log only if other nodes can repair it. The stored member table decides that (has_peers);
+     * 'cluster.members' is only the fallback, because it may name more or fewer nodes than the cluster has. */
     store.accept_short_log = options->members_count > 1;
     store.has_peers = node_has_peers;
     store.cluster_id = options->cluster_id;
-    store.node_id = MAX(name_number(options->name), 1u); /* until it belongs to a cluster */
+    store.node_id = MAX(name_number(options->name), 1u); /* provisional, until the node joins a cluster */
     store.slot_count = options->slot_count;
     store.new_incarnation = random_u64();
     store.block_cache_bytes = memory.blocks;
     store.memtable_bytes = memory.memtables;
+    store.max_background_jobs = options->store_threads;
     enum err err = file_make_dirs(options->data_dir, 0750, why);
     if (err != OK)
         return err;
@@ -344,7 +345,7 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     real->ballast_path = real_path(options, "ballast");
     err = real_find_ballast(real, options, boot, why);
     if (err == OK)
-        err = real_check_room(real, options, boot, why);
+        err = real_check_space(real, options, boot, why);
     if (err != OK)
         return err;
     err = store_open(&store, &real->store, why);
@@ -384,7 +385,7 @@ static enum err real_start_background(struct real *real, struct why *why)
     return err;
 }
 
-/* Each data directory has a key of its own. */
+/* Opens or creates the key with which this node signs certificates. Each data directory has its own key. */
 static enum err real_open_key(struct real *real, const struct node_options *options, struct why *why)
 {
     char *path = real_path(options, "certificate-key.pem");
@@ -399,7 +400,7 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
     struct node_boot boot = {0};
     struct why own;
     struct real_memory memory = real_divide_memory(options);
-    (void)process_raise_file_limit(); /* each table is an open file */
+    (void)process_raise_file_limit(); /* each SST file stays open */
     enum err err = real_open_store(real, options, memory, &boot, &own);
     if (err == OK)
         err = real_open_key(real, options, &own);

@@ -1,24 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The loop watches the disk (disk_watch), but it also reads tables itself while they seem fast (store_forbid_waiting). If
- * such a read hangs, only another thread can notice it. The disk thread cannot: it may hang, too.
+/* A watchdog thread that ends the process if the loop makes no progress for NODE_DISK_STUCK_MS.
  *
- * The loop counts its steps, and makes some in each second even if it is idle. So it does not matter where it hangs. */
+ * The loop detects a disk job that hangs (disk_watch), but it also makes some disk reads itself. Only another thread
+ * can notice that such a read hangs, and the disk thread may hang too. The loop increments a counter at least once a
+ * second, even when it is idle, so the watchdog notices a hang anywhere in the loop. */
 #include "node/real/real.h"
 
-/* It counts its looks, so that time does not pass while the process is paused. */
+/* Counts checks instead of reading a clock, so that the time for which the process is suspended does not count. */
 static void watch_run(void *arg)
 {
     struct real_watch *watch = arg;
-    uint64_t before = 0, looks = 0;
+    uint64_t before = 0, stalled_checks = 0;
     mutex_lock(&watch->lock);
     while (!watch->is_stopped) {
         uint64_t steps = atomic_load(&watch->steps);
-        looks = steps != 0 && steps == before ? looks + 1 : 0;
+        stalled_checks = steps != 0 && steps == before ? stalled_checks + 1 : 0;
         before = steps;
-        if (looks == NODE_DISK_STUCK_MS / REAL_WATCH_MS)
+        if (stalled_checks == NODE_DISK_STUCK_MS / REAL_WATCH_MS)
             real_fatal(CONTAINER_OF(watch, struct real, watch), ERR_DISK_FAILED,
                        "the node has made no progress for 30 s: a read from the disk may hang");
-        cond_wait_for(&watch->stopped, &watch->lock, watch->look_ms);
+        cond_wait_for(&watch->stopped, &watch->lock, watch->interval_ms);
     }
     mutex_unlock(&watch->lock);
 }
@@ -27,7 +28,7 @@ enum err real_watch_start(struct real_watch *watch, struct why *why)
 {
     mutex_init(&watch->lock);
     cond_init(&watch->stopped);
-    watch->look_ms = REAL_WATCH_MS;
+    watch->interval_ms = REAL_WATCH_MS;
     if (thread_start(&watch->thread, "lethe-watch", watch_run, watch) != OK)
         return why_set(why, ERR_INTERNAL, "cannot start the thread 'lethe-watch'");
     return OK;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Measures how long consumers leave the deletes of the slots that this node leads unconfirmed. It reads the consumers
- * from slot 0, at another node if necessary, and then the delete logs in the background. The result is only reported: no
- * work of a node waits for a consumer. */
+/* Measures consumer lag: the age of the oldest delete that a consumer has not confirmed, in the slots that this node
+ * leads. It reads the consumers from slot 0, on another node if necessary, and then reads the delete logs in the
+ * background. The result is only reported as a metric; the node never waits for a consumer. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -20,23 +20,23 @@ struct consumer_lag {
     struct msg_query query;
     struct node_call call;
     struct node_background_job job;
-    bool is_busy; /* the call or the job is open, and owns `found` and `is_measured` */
+    bool is_busy; /* the call or the job is pending, and owns `found` and `is_measured` */
     bool is_measured;
-    struct oldest found, shown;
-    uint64_t looked_ms;
+    struct oldest found, published;
+    uint64_t measured_ms;
 };
 
 /* Thread: background */
 static void measure_slot(struct consumer_lag *lag, const struct consumers *consumers, slot_id slot)
 {
-    struct consumer_place places[CONSUMERS_MAX];
+    struct consumer_position positions[CONSUMERS_MAX];
     struct msg_answer answer;
     struct arena arena;
     for (uint32_t i = 0; i < consumers->count; i++)
-        places[i] = consumer_place_in(&consumers->items[i].stated, node_history(lag->node), slot);
-    const struct msg_query query = {.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {places, consumers->count}};
+        positions[i] = consumer_position_in(&consumers->items[i].stated, node_history(lag->node), slot);
+    const struct msg_query query = {.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {positions, consumers->count}};
     arena_init(&arena);
-    enum err err = node_ask(lag->node, &query, &arena, &answer, NULL); /* it reports damage itself */
+    enum err err = node_ask(lag->node, &query, &arena, &answer, NULL); /* node_ask reports damage itself */
     for (uint32_t i = 0; err == OK && i < consumers->count; i++) {
         uint64_t since_ms = consumer_pending_since(&consumers->items[i], answer.lags.since_ms[i]);
         if (since_ms != 0 && (lag->found.since_ms == 0 || since_ms < lag->found.since_ms))
@@ -61,31 +61,31 @@ static void measure(struct node_background_job *job)
     arena_done(&arena);
 }
 
-static void end_look(struct node_background_job *job)
+static void end_measurement(struct node_background_job *job)
 {
     struct consumer_lag *lag = CONTAINER_OF(job, struct consumer_lag, job);
     node_call_free_result(&lag->call);
     lag->is_busy = false;
 }
 
-/* While slot 0 cannot be read, the last result stays. */
+/* Publishes the result. If slot 0 could not be read, the previous result stays. */
 static void measured(struct node_background_job *job)
 {
     struct consumer_lag *lag = CONTAINER_OF(job, struct consumer_lag, job);
     if (lag->is_measured)
-        lag->shown = lag->found;
-    end_look(job);
+        lag->published = lag->found;
+    end_measurement(job);
 }
 
 static void may_read(struct node_call *call, void *arg)
 {
     struct consumer_lag *lag = arg;
     lag->job = (struct node_background_job){
-        .lane = NODE_BACKGROUND_CHECK, .run = measure, .done = measured, .forget = end_look};
+        .lane = NODE_BACKGROUND_CHECK, .run = measure, .done = measured, .forget = end_measurement};
     if (call->err == OK)
         background_submit(lag->node, &lag->job);
     else
-        end_look(&lag->job);
+        end_measurement(&lag->job);
 }
 
 static bool leads_any(const struct node *node)
@@ -99,33 +99,33 @@ static bool leads_any(const struct node *node)
 void consumer_lag_second(struct node *node)
 {
     struct consumer_lag *lag = node->upkeep->consumer_lag;
-    if (lag->is_busy || node->now_ms - lag->looked_ms < NODE_CONSUMERS_LOOK_MS)
+    if (lag->is_busy || node->now_ms - lag->measured_ms < NODE_CONSUMERS_INTERVAL_MS)
         return;
-    lag->looked_ms = node->now_ms;
+    lag->measured_ms = node->now_ms;
     if (!leads_any(node)) {
-        lag->shown = (struct oldest){0};
+        lag->published = (struct oldest){0};
         return;
     }
     lag->node = node;
     lag->is_busy = true;
     lag->call = (struct node_call){.kind = NODE_CALL_READ,
-                                   .deadline_ms = node->now_ms + NODE_CONSUMERS_LOOK_MS,
+                                   .deadline_ms = node->now_ms + NODE_CONSUMERS_INTERVAL_MS,
                                    .on_done = may_read,
                                    .arg = lag,
                                    .read = {.queries = &lag->query, .queries_count = 1}};
-    if (replica_may(&node->groups[0], REPLICA_READ) || MUTANT(lag_needs_slot_0))
-        may_read(&lag->call, lag); /* cursors that are a moment old will do */
+    if (replica_may(&node->groups[0], REPLICA_READ))
+        may_read(&lag->call, lag); /* read locally: slightly stale cursors are good enough */
     else if (node_submit(node, &lag->call, NULL) != OK)
         lag->is_busy = false;
 }
 
 void consumer_lag_offer(const struct node *node, struct node_metrics *ret)
 {
-    const struct oldest *shown = &node->upkeep->consumer_lag->shown;
-    int64_t lag_ms = shown->since_ms == 0 ? 0 : (int64_t)(node_time_ms(node) - shown->since_ms);
+    const struct oldest *published = &node->upkeep->consumer_lag->published;
+    int64_t lag_ms = published->since_ms == 0 ? 0 : (int64_t)(node_time_ms(node) - published->since_ms);
     ret->consumer_lag_s = lag_ms > 0 ? (uint64_t)lag_ms / 1000 : 0;
-    if (shown->since_ms != 0)
-        overdue_offer(ret, NODE_WORK_CONSUMER, (int32_t)shown->slot, lag_ms, "unconfirmed");
+    if (published->since_ms != 0)
+        overdue_offer(ret, NODE_WORK_CONSUMER, (int32_t)published->slot, lag_ms, "unconfirmed");
 }
 
 struct consumer_lag *consumer_lag_new(void)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Records for each replica when it was last known to be up to date. A restore from this data directory can then say up to
- * when it knows deletes. The log cannot tell that: a slot without new entries may be idle, or this node may be cut off. */
+/* Stores for each replica the last time at which it was known to be up to date. A restore from this data directory
+ * can then report up to which time its knowledge of deletes is complete. The log cannot show that: a slot without
+ * new entries may be idle, or this node may be cut off. */
 #include "node/engine/cluster_time.h"
 #include "node/engine/disk.h"
 #include "node/upkeep/state.h"
@@ -18,9 +19,9 @@ void current_second(struct group *group, uint64_t time_ms)
         return;
     struct raft_status status;
     raft_status(group->raft, &status);
-    if (status.stale_ticks > CURRENT_INTERVAL_MS / node->options.tick_ms && !MUTANT(cut_off_is_current))
+    if (status.stale_ticks > CURRENT_INTERVAL_MS / node->options.tick_ms)
         return;
-    uint64_t stale_ms = MUTANT(cut_off_is_current) ? 0 : (status.stale_ticks + 1) * node->options.tick_ms;
+    uint64_t stale_ms = (status.stale_ticks + 1) * node->options.tick_ms;
     store_put_current(disk_batch(node), group->slot, (struct row_current){group->applied, time_ms - stale_ms});
     upkeep->current_ms = node->now_ms;
 }

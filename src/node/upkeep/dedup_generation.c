@@ -1,23 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Removes old records of client_msg_no, by which retries are recognized. The records belong to generations.
- * The leader proposes a new generation each quarter of dedup_window_ms, which also removes the generations
- * that are older than the whole window.
+/* Removes old deduplication records, with which a retry of a client_msg_no is recognized. The records are grouped
+ * into generations. Every quarter of dedup_window_ms the leader proposes a new generation, and that command removes
+ * the generations that are older than the whole window.
  *
- * After the clocks were set back, the newest generation can be in the future. Nothing would expire until then, so the
- * leader proposes a new one, which gives the earlier ones its time. It first waits for FUTURE_MS: the time of a machine that
- * was frozen is behind for some seconds, and records would expire early by it. */
+ * After the clocks were set back, the newest generation can be dated in the future, and nothing would expire until
+ * that date. The leader then proposes a new generation, which resets the dates of the earlier ones to the current
+ * time. The leader first waits for FUTURE_MS, because the clock of a machine that was suspended is behind for some
+ * seconds, and using that time would make records expire early. */
 #include "node/calls/calls.h"
 #include "node/engine/cluster_time.h"
 #include "node/upkeep/state.h"
 #include "wire/command.h"
 
-enum { LOOK_MAX_MS = 60000, FUTURE_MS = 60000 };
+enum { INTERVAL_MAX_MS = 60000, FUTURE_MS = 60000 };
 
 static void read_state(struct node *node, slot_id slot, uint64_t unused)
 {
     (void)unused;
     enum err err = msg_get_slot_state(node->msg, slot, &(struct msg_slot_state){0}, NULL);
-    (void)err; /* the look meets it again */
+    (void)err; /* this only fills the cache; the loop's own read reports the error */
 }
 
 void dedup_generation_second(struct group *group, uint64_t now_ms)
@@ -25,11 +26,11 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
     uint64_t window_ms = node->options.dedup_window_ms, quarter_ms = window_ms / 4;
-    uint64_t look_ms = quarter_ms / 8 < LOOK_MAX_MS ? quarter_ms / 8 : LOOK_MAX_MS;
+    uint64_t interval_ms = quarter_ms / 8 < INTERVAL_MAX_MS ? quarter_ms / 8 : INTERVAL_MAX_MS;
     if (group->role != RAFT_LEADER || !time_is_trusted(node))
         upkeep->future_ms = 0;
     if (quarter_ms == 0 || group->role != RAFT_LEADER || replica_is_halted(group) ||
-        node->now_ms - upkeep->generation_ms < look_ms) {
+        node->now_ms - upkeep->generation_ms < interval_ms) {
         return;
     }
     if (!time_is_trusted(node) || !reads_pass(&upkeep->generation_gate, group, read_state, 0))
@@ -48,11 +49,10 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
         upkeep->future_ms = 0;
     else if (upkeep->future_ms == 0)
         upkeep->future_ms = node->now_ms;
-    bool is_future =
-        upkeep->future_ms != 0 && (node->now_ms - upkeep->future_ms >= FUTURE_MS || MUTANT(future_at_once));
+    bool is_future = upkeep->future_ms != 0 && node->now_ms - upkeep->future_ms >= FUTURE_MS;
     if (state.dedup_rows > 0 && (now_ms >= state.dedup_started_ms + quarter_ms || is_future)) {
         struct command command = {.kind = COMMAND_DEDUP_GENERATION, .dedup_generation = {.window_ms = window_ms}};
         struct raft_pos pos;
-        (void)route_propose_own(group, &command, &pos); /* refused: the next look tries again */
+        (void)route_propose_own(group, &command, &pos); /* if refused, the next check retries */
     }
 }

@@ -1,13 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Removes old records of the delete log (R13). The leader proposes a new floor, and every replica removes the
- * records up to it, so that all have the same delete log.
+/* Removes old records of the delete log, but only those that every member has applied (rule R13 in
+ * src/raft/README.md). The *floor* is the log index above which the delete log is complete. Records of deletes that
+ * a client has requested have a second floor, which can be lower. The leader proposes new floors, so that all
+ * replicas remove the same records.
  *
- * A record may go when it is older than delete_log_retention_ms and every member has applied it. A
- * member counts with the last index that it reported, also while it is down, a learner or being installed:
- * without the record it would bring a deleted message back. Only delete_log_max_records and an operator's
- * force_floor remove records that a member still lacks. That member then needs a full install.
+ * A record may be removed when it is older than delete_log_retention_ms and every member has applied it. Each member
+ * counts with the last index that it reported, even if it is down, is a learner, or is receiving an install: a delta
+ * without the record would leave the deleted message on that member. Only delete_log_max_records and an operator's
+ * force_floor move the floor past records that a member still lacks. That member then needs a full install.
  *
- * A record that was written while the clocks were ahead has a time in the future. It is old when a later one is. */
+ * delete_log_max_records limits the records above the floor. That limit never removes the record of a delete that a
+ * client has requested. Such a record is kept until it is old, even below the floor, so that no client can push out the
+ * audit trail and the certificates of another client.
+ *
+ * A record that was written while the clocks were ahead is dated in the future. It counts as old once a later record
+ * is old. */
 #include <string.h>
 
 #include "base/alloc.h"
@@ -19,38 +26,33 @@
 #include "wire/command.h"
 
 struct plan {
-    raft_index floor_before, floor_after;  /* equal: nothing may go */
-    bool is_forced;                        /* some member lacks records that go */
-    node_id held_by[RAFT_MEMBERS_MAX * 2]; /* members that lack records which are old enough */
+    raft_index floor_before, floor_after;
+    raft_index requested_before, requested_after; /* the floor of requested deletes */
+    bool is_forced;                               /* a member may lack some of the records to be removed */
+    node_id held_by[RAFT_MEMBERS_MAX * 2];        /* members that lack records which are old enough */
     uint32_t held_by_count;
-    uint64_t due_ms; /* for how long the oldest record has been old enough; 0: it is not */
-    bool has_more;   /* not all records that may go were read */
+    uint64_t due_ms; /* how long the oldest record has been past the retention; 0: it is not */
+    bool has_more;   /* the scan stopped at its limit, and more records may be removable */
 };
 
 struct bounds {
     raft_index confirmed; /* applied by every member */
     raft_index here;      /* applied by this node */
-    uint64_t young_ms;    /* records since then are too young */
-    uint64_t excess;      /* number of records above delete_log_max_records */
+    uint64_t young_ms;    /* records from this time on are still within the retention */
 };
 
-static void find_bounds(struct group *group, const struct raft_status *status, const struct msg_slot_state *state,
-                        struct bounds *ret)
+static void find_bounds(struct group *group, const struct raft_status *status, struct bounds *ret)
 {
     const struct node *node = group->node;
-    uint64_t max_records = node->options.delete_log_max_records;
     *ret = (struct bounds){.confirmed = group->applied, .here = group->applied};
     ret->young_ms = node_ago_ms(node, node->options.delete_log_retention_ms);
-    ret->excess = max_records != 0 && state->delete_log_count > max_records ? state->delete_log_count - max_records : 0;
     for (uint32_t i = 0; i < status->peers_count; i++)
         if (status->peers[i].applied < ret->confirmed)
             ret->confirmed = status->peers[i].applied;
-    if (MUTANT(gc_by_time))
-        ret->confirmed = ret->here;
 }
 
-/* If the first record has a time in the future, finds the end of such records by bisection. *ret: a later record that is
- * old enough; 0: none. */
+/* If the first records after the floor are dated in the future, finds by bisection the first record that is not.
+ * Sets *ret to its log index if it is older than young_ms, and otherwise to 0. */
 static enum err find_old_successor(struct node *node, slot_id slot, raft_index floor, uint64_t young_ms,
                                    raft_index *ret)
 {
@@ -74,42 +76,50 @@ static enum err find_old_successor(struct node *node, slot_id slot, raft_index f
     return err;
 }
 
-/* Reads records from the floor on and sets the new floor. *ret_by_age: the last record that is old enough. */
-static bool scan(struct group *group, const struct bounds *bounds, struct plan *plan, raft_index *ret_by_age)
+/* Moves both floors of the plan past the old records that no member needs for a delta. Sets *ret_by_age to the log
+ * index of the last old record. */
+static enum err pass_old(struct group *group, const struct bounds *bounds, struct plan *plan, raft_index *ret_by_age)
 {
     raft_index old_to;
-    enum err err = find_old_successor(group->node, group->slot, plan->floor_before, bounds->young_ms, &old_to);
+    enum err err = find_old_successor(group->node, group->slot, plan->requested_before, bounds->young_ms, &old_to);
     struct store_iter *iter =
-        store_iter_delete_log(group->node->store, NULL, group->slot, NULL, plan->floor_before + 1, bounds->here);
-    uint64_t seen = 0;
+        store_iter_delete_log(group->node->store, NULL, group->slot, NULL, plan->requested_before + 1, bounds->here);
     *ret_by_age = 0;
-    while (seen < NODE_COLLECT_MAX_RECORDS && store_iter_next(iter)) {
+    for (uint32_t seen = 1; seen <= NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_dated_old = record->deleted_at_ms < bounds->young_ms;
-        bool is_old = (is_dated_old || record->log_index < old_to) && !MUTANT(delete_records_stay);
-        bool is_excess = ++seen <= bounds->excess;
-        if (!is_old && !is_excess)
+        if (!is_dated_old && record->log_index >= old_to)
             break;
-        if (is_old && is_dated_old && plan->due_ms == 0)
+        if (is_dated_old && plan->due_ms == 0)
             plan->due_ms = bounds->young_ms - record->deleted_at_ms;
-        plan->has_more = seen == NODE_COLLECT_MAX_RECORDS && (is_excess || record->log_index <= bounds->confirmed);
-        if (is_old)
-            *ret_by_age = record->log_index;
-        if ((is_old && record->log_index <= bounds->confirmed) || is_excess) {
-            plan->floor_after = record->log_index;
-            plan->is_forced |= record->log_index > bounds->confirmed;
+        *ret_by_age = record->log_index;
+        if (record->log_index <= MAX(bounds->confirmed, plan->floor_before)) {
+            plan->requested_after = record->log_index;
+            plan->has_more = seen == NODE_COLLECT_MAX_RECORDS;
         }
     }
+    plan->floor_after = MAX(plan->floor_after, plan->requested_after);
     enum err done = store_iter_done(iter);
-    err = err == OK ? done : err;
-    if (err == ERR_CORRUPT)
-        damage_found(group->node, group->slot);
-    else if (err != OK)
-        node_fail(group->node, err, "cannot read the delete log");
-    return err == OK;
+    return err == OK ? done : err;
 }
 
-/* force: remove all that is applied here. Returns false if the store cannot be read. */
+/* Moves the floor until at most delete_log_max_records of `count` records are above it. */
+static enum err pass_excess(struct group *group, const struct bounds *bounds, uint64_t count, struct plan *plan)
+{
+    uint64_t max_records = group->node->options.delete_log_max_records;
+    if (max_records == 0 || count <= max_records)
+        return OK;
+    struct msg_deletes_sum excess = {0};
+    enum err err = msg_sum_deletes(group->node->msg, group->slot, plan->floor_before, bounds->here,
+                                   MIN(count - max_records, (uint64_t)NODE_COLLECT_MAX_RECORDS), &excess, NULL);
+    plan->floor_after = MAX(plan->floor_after, excess.last_index);
+    plan->is_forced = excess.last_index > bounds->confirmed;
+    plan->has_more |= excess.count == NODE_COLLECT_MAX_RECORDS;
+    return err;
+}
+
+/* Computes the new floors. With force, both become this node's applied index, whatever the records' age. Returns
+ * false if the store cannot be read. */
 static bool make_plan(struct group *group, bool force, struct plan *ret)
 {
     struct node *node = group->node;
@@ -122,17 +132,27 @@ static bool make_plan(struct group *group, bool force, struct plan *ret)
         node_fail(node, err, why.text);
     if (err != OK)
         return false;
-    *ret = (struct plan){.floor_before = state.floor, .floor_after = state.floor};
+    *ret = (struct plan){.floor_before = state.floor,
+                         .floor_after = state.floor,
+                         .requested_before = state.requested_floor,
+                         .requested_after = state.requested_floor};
     struct raft_status status;
     raft_status(group->raft, &status);
     struct bounds bounds;
-    find_bounds(group, &status, &state, &bounds);
+    find_bounds(group, &status, &bounds);
     raft_index by_age;
-    if (!scan(group, &bounds, ret, &by_age))
+    err = pass_old(group, &bounds, ret, &by_age);
+    if (err == OK)
+        err = pass_excess(group, &bounds, state.above_floor_count, ret);
+    if (err == ERR_CORRUPT)
+        damage_found(node, group->slot);
+    else if (err != OK)
+        node_fail(node, err, "cannot read the delete log");
+    if (err != OK)
         return false;
     if (force) {
         ret->is_forced = true;
-        ret->floor_after = MAX(bounds.here, state.floor);
+        ret->requested_after = ret->floor_after = MAX(bounds.here, state.floor);
     }
     for (uint32_t i = 0; i < status.peers_count && !force; i++)
         if (status.peers[i].applied < by_age && ret->held_by_count < ARRAY_LEN(ret->held_by))
@@ -140,10 +160,15 @@ static bool make_plan(struct group *group, bool force, struct plan *ret)
     return true;
 }
 
+static bool has_work(const struct plan *plan)
+{
+    return plan->floor_after > plan->floor_before || plan->requested_after > plan->requested_before;
+}
+
 static enum err propose(struct group *group, const struct plan *plan, struct raft_pos *ret_pos)
 {
     struct command command = {.kind = COMMAND_RAISE_FLOOR,
-                              .raise_floor = {.floor = plan->floor_after, .forced = plan->is_forced}};
+                              .raise_floor = {.floor = plan->floor_after, .keeps_from = plan->requested_after + 1}};
     FAILPOINT("collect.propose");
     enum err err = route_propose_own(group, &command, ret_pos);
     if (err == OK) {
@@ -154,22 +179,24 @@ static enum err propose(struct group *group, const struct plan *plan, struct raf
     return err;
 }
 
-/* Reads what make_plan reads, unless there are too many records. */
+/* Loads into the cache the rows that make_plan will read, except records that are removed only because of
+ * delete_log_max_records. */
 static void read_old_records(struct node *node, slot_id slot, uint64_t young_ms)
 {
     struct msg_slot_state state;
     raft_index old_to;
     if (msg_get_slot_state(node->msg, slot, &state, NULL) != OK ||
-        find_old_successor(node, slot, state.floor, young_ms, &old_to) != OK)
+        find_old_successor(node, slot, state.requested_floor, young_ms, &old_to) != OK)
         return;
-    struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, NULL, state.floor + 1, UINT64_MAX);
+    struct store_iter *iter =
+        store_iter_delete_log(node->store, NULL, slot, NULL, state.requested_floor + 1, UINT64_MAX);
     for (uint32_t seen = 0; seen < NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (record->deleted_at_ms >= young_ms && record->log_index >= old_to)
             break;
     }
     enum err err = store_iter_done(iter);
-    (void)err; /* make_plan meets it again */
+    (void)err; /* make_plan repeats the read, and reports the error */
 }
 
 void delete_log_second(struct group *group)
@@ -180,7 +207,7 @@ void delete_log_second(struct group *group)
         upkeep->delete_log.blocked_by = NULL;
         return;
     }
-    if (node->now_ms - upkeep->collected_ms < NODE_COLLECT_LOOK_MS ||
+    if (node->now_ms - upkeep->collected_ms < NODE_COLLECT_INTERVAL_MS ||
         !reads_pass(&upkeep->collection_gate, group, read_old_records,
                     node_ago_ms(node, node->options.delete_log_retention_ms))) {
         return;
@@ -196,11 +223,9 @@ void delete_log_second(struct group *group)
                                                       : "running";
     upkeep->delete_log = (struct owed){plan.due_ms == 0 ? NULL : blocked_by, (int64_t)(node->now_ms - plan.due_ms)};
     struct raft_pos pos;
-    /* Refused: the next look tries again. */
-    if (plan.floor_after > plan.floor_before && !replica_is_halted(group) && propose(group, &plan, &pos) == OK &&
-        plan.has_more) {
-        upkeep->collected_ms -= NODE_COLLECT_LOOK_MS; /* in the next second, to keep up with expiry */
-    }
+    /* If the proposal is refused, the next check retries. */
+    if (has_work(&plan) && !replica_is_halted(group) && propose(group, &plan, &pos) == OK && plan.has_more)
+        upkeep->collected_ms -= NODE_COLLECT_INTERVAL_MS; /* continue in the next second, to keep up with expiry */
 }
 
 void delete_log_collect(struct group *group, struct node_call *call)
@@ -217,7 +242,7 @@ void delete_log_collect(struct group *group, struct node_call *call)
     admin->floor_before = admin->floor_after = plan.floor_before;
     admin->held_by_count = plan.held_by_count;
     memcpy(admin->held_by, plan.held_by, sizeof(plan.held_by));
-    if (plan.floor_after <= plan.floor_before) {
+    if (!has_work(&plan)) {
         waiter_finish(node, call, OK, NULL);
         return;
     }

@@ -1,17 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Deletes what has expired: by a ttl, by the limits of a channel, or by a rule. The leader of each slot proposes
- * ordinary deletes with the operator name "retention". So all replicas delete the same messages, whatever their clocks
- * say, and the delete log records it.
+/* Deletes messages that have expired by a ttl, by the limits of their channel, or by a retention rule. The leader of
+ * each slot proposes ordinary deletes with the operator name "retention". So all replicas delete the same messages,
+ * whatever their clocks say, and the delete log records the deletes.
  *
- * The leader has a schedule in memory: the channels that are due within AHEAD_MS, by time. A *look* at a channel, on a
- * background thread, finds its commands and its next time. Apply reports the changes that make a channel due earlier
- * (msg_take_due). A *scan* looks at all channels of the slot, in steps. It fills the schedule of a new leader, after a
- * change of the rules or a step back of the time, and shortly before a channel is due that was too far ahead to be kept.
- * Otherwise nothing is read.
+ * The leader keeps a schedule in memory: a heap of the channels that are due within AHEAD_MS. A background thread
+ * checks the channels that are due, and returns the commands to propose and each channel's next due time. One such
+ * background job, for at most STEP_CHANNELS due channels of one slot, is called a step. The state machine reports
+ * changes that make a channel due earlier (msg_take_due).
  *
- * The slots take turns. A slot continues when its commands are applied, so the speed of the cluster sets the pace. One
- * that does not apply them holds up the others for at most a second. A channel has one look a second, however busy it is,
- * unless a look leaves work. Then it keeps its time, which tells how late it is. */
+ * A scan checks all channels of a slot, over many steps, to fill the schedule. It runs in four cases: the node has
+ * become leader; the rules have changed; the cluster time has gone back; or a channel that was left out of the
+ * schedule, being more than AHEAD_MS ahead, will soon be due. Otherwise only the rows of due channels are read.
+ *
+ * Steps go round the slots. A slot gets its next step only when its commands are applied, so the speed of the cluster
+ * sets the pace. After STEP_CHANNELS proposals, all slots wait for the latest slot's commands, for at most a second.
+ *
+ * A channel is checked at most once a second, however busy it is. Exception: if a check leaves work undone, the channel
+ * keeps its old due time. So it is checked again at once, and the metrics show how late the work is. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -29,47 +34,53 @@
 
 enum {
     AHEAD_MS = 3600000,
-    SCAN_EARLY_MS = 600000, /* a scan begins this long before the first channel that it is for */
-    DAMAGED_MS = 10000,     /* until damaged rows are read again */
-    BACK_MS = 2000,         /* time goes back by more than this: the schedules are made anew */
-    STEP_CHANNELS = 256     /* looks in one step, and commands of all slots for which a step waits */
+    SCAN_EARLY_MS = 600000, /* a scan begins this long before the first unscheduled channel is due */
+    DAMAGED_MS = 10000,     /* delay before damaged rows are read again */
+    BACK_MS = 2000,         /* if the time goes back by more than this, the schedules are rebuilt */
+    /* Two limits: the due channels in one step, and the commands that expiry proposes before it waits for them to be
+     * applied */
+    STEP_CHANNELS = 256
 };
 
-/* A channel in the schedule. During a look it is not in the heap. */
+/* A channel in the schedule. While a step checks the channel, the item is in the map but not in the heap. */
 struct item {
     struct heap_node node;
-    bool is_due; /* it is in the heap */
+    bool is_due; /* the item is in the heap */
     uint64_t ttl_from_ms;
     uint32_t key_len;
     uint8_t key[]; /* type and id */
 };
 
-/* Times are cluster times, unless they are marked as monotonic. */
+/* The expiry schedule of one slot. Times are cluster times, unless they are marked as monotonic. */
 struct schedule {
-    raft_term term;    /* of the leadership that it is for; 0: none, and the schedule is empty */
+    raft_term term;    /* the leader's term in which the schedule was built; 0: the schedule is empty */
     struct map *items; /* owned */
     struct heap due;
 
-    uint64_t scan_ms;     /* from this time on, channels that are not in the schedule can be due */
-    uint64_t scanning_ms; /* scan_ms of the scan that is under way; MSG_NEVER: none is */
-    uint64_t scanned_ms;  /* when the last one ended */
-    struct channel after; /* where it continues; id owned */
+    /* earliest due time of the channels left out of the schedule; the next scan begins SCAN_EARLY_MS before it */
+    uint64_t scan_ms;
+    uint64_t scanning_ms; /* the value that scan_ms had when the running scan began; MSG_NEVER: no scan is running */
+    uint64_t scanned_ms;  /* time of the latest step of a scan; if no scan is running, the end of the last one */
+    struct channel after; /* the running scan continues after this channel; its id is owned */
 
-    struct raft_pos proposed;      /* the last command */
-    uint64_t proposed_ms, rest_ms; /* monotonic: when that was; no step begins before this time */
-    struct owed damage;            /* the schedule lacks what damaged rows hide */
-    uint64_t damage_ms;            /* monotonic: when a step met them last */
+    struct raft_pos proposed; /* log position of the last proposed command */
+    /* Both monotonic. proposed_ms: when the last command was proposed. retry_ms: no step begins before this time. */
+    uint64_t proposed_ms, retry_ms;
+    /* why ("damaged" or "undecided") and since when expiry is blocked, for the report of overdue work */
+    struct owed damage;
+    uint64_t damage_ms; /* monotonic: when a step last found damaged rows */
 };
 
 struct expiry {
     struct schedule *slots; /* owned */
-    uint64_t now_ms;        /* of this turn */
-    slot_id slot;           /* whose turn it is */
+    uint64_t now_ms;        /* cluster time of this turn of the loop */
+    slot_id slot;           /* the slot that ran the last step */
     bool is_active;         /* a slot may have something to do now */
-    uint32_t unawaited;     /* commands that were proposed since the last wait */
+    uint32_t unawaited;     /* commands proposed since expiry last waited for its commands to be applied */
 
     struct node_background_job job;
-    bool is_busy, is_void; /* is_busy: the background thread owns the fields below. is_void: the schedule has ended */
+    /* While is_busy, the background thread owns the fields below. is_obsolete: the step's schedule was discarded. */
+    bool is_busy, is_obsolete;
     struct msg_expired_query query;
     struct arena arena;
     struct msg_expired found;
@@ -106,7 +117,8 @@ static void item_leave(struct schedule *schedule, struct item *item)
     item->is_due = false;
 }
 
-/* Makes the channel due at the given time, but not before from_ms, unless it is due earlier already. */
+/* Schedules the channel for MAX(due->due_ms, from_ms). If it is already scheduled earlier, it keeps that time. A
+ * time more than AHEAD_MS ahead is not scheduled: it only lowers scan_ms, so that a later scan finds the channel. */
 static void schedule_add(struct schedule *schedule, const struct msg_due *due, uint64_t from_ms, uint64_t now_ms)
 {
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
@@ -116,8 +128,7 @@ static void schedule_add(struct schedule *schedule, const struct msg_due *due, u
     if (item != NULL)
         item->ttl_from_ms = MIN(item->ttl_from_ms, due->ttl_from_ms);
     if (due_ms > now_ms + AHEAD_MS) {
-        if (!MUTANT(expiry_forgets_far))
-            schedule->scan_ms = MIN(schedule->scan_ms, due_ms);
+        schedule->scan_ms = MIN(schedule->scan_ms, due_ms);
         return;
     }
     if (item == NULL) {
@@ -133,7 +144,7 @@ static void schedule_add(struct schedule *schedule, const struct msg_due *due, u
     heap_push(&schedule->due, &item->node, due_ms);
 }
 
-/* After its look, a channel stays only if it has got a new time. */
+/* Removes a checked channel from the schedule, unless it has a new due time. */
 static void schedule_release(struct schedule *schedule, struct channel channel)
 {
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
@@ -148,7 +159,7 @@ static uint64_t first_ms(const struct heap *heap)
     return heap_peek(heap) == NULL ? MSG_NEVER : heap_peek(heap)->key;
 }
 
-/* Of a look or a scan. */
+/* Returns the earliest time at which a channel or a scan is due. */
 static uint64_t first_due_ms(const struct schedule *schedule)
 {
     return MIN(first_ms(&schedule->due), MIN(schedule->scan_ms, schedule->scanning_ms));
@@ -163,13 +174,13 @@ static void take_due(void *arg, uint32_t slot, const struct msg_due *due)
         return;
     if (due->channel.id.len > 0)
         schedule_add(schedule, due, now_ms + MSG_AGAIN_MS, now_ms);
-    else if (!MUTANT(expiry_misses_rules))
+    else
         schedule->scan_ms = MIN(schedule->scan_ms, now_ms);
 }
 
 /* ---- background thread ----------------------------------------------------------------------- */
 
-/* Leaves out the commands that would stop the slot. */
+/* Drops the commands that need a damaged row and would halt the slot, and marks the channel as damaged. */
 static enum err check_commands(const struct group *group, struct msg_expired_channel *item, struct why *why)
 {
     uint32_t kept = 0;
@@ -202,16 +213,17 @@ static bool may_work(const struct group *group)
     return group->role == RAFT_LEADER && !group->is_undecided && !replica_is_halted(group);
 }
 
-/* After a refusal, the slot rests, and proposes nothing more in this step. */
+/* Proposes a command. Returns false if it is refused. The slot then pauses briefly, so the rest of this step
+ * proposes nothing. */
 static bool propose(struct group *group, const struct command *command)
 {
     struct schedule *schedule = schedule_of(group);
     struct node *node = group->node;
     struct raft_pos pos;
-    if (node->now_ms < schedule->rest_ms)
+    if (node->now_ms < schedule->retry_ms)
         return false;
     if (!may_work(group) || route_propose_own(group, command, &pos) != OK) {
-        schedule->rest_ms = node->now_ms + NODE_SECOND_MS / 10;
+        schedule->retry_ms = node->now_ms + NODE_SECOND_MS / 10;
         return false;
     }
     schedule->proposed = pos;
@@ -220,7 +232,7 @@ static bool propose(struct group *group, const struct command *command)
     return true;
 }
 
-static void meet_damage(struct group *group)
+static void note_damage(struct group *group)
 {
     struct schedule *schedule = schedule_of(group);
     schedule->damage_ms = group->node->now_ms;
@@ -229,14 +241,14 @@ static void meet_damage(struct group *group)
         damage_found(group->node, group->slot);
 }
 
-/* since_ms: the time at which its look was due. */
+/* Proposes the commands for one checked channel, and schedules it again. since_ms is the time at which it was due. */
 static void take_channel(struct group *group, const struct msg_expired_channel *item, uint64_t since_ms,
                          uint64_t now_ms)
 {
     struct schedule *schedule = schedule_of(group);
     struct msg_due due = item->due;
     if (item->is_damaged) {
-        meet_damage(group);
+        note_damage(group);
         due.due_ms = item->commands_count > 0 ? due.due_ms : now_ms + DAMAGED_MS;
     }
     for (uint32_t i = 0; i < item->commands_count; i++)
@@ -251,7 +263,7 @@ static void take_scan(struct group *group, const struct msg_expired *found, uint
     struct schedule *schedule = schedule_of(group);
     struct bytes id = found->next.id;
     if (found->has_damage) {
-        meet_damage(group);
+        note_damage(group);
         schedule->scan_ms = MIN(schedule->scan_ms, now_ms + SCAN_EARLY_MS + DAMAGED_MS);
     }
     free((void *)schedule->after.id.data);
@@ -293,14 +305,16 @@ static void step_done(struct node_background_job *job)
     expiry->is_busy = false;
     if (expiry->err != OK && expiry->err != ERR_CORRUPT && (expiry->err == ERR_DISK_FAILED || may_work(group))) {
         node_fail(node, expiry->err, expiry->why.text);
-    } else if (expiry->is_void || schedule->term != group->term || !may_work(group)) {
-        schedule_end(schedule); /* its rows may be replaced just now */
+    } else if (expiry->is_obsolete || schedule->term != group->term || !may_work(group)) {
+        /* Drop the result: the schedule was discarded during the step, or this node no longer leads a healthy slot.
+         * On a follower, an install may have replaced the rows while the step read them. */
+        schedule_end(schedule);
     } else if (expiry->err == OK) {
         take_found(group);
     } else {
-        meet_damage(group);
+        note_damage(group);
         schedule_end(schedule);
-        schedule->rest_ms = node->now_ms + DAMAGED_MS;
+        schedule->retry_ms = node->now_ms + DAMAGED_MS;
     }
     arena_clear(&expiry->arena);
 }
@@ -318,6 +332,8 @@ static bool is_waiting(const struct group *group)
     return may_work(group) && schedule->term == group->term && group->applied < schedule->proposed.index;
 }
 
+/* After a restore, reads of a slot wait until the messages that expired since the backup are deleted. This function
+ * ends that wait. */
 static void end_restore(struct group *group)
 {
     if (!group->is_restored)
@@ -345,14 +361,14 @@ static void ask_for(struct expiry *expiry, struct schedule *schedule)
     }
 }
 
-/* Returns false if the slot has nothing to do now. */
+/* Starts a step for the slot in the background. Returns false if the slot has nothing to do now. */
 static bool begin_step(struct group *group)
 {
     struct node *node = group->node;
     struct expiry *expiry = node->upkeep->expiry;
     struct schedule *schedule = schedule_of(group);
     uint64_t now_ms = expiry->now_ms;
-    if (!may_work(group) || node->now_ms < schedule->rest_ms || is_waiting(group))
+    if (!may_work(group) || node->now_ms < schedule->retry_ms || is_waiting(group))
         return false;
     if (schedule->term != group->term) {
         schedule_end(schedule);
@@ -366,8 +382,9 @@ static bool begin_step(struct group *group)
         schedule->scan_ms = MSG_NEVER;
     }
     bool scans = schedule->scanning_ms != MSG_NEVER;
-    /* What sends have made due since the scan does not count: there may always be some of it. */
-    uint64_t restored_ms = MUTANT(restore_waits_for_quiet) ? now_ms : schedule->scanned_ms;
+    /* After a restore, release the reads once all channels that were due at the end of the scan are done. Do not
+     * wait until no channel is due: with new messages arriving, that may never happen. */
+    uint64_t restored_ms = schedule->scanned_ms;
     if (!scans && first_ms(&schedule->due) > restored_ms && group->applied >= group->last_at_start)
         end_restore(group);
     if (!scans && first_ms(&schedule->due) > now_ms)
@@ -376,7 +393,7 @@ static bool begin_step(struct group *group)
     expiry->query.after = (struct channel){schedule->after.type, arena_copy(&expiry->arena, schedule->after.id)};
     ask_for(expiry, schedule);
     expiry->is_busy = true;
-    expiry->is_void = false;
+    expiry->is_obsolete = false;
     background_submit(node, &expiry->job);
     return true;
 }
@@ -384,10 +401,11 @@ static bool begin_step(struct group *group)
 static void end_slot(struct expiry *expiry, slot_id slot)
 {
     schedule_end(&expiry->slots[slot]);
-    expiry->is_void |= expiry->is_busy && expiry->query.slot == slot;
+    expiry->is_obsolete |= expiry->is_busy && expiry->query.slot == slot;
 }
 
-/* After a step back, the schedules have times that lie too far ahead. */
+/* Reads the cluster time. If it has gone back, discards all schedules, because their due times now lie too far
+ * ahead. */
 static void take_time(struct node *node)
 {
     struct expiry *expiry = node->upkeep->expiry;
@@ -416,7 +434,7 @@ void expiry_turn(struct node *node)
             return;
         will_continue |= is_waiting(group) && node->now_ms - schedule_of(group)->proposed_ms < NODE_SECOND_MS;
     }
-    expiry->is_active = will_continue; /* otherwise until the next second */
+    expiry->is_active = will_continue; /* if false, expiry pauses until the next second */
 }
 
 void expiry_second(struct node *node)
@@ -432,7 +450,8 @@ void expiry_second(struct node *node)
             owed_set(&schedule->damage, node->now_ms, group->is_undecided ? "undecided" : "damaged");
         else if (!is_leader || node->now_ms - schedule->damage_ms > 2 * DAMAGED_MS)
             owed_set(&schedule->damage, node->now_ms, NULL);
-        /* Another leader, or damage, must not keep the reads waiting permanently. */
+        /* After a restore, reads wait for expiry only while this node is the slot's only voter and expiry is not
+         * blocked. Otherwise they could wait forever: another voter may become leader, and damaged rows stop expiry. */
         if (!group_is_only_voter(group) || schedule->damage.blocked_by != NULL)
             end_restore(group);
     }
@@ -450,9 +469,10 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     if (expiry->is_busy && expiry->query.slot == group->slot && expiry->query.count > 0)
         due_ms = MIN(due_ms, expiry->query.channels[0].due_ms);
     overdue_offer_owed(ret, NODE_WORK_EXPIRY, slot, &schedule->damage, node->now_ms);
-    if (!time_is_trusted(node)) /* an alarm says so */
+    if (!time_is_trusted(node)) /* an alarm already reports this */
         return;
-    if (schedule->term != group->term) { /* it has not begun, because another step does not end */
+    /* The slot has no schedule yet. If it waits for the running step, report that step's age as the slot's delay. */
+    if (schedule->term != group->term) {
         if (expiry->is_busy && may_work(group))
             overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)now_ms - (int64_t)expiry->query.now_ms, NULL);
         return;

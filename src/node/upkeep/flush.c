@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Makes the rows of applied entries durable. Rows are only in memory at first, and a crash removes them. Their entries
- * stay in the Raft log until the rows are in a table, and are applied again after a crash.
+/* Makes the rows of applied entries durable. At first the rows are only in memory, where a crash loses them. So
+ * their entries stay in the Raft log until the rows are in a table (SST file) of RocksDB, and are applied again after a
+ * crash.
  *
- * A flush writes the rows of all slots to a table, on a background thread. It begins when there are enough rows for a
- * table, when something waits for it, or after NODE_FLUSH_MS. More flushes would cost more writes to the disk: RocksDB
- * merges each small table into a large one. If the table may not fit on the disk, the rows stay in memory. */
+ * A flush writes the rows of all slots to a table, on a background thread. It begins when there are enough rows for
+ * a table, when flush_want was called, or after NODE_FLUSH_MS. More frequent flushes would cost more disk writes,
+ * because RocksDB merges each small table into a large one. If the table might not fit on the disk, the rows stay in
+ * memory. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -17,9 +19,9 @@
 struct flush {
     struct node_background_job job;
     bool is_wanted, is_busy;
-    uint64_t since_ms; /* since then there are rows that no flush has written */
-    uint64_t retry_ms; /* after a full disk */
-    enum err err;      /* the background thread writes this and why */
+    uint64_t since_ms; /* since when there have been unflushed rows */
+    uint64_t retry_ms; /* earliest next attempt after the disk was full */
+    enum err err;      /* the background thread sets err and why */
     struct why why;
 };
 
@@ -45,7 +47,7 @@ static void flush_run(struct node_background_job *job)
 {
     struct flush *flush = CONTAINER_OF(job, struct flush, job);
     FAILPOINT("flush.begin");
-    flush->err = MUTANT(applied_is_durable) ? OK : store_flush(job->node->store, &flush->why);
+    flush->err = store_flush(job->node->store, &flush->why);
     FAILPOINT("flush.end");
 }
 

@@ -1,17 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Removes old entries of a slot's Raft log, on each replica by itself.
+/* Removes old entries from a slot's Raft log. Each replica does this independently.
  *
- * What is kept is the largest of: log_keep_applied entries before the applied index, all entries of the last
- * log_keep_hours, and log_min_keep entries. log_max_bytes is the upper bound. Entries that are not durably
- * applied here always stay (R12), because a crash applies them again. Entries that a catch-up needs stay too,
- * until the log has twice the upper bound.
+ * A replica keeps the largest of: log_keep_applied entries before the applied index, all entries of the last
+ * log_keep_hours, and log_min_keep entries. log_max_bytes is the upper bound. Entries whose rows are not flushed yet
+ * always stay (rule R12 in src/raft/README.md), because they must be applied again after a crash. Entries that an
+ * install needs stay too, until the log reaches twice the upper bound.
  *
- * All slots share the files of the log. If they have become much larger than the entries in them, the entries in the
- * oldest file go earlier, so that it can be removed: a quiet slot would keep it for days.
+ * All slots share the log files. When the files are much larger than the entries still in them, the entries in the
+ * oldest file are removed early, so that the file can be deleted. Otherwise a quiet slot would keep that file for
+ * days.
  *
- * Ages and sizes come from marks: now and then the index, the time and the number of bytes are noted, and a
- * compaction ends at a mark. After a start the marks for the existing log are estimated from a few of its
- * entries. A compaction removes at most NODE_COMPACT_MAX_ENTRIES, in a batch that is written anyway. */
+ * Ages and sizes come from samples: now and then the applied index is recorded with the time and the log's size. A
+ * compaction by age or size ends at a sample. After a start, samples for the existing log are estimated from a few
+ * of its entries. One compaction removes at most NODE_COMPACT_MAX_ENTRIES, as part of a batch that is written
+ * anyway. */
 #include <stdio.h>
 
 #include "base/alloc.h"
@@ -26,22 +28,23 @@
 #include "sys/log.h"
 #include "wire/command.h"
 
-enum { SAMPLES = 16, MARK_MINUTES = 30 };
-/* The loop waits for the reads of samples. In a turn that has taken this long, other slots wait for their next round. */
+enum { ESTIMATED_SAMPLES = 16, SAMPLE_MINUTES = 30 };
+/* estimate_samples blocks the loop while it reads. Once a turn has taken this long, the remaining slots postpone
+ * their estimate. */
 enum { SAMPLING_MS = 100 };
 
-/* ---- marks ----------------------------------------------------------------------------------- */
+/* ---- samples --------------------------------------------------------------------------------- */
 
-static void add_mark(struct slot_upkeep *upkeep, raft_index index, uint64_t time_ms)
+static void add_sample(struct slot_upkeep *upkeep, raft_index index, uint64_t time_ms)
 {
-    if (upkeep->marks == NULL)
-        upkeep->marks = alloc_array(NODE_MARKS_MAX, sizeof(struct log_mark));
-    if (upkeep->marks_count == NODE_MARKS_MAX) { /* keep every other one: the oldest stays */
-        for (uint32_t i = 0; i < NODE_MARKS_MAX / 2; i++)
-            upkeep->marks[i] = upkeep->marks[i * 2];
-        upkeep->marks_count = NODE_MARKS_MAX / 2;
+    if (upkeep->samples == NULL)
+        upkeep->samples = alloc_array(NODE_LOG_SAMPLES_MAX, sizeof(struct log_sample));
+    if (upkeep->samples_count == NODE_LOG_SAMPLES_MAX) { /* full: keep every second sample, including the oldest */
+        for (uint32_t i = 0; i < NODE_LOG_SAMPLES_MAX / 2; i++)
+            upkeep->samples[i] = upkeep->samples[i * 2];
+        upkeep->samples_count = NODE_LOG_SAMPLES_MAX / 2;
     }
-    upkeep->marks[upkeep->marks_count++] = (struct log_mark){index, time_ms, upkeep->log_bytes};
+    upkeep->samples[upkeep->samples_count++] = (struct log_sample){index, time_ms, upkeep->log_bytes};
 }
 
 void raft_log_appended(struct group *group, uint64_t bytes)
@@ -52,7 +55,7 @@ void raft_log_appended(struct group *group, uint64_t bytes)
 void raft_log_reset(struct group *group)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
-    upkeep->marks_count = 0;
+    upkeep->samples_count = 0;
     upkeep->raft_log.blocked_by = NULL;
     upkeep->log_bytes = upkeep->flushing = upkeep->commit = upkeep->damaged = 0;
 }
@@ -60,51 +63,51 @@ void raft_log_reset(struct group *group)
 uint64_t raft_log_bytes(const struct group *group)
 {
     const struct slot_upkeep *upkeep = upkeep_of(group);
-    return upkeep->marks_count == 0 ? upkeep->log_bytes : upkeep->log_bytes - upkeep->marks[0].bytes;
+    return upkeep->samples_count == 0 ? upkeep->log_bytes : upkeep->log_bytes - upkeep->samples[0].bytes;
 }
 
-/* Estimates marks for the log that was there at the start, from the time and size of a few entries. */
-static void sample_log(struct group *group)
+/* Estimates samples for the log that existed at startup, from the times and sizes of a few entries. */
+static void estimate_samples(struct group *group)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
     uint64_t since_start = upkeep->log_bytes;
     raft_index from = group->base.index, to = group->applied;
     upkeep->log_bytes = 0;
-    add_mark(upkeep, from, 0);
+    add_sample(upkeep, from, 0);
     uint64_t time_ms = 0;
     struct store_value value;
     store_value_init(&value);
-    for (uint32_t i = 1; i <= SAMPLES && to - from >= SAMPLES; i++) {
-        raft_index index = from + (to - from) * i / SAMPLES;
+    for (uint32_t i = 1; i <= ESTIMATED_SAMPLES && to - from >= ESTIMATED_SAMPLES; i++) {
+        raft_index index = from + (to - from) * i / ESTIMATED_SAMPLES;
         struct raftlog_entry row;
         struct command command;
         if (store_get_entry(node->store, group->slot, index, &value, &row) != OK)
             break; /* a read that needs this entry reports the error */
         if (row.kind == RAFT_ENTRY_DATA && command_decode(row.payload, &node->scratch, &command, NULL) == OK)
             time_ms = command.time_ms;
-        raft_log_appended(group, row.payload.len * ((to - from) / SAMPLES));
-        add_mark(upkeep, index, time_ms);
+        raft_log_appended(group, row.payload.len * ((to - from) / ESTIMATED_SAMPLES));
+        add_sample(upkeep, index, time_ms);
     }
     store_value_done(&value);
     upkeep->log_bytes += since_start;
 }
 
-static void mark_applied(struct group *group, uint64_t time_ms)
+static void sample_applied(struct group *group, uint64_t time_ms)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
-    if (upkeep->marks_count == 0)
-        sample_log(group);
-    const struct log_mark *newest = &upkeep->marks[upkeep->marks_count - 1];
+    if (upkeep->samples_count == 0)
+        estimate_samples(group);
+    const struct log_sample *newest = &upkeep->samples[upkeep->samples_count - 1];
     uint64_t step_bytes = group->node->options.log_max_bytes / 16 + 1;
-    uint64_t step_ms = MARK_MINUTES * 60000ull;
+    uint64_t step_ms = SAMPLE_MINUTES * 60000ull;
     if (group->applied > newest->index &&
         (upkeep->log_bytes - newest->bytes >= step_bytes || time_ms - newest->time_ms >= step_ms)) {
-        add_mark(upkeep, group->applied, time_ms);
+        add_sample(upkeep, group->applied, time_ms);
     }
 }
 
-/* ---- how much goes --------------------------------------------------------------------------- */
+/* ---- how much to remove ---------------------------------------------------------------------- */
 
 static raft_index below(raft_index index, uint64_t keep)
 {
@@ -118,14 +121,14 @@ static raft_index find_target(const struct group *group, uint64_t time_ms)
     const struct slot_upkeep *upkeep = upkeep_of(group);
     raft_index by_age = 0, by_bytes = 0;
     uint64_t keep_ms = options->log_keep_hours * 3600000ull;
-    for (uint32_t i = 0; i < upkeep->marks_count; i++)
-        if (upkeep->marks[i].time_ms + keep_ms <= time_ms)
-            by_age = upkeep->marks[i].index;
+    for (uint32_t i = 0; i < upkeep->samples_count; i++)
+        if (upkeep->samples[i].time_ms + keep_ms <= time_ms)
+            by_age = upkeep->samples[i].index;
     uint64_t kept = raft_log_bytes(group);
     uint64_t max_bytes = options->log_max_bytes == 0 ? UINT64_MAX : options->log_max_bytes;
-    for (uint32_t i = 0; i < upkeep->marks_count && kept > max_bytes; i++) {
-        by_bytes = upkeep->marks[i].index;
-        kept = upkeep->log_bytes - upkeep->marks[i].bytes;
+    for (uint32_t i = 0; i < upkeep->samples_count && kept > max_bytes; i++) {
+        by_bytes = upkeep->samples[i].index;
+        kept = upkeep->log_bytes - upkeep->samples[i].bytes;
     }
     raft_index to = below(group->applied, options->log_keep_applied);
     raft_index by_count = below(group->last.index, options->log_min_keep);
@@ -140,8 +143,6 @@ static raft_index find_target(const struct group *group, uint64_t time_ms)
 static raft_index limit_target(const struct group *group, raft_index to, const char **ret_why)
 {
     *ret_why = NULL;
-    if (MUTANT(compact_past_applied))
-        return group->last.index;
     raft_index pin = sender_pin(group);
     if (to > group->durable_applied) {
         to = group->durable_applied;
@@ -154,7 +155,7 @@ static raft_index limit_target(const struct group *group, raft_index to, const c
     return to;
 }
 
-/* Ends catch-ups that keep the log from being compacted, once it has twice its upper bound. */
+/* Ends the installs that keep the log from being compacted, once the log is twice as large as log_max_bytes. */
 static void end_long_catchups(struct group *group)
 {
     uint64_t max_bytes = group->node->options.log_max_bytes;
@@ -162,12 +163,12 @@ static void end_long_catchups(struct group *group)
         sender_unpin(group, "the log has grown to twice log_max_bytes");
 }
 
-/* ---- removing it ----------------------------------------------------------------------------- */
+/* ---- removing entries ------------------------------------------------------------------------ */
 
-/* The log is about to be reset, and the Raft core will not know its entries any more. */
+/* Whether an install or a removal is about to reset the log. The Raft core may then no longer know its entries. */
 static bool is_replaced(const struct group *group)
 {
-    return group->state == REPLICA_INSTALLING || (group->state == REPLICA_REMOVING && !MUTANT(compacts_while_removed));
+    return group->state == REPLICA_INSTALLING || group->state == REPLICA_REMOVING;
 }
 
 static void remove_configs(struct group *group, raft_index to)
@@ -183,11 +184,12 @@ static void remove_configs(struct group *group, raft_index to)
     group->config_rows_count -= drop;
 }
 
-/* Removes entries through `to` with the next batch. Returns false if these are fewer than `least`. */
+/* Adds the removal of the entries through `to` to the next disk batch. Returns false and removes nothing if there
+ * are fewer than `least` such entries. */
 static bool compact_through(struct group *group, raft_index to, raft_index least)
 {
     assert(!raft_log_is_compacting(group) && !is_replaced(group));
-    assert(to <= group->durable_applied || MUTANT(compact_past_applied));
+    assert(to <= group->durable_applied);
     if (to > group->base.index + NODE_COMPACT_MAX_ENTRIES)
         to = group->base.index + NODE_COMPACT_MAX_ENTRIES;
     raft_term term = to < group->base.index + least ? 0 : raft_term_at(group->raft, to);
@@ -211,8 +213,9 @@ void raft_log_remove_applied(struct group *group, struct store_batch *batch)
     }
 }
 
-/* The last entry of the slot that keeps the oldest file of a log that is too large; 0: none. What cannot be removed,
- * for example because this replica has stopped, is written again instead. */
+/* If the log files are too large and this slot has entries in the oldest file, returns the index of the last such
+ * entry, for compaction. Otherwise returns 0. If the entries cannot be removed yet, returns 0 and requests a flush; if
+ * a flush cannot help, it has the entries copied to the newest file instead. */
 static raft_index find_old(struct group *group)
 {
     const char *why;
@@ -223,16 +226,16 @@ static raft_index find_old(struct group *group)
         flush_want(group->node);
         return 0;
     }
-    if (!MUTANT(stuck_slot_keeps_log))
-        disk_move_log(group->node, group->slot);
+    disk_move_log(group->node, group->slot);
     return 0;
 }
 
-/* After a restart, a replica applies the log up to this commit index again, even if it cannot reach the others. */
+/* The commit index is stored so that, after a restart, a replica applies the log up to that index again, even if it
+ * cannot reach the others. */
 void raft_log_save_commit(struct group *group)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
-    if (group->commit > upkeep->commit && group->state != REPLICA_REMOVING) { /* the removal writes a later one */
+    if (group->commit > upkeep->commit && group->state != REPLICA_REMOVING) { /* the removal stores a later index */
         store_put_hard_state(disk_batch(group->node), group->slot,
                              &(struct raftlog_state){group->term, group->vote, group->commit});
         upkeep->commit = group->commit;
@@ -246,19 +249,20 @@ void raft_log_second(struct group *group, uint64_t time_ms)
     old = raft_log_has_damaged(group) && damaged > old ? damaged : old;
     if (raft_log_is_compacting(group) || group->last.index == group->base.index || is_replaced(group))
         return;
-    bool reads_samples = upkeep_of(group)->marks_count == 0 && group->applied >= group->base.index + SAMPLES;
+    bool reads_samples =
+        upkeep_of(group)->samples_count == 0 && group->applied >= group->base.index + ESTIMATED_SAMPLES;
     if (reads_samples && node_now_us(group->node) / 1000 - group->node->now_ms > SAMPLING_MS)
         return;
-    mark_applied(group, time_ms);
+    sample_applied(group, time_ms);
     end_long_catchups(group);
     const char *why;
     raft_index wanted = find_target(group, time_ms);
     raft_index target = MAX(old, wanted), to = limit_target(group, target, &why);
     uint64_t max_bytes = group->node->options.log_max_bytes;
-    bool is_large = max_bytes != 0 && raft_log_bytes(group) > max_bytes; /* has few large entries */
+    bool is_large = max_bytes != 0 && raft_log_bytes(group) > max_bytes; /* compact even a few entries */
     uint64_t least = old != 0 || is_large ? 0 : group->node->options.log_min_keep / 4;
     least = least < NODE_COMPACT_MIN_ENTRIES ? least + 1 : NODE_COMPACT_MIN_ENTRIES;
-    if (target > group->durable_applied && target >= group->base.index + least && !MUTANT(log_waits_for_flush))
+    if (target > group->durable_applied && target >= group->base.index + least)
         flush_want(group->node);
     bool is_owed = !compact_through(group, to, least) && target >= group->base.index + least;
     owed_set(&upkeep_of(group)->raft_log, group->node->now_ms, is_owed ? why : NULL);
@@ -286,14 +290,14 @@ bool raft_log_is_compacting(const struct group *group)
     return upkeep_of(group)->compacting != 0;
 }
 
-static void drop_marks(struct slot_upkeep *upkeep, raft_index to)
+static void drop_samples(struct slot_upkeep *upkeep, raft_index to)
 {
     uint32_t drop = 0;
-    while (drop + 1 < upkeep->marks_count && upkeep->marks[drop + 1].index <= to)
+    while (drop + 1 < upkeep->samples_count && upkeep->samples[drop + 1].index <= to)
         drop++;
-    for (uint32_t i = drop; i < upkeep->marks_count; i++)
-        upkeep->marks[i - drop] = upkeep->marks[i];
-    upkeep->marks_count -= drop;
+    for (uint32_t i = drop; i < upkeep->samples_count; i++)
+        upkeep->samples[i - drop] = upkeep->samples[i];
+    upkeep->samples_count -= drop;
 }
 
 void raft_log_compacted(struct group *group, raft_index to)
@@ -308,7 +312,7 @@ void raft_log_compacted(struct group *group, raft_index to)
     uint64_t before = group->tail.bytes;
     tail_evict(&group->tail, to);
     group->node->tail_bytes -= before - group->tail.bytes;
-    drop_marks(upkeep, to);
+    drop_samples(upkeep, to);
     group_dirty(group);
     group_touch(group);
     raft_log_continue(group);
@@ -316,7 +320,7 @@ void raft_log_compacted(struct group *group, raft_index to)
 
 /* ---- for a purge ----------------------------------------------------------------------------- */
 
-const char *raft_log_shorten(struct group *group, raft_index to, bool is_patient)
+const char *raft_log_shorten(struct group *group, raft_index to, bool waits_for_members)
 {
     const char *why;
     if (to <= group->base.index)
@@ -325,7 +329,7 @@ const char *raft_log_shorten(struct group *group, raft_index to, bool is_patient
         return "installing";
     if (raft_log_is_compacting(group))
         return "raft_log";
-    if (is_patient && raft_shared(group->raft) < to) /* a member has not received them yet */
+    if (waits_for_members && raft_shared(group->raft) < to) /* a member lacks some of the entries */
         return "replica_behind";
     if (group->durable_applied < to)
         flush_want(group->node);
@@ -348,7 +352,7 @@ static void compact_replica(struct group *group, struct node_call *call)
     call->admin->items[0] =
         (struct node_admin_item){.node = group->node->options.id, .first_before = group->base.index + 1};
     list_append(&upkeep_of(group)->compacts, &call->priv.link);
-    disk_renew_log(group->node); /* also if all that can go is gone already */
+    disk_renew_log(group->node); /* even if no entry is left to remove */
     raft_log_continue(group);
 }
 
@@ -368,7 +372,7 @@ void raft_log_compact(struct group *group, struct node_call *call)
         waiter_finish(group->node, call, to == 0 ? ERR_NO_LEADER : ERR_NOT_LEADER, NULL);
 }
 
-/* why: what stopped the compaction before the requested index, or NULL. */
+/* Finishes a NODE_CALL_COMPACT call. `why` names what stopped the compaction before the requested index, or is NULL. */
 static void answer(struct group *group, struct node_call *call, const char *why)
 {
     struct node_admin_item *item = &call->admin->items[0];

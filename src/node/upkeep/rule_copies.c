@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Slot 0 decides about the retention rules. The request that changes them also sends a copy to every other slot, but it
- * can fail or end before that. So the leader of slot 0 sends copies, too, until every slot has applied one. A copy that
- * is not newer changes nothing. */
+/* Copies the retention rules from slot 0, which has the authoritative version, to all other slots. The request that
+ * changes the rules also sends copies, but it can fail or end before it has reached every slot. So the leader of
+ * slot 0 keeps sending copies until every slot has applied one. A slot ignores a copy that is not newer than its
+ * own. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -12,7 +13,7 @@
 enum { CALLS_MAX = 64, CALL_MS = 2000 };
 
 struct copy {
-    uint64_t revision; /* the slot has this one, or a later one */
+    uint64_t revision; /* the slot is known to have at least this revision */
     bool is_open;
     struct owed owed;
 };
@@ -66,7 +67,8 @@ static void send_copy(struct node *node, struct rule_copies *copies, slot_id slo
     sent->revision = copies->revision;
     sent->call = (struct node_call){.kind = NODE_CALL_COMMAND,
                                     .slot = slot,
-                                    .command = blob_copy(blob_bytes(copies->command)), /* its time is set in place */
+                                    /* Copy the command, because proposing modifies it. */
+                                    .command = blob_copy(blob_bytes(copies->command)),
                                     .deadline_ms = node->now_ms + CALL_MS,
                                     .on_done = on_done,
                                     .arg = sent};
@@ -79,7 +81,7 @@ static void send_copy(struct node *node, struct rule_copies *copies, slot_id slo
 void rule_copies_second(struct node *node)
 {
     struct rule_copies *copies = node->upkeep->rule_copies;
-    bool is_leader = node->groups[0].role == RAFT_LEADER && !MUTANT(rules_stay_half_set);
+    bool is_leader = node->groups[0].role == RAFT_LEADER;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         bool is_owed = is_leader && copies->slots[i].revision < copies->revision;
         owed_set(&copies->slots[i].owed, node->now_ms, is_owed ? "rules_missing" : NULL);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The state of this folder; no other folder includes it. Thread: loop. */
+/* Private state and functions of src/node/upkeep. upkeep.h has the overview. Thread: loop. */
 #ifndef NODE_UPKEEP_STATE_H
 #define NODE_UPKEEP_STATE_H
 
@@ -8,28 +8,29 @@
 #include "node/engine/reads.h"
 #include "node/upkeep/upkeep.h"
 
-/* An index through which the log may be compacted, with the age and size of what is before it. */
-struct log_mark {
+/* The time and the size that the Raft log had at one index. To keep the log within its limits of age and size,
+ * log_retention.c compacts it up to such a sample. */
+struct log_sample {
     raft_index index;
     uint64_t time_ms;
-    uint64_t bytes; /* of all entries up to index, counted from an arbitrary earlier point */
+    uint64_t bytes; /* size of all entries up to index, counted from an arbitrary earlier point */
 };
 
 struct slot_upkeep {
     /* log_retention.c */
-    struct log_mark *marks; /* owned, ascending; NULL: the log was not looked at yet */
-    uint32_t marks_count;
-    uint64_t log_bytes;    /* counted from the same point as the marks */
+    struct log_sample *samples; /* owned, by ascending index; NULL until the first sample */
+    uint32_t samples_count;
+    uint64_t log_bytes;    /* size of all entries, counted from the same point as the samples */
     raft_index compacting; /* the entries through this index are being removed; 0: none */
     raft_index damaged;    /* an applied entry that cannot be read; 0: none */
     struct list compacts;  /* COMPACT calls that wait for the disk */
 
     raft_index commit;      /* log_retention.c: the last commit index that was written */
     raft_index flushing;    /* flush.c: applied index when the running flush began; 0: none */
-    uint64_t current_ms;    /* when current.c wrote its row; 0: not since the start */
-    uint64_t generation_ms; /* last look of dedup_generation.c */
-    uint64_t future_ms;     /* since when all its looks have found a generation in the future; 0: the last has not */
-    uint64_t collected_ms;  /* last look of delete_log_collection.c */
+    uint64_t current_ms;    /* when current.c last recorded that the replica is up to date; 0: not since the start */
+    uint64_t generation_ms; /* when dedup_generation.c last checked the slot */
+    uint64_t future_ms;     /* since when the newest dedup generation has been dated in the future; 0: it is not */
+    uint64_t collected_ms;  /* when delete_log_collection.c last checked the slot */
     struct reads_gate generation_gate, collection_gate;
 
     struct owed raft_log, delete_log;
@@ -42,8 +43,8 @@ struct upkeep {
     struct expiry *expiry;             /* owned, expiry.c */
     struct rule_copies *rule_copies;   /* owned, rule_copies.c */
     struct consumer_lag *consumer_lag; /* owned, consumer_lag.c */
-    uint32_t next;                     /* slot that is looked at next */
-    uint64_t entries_bytes;            /* of the logs of all slots */
+    uint32_t next;                     /* the slot that upkeep_second handles next */
+    uint64_t entries_bytes;            /* total size of the entries in the logs of all slots */
 };
 
 static inline struct slot_upkeep *upkeep_of(const struct group *group)
@@ -70,7 +71,7 @@ void consumer_lag_free(struct consumer_lag *lag); /* no call and no background w
 void consumer_lag_second(struct node *node);
 void consumer_lag_offer(const struct node *node, struct node_metrics *ret);
 
-/* Each looks at one slot, at most once per second. */
+/* Periodic work for one slot. Each function is called at most once per second for a slot. */
 void raft_log_second(struct group *group, uint64_t now_ms);
 void current_second(struct group *group, uint64_t time_ms); /* current.c; time_ms: the cluster time */
 void dedup_generation_second(struct group *group, uint64_t now_ms);

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Creates the state of the maintenance tasks, and runs them once a second.
+ * upkeep.h has the overview. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -23,7 +25,7 @@ struct upkeep *upkeep_new(uint32_t slots, uint64_t now_ms)
 void upkeep_free(struct upkeep *upkeep)
 {
     for (uint32_t i = 0; i < upkeep->slots_count; i++)
-        free(upkeep->slots[i].marks);
+        free(upkeep->slots[i].samples);
     flush_free(upkeep->flush);
     expiry_free(upkeep->expiry, upkeep->slots_count);
     rule_copies_free(upkeep->rule_copies);
@@ -34,7 +36,7 @@ void upkeep_free(struct upkeep *upkeep)
 
 enum err upkeep_check_command(const struct group *group, const struct command *command, struct why *why)
 {
-    if (!group_is_only_voter(group) || MUTANT(own_delete_unchecked))
+    if (!group_is_only_voter(group))
         return OK;
     struct blob *encoded = command_encode(command);
     enum err err = msg_check_needed(group->node->msg, group->slot, blob_bytes(encoded), why);

@@ -131,7 +131,9 @@ def mismatch_of_preview(record, state):
         return None if record["last_seq"] == state.last_seq else \
             f"last_seq is {record['last_seq']} in the reply, {state.last_seq} in the model"
     wanted = resolved(args["form"], state)
-    if wanted and not args["dry_run"]:
+    if record["ranges"] and not args["dry_run"] and (is_open(args["form"]) or args.get("clamp")):
+        wanted = record["ranges"]  # they can be of an earlier state, if another delete has taken them since
+    if not args["dry_run"] and state.tried(wanted)[0]:
         return f"deleted nothing, but {args['form']} covers {wanted}"
     said = [record[field] for field in ("ranges", "deleted_count", "already_deleted", "first_seq", "last_seq")]
     right = [wanted, *state.tried(wanted), state.last_seq]

@@ -360,7 +360,7 @@ class Author(Caller):
                     path = "/v1/jobs/" + reply.expect(202).json["id"]
                 return False
             reply = self.ask("GET", path, wanted=(200, 404))
-            if (reply.status == 404 or b"have no record" in reply.body) and self.step_begun < self.world.collects_until:
+            if (reply.status == 404 or b"no record of the job" in reply.body) and self.step_begun < self.world.collects_until:
                 path = None  # its outcome is unknown
                 return False
             check(reply.expect(200).json["state"] in ("queued", "running", "done"), f"a job: {reply.json}")

@@ -27,6 +27,7 @@ class World:
         self.keys = os.path.join(context.directory, "keys")
         self.disk_fails_until = 0
         self.collects_until = 0  # the test removes records of the delete log by force, and those of ended jobs with them
+        self.shared = []  # the channels with several writers (crowd.py)
         self.is_over = False
         self.feed = Feed(self)
 

@@ -15,6 +15,7 @@ BUILD = os.path.join(ROOT, os.environ.get("BUILD", "build"))
 BIN = os.path.join(BUILD, "bin")
 LETHED = os.path.abspath(os.environ.get("LETHED", os.path.join(BIN, "lethed")))
 LETHECTL = os.path.join(BIN, "lethectl")
+CLIENT_PYTHON = os.path.join(ROOT, "scripts", "client-python")
 LETHE_BENCH = os.path.join(BIN, "lethe-bench")
 NEXT = os.environ.get("LETHED_NEXT", os.path.join(BUILD, "next", "bin", "lethed"))  # of `make next`
 PR_SET_PDEATHSIG = 1

@@ -16,7 +16,7 @@ WINDOWS = 24
 FIGURES = {  # name: (unit, divisor, factor, minimum increase)
     "memory": ("MiB", 1 << 20, 1.3, 24 << 20),
     "descriptors": ("", 1, 1.3, 24),
-    "threads": ("", 1, 1.3, 64),  # a node starts so many readers as it needs them: NODE_READERS_MAX
+    "threads": ("", 1, 1.3, 64),  # a node starts so many readers as it needs them: NODE_READ_THREADS_MAX
     "disk": ("MiB", 1 << 20, 1.5, 32 << 20),
     "processor": ("ms/s", 1, 2, 50),
 }

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The long mixed run. Five nodes get every kind of request (lib/author.py), while readers keep copies and auditors check
-certificates (lib/mixed.py). One fault follows the other: kills, broken links and disks, lost volumes, changes of members.
+"""The long mixed run. Five nodes get every kind of request (lib/author.py), several writers share channels (lib/crowd.py),
+readers keep copies, and auditors check certificates (lib/mixed.py). One fault follows the other: kills, broken links and
+disks, lost volumes, changes of members, restores.
 A model checks each reply at once (lib/ledger.py), because a history would be too long.
 
 In the end, the replicas are equal, and no file has a payload that was deleted, replaced, refused or has expired, or the
@@ -17,7 +18,7 @@ import resource
 import shutil
 import time
 
-from lib import NO_REPLY, Failure, Skip, members
+from lib import NO_REPLY, Failure, Skip, crowd, members
 from lib import faults as disk_faults
 from lib.author import CHAT, CLERK, KINDS, Author
 from lib.behind import SNAP
@@ -27,7 +28,7 @@ from lib.dump import dump
 from lib.history import slot_of
 from lib.ledger import LIMIT_S, check_marks, marks_in
 from lib.mixed import Auditor, World
-from lib.rescue import back_up, write_journal
+from lib.rescue import back_up, restore, whole_channel, write_journal
 from lib.search import dump_of
 from lib.watch import Watch
 
@@ -42,8 +43,8 @@ SETTINGS = {"cluster": {"raft_log_retention": dict(SNAP["raft_log_retention"], m
             "delete_log": {"max_records": 2000}, "dedup": {"window_hours": 1}, "erasure": {"deadline": "60s"},
             "storage": {"memory_bytes": "16MiB"}}
 READERS = ("tail event", "feed", "confirm", "certificates of deletes", "certificates of jobs")
-FAULTS = ["kill", "backup", "lost volume", "members", "term", "pause", "cut", "lag", "left behind", "full sync", "check",
-          "transfer", "drain", "journal", "compact", "collect"]
+FAULTS = ["kill", "restore", "lost volume", "members", "term", "pause", "cut", "lag", "left behind", "full sync", "check",
+          "transfer", "drain", "compact", "collect"]
 DISK_FAULTS = ["failed sync", "failed read", "slow disk"]
 
 
@@ -233,11 +234,23 @@ class Faults:
             self.until(lambda: members.is_done(self.steady), f"the replicas have moved after {verb}")
 
     # ---- the work of an operator -----------------------------------------------------------------
-    def do_backup(self, _):
-        back_up(self.world.context, self.cluster.nodes)
-
-    def do_journal(self, _):
-        write_journal(self.world.context, self.cluster.nodes)
+    def do_restore(self, _):
+        """Restores a backup and a later journal to a new cluster, while the old one continues. The new cluster must have
+        the messages of the backup, except those deleted before the journal began."""
+        context, channels = self.world.context, self.world.shared
+        live = [shared.snapshot()[0] for shared in channels]
+        backup = back_up(context, self.cluster.nodes)
+        self.pause(1, 4)
+        deleted = [shared.snapshot()[1] for shared in channels]
+        journal = write_journal(context, self.cluster.nodes)
+        node = restore(context, f"restored{self.counts['restore']}", [backup, journal], SLOTS)
+        node.start()
+        node.wait_ready()
+        for shared, must_have, must_lack in zip(channels, live, deleted):
+            payloads = {seq: payload for seq, (_, payload) in whole_channel(node, shared.channel)[0].items()}
+            shared.check(payloads, must_have, must_lack, "the restored copy")
+        expect(node.stop() == 0, "the restored node does not exit cleanly")
+        shutil.rmtree(node.data_dir)
 
     def do_check(self, _):
         self.admin("/v1/admin/checks", {})
@@ -287,7 +300,9 @@ class Run:
         self.authors = [Author(world, f"chat{i}", CHAT, 0.08) for i in range(3)] + \
             [Author(world, f"clerk{i}", CLERK, 2) for i in range(2)]
         self.auditors = [Auditor(world, kind) for kind in ("deletes", "jobs")]
-        self.threads = [*self.authors, *self.auditors, world.feed, *(one.tail for one in self.authors if one.tail)]
+        world.shared = [crowd.Shared(f"shared{i}") for i in range(2)]
+        self.drivers = [*self.authors, *self.auditors, *(crowd.Writer(world, f"writer{i}", world.shared) for i in range(4))]
+        self.threads = [*self.drivers, world.feed, *(one.tail for one in self.authors if one.tail)]
         self.faults = Faults(world, spare, self.look)
         self.sampled = self.printed = self.begun = time.monotonic()
 
@@ -320,10 +335,10 @@ class Run:
 
     def end_load(self):
         """Returns the marks that are live."""
-        for thread in self.authors + self.auditors:
+        for thread in self.drivers:
             thread.stopping.set()
-        self.faults.until(lambda: not any(one.is_alive() for one in self.authors + self.auditors), "the drivers have ended")
-        live = set().union(*(author.finish() for author in self.authors))
+        self.faults.until(lambda: not any(one.is_alive() for one in self.drivers), "the drivers have ended")
+        live = set().union(*(author.finish() for author in self.authors), *(one.marks() for one in self.world.shared))
         self.look()
         for thread in self.threads:
             thread.stopping.set()
@@ -379,7 +394,7 @@ def run(context):
             context.history.add(record)
         print(f"drift report:\n    steps: {listed(world.counts)}\n    faults: {listed(faults.counts)}\n"
               f"{mixed.watch.report()}", flush=True)
-    never = [name for name in (*KINDS, *READERS) if not world.counts[name]] + \
+    never = [name for name in (*KINDS, *crowd.KINDS, *READERS) if not world.counts[name]] + \
         [name for name in faults.kinds if not faults.counts[name]]
     found = mixed.watch.drifted() + ["never happened: " + ", ".join(never)] * bool(never)
     expect(not found or context.seconds < JUDGED_FROM_S, "; ".join(found))

@@ -7,11 +7,10 @@ import glob
 import json
 import os
 import sqlite3
-import sys
 
-from lib import ROOT, equal, retry
+from lib import ROOT, Skip, equal, retry
 from lib.context import expect
-from lib.programs import LETHECTL, background, run as run_program
+from lib.programs import CLIENT_PYTHON, LETHECTL, background, run as run_program
 from lib.rescue import back_up, restore, write_journal
 
 TITLE = "the example index and cache equal an export after kills and a restore"
@@ -43,7 +42,7 @@ class Copies:
         return ",".join(f"http://{node.address}" for node in self.nodes)
 
     def words(self, name, *words):
-        return [sys.executable, os.path.join(ROOT, "docs", "examples", name), *words]
+        return [CLIENT_PYTHON, os.path.join(ROOT, "docs", "examples", name), *words]
 
     def send(self, room, count=8):
         """Each text is one word, so FTS5 stores it too. Returns the seqs."""
@@ -76,10 +75,10 @@ class Copies:
                       if "payload" in one}
         with contextlib.closing(sqlite3.connect(self.index)) as db:
             db.execute("INSERT INTO words (words, rank) VALUES ('integrity-check', 1)")
-            equal(set(db.execute("SELECT channel_id, seq, text FROM messages")) ^ stored, set(), "index and export")
+            equal(set(db.execute("SELECT substr(channel, 3), seq, text FROM messages")) ^ stored, set(), "index and export")
         with contextlib.closing(sqlite3.connect(self.cache)) as db:
-            cached = {(room, seq, json.loads(text)) for room, seq, text in
-                      db.execute("SELECT id, seq, payload FROM messages")}
+            cached = {(channel[2:], one["message_seq"], one["payload"]) for channel, copy in db.execute("SELECT * FROM copies")
+                      for one in json.loads(copy)["messages"]}
         newest = {row for room in ROOMS for row in sorted(row for row in stored if row[0] == room)[-8:]}
         equal((cached - stored, newest - cached), (set(), set()), "deleted and missing messages of the cache")
         gone = set(self.sent) - {row[2] for row in stored}
@@ -135,22 +134,26 @@ def with_odd_payloads(node, copies):
 
 
 def with_a_ttl(node, copies):
-    """Both programs remove the message by its time, without a server."""
+    """Both programs remove the message by its time, although the server still has it."""
     def example(*words):
         return retry(lambda: run_program(copies.words(*words), 120, LETHE_SERVER=copies.servers()), 60, words[0])[1]
     insist(node, "POST", "/v1/channels/2/brief/messages", {"payload": "fleeting", "ttl": "1h", "client_msg_no": "1"})
     example("search_index.py", copies.index, "update")
     example("offline_cache.py", copies.cache, "sync", "2/brief")
-    for name, path, words in (("search_index.py", copies.index, ("search", "fleeting")),
-                              ("offline_cache.py", copies.cache, ("read", "2/brief"))):
+    for name, path, words, expire in (
+            ("search_index.py", copies.index, ("search", "fleeting"), "UPDATE messages SET expires_at = expires_at - 3600000"),
+            ("offline_cache.py", copies.cache, ("read", "2/brief"),
+             "UPDATE copies SET copy = json_replace(copy, '$.messages[0].expires_at', 1) WHERE channel = '2/brief'")):
         expect("fleeting" in example(name, path, *words), f"{name} has the message")
         with contextlib.closing(sqlite3.connect(path)) as db, db:
-            db.execute("UPDATE messages SET expires_at = expires_at - 3600000")
+            db.execute(expire)
         equal(example(name, path, *words), "")
     insist(node, "DELETE", "/v1/channels/2/brief")
 
 
 def run(context):
+    if run_program([CLIENT_PYTHON, "-c", ""], may_fail=True)[0]:
+        raise Skip("no httpx: scripts/install-deps")
     cluster = context.cluster(3).start()
     copies = Copies(context, cluster.nodes)
     with_odd_payloads(cluster.node(1), copies)

@@ -177,9 +177,9 @@ def expect_refusals(stranger, slot):
         expect(status == 200, f"{path} returned {status} {reply}")
 
 
-def expect_waiting(leader, stranger, last):
+def expect_waiting(cluster, leader, stranger, last):
     """A sync and a tail at the node without a replica return what is sent and deleted after they
-    started."""
+    started. Until then they do not poll."""
     known = {"channel_type": CHANNEL[0], "channel_id": CHANNEL[1], "position": ask(leader, PATH + "/messages")[2]["position"]}
 
     def first_change():
@@ -187,16 +187,21 @@ def expect_waiting(leader, stranger, last):
             for change in ask(stranger, "/v1/channels:sync?wait=30s", "POST", {"channels": [known]})[2]["channels"]:
                 if change["status"] != 503:
                     return change
-    poll = in_background(first_change)
+    waiting = in_background(first_change)
     sent = {}
 
+    def reads_nothing():
+        before = cluster.metric(stranger, "reads_forwarded_total")
+        time.sleep(0.6)
+        return cluster.metric(stranger, "http_readers") >= 2 and cluster.metric(stranger, "reads_forwarded_total") == before
+
     def change():
-        time.sleep(0.4)  # the poll has probably begun by then
+        wait_until(reads_nothing, PATIENCE, "the sync and the tail wait without reads at other nodes")
         sent.update(send(leader, "live"))
         status, _, reply = ask(leader, PATH + "/deletes", "POST", {"seqs": [last], "reason": "live"})
         expect(status == 200 and reply["deleted_count"] == 1, f"a delete returned {status} {reply}")
     told = events(stranger, last, 2, change)
-    synced = poll()
+    synced = waiting()
     expect([(m["message_seq"], m["payload"]) for m in synced.get("messages", [])] == [(sent["message_seq"], "live")],
            f"a sync after {last} returned {synced}")
     expect(sorted(name for name, _ in told) == ["delete", "message"], f"a tail after {last}: {told}")
@@ -257,7 +262,7 @@ def without_replica(context, cluster):
     cluster.settle()
     asked = expect_same(leader, stranger, last, slot, gone["delete_id"])
     expect_refusals(stranger, slot)
-    expect_waiting(leader, stranger, last)
+    expect_waiting(cluster, leader, stranger, last)
     refused, reads = expect_after_kill(cluster, cluster.leader(slot), stranger, slot)
     expect_deletes(cluster.leader(slot), stranger)
     served = cluster.metric(stranger, "reads_forwarded_total")

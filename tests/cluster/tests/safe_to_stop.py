@@ -36,7 +36,7 @@ def run(context):
     third.start().wait_ready(60, "/livez")
     wait_until(lambda: is_copied(cluster, first), PATIENCE, "node 3 receives a copy", pause=0.2)
     context.note(served(second, "GET", "/readyz?maintenance=1", status=412)["detail"])
-    wait_until(lambda: b"1 of 1 slots are not known to be up to date" in third.get(PROBE)[2], PATIENCE,
+    wait_until(lambda: b"not known to be up to date in 1 of 1 slots" in third.get(PROBE)[2], PATIENCE,
                "node 3 says why it is not ready")
     for node in (first, second):
         node.wait_ready(path=PROBE)

@@ -38,6 +38,11 @@ START_TEST(test_values)
     ck_assert_str_eq(options.targets.items[0], "http://a:1");
     ck_assert_str_eq(options.targets.items[1], "http://b:5001");
     bench_options_done(&options);
+    ck_assert_int_eq(parse(&options, WORDS("batch", "-c", "16", "--threads", "8", "--rate", "3"), &command, NULL), OK);
+    ck_assert_uint_eq(options.threads, 3);
+    bench_options_done(&options);
+    ck_assert_int_eq(parse(&options, WORDS("greedy", "-t", "https://a:1"), &command, NULL), ERR_BAD_PARAMETER);
+    bench_options_done(&options);
 }
 END_TEST
 

@@ -55,7 +55,7 @@ void sample_be_job(struct sample *sample)
                                            .origin.reason = sample->record.origin.reason,
                                            .selection.withheld = SELECTION_FROM_UID,
                                            .selection.names_hash = bytes_of_string(NAMES_HASH),
-                                           .selection.channel_types = 1,
+                                           .selection.channel_type.encoded = 1,
                                            .selection.forget_channels = true,
                                            .selection.channel_prefix = bytes_of_string("room-"),
                                            .slots_count = ARRAY_LEN(slots)};

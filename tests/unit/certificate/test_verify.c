@@ -81,7 +81,7 @@ START_TEST(a_written_certificate_of_a_job_can_be_read)
     ck_assert_ptr_null(statement->record);
     ck_assert(bytes_is_equal(statement->job->id, sample.job.id));
     ck_assert_uint_eq(statement->job->selection.before_ms, 0);
-    ck_assert_uint_eq(statement->job->selection.channel_types, 1);
+    ck_assert_int_eq(type_filter_get(statement->job->selection.channel_type), 0);
     ck_assert(statement->job->selection.forget_channels);
     ck_assert_uint_eq(statement->slots_count, 2);
     ck_assert_uint_eq(statement->slots[1].last_index, 889);

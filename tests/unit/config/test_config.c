@@ -4,6 +4,8 @@
 
 #include <ctype.h>
 
+#include "config/table.h"
+
 START_TEST(test_defaults)
 {
     struct load load = load_with(NULL, NULL, NULL);
@@ -18,6 +20,35 @@ START_TEST(test_defaults)
     ck_assert_uint_eq(load.config.members_count, 0);
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++)
         ck_assert_int_eq(load.config.sources[i], CONFIG_DEFAULT);
+    config_done(&load.config);
+}
+END_TEST
+
+START_TEST(test_defaults_follow_the_machine)
+{
+    static const struct {
+        struct process_limits limits;
+        uint64_t threads, store_threads, caches_mib, inflight_mib, buffer_mib, connections;
+    } machines[] = {{{256 * CONFIG_MIB, 64}, 2, 2, 64, 32, 8, 1024},
+                    {{CONFIG_GIB, 1}, 2, 2, 256, 128, 32, 4096},
+                    {{16 * CONFIG_GIB, 12}, 6, 6, 4096, 512, 64, 16000},
+                    {{64 * CONFIG_GIB, 256}, 32, 8, 16384, 512, 64, 16000}};
+    for (size_t i = 0; i < ARRAY_LEN(machines); i++) {
+        struct config config = {0};
+        config_table_set_defaults(&config);
+        config_fit_machine(&config, machines[i].limits);
+        ck_assert_uint_eq(config.threads, machines[i].threads);
+        ck_assert_uint_eq(config.store_threads, machines[i].store_threads);
+        ck_assert_uint_eq(config.memory_bytes >> 20, machines[i].caches_mib);
+        ck_assert_uint_eq(config.max_inflight_bytes >> 20, machines[i].inflight_mib);
+        ck_assert_uint_eq(config.buffer_bytes >> 20, machines[i].buffer_mib);
+        ck_assert_uint_eq(config.max_connections, machines[i].connections);
+        config_done(&config);
+    }
+    struct load load = load_with("http: {threads: 1, max_inflight_bytes: 1GiB}", NULL, NULL);
+    config_fit_machine(&load.config, machines[0].limits);
+    ck_assert_uint_eq(load.config.threads, 1);
+    ck_assert_uint_eq(load.config.max_inflight_bytes, CONFIG_GIB);
     config_done(&load.config);
 }
 END_TEST
@@ -233,8 +264,8 @@ END_TEST
 
 Suite *suite_config(void)
 {
-    return UNIT_SUITE("config", 10, test_defaults, test_precedence_of_sources, test_flag_forms, test_actions,
-                      test_bad_flags, test_values_out_of_range, test_environment, test_value_from_file_of_environment,
-                      test_printed_file_gives_the_same_values, test_conf_file_is_up_to_date,
-                      test_help_names_every_flag);
+    return UNIT_SUITE("config", 10, test_defaults, test_defaults_follow_the_machine, test_precedence_of_sources,
+                      test_flag_forms, test_actions, test_bad_flags, test_values_out_of_range, test_environment,
+                      test_value_from_file_of_environment, test_printed_file_gives_the_same_values,
+                      test_conf_file_is_up_to_date, test_help_names_every_flag);
 }

@@ -4,6 +4,7 @@
 #include "unit_server.h"
 
 #include <fcntl.h>
+#include <regex.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -79,6 +80,17 @@ static void take(int fd, char *to, size_t size)
     close(fd);
 }
 
+static void assert_no_wrong_plural(const char *text)
+{
+    regex_t wrong;
+    ck_assert_int_eq(regcomp(&wrong,
+                             "(^|[ (\n])1 (messages|channels|deletes|slots|replicas|nodes|entries|files|bytes|moves)",
+                             REG_EXTENDED | REG_NOSUB),
+                     0);
+    ck_assert_msg(regexec(&wrong, text, 0, NULL, 0) == REG_NOMATCH, "a plural after 1: %.500s", text);
+    regfree(&wrong);
+}
+
 int probe_run(struct probe *probe, const char *const *words)
 {
     struct serving serving = {.probe = probe};
@@ -103,6 +115,8 @@ int probe_run(struct probe *probe, const char *const *words)
     dup2(null, STDERR_FILENO);
     take(out, probe->out, sizeof(probe->out));
     take(err, probe->err, sizeof(probe->err));
+    assert_no_wrong_plural(probe->out);
+    assert_no_wrong_plural(probe->err);
     close(null);
     unit_server_stop(server);
     free(dir);

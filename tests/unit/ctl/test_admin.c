@@ -50,7 +50,7 @@ START_TEST(test_node_changes)
         ck_assert_msg(probe_run(&done, words) == CTL_OK, "%zu: %s", i, done.err);
         ck_assert_msg(probe_sent(&done, rows[i].line) && probe_sent(&done, rows[i].body), "%zu sent %s", i,
                       done.requests);
-        ck_assert_str_eq(done.out, "done: 1 slots moved\n");
+        ck_assert_str_eq(done.out, "done: 1 slot moved\n");
         words[count + 1] = "--no-wait";
         struct probe once = {.rows = {{"POST /v1/admin/nodes", PLACEMENT("false", "3"), 202},
                                       {"DELETE /v1/admin/nodes", PLACEMENT("false", "3"), 202}}};
@@ -101,7 +101,7 @@ START_TEST(test_node_job)
                  {"GET /v1/jobs/members-5", JOB("done", "1")}}};
     ck_assert_int_eq(PROBE(&probe, "node", "drain", "3", "--yes"), CTL_OK);
     ck_assert_msg(probe_told(&probe, "drain_node members-5: running 25 %, 1 m 1 s left"), "%s", probe.err);
-    ck_assert_str_eq(probe.out, "done: 1 slots moved in 12 s\n");
+    ck_assert_str_eq(probe.out, "done: 1 slot moved in 12 s\n");
     struct probe cancelled = {
         .rows = {{"POST /v1/admin/nodes", PLACEMENT("false", "3"), 202, 0, "Location: /v1/jobs/members-5\r\n"},
                  {"GET /v1/jobs/members-5", JOB("cancelled", "0")}}};

@@ -215,7 +215,7 @@ START_TEST(test_log)
     probe.rows[0].body = "{\"items\":[{\"slot\":0,\"node\":1,\"skipped_reason\":\"nothing_to_do\"}],"
                          "\"failed\":[{\"slot\":1,\"code\":\"no_leader\"}]}";
     ck_assert_int_eq(PROBE(&probe, "log", "compact", "--all", "--yes"), CTL_REFUSED);
-    ck_assert(probe_said(&probe, "1 of 1 replicas had nothing"));
+    ck_assert(probe_said(&probe, "truncated the logs of 0 replicas by 0 entries"));
     ck_assert(probe_told(&probe, "no_leader"));
     ck_assert_int_eq(PROBE(&probe, "log", "collect", "--all"), CTL_OK);
     ck_assert(probe_sent(&probe, "{\"force_floor\":false}"));

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Help, manual page and completion contain every command and flag, and the tables are consistent. */
+#include "client/table.h"
 #include "ctl/help.h"
 #include "probe.h"
 #include "text/words.h"
@@ -70,6 +71,12 @@ START_TEST(test_flags_and_commands_fit)
 }
 END_TEST
 
+static void assert_fits(const char *text)
+{
+    for (const char *end; (end = strchr(text, '\n')) != NULL; text = end + 1)
+        ck_assert_msg(end - text <= 100, "too wide: %.*s", (int)(end - text), text);
+}
+
 START_TEST(test_help_has_all)
 {
     static struct probe probe;
@@ -77,7 +84,15 @@ START_TEST(test_help_has_all)
     ck_assert_int_eq(PROBE(&probe, "help"), CTL_OK);
     for (size_t i = 0; i < ctl_commands_count; i++)
         ck_assert_msg(probe_said(&probe, ctl_commands[i].name), "%s", ctl_commands[i].name);
+    for (size_t i = 0; i < ctl_groups_count; i++) {
+        char start[80];
+        snprintf(start, sizeof(start), "\n\n%s:\n  %s  ", ctl_groups[i].title, ctl_groups[i].first);
+        ck_assert_msg(probe_said(&probe, start), "%s", start);
+    }
+    ck_assert_str_eq(ctl_groups[0].first, ctl_commands[0].name);
+    assert_fits(probe.out);
     ck_assert_int_eq(PROBE(&probe, "help", "exit-codes"), CTL_OK);
+    assert_fits(probe.out);
     for (int code = CTL_OK; code <= CTL_UNPROVEN; code++) {
         char line[32];
         snprintf(line, sizeof(line), "%2d  ", code);
@@ -90,6 +105,7 @@ START_TEST(test_help_has_all)
         if (verb != NULL)
             *verb++ = '\0';
         ck_assert_int_eq(PROBE(&probe, "help", name, verb), CTL_OK);
+        assert_fits(probe.out);
         for (size_t j = 0; j < table.count; j++) {
             char flag[64];
             snprintf(flag, sizeof(flag), "--%s", table.rows[j].name);
@@ -181,8 +197,51 @@ START_TEST(test_completions_have_all)
 }
 END_TEST
 
+START_TEST(test_completion_after_flags)
+{
+    static struct probe probe;
+    ck_assert_int_eq(PROBE(&probe, "__complete", "-s", "host:5001", "-q", "--timeout=1s", "lo"), CTL_OK);
+    ck_assert_str_eq(probe.out, "log\n");
+    ck_assert_int_eq(PROBE(&probe, "__complete", "-s", "host", "help", "node", "dr"), CTL_OK);
+    ck_assert(probe_said(&probe, "drain\t"));
+    ck_assert_int_eq(PROBE(&probe, "__complete", "-s", "host", "node", "add", "--le"), CTL_OK);
+    ck_assert(probe_said(&probe, "--learner\t"));
+    ck_assert_int_eq(PROBE(&probe, "__complete", "--ser"), CTL_OK);
+    ck_assert(probe_said(&probe, "--server\t"));
+    ck_assert_int_eq(PROBE(&probe, "__complete", "-s", ""), CTL_OK); /* a host, not a command */
+    ck_assert_str_eq(probe.out, "");
+}
+END_TEST
+
+START_TEST(test_suggestions)
+{
+    static struct probe probe;
+    static const char *const rows[][3] = {
+        {"staus", NULL, "unknown command 'staus'; did you mean 'status'?\n"},
+        {"help", "staus", "unknown command 'staus'; did you mean 'status'?\n"},
+        {"nodes", "list", "unknown command 'nodes'; did you mean 'node'?\n"},
+        {"node", "drian", "unknown command 'node drian'; did you mean 'node drain'?\n"},
+        {"alarm", "frobnicate", "'alarm' must be followed by one of: list clear"},
+        {"frobnicate", NULL, "unknown command 'frobnicate'; see: lethectl help\n"},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        ck_assert_int_eq(PROBE(&probe, rows[i][0], rows[i][1]), CTL_USAGE);
+        ck_assert_msg(probe_told(&probe, rows[i][2]), "%s", probe.err);
+    }
+}
+END_TEST
+
+START_TEST(test_plurals)
+{
+    ck_assert_str_eq(client_plural(0, "message").text, "0 messages");
+    ck_assert_str_eq(client_plural(1, "entry").text, "1 entry");
+    ck_assert_str_eq(client_plural(1001, "entry").text, "1,001 entries");
+    ck_assert_str_eq(client_plural(2, "key").text, "2 keys");
+}
+END_TEST
+
 Suite *suite_tables(void)
 {
     return UNIT_SUITE("tables", 60, test_flags_and_commands_fit, test_help_has_all, test_manual_has_all,
-                      test_completions_have_all);
+                      test_completions_have_all, test_completion_after_flags, test_suggestions, test_plurals);
 }

@@ -178,7 +178,7 @@ START_TEST(test_export_reports_what_is_missing)
         int code = PROBE(&probe, "user", "export", "ann", "--timeout", rows[i].code == CTL_UNREACHABLE ? "2s" : "30s");
         ck_assert_msg(code == rows[i].code, "%zu: %d %s", i, code, probe.err);
         ck_assert_str_eq(probe.out, WRITTEN("one"));
-        ck_assert(probe_told(&probe, "the export is incomplete: it has 1 messages"));
+        ck_assert(probe_told(&probe, "the export is incomplete: it has 1 message\n"));
     }
     struct probe none = {.rows = {{EXPORT, NULL}}};
     ck_assert_int_eq(PROBE(&none, "user", "export", "ann"), CTL_UNREACHABLE);

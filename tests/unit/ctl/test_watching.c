@@ -222,7 +222,7 @@ START_TEST(test_exit_when_healthy)
     ck_assert(probe_told(&probe, "503 starting"));
     struct probe degraded = {.rows = {READY, CLUSTER("1", "1")}};
     ck_assert_int_eq(PROBE(&degraded, "health", "--exit-when-healthy", "--timeout", "400ms"), CTL_NOT_YET);
-    ck_assert(probe_told(&degraded, "timed out, not healthy: 1 of 1 slots have a leader, 1 are degraded\n"));
+    ck_assert(probe_told(&degraded, "timed out, not healthy: 1 of 1 slot with a leader, 1 degraded\n"));
     struct probe behind = {.rows = {READY, CLUSTER("1", "0"), DEGRADED}};
     ck_assert_int_eq(PROBE(&behind, "health", "--exit-when-healthy", "--timeout", "400ms"), CTL_NOT_YET);
     struct probe unknown = {.rows = {READY, CLUSTER("1", "0"), {"GET /v1/slots ", "{\"slots\":[{\"leader\":0}]}"}}};

@@ -5,7 +5,7 @@
 
 static _Atomic uint64_t watched;
 
-void node_watch_reader(struct node *node, uint32_t number)
+void node_watch_read_thread(struct node *node, uint32_t number)
 {
     (void)node;
     atomic_fetch_or(&watched, (uint64_t)1 << number);

@@ -62,9 +62,9 @@ struct node {
     raft_index follower_applied;
     bool is_follower_silent;
     uint32_t slots_full, slots_replaying;
-    atomic_uint_fast64_t applied_shown;
-    node_listener *on_news;
-    void *on_news_arg;
+    atomic_uint_fast64_t published_applied;
+    node_listener *on_notification;
+    void *on_notification_arg;
     node_id slot_leader; /* counter of every slot */
     node_id elsewhere;   /* node that reads for this one; 0: none */
     struct jobs *jobs;
@@ -274,7 +274,7 @@ static void user_deletion(struct node *node, const struct command_user_deletion 
         .origin.operator_name = arena_copy(&node->arena, command->origin.operator_name),
         .origin.reason = arena_copy(&node->arena, command->origin.reason),
         .selection.before_ms = command->selection.before_ms,
-        .selection.channel_types = command->selection.channel_types,
+        .selection.channel_type = command->selection.channel_type,
         .selection.channel_prefix = arena_copy(&node->arena, command->selection.channel_prefix),
         .began_ms = clock_wall_ms()};
     job->next = node->user_jobs;
@@ -439,15 +439,15 @@ static void answer(struct node *node, struct node_call *call)
     }
     blob_unref(call->command);
     call->command = NULL;
-    atomic_store(&node->applied_shown, node->log_index);
+    atomic_store(&node->published_applied, node->log_index);
     mutex_unlock(&node->lock);
     fake_node_end_call(call);
     mutex_lock(&node->lock);
-    struct node_news news[FAKE_SLOTS];
+    struct node_notification notifications[FAKE_SLOTS];
     for (uint32_t i = 0; i < FAKE_SLOTS; i++)
-        news[i] = (struct node_news){.slot = i, .through = atomic_load(&node->applied_shown)};
-    if (node->on_news != NULL)
-        node->on_news(node->on_news_arg, news, FAKE_SLOTS);
+        notifications[i] = (struct node_notification){.slot = i, .through = atomic_load(&node->published_applied)};
+    if (node->on_notification != NULL)
+        node->on_notification(node->on_notification_arg, notifications, FAKE_SLOTS);
     mutex_unlock(&node->lock);
 }
 
@@ -1126,7 +1126,7 @@ const char *node_catchup_mode_slug(enum node_catchup_mode mode)
 
 uint64_t node_applied_index(struct node *node, uint32_t slot)
 {
-    return slot < FAKE_SLOTS ? atomic_load(&node->applied_shown) : 0;
+    return slot < FAKE_SLOTS ? atomic_load(&node->published_applied) : 0;
 }
 
 bool node_lacks_leader(struct node *node, uint32_t slot)
@@ -1137,17 +1137,28 @@ bool node_lacks_leader(struct node *node, uint32_t slot)
     return lacks;
 }
 
-bool node_visit_changed(struct node *node, struct node_news news, msg_on_changed *on_changed, void *arg)
+bool node_visit_changed(struct node *node, struct node_notification notification, msg_on_changed *on_changed, void *arg)
 {
-    (void)node, (void)news, (void)on_changed, (void)arg;
+    (void)node, (void)notification, (void)on_changed, (void)arg;
     return false;
 }
 
-void node_on_news(struct node *node, node_listener *on_news, void *arg)
+void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
+{
+    (void)node, (void)slot, (void)until_ms;
+}
+
+bool node_has_changed(struct node *node, uint32_t slot, uint64_t channel, uint64_t index)
+{
+    (void)channel;
+    return node_applied_index(node, slot) > index;
+}
+
+void node_set_listener(struct node *node, node_listener *on_notification, void *arg)
 {
     mutex_lock(&node->lock);
-    node->on_news = on_news;
-    node->on_news_arg = arg;
+    node->on_notification = on_notification;
+    node->on_notification_arg = arg;
     mutex_unlock(&node->lock);
 }
 
@@ -1240,9 +1251,8 @@ static enum err get_user(struct node *node, const struct msg_user_query *query, 
         struct msg_message *messages = arena_alloc(arena, ANSWER_MESSAGES * sizeof(*messages));
         struct msg_user_channel one = {.messages = messages};
         one.channel = (struct channel){channel->name.type, arena_copy(arena, channel->name.id)};
-        bool is_selected =
-            (query->selection.channel_types == 0 || query->selection.channel_types == channel->name.type + 1u) &&
-            bytes_has_prefix(channel->name.id, query->selection.channel_prefix);
+        bool is_selected = type_filter_matches(query->selection.channel_type, channel->name.type) &&
+                           bytes_has_prefix(channel->name.id, query->selection.channel_prefix);
         for (; is_selected && seq <= channel->count && !ret->more; seq++) {
             const struct msg_message *message = &channel->messages[seq - 1].message;
             if (!bytes_is_equal(message->body.from_uid, query->selection.from_uid) ||
@@ -1315,7 +1325,7 @@ static enum err ask(struct node *node, const struct msg_query *query, struct are
     case MSG_QUERY_USER_DELETIONS:
         return list_user_deletions(node, query, arena, &ret->user_deletions);
     case MSG_QUERY_CHANGES:
-        ret->changes.applied_index = atomic_load(&node->applied_shown);
+        ret->changes.applied_index = atomic_load(&node->published_applied);
         return fake_changes(ask, node, &query->changes, arena, &ret->changes, why);
     case MSG_QUERY_FEED:
         return why_set(why, ERR_NOT_SUPPORTED, "the fake node has no feed");
@@ -1339,7 +1349,7 @@ static enum err ask_store(struct node *node, const struct msg_query *query, stru
 {
     memset(ret, 0, sizeof(*ret));
     ret->err = ask(node, query, arena, ret, why);
-    ret->applied_index = atomic_load(&node->applied_shown);
+    ret->applied_index = atomic_load(&node->published_applied);
     return ret->err;
 }
 

@@ -29,7 +29,7 @@ void fake_node_forget_before_deletes(struct node *node);
 void fake_node_hold(struct node *node, bool holds);
 uint32_t fake_node_held(struct node *node);               /* how many are waiting */
 void fake_node_set_slow(struct node *node, bool is_slow); /* raises the alarm slow_disk */
-uint64_t fake_node_watched(void); /* a bit for each reader that this process has given to node_watch_reader */
+uint64_t fake_node_watched(void); /* a bit for each reader that this process has given to node_watch_read_thread */
 /* The next command is applied, but the test must end its call. It gets that from fake_node_stalled (NULL: not yet). */
 void fake_node_stall_command(void);
 struct node_call *fake_node_stalled(void);

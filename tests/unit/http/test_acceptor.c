@@ -445,6 +445,32 @@ static void take_often(void *arg)
     }
 }
 
+/* The parts of unread exports count without a check of their size. */
+START_TEST(the_excess_of_one_address_refuses_no_other)
+{
+    struct address clients[2] = {0};
+    set_options();
+    start();
+    uint64_t max = options.max_inflight_bytes;
+    struct connection *connections = alloc_zero(3 * sizeof(*connections));
+    for (int i = 0; i < 3; i++) {
+        connections[i].exchange.address = &clients[i / 2];
+        connections[i].exchange.req.http = &http->shared;
+    }
+    struct exchange *unread = &connections[0].exchange, *same = &connections[1].exchange,
+                    *other = &connections[2].exchange;
+    inflight_set(unread, 2 * max);
+    ck_assert_int_eq(inflight_take(same, 0, NULL), ERR_BUSY);
+    ck_assert_int_eq(inflight_take(other, max / 4, NULL), OK);
+    ck_assert_int_eq(inflight_take(other, max / 2, NULL), ERR_BUSY);
+    inflight_set(unread, 0);
+    inflight_set(other, 0);
+    ck_assert_uint_eq(http->shared.inflight_bytes + http->shared.excess_bytes, 0);
+    free(connections);
+    stop();
+}
+END_TEST
+
 START_TEST(two_event_loops_do_not_take_the_same_memory)
 {
     struct thread threads[2] = {0};
@@ -630,11 +656,11 @@ END_TEST
 
 Suite *suite_acceptor(void)
 {
-    return UNIT_SUITE("acceptor", 60, addresses, a_client_without_network_is_given_up_in_time,
-                      connections_per_address_are_limited, idle_connections_make_room,
-                      operators_have_connections_of_their_own, one_address_leaves_connections,
-                      one_address_leaves_memory, announced_bodies_hold_nothing, memory_for_bodies_is_limited,
-                      memory_for_replies_is_limited, two_event_loops_do_not_take_the_same_memory,
-                      admin_requests_need_the_admin_listener, refuses_bad_options, request_limits_can_change,
-                      connection_limits_can_change, options_change_under_load);
+    return UNIT_SUITE(
+        "acceptor", 60, addresses, a_client_without_network_is_given_up_in_time, connections_per_address_are_limited,
+        idle_connections_make_room, operators_have_connections_of_their_own, one_address_leaves_connections,
+        one_address_leaves_memory, announced_bodies_hold_nothing, memory_for_bodies_is_limited,
+        memory_for_replies_is_limited, two_event_loops_do_not_take_the_same_memory,
+        the_excess_of_one_address_refuses_no_other, admin_requests_need_the_admin_listener, refuses_bad_options,
+        request_limits_can_change, connection_limits_can_change, options_change_under_load);
 }

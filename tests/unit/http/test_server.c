@@ -329,7 +329,7 @@ END_TEST
 START_TEST(readyz_warns_of_a_full_disk)
 {
     static const char warning[] =
-        "warning: 3 of 16 slots refuse appends because the disk is nearly full: see /v1/alarms\n";
+        "warning: appends are refused in 3 of 16 slots because the disk is nearly full: see /v1/alarms\n";
     start();
     ck_assert_int_eq(ask("GET", "/readyz?verbose", NULL, NULL), 200);
     ck_assert(!client_has(&client, "warning"));
@@ -345,7 +345,7 @@ START_TEST(readyz_fails_while_the_log_is_applied)
     start();
     fake_node_set_replaying(node, 3);
     ck_assert_int_eq(ask("GET", "/readyz", NULL, NULL), 503);
-    ck_assert(client_has(&client, "3 of 16 slots are still applying their log"));
+    ck_assert(client_has(&client, "still being applied in 3 of 16 slots"));
     ck_assert_int_eq(ask("GET", "/readyz?exclude=store", NULL, NULL), 200);
     stop();
 }

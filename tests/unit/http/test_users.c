@@ -188,18 +188,18 @@ START_TEST(slots_without_a_leader)
     fake_node_fail(node, NODE_CALL_COMMAND, OK, 0);
     fake_node_fail_slot(node, 7, ERR_NO_LEADER);
     ck_assert_int_eq(ask("DELETE", ANN "/messages"), 504);
-    ck_assert(client_has(&client, "15 of 16 slots have done this, and slot 7 has not: repeat"));
+    ck_assert(client_has(&client, "done in 15 of 16 slots, but not in slot 7: repeat"));
     ck_assert_int_eq(ask("DELETE", ANN "/block"), 504);
     /* The job of the failed request is in the list. It may also run in the slot that cannot be read. */
     ck_assert_int_eq(ask("GET", "/v1/jobs"), 200);
     ck_assert(client_has(&client, "\"unknown\":\"told to fail\""));
     take_job(job);
     ck_assert_int_eq(ask("GET", job), 200);
-    ck_assert(client_has(&client, "1 slots cannot be read, such as slot 7: told to fail"));
+    ck_assert(client_has(&client, "1 slot cannot be read, namely slot 7: told to fail"));
     ck_assert_int_eq(ask("GET", "/v1/jobs/user-0123456789abcdef"), 503);
     fake_node_fail_slot(node, 7, OK);
     ck_assert_int_eq(ask("GET", job), 200);
-    ck_assert(client_has(&client, "1 of 16 slots have no record of the job"));
+    ck_assert(client_has(&client, "no record of the job in 1 of 16 slots"));
     ck_assert(!client_has(&client, "\"state\":\"done\""));
     ck_assert_int_eq(ask("GET", "/v1/jobs/user-0123456789abcdef"), 404);
     stop();

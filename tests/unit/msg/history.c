@@ -129,6 +129,7 @@ static void random_small(struct history *history, const struct model *model, con
         ret->kind = COMMAND_RAISE_FLOOR;
         ret->raise_floor.floor =
             slot->records_count == 0 ? slot->floor : slot->records[rng_below(rng, slot->records_count)].log_index;
+        ret->raise_floor.keeps_from = rng_below(rng, 2) * rng_below(rng, ret->raise_floor.floor + 1);
         break;
     case 2:
         ret->kind = COMMAND_CHECK;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "unit.h"
 
+Suite *suite_aged(void);
 Suite *suite_append(void);
 Suite *suite_delete(void);
 Suite *suite_dedup(void);
@@ -25,5 +26,6 @@ Suite *suite_remote(void);
 #define MEASUREMENTS , suite_install_speed, suite_speed
 #endif
 
-UNIT_MAIN(suite_append, suite_delete, suite_dedup, suite_edit, suite_expiry, suite_feed, suite_forget, suite_page,
-          suite_history, suite_delta, suite_install, suite_threads, suite_remote, suite_original MEASUREMENTS)
+UNIT_MAIN(suite_aged, suite_append, suite_delete, suite_dedup, suite_edit, suite_expiry, suite_feed, suite_forget,
+          suite_page, suite_history, suite_delta, suite_install, suite_threads, suite_remote,
+          suite_original MEASUREMENTS)

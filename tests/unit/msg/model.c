@@ -252,7 +252,6 @@ static void apply_delete(struct model *model, uint64_t index, const struct comma
         return;
     }
     ck_assert_int_eq(got->err, OK);
-    ck_assert_int_eq(got->logged, normal.count != 0);
     uint64_t deleted = 0, already = 0;
     for (size_t i = 0; i < normal.count; i++) {
         for (uint64_t seq = normal.items[i].start; seq <= normal.items[i].end; seq++) {
@@ -273,7 +272,8 @@ static void apply_delete(struct model *model, uint64_t index, const struct comma
         ck_assert_uint_eq(got->ranges[i].start, normal.items[i].start);
         ck_assert_uint_eq(got->ranges[i].end, normal.items[i].end);
     }
-    if (normal.count != 0) {
+    ck_assert_int_eq(got->logged, deleted != 0 || (normal.count != 0 && (command->flags & COMMAND_ERASE) != 0));
+    if (got->logged) {
         channel->delete_version++;
         struct model_slot *slot = &model->slots[channel->slot];
         if (slot->records_count == slot->records_capacity) {
@@ -322,12 +322,15 @@ static void apply_generation(struct model_slot *slot, uint64_t index, const stru
 static void apply_floor(struct model_slot *slot, uint64_t index, const struct command *command,
                         const struct msg_result *result)
 {
-    uint64_t floor = command->raise_floor.floor, removed = 0, before = slot->floor;
+    uint64_t floor = command->raise_floor.floor, removed = 0, before = slot->floor + slot->requested_floor;
     floor = floor > index ? index : floor;
     slot->floor = floor > slot->floor ? floor : slot->floor;
+    if (command->raise_floor.keeps_from != 0)
+        floor = MIN(floor, command->raise_floor.keeps_from - 1);
+    slot->requested_floor = MAX(slot->requested_floor, floor);
     size_t kept = 0;
     for (size_t i = 0; i < slot->records_count; i++)
-        if (slot->records[i].log_index > slot->floor)
+        if (slot->records[i].log_index > slot->requested_floor)
             slot->records[kept++] = slot->records[i];
         else
             removed++;
@@ -337,10 +340,10 @@ static void apply_floor(struct model_slot *slot, uint64_t index, const struct co
     kept = 0;
     for (size_t i = 0; i < slot->jobs_count; i++) {
         const struct model_job *job = &slot->jobs[i];
-        if (job->state == 0 || job->blocks || job->changed_index > slot->floor)
+        if (job->state == 0 || job->blocks || job->changed_index > slot->requested_floor)
             slot->jobs[kept++] = *job;
     }
-    slot->jobs_count = slot->floor > before ? kept : slot->jobs_count;
+    slot->jobs_count = slot->floor + slot->requested_floor > before ? kept : slot->jobs_count;
 }
 
 /* ---- users -------------------------------------------------------------------------------------- */

@@ -54,7 +54,7 @@ struct model_slot {
     size_t dedup_count, dedup_capacity;
     struct model_record *records;
     size_t records_count, records_capacity;
-    uint64_t floor;
+    uint64_t floor, requested_floor;
     struct model_job *jobs;
     size_t jobs_count, jobs_capacity;
 };

@@ -239,8 +239,7 @@ static void block(struct rig *rig, uint32_t slot, const char *user)
     msg_result_free(rig_apply(rig, slot, &command));
 }
 
-/* With this number of users, some hashes have the same place in the table of blocks. */
-START_TEST(a_blocked_user_is_logged_once_at_most)
+START_TEST(a_leader_knows_each_blocked_user)
 {
     enum { USERS = 2000 };
     struct rig rig = {0};
@@ -269,5 +268,5 @@ Suite *suite_dedup(void)
     return UNIT_SUITE("dedup", 20, a_retry_gives_the_first_result, twins_in_one_batch,
                       a_retry_never_revives_a_deleted_message, generations_expire_as_a_whole, found_by_client_msg_no,
                       retries_are_found_with_and_without_ids_in_memory, generations_share_too_little_memory,
-                      a_blocked_user_is_logged_once_at_most);
+                      a_leader_knows_each_blocked_user);
 }

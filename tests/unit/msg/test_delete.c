@@ -84,7 +84,7 @@ START_TEST(repeating_a_delete_is_harmless)
     rig_fill(&rig, "room", 10);
     rig_delete(&rig, "room", 2, 6);
     struct msg_delete_result again = rig_delete(&rig, "room", 2, 6);
-    ck_assert(again.logged);
+    ck_assert(!again.logged);
     ck_assert_uint_eq(again.deleted_count, 0);
     ck_assert_uint_eq(again.already_deleted, 5);
     struct msg_channel channel;
@@ -93,7 +93,7 @@ START_TEST(repeating_a_delete_is_harmless)
     ck_assert_uint_eq(channel.deleted_count, 5);
     ck_assert_uint_eq(channel.message_count, 5);
     ck_assert_uint_eq(channel.bytes, 5 * strlen("payload"));
-    ck_assert_uint_eq(channel.delete_version, 2);
+    ck_assert_uint_eq(channel.delete_version, 1);
     rig_check(&rig, rig_slot(channel_of("room")));
     rig_close(&rig);
 }
@@ -128,7 +128,7 @@ START_TEST(beyond_the_end_is_refused_or_cut)
 }
 END_TEST
 
-/* The ranges of a command merge with existing intervals, and through these with each other. */
+/* The ranges of a command merge with existing deleted ranges, and through these with each other. */
 START_TEST(several_ranges_are_one_delete)
 {
     struct rig rig = {0};
@@ -161,7 +161,7 @@ static uint32_t delete_in_parts(struct rig *rig, struct range *ranges, uint32_t 
     for (*ret_deleted = 0; count > 0; parts++) {
         struct msg_delete_result result = rig_delete_ranges(rig, "room", ranges, count, 0);
         ck_assert_int_eq(result.err, OK);
-        ck_assert(result.logged);
+        ck_assert_int_eq(result.logged, result.deleted_count > 0);
         ck_assert_uint_ge(result.end_seq, ranges->start);
         *ret_deleted += result.deleted_count;
         (void)rig_check(rig, rig_slot(channel_of("room")));
@@ -207,7 +207,7 @@ static uint64_t written_bytes(struct rig *rig)
     return stats.written_bytes;
 }
 
-/* Only intervals that change are written. */
+/* Only deleted ranges that change are written. */
 START_TEST(a_wide_delete_writes_what_it_changes)
 {
     enum { COUNT = 1000 };
@@ -220,7 +220,7 @@ START_TEST(a_wide_delete_writes_what_it_changes)
     uint64_t before = written_bytes(&rig);
     ck_assert_uint_eq(rig_delete_ranges(&rig, "room", ranges, COUNT, 0).deleted_count, COUNT);
     uint64_t first = written_bytes(&rig) - before;
-    struct msg_delete_result again = rig_delete_ranges(&rig, "room", ranges, COUNT, 0);
+    struct msg_delete_result again = rig_delete_ranges(&rig, "room", ranges, COUNT, COMMAND_ERASE);
     uint64_t repeated = written_bytes(&rig) - before - first;
     ck_assert_uint_eq(again.deleted_count, 0);
     ck_assert_uint_eq(again.already_deleted, COUNT);
@@ -229,7 +229,8 @@ START_TEST(a_wide_delete_writes_what_it_changes)
     again = rig_delete_ranges(&rig, "room", ranges, COUNT, 0);
     uint64_t longer = written_bytes(&rig) - before - first - repeated;
     ck_assert_uint_eq(again.deleted_count, 1);
-    ck_assert_msg(longer < repeated + 1000, "%lu bytes, then %lu", repeated, longer);
+    enum { INDEX_ROW_BYTES = 40 }; /* a record that deletes something has one for each range */
+    ck_assert_msg(longer < repeated + COUNT * INDEX_ROW_BYTES + 1000, "%lu bytes, then %lu", repeated, longer);
     rig_check(&rig, rig_slot(channel_of("room")));
     rig_close(&rig);
 }
@@ -265,7 +266,7 @@ START_TEST(a_deleted_seq_names_its_delete)
     ck_assert_uint_eq(message.seq, 7);
     /* After its record was removed, the range is still deleted, but the delete is no longer
      * known. */
-    struct command command = {.kind = COMMAND_RAISE_FLOOR, .raise_floor = {first, false}};
+    struct command command = {.kind = COMMAND_RAISE_FLOOR, .raise_floor = {first}};
     struct msg_result *result = rig_apply(&rig, slot, &command);
     ck_assert_uint_eq(result->removed, 1);
     ck_assert_uint_eq(result->floor, first);
@@ -576,13 +577,60 @@ START_TEST(a_job_counts_its_collected_deletes)
 }
 END_TEST
 
+/* Creates the job or the consumer `number` of a token, or removes it. Returns whether that was accepted. */
+static bool own(struct rig *rig, uint32_t slot, uint8_t kind, const char *token, uint16_t flags, int number, bool ends)
+{
+    char text[32];
+    (void)snprintf(text, sizeof(text), "%s-%d", token, number);
+    struct bytes name = bytes_of_string(text), owner = bytes_of_string(token);
+    struct command command = {.kind = kind, .flags = flags};
+    if (kind == COMMAND_CONSUMER)
+        command.consumer = (struct command_consumer){.stated = {.name = name, .owner = owner},
+                                                     .action = ends ? CONSUMER_REMOVE : CONSUMER_CREATE};
+    else if (ends)
+        command.user_deletion = (struct command_user_deletion){.step = USER_DELETION_END, .job = name};
+    else
+        command.user_deletion = (struct command_user_deletion){
+            .step = USER_DELETION_BEGIN, .job = name, .selection.from_uid = name, .origin.operator_name = owner};
+    struct msg_result *result = rig_apply(rig, slot, &command);
+    ck_assert(result->consumer_outcome == CONSUMER_ACCEPTED || result->consumer_outcome == CONSUMER_TOO_MANY);
+    bool ret = result->consumer_outcome == CONSUMER_ACCEPTED && !result->has_too_many_jobs;
+    msg_result_free(result);
+    return ret;
+}
+
+static void assert_token_limit(uint32_t slot, uint8_t kind, int most)
+{
+    struct rig rig = {0};
+    rig_open_memory(&rig);
+    for (int i = 0; i <= most; i++) {
+        ck_assert(own(&rig, slot, kind, "root", 0, i, false));
+        ck_assert_int_eq(own(&rig, slot, kind, "guest", COMMAND_LIMITED, i, false), i < most);
+    }
+    ck_assert(own(&rig, slot, kind, "guest", COMMAND_LIMITED, 0, false)); /* a retry */
+    ck_assert(own(&rig, slot, kind, "other", COMMAND_LIMITED, 0, false));
+    ck_assert(own(&rig, slot, kind, "guest", 0, 0, true));
+    ck_assert(own(&rig, slot, kind, "guest", COMMAND_LIMITED, most, false));
+    ck_assert(!own(&rig, slot, kind, "guest", COMMAND_LIMITED, most + 1, false));
+    (void)rig_check(&rig, slot);
+    rig_close(&rig);
+}
+
+START_TEST(a_limited_token_has_few_jobs_and_consumers)
+{
+    assert_token_limit(0, COMMAND_CONSUMER, LIMITED_CONSUMERS_MAX);
+    assert_token_limit(0, COMMAND_USER_DELETION, LIMITED_JOBS_MAX);
+    assert_token_limit(1, COMMAND_USER_DELETION, LIMITED_JOBS_ELSEWHERE_MAX);
+}
+END_TEST
+
 Suite *suite_delete(void)
 {
-    return UNIT_SUITE("delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete,
-                      repeating_a_delete_is_harmless, beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete,
-                      long_deletes_take_several_commands, a_wide_delete_writes_what_it_changes,
-                      a_deleted_seq_names_its_delete, previews_resolve_every_form, the_delete_log_lists_and_filters,
-                      skipped_seqs_are_not_deleted_messages, deletes_above_an_index_are_counted,
-                      retention_is_kept_in_the_row, a_job_covers_its_collected_deletes,
-                      a_job_counts_its_collected_deletes, a_job_covers_the_deletes_of_others);
+    return UNIT_SUITE(
+        "delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete, repeating_a_delete_is_harmless,
+        beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete, long_deletes_take_several_commands,
+        a_wide_delete_writes_what_it_changes, a_deleted_seq_names_its_delete, previews_resolve_every_form,
+        the_delete_log_lists_and_filters, skipped_seqs_are_not_deleted_messages, deletes_above_an_index_are_counted,
+        retention_is_kept_in_the_row, a_job_covers_its_collected_deletes, a_job_counts_its_collected_deletes,
+        a_job_covers_the_deletes_of_others, a_limited_token_has_few_jobs_and_consumers);
 }

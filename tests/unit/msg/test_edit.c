@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "msg/changes.h"
 #include "unit.h"
 
 Suite *suite_edit(void);
@@ -44,9 +45,9 @@ static void check_text(struct rig *rig, uint64_t seq, uint64_t version, const ch
 /* Whether the last entry has set this mark. */
 static bool is_marked(struct rig *rig, enum store_slot_key kind)
 {
-    struct row_mark mark;
+    struct row_purge_marker mark;
     rig_flush(rig);
-    ck_assert_int_eq(store_get_mark(rig->store, slot(), kind, &mark), OK);
+    ck_assert_int_eq(store_get_purge_marker(rig->store, slot(), kind, &mark), OK);
     return mark.log_index == rig->index[slot()];
 }
 
@@ -190,10 +191,33 @@ START_TEST(installs_bring_edits)
 }
 END_TEST
 
+/* The reader may have seen a delete or an edit that this replica has not applied yet. */
+START_TEST(a_replica_behind_a_position_sends_nothing)
+{
+    struct rig rig = {0};
+    struct arena arena;
+    struct msg_changes changes;
+    struct why why = {0};
+    rig_open_memory(&rig);
+    rig_fill(&rig, name, 2);
+    rig_flush(&rig);
+    arena_init(&arena);
+    struct msg_reader reader = {.channel = channel_of(name),
+                                .position = {.history = 1, .index = rig.index[slot()] + 1}};
+    struct msg_changes_query query = {
+        .slot = slot(), .history = 1, .readers = &reader, .readers_count = 1, .limit = 10};
+    ck_assert_int_eq(msg_get_changes(rig.msg, &query, &arena, &changes, &why), OK);
+    ck_assert(changes.items[0].is_behind);
+    ck_assert_uint_eq(changes.bytes, 0);
+    arena_done(&arena);
+    rig_close(&rig);
+}
+END_TEST
+
 Suite *suite_edit(void)
 {
     return UNIT_SUITE("edit", 120, a_late_edit_does_not_bring_its_text_back, payloads_of_refused_edits_are_marked,
                       a_send_that_is_repeated_after_an_edit_is_marked, a_delete_counts_the_bytes_of_the_last_versions,
                       many_edited_messages_are_deleted_in_steps, a_message_can_begin_with_a_later_version,
-                      installs_bring_edits);
+                      installs_bring_edits, a_replica_behind_a_position_sends_nothing);
 }

@@ -35,7 +35,7 @@ struct scene {
     struct feed_filter filter;
     struct arena arena;
     struct feed_cursor cursor;
-    struct feed_place place;
+    struct feed_position position;
     struct buf saved; /* an older cursor */
 };
 
@@ -180,6 +180,12 @@ static void take_event(struct scene *scene, const struct feed_event *event, uint
     copy->at[copy->count++] = (struct item){channel, event->message->seq, event->message->message_id, event->number, 0};
 }
 
+/* Whether the reader was sent the changes of the slot up to this log index. */
+static bool feed_cursor_covers(const struct feed_cursor *cursor, uint32_t slot, uint64_t log_index)
+{
+    return slot < cursor->slot_count && cursor->slots[slot].is_included && cursor->slots[slot].index >= log_index;
+}
+
 static void check_copy(const struct scene *scene)
 {
     for (const struct item *item = scene->copy.at; item < scene->copy.at + scene->copy.count; item++) {
@@ -197,7 +203,7 @@ static void check_copy(const struct scene *scene)
 }
 
 /* Asks as another node would. */
-static struct feed_step ask(struct scene *scene, struct msg_query query)
+static struct feed_batch ask(struct scene *scene, struct msg_query query)
 {
     struct buf buf = BUF_INIT;
     const struct msg_query *decoded;
@@ -221,14 +227,14 @@ static bool take_step(struct scene *scene)
     if (!chance(scene, 4)) /* otherwise the recent changes are ahead of the store */
         rig_flush(&scene->rig);
     struct feed_query query = {.filter = scene->filter,
-                               .place = scene->place,
+                               .position = scene->position,
                                .max_items = (uint32_t)rng_between(&scene->rng, 1, 4),
                                .max_bytes = rng_between(&scene->rng, 1, 700),
                                .may_scan = !chance(scene, 5)};
-    struct feed_step step = ask(scene, (struct msg_query){.kind = MSG_QUERY_FEED, .feed = query});
+    struct feed_batch step = ask(scene, (struct msg_query){.kind = MSG_QUERY_FEED, .feed = query});
     for (uint32_t i = 0; i < step.count; i++)
         take_event(scene, &step.events[i], step.applied_index);
-    scene->place = step.next;
+    scene->position = step.next;
     feed_cursor_set(&scene->cursor, 0, &step.next);
     check_copy(scene);
     return step.more;
@@ -244,7 +250,7 @@ static void save_cursor(struct scene *scene)
 static void connect_again(struct scene *scene)
 {
     ck_assert_ok(feed_cursor_decode(buf_bytes(&scene->saved), RIG_SLOTS, &scene->arena, &scene->cursor, why));
-    scene->place = feed_cursor_get(&scene->cursor, 0);
+    scene->position = feed_cursor_get(&scene->cursor, 0);
 }
 
 static void open_scene(struct scene *scene, uint64_t seed)
@@ -287,7 +293,7 @@ static void run_scene(uint64_t seed)
         if (chance(scene, 15))
             connect_again(scene);
     }
-    for (uint32_t steps = 0; take_step(scene) || scene->place.index < scene->rig.index[0]; steps++)
+    for (uint32_t steps = 0; take_step(scene) || scene->position.index < scene->rig.index[0]; steps++)
         ck_assert_msg(steps < 10 * ITEMS_MAX, "the reader does not reach the end");
     close_scene(scene);
 }
@@ -312,7 +318,7 @@ START_TEST(cursors_have_any_slots_and_notice_damage)
     for (uint32_t i = 1; i < SLOTS_MAX - 2; i++)
         if (i % 100 != 0)
             cursor.slots[i] = (struct feed_slot){.index = rng_next(&rng) >> 24, .is_included = true};
-    feed_cursor_set(&cursor, 5, &(struct feed_place){.index = 9});
+    feed_cursor_set(&cursor, 5, &(struct feed_position){.index = 9});
     feed_cursor_encode(&buf, &cursor);
     ck_assert_ok(feed_cursor_decode(buf_bytes(&buf), SLOTS_MAX, &arena, &got, why));
     for (uint32_t i = 0; i < SLOTS_MAX; i++) {

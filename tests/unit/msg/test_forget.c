@@ -138,8 +138,42 @@ START_TEST(one_plan_has_many_channels)
 }
 END_TEST
 
+/* Forgets a channel with one message in a slot with this key. Returns the first seq of the channel `other`. */
+static uint64_t first_seq_beside(const char *other, uint64_t name_key)
+{
+    struct rig rig = {0};
+    fill_and_delete(&rig, 1);
+    for (uint64_t i = 0; i < 2; i++) { /* the slot ignores the second key */
+        struct command_forget forget = plan(&rig).commands[0];
+        forget.name_key = name_key + i;
+        ck_assert(apply(&rig, &forget));
+        if (i == 0) {
+            ck_assert_uint_eq(send_as(&rig, 2).seq, 2);
+            (void)rig_delete(&rig, name, 2, 2);
+        }
+    }
+    uint64_t ret = rig_append(&rig, other, message_of("text", NULL)).seq;
+    rig_close(&rig);
+    return ret;
+}
+
+START_TEST(only_the_key_says_which_names_share_a_seq)
+{
+    char other[16];
+    for (uint32_t i = 0;; i++) {
+        (void)snprintf(other, sizeof(other), "other-%u", i);
+        if (rig_slot(channel_of(other)) == rig_slot(channel_of(name)) &&
+            row_short_hash(channel_of(other), 7) == row_short_hash(channel_of(name), 7))
+            break;
+    }
+    ck_assert_uint_eq(first_seq_beside(other, 7), 3);
+    ck_assert_uint_eq(first_seq_beside(other, 6), 1);
+}
+END_TEST
+
 Suite *suite_forget(void)
 {
     return UNIT_SUITE("forget", 120, a_large_channel_is_forgotten_in_steps, a_send_after_the_plan_keeps_the_channel,
-                      no_delta_reaches_back_before_a_forget, one_plan_has_many_channels);
+                      no_delta_reaches_back_before_a_forget, one_plan_has_many_channels,
+                      only_the_key_says_which_names_share_a_seq);
 }

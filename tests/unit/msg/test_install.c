@@ -285,7 +285,7 @@ START_TEST(delta_below_the_floor_is_refused)
 }
 END_TEST
 
-/* The follower's slots contain another history, with channels, intervals and records that the
+/* The follower's slots contain another history, with channels, deleted ranges and records that the
  * leader never had. Fails with LETHE_MUTANT=merge_snapshot. */
 START_TEST(full_replaces_all_that_was_there)
 {
@@ -631,9 +631,9 @@ START_TEST(messages_larger_than_a_chunk)
 }
 END_TEST
 
-/* A new interval replaces more of the follower's intervals than one step handles. Then there are
+/* A new deleted range replaces more of the follower's deleted ranges than one step handles. Then there are
  * more ranges than the source keeps in memory. */
-START_TEST(many_intervals_go_in_steps)
+START_TEST(many_deleted_ranges_go_in_steps)
 {
     enum { MESSAGES = 140000, RANGES = 1000, STEP = 8000 };
     struct pair pair;
@@ -656,7 +656,7 @@ START_TEST(many_intervals_go_in_steps)
     transfer_step(&transfer);
     uint32_t batches = memdisk_unsynced_batches(pair.follower.disk);
     ck_assert_uint_ge(batches, MESSAGES / 2 / 10000);
-    transfer_crash(&transfer, batches / 2); /* in the middle of this interval */
+    transfer_crash(&transfer, batches / 2); /* in the middle of this deleted range */
     transfer_run(&transfer);
     transfer_finish(&transfer);
     pair_compare(&pair, slot);
@@ -790,7 +790,7 @@ Suite *suite_install(void)
                               crash_at_every_chunk_of_a_delta, crash_at_every_chunk_of_a_full_install,
                               end_counts_only_with_target_counts_and_digest, bad_chunks_of_a_delta_change_nothing,
                               bad_chunks_of_a_full_install_change_nothing, rows_of_another_slot_are_refused,
-                              what_may_begin_over_what, messages_larger_than_a_chunk, many_intervals_go_in_steps,
+                              what_may_begin_over_what, messages_larger_than_a_chunk, many_deleted_ranges_go_in_steps,
                               failed_reads_are_reported, damaged_rows_are_not_sent, estimates_are_near_what_is_sent);
     TCase *both = tcase_create("both engines");
     tcase_set_timeout(both, 300);

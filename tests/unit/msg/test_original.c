@@ -31,7 +31,7 @@ struct line {
     {                                                                                                                  \
         payload, NULL,                                                                                                 \
         {                                                                                                              \
-            .timestamp_ms = time_ms, .mark = { time_ms, count }                                                        \
+            .timestamp_ms = time_ms, .import_position = { time_ms, count }                                             \
         }                                                                                                              \
     }
 #define LINES(...) (const struct line[]){__VA_ARGS__}, ARRAY_LEN(((const struct line[]){__VA_ARGS__}))
@@ -91,9 +91,9 @@ static struct msg_channel room_of(struct rig *rig)
 
 static uint64_t marked_index(struct rig *rig)
 {
-    struct row_mark mark;
+    struct row_purge_marker mark;
     rig_flush(rig);
-    ck_assert_int_eq(store_get_mark(rig->store, the_slot(), STORE_SLOT_REMAINS, &mark), OK);
+    ck_assert_int_eq(store_get_purge_marker(rig->store, the_slot(), STORE_SLOT_REMAINS, &mark), OK);
     return mark.log_index;
 }
 
@@ -164,9 +164,9 @@ START_TEST(a_repeated_import_revives_nothing)
     assert_import(&rig, "seq_taken", LINES(TEXT("b", 4, 900)));
     ck_assert_uint_eq(marked_index(&rig), rig.index[the_slot()]);
     assert_import(&rig, "seq_mismatch", LINES(TEXT("b", 20, 50))); /* and with another seq */
-    struct row_mark refused;
+    struct row_purge_marker refused;
     rig_flush(&rig);
-    ck_assert_int_eq(store_get_mark(rig.store, the_slot(), STORE_SLOT_REMAINS, &refused), OK);
+    ck_assert_int_eq(store_get_purge_marker(rig.store, the_slot(), STORE_SLOT_REMAINS, &refused), OK);
     ck_assert_uint_eq(refused.log_index, rig.index[the_slot()]);
     (void)rig_delete(&rig, "room", 3, 3);
     const struct bytes user = message_of("a", NULL).from_uid;
@@ -225,7 +225,7 @@ START_TEST(a_delta_has_the_holes_of_an_import)
 }
 END_TEST
 
-START_TEST(an_import_adds_only_what_follows_the_mark)
+START_TEST(an_import_adds_only_what_follows_the_position)
 {
     struct rig rig = {0};
     rig_open_memory(&rig);
@@ -234,7 +234,7 @@ START_TEST(an_import_adds_only_what_follows_the_mark)
     assert_import(&rig, "stored", LINES(TEXT("live", 0, 0)));
     assert_import(&rig, "known stored stored timestamp_in_future",
                   LINES(MARKED("b", 60, 1), MARKED("c", 60, 2), MARKED("d", 70, 1), MARKED("e", 2 * NOW_MS, 1)));
-    ck_assert_uint_eq(room_of(&rig).import_mark.time_ms, 70);
+    ck_assert_uint_eq(room_of(&rig).import_position.time_ms, 70);
     ck_assert_uint_eq(room_of(&rig).last_timestamp_ms, NOW_MS);
     assert_retry(&rig, "known", LINES(MARKED("b", 60, 1)));
     (void)rig_delete(&rig, "room", 1, 5);
@@ -254,5 +254,5 @@ Suite *suite_original(void)
     return UNIT_SUITE("original", 60, an_original_time_neither_falls_nor_is_in_the_future,
                       a_refused_line_with_a_replaced_or_forgotten_text_is_a_retry, a_repeated_import_revives_nothing,
                       an_import_does_not_join_other_messages, a_delta_has_the_holes_of_an_import,
-                      an_import_adds_only_what_follows_the_mark);
+                      an_import_adds_only_what_follows_the_position);
 }

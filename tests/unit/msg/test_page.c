@@ -63,7 +63,7 @@ START_TEST(a_page_ends_at_its_bytes_with_one_message_at_least)
 }
 END_TEST
 
-START_TEST(a_page_ends_at_its_intervals)
+START_TEST(a_page_ends_at_its_deleted_ranges)
 {
     enum { COUNT = MSG_PAGE_MAX_DELETED + 500 };
     struct rig rig = {0};
@@ -131,7 +131,7 @@ static void lose_message(struct store_batch *batch, uint32_t slot)
     store_remove_messages(batch, slot, channel_of("room"), 4, 4);
 }
 
-static void lose_interval(struct store_batch *batch, uint32_t slot)
+static void lose_deleted_range(struct store_batch *batch, uint32_t slot)
 {
     store_remove_deleted(batch, slot, channel_of("room"), &(uint64_t){7}, 1);
 }
@@ -167,13 +167,13 @@ static void assert_found(void (*change)(struct store_batch *batch, uint32_t slot
 START_TEST(checks_find_planted_damage)
 {
     assert_found(lose_message, "hole from 4 to 5");
-    assert_found(lose_interval, "hole from 7 to 9");
-    assert_found(revive_message, "message 8 lies inside an interval");
+    assert_found(lose_deleted_range, "hole from 7 to 9");
+    assert_found(revive_message, "message 8 lies inside a deleted range");
     assert_found(lose_last, "rows end at 9");
 }
 END_TEST
 
-START_TEST(a_hole_without_an_interval_is_never_shown)
+START_TEST(a_hole_without_a_deleted_range_is_never_shown)
 {
     struct rig rig = {0};
     rig_open_memory(&rig);
@@ -218,7 +218,7 @@ START_TEST(a_check_can_be_paced_and_ended)
     ck_assert_uint_ge(pace.calls, 7);
     ck_assert(hash128_is_equal(check.stored, check.recomputed));
     pace = (struct pace){.calls_max = 3};
-    ck_assert_int_eq(msg_recompute_paced(rig.msg, slot, NULL, on_progress, &pace, &check, NULL), ERR_CONFLICT);
+    ck_assert_int_eq(msg_recompute_paced(rig.msg, slot, NULL, on_progress, &pace, &check, NULL), ERR_INTERRUPTED);
     ck_assert_uint_eq(pace.calls, 3);
     rig_close(&rig);
 }
@@ -315,7 +315,8 @@ END_TEST
 Suite *suite_page(void)
 {
     return UNIT_SUITE("page", 60, an_unknown_channel_reads_as_empty, a_page_ends_at_its_bytes_with_one_message_at_least,
-                      a_page_ends_at_its_intervals, times_choose_the_window, checks_find_planted_damage,
-                      a_hole_without_an_interval_is_never_shown, a_check_can_be_paced_and_ended, flipped_bits_are_found,
-                      a_page_ends_at_a_damaged_last_message, a_failed_read_or_write_is_an_error);
+                      a_page_ends_at_its_deleted_ranges, times_choose_the_window, checks_find_planted_damage,
+                      a_hole_without_a_deleted_range_is_never_shown, a_check_can_be_paced_and_ended,
+                      flipped_bits_are_found, a_page_ends_at_a_damaged_last_message,
+                      a_failed_read_or_write_is_an_error);
 }

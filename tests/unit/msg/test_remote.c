@@ -83,7 +83,7 @@ static const struct msg_query queries[] = {
               .max_bytes = 7,
               .selection.before_ms = 8,
               .below_index = MANY,
-              .selection.channel_types = 256,
+              .selection.channel_type.encoded = 256,
               .selection.channel_prefix = {(const uint8_t *)"ro", 2},
               .next = {.type = 9, .id = {(const uint8_t *)"room", 4}},
               .next_seq = 9}},
@@ -101,7 +101,9 @@ static const struct msg_query queries[] = {
     {.kind = MSG_QUERY_RULES,
      .slot = 19,
      .rules = {.counts = true, .rule = {.name = {(const uint8_t *)"r", 1}, .limits = {1, 2, 3, 4}}}},
-    {.kind = MSG_QUERY_LAGS, .slot = 20, .lags = {&(const struct consumer_place){3, {(const uint8_t *)"a", 1}, 9}, 1}},
+    {.kind = MSG_QUERY_LAGS,
+     .slot = 20,
+     .lags = {&(const struct consumer_position){{3}, {(const uint8_t *)"a", 1}, 9}, 1}},
 };
 enum { QUERIES = sizeof(queries) / sizeof(queries[0]) };
 
@@ -181,7 +183,7 @@ static void same_lists(const struct msg_query *got, const struct msg_query *want
         SAME(user.max_bytes);
         SAME(user.selection.before_ms);
         SAME(user.below_index);
-        SAME(user.selection.channel_types);
+        SAME(user.selection.channel_type.encoded);
         SAME_BYTES(user.selection.channel_prefix);
         SAME_CHANNEL(user.next);
         SAME(user.next_seq);
@@ -284,7 +286,7 @@ static const struct msg_user_deletion user_deletions[] = {
      .origin.operator_name = {(const uint8_t *)"op", 2},
      .origin.reason = {(const uint8_t *)"why", 3},
      .selection.before_ms = 3,
-     .selection.channel_types = 256,
+     .selection.channel_type.encoded = 256,
      .selection.channel_prefix = {(const uint8_t *)"ro", 2},
      .began_ms = 4,
      .ended_ms = 5,
@@ -437,7 +439,7 @@ static void same_user_deletion(const struct msg_user_deletion *got, const struct
     SAME_BYTES(origin.operator_name);
     SAME_BYTES(origin.reason);
     SAME(selection.before_ms);
-    SAME(selection.channel_types);
+    SAME(selection.channel_type.encoded);
     SAME_BYTES(selection.channel_prefix);
     SAME(began_ms);
     SAME(ended_ms);
@@ -543,7 +545,7 @@ static struct msg_answer whole_answer(void)
     struct msg_answer answer = whole;
     answer.changes = (struct msg_changes){&change, 1, 13, 14};
     static const struct feed_event event = {FEED_DELETE, {9, {(const uint8_t *)"room", 4}}, 1, NULL, ranges, 3, 2};
-    answer.feed = (struct feed_step){.events = &event, .count = 1, .needs_scan = true};
+    answer.feed = (struct feed_batch){.events = &event, .count = 1, .needs_scan = true};
     answer.channel = channels[0];
     answer.record = records[0];
     static const uint64_t numbers[] = {6, 7};

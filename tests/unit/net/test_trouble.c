@@ -263,7 +263,7 @@ END_TEST
 /* A peer connects while others keep as many idle connections open as are allowed. */
 START_TEST(idle_connections_do_not_keep_a_peer_out)
 {
-    enum { COUNT = NET_STRANGERS_MAX + 10 };
+    enum { COUNT = NET_PENDING_MAX + 10 };
     static struct rig rigs[2];
     static struct raw many[COUNT];
     rig_init(&rigs[0], 1);

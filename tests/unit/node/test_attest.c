@@ -218,7 +218,7 @@ static unsigned count_reads_of_loop(struct rig *rig)
     purge_read_for_job(node, 0, purge_hash_job(job));
     ck_assert_msg(purge_attest_job(node, job, &out, &why) == OK, "%s", why.text);
     for (slot_id slot = 0; slot < SLOTS; slot++)
-        purge_look(&node->groups[slot]);
+        purge_reread(&node->groups[slot]);
     node->now_ms += NODE_SECOND_MS;
     purge_tick(node);
     node->now_ms -= NODE_SECOND_MS;
@@ -276,7 +276,7 @@ START_TEST(a_job_gets_its_certificate_if_the_rows_never_stay_in_the_cache)
     machine_slow_reads(machine, 0, UINT32_MAX);
     machine->are_reads_stalled = true;
     ck_assert_int_eq(test_call_job(rig.world, rig.leader, &call, follower, NODE_JOB_ASK_ATTEST, rig.job, 5000), OK);
-    for (int round = 0; round < 2 * NODE_LOOK_ROUNDS; round++) {
+    for (int round = 0; round < 2 * NODE_PREFETCH_ROUNDS; round++) {
         world_run(rig.world, 10);
         machine->are_reads_stalled = false;
         while (machine_background(machine))
@@ -379,6 +379,56 @@ static void count_in_slot_0(struct bytes key, uint64_t version, void *arg)
     *(uint32_t *)arg += key.data[0] == 0 && key.data[1] == 0;
 }
 
+/* Returns what the status of the delete with this index in slot 0 says about the node; node 0: it is not listed. */
+static struct node_admin_item status_of(struct rig *rig, node_id at, raft_index index, node_id id)
+{
+    struct test_call call = {.call = {.kind = NODE_CALL_REPLICAS, .replicas.delete_index = index}};
+    struct node_admin_item ret = {.node = 0};
+    ck_assert_int_eq(test_call_start(rig->world, at, &call, 9000), OK);
+    test_wait(rig->world, &call, 9000);
+    ck_assert_int_eq(call.call.err, OK);
+    for (uint32_t i = 0; i < call.call.admin->items_count; i++)
+        ret = call.call.admin->items[i].node == id ? call.call.admin->items[i] : ret;
+    test_call_done(&call);
+    return ret;
+}
+
+START_TEST(a_former_replica_counts_for_deletes_until_it_has_purged)
+{
+    struct rig rig = rig_of(NODES + 1);
+    world_run(rig.world, 5000);
+    (void)test_send(rig.world, rig.leader, "text");
+    const struct members_place before = world_node(rig.world, rig.leader)->groups[0].place;
+    change_members(&rig, (struct node_member_change){.what = NODE_MEMBER_PLAN, .id = 1, .replica_count = 2});
+    world_run(rig.world, 5000);
+    const struct members_place *after = &world_table(rig.world)->places[0];
+    node_id former = 1, stranger = 1, stays = after->ids[0];
+    while (!members_has(&before, former) || members_has(after, former))
+        former++;
+    while (members_has(&before, stranger))
+        stranger++;
+    ck_assert(!members_has(after, stranger));
+    raft_index index = world_node(rig.world, stays)->groups[0].applied;
+    ck_assert_uint_eq(status_of(&rig, stays, index, stranger).node, 0);
+    struct node_admin_item item = status_of(&rig, stays, index, former);
+    ck_assert_str_eq(item.skipped_reason, NODE_FORMER_REPLICA);
+    ck_assert(item.applied >= index && item.purged < index);
+
+    world_crash(rig.world, former, MEMDISK_KEEP_ALL);
+    ck_assert(status_of(&rig, stays, index, former).is_silent);
+    test_start(rig.world, former);
+    world_run(rig.world, 5000);
+    for (int i = 0; i < PURGE_MS / 100 && status_of(&rig, stays, index, former).node != 0; i++)
+        world_run(rig.world, 100);
+    uint32_t left = 0;
+    memdisk_visit_leftovers(rig.world->machines[former].disk, count_in_slot_0, &left);
+    ck_assert_uint_eq(left, 0);
+    ck_assert_int_eq(world_node(rig.world, former)->groups[0].state, REPLICA_REMOVED);
+    ck_assert_uint_eq(status_of(&rig, stays, index, former).node, 0);
+    rig_free(&rig);
+}
+END_TEST
+
 /* The purge of other slots becomes due while the removal of a replica waits for the disk. */
 START_TEST(a_replica_is_purged_after_its_rows_are_removed)
 {
@@ -403,7 +453,7 @@ START_TEST(a_replica_is_purged_after_its_rows_are_removed)
     ck_assert_int_eq(group->state, REPLICA_REMOVING);
     machine->is_disk_stalled = false;
     world_run(rig.world, PURGE_MS);
-    ck_assert(!purge_has_removed_rows(group));
+    ck_assert_ptr_null(purge_find_leftover(group));
     uint32_t left = 0;
     memdisk_visit_leftovers(machine->disk, count_in_slot_0, &left);
     ck_assert_uint_eq(left, 0);
@@ -542,6 +592,7 @@ Suite *suite_attest(void)
         the_rows_of_the_certificate_of_a_job_are_read_again, ended_jobs_cost_the_loop_nothing,
         a_job_gets_its_certificate_if_the_rows_never_stay_in_the_cache,
         a_node_does_not_sign_while_it_has_a_cancelled_copy, a_replica_is_purged_after_its_rows_are_removed,
-        a_cancelled_job_is_not_signed, retries_and_refusals_neither_delay_nor_change_a_certificate,
-        the_end_of_a_block_does_not_change_a_certificate, the_time_of_a_purge_survives_later_ones_and_a_restart);
+        a_former_replica_counts_for_deletes_until_it_has_purged, a_cancelled_job_is_not_signed,
+        retries_and_refusals_neither_delay_nor_change_a_certificate, the_end_of_a_block_does_not_change_a_certificate,
+        the_time_of_a_purge_survives_later_ones_and_a_restart);
 }

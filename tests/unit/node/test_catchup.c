@@ -285,7 +285,7 @@ START_TEST(too_many_delete_records_raise_the_floor)
     for (uint64_t seq = 40; seq < 50; seq++)
         (void)delete_range(world, leader, seq, seq);
     world_run(world, 15000);
-    ck_assert_uint_eq(test_state(world, leader).delete_log_count, 4);
+    ck_assert_uint_eq(test_state(world, leader).above_floor_count, 4);
     ck_assert_uint_gt(test_state(world, leader).floor, 60);
     test_start(world, away);
     world_run(world, 5000);
@@ -353,7 +353,7 @@ START_TEST(a_replica_with_older_rows_purges_them_again)
     world_stop(world, peer);
     ck_assert_int_eq(machine_open_store(machine, false, NULL), OK);
     struct store_batch *batch = store_batch_new(machine->store);
-    store_put_purged(batch, 0, (struct row_mark){LATER_INDEX, 1});
+    store_put_purged(batch, 0, (struct row_purge_marker){LATER_INDEX, 1});
     ck_assert_int_eq(store_write(machine->store, batch, true, NULL), OK);
     store_batch_free(batch);
     store_close(machine->store);
@@ -906,7 +906,9 @@ START_TEST(a_quarantine_outlasts_a_delta)
     world_drop_if(world, tap_drop, &tap);
     test_start(world, away);
     world_run(world, 2000);
-    ck_assert_int_eq(view_of(world, away).install_kind, RAFT_DELTA);
+    struct raft_status status;
+    raft_status(node_group_raft(world_node(world, away), 0), &status);
+    ck_assert(status.installing && status.install.kind == RAFT_DELTA);
     digest_quarantine_damaged(node_group(world_node(world, away), 0), "a test");
     tap.chunks_left = -1;
     world_run(world, 20000);

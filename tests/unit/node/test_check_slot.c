@@ -326,7 +326,7 @@ START_TEST(a_check_survives_the_loss_of_a_leader)
     start_check(world, asked, name);
     world_run(world, 300);
     world_crash(world, leader, MEMDISK_KEEP_ALL);
-    world_tell_gone(world, leader);
+    world_report_gone(world, leader);
     world_run(world, 200);
     world->machines[asked].is_background_stalled = false;
     world_run(world, 3000);
@@ -566,7 +566,7 @@ START_TEST(any_node_starts_shows_and_cancels_a_job)
     expect_err(ask(world, other, owner, NODE_JOB_ASK_GET, "1-1-99"), ERR_NOT_FOUND, "1-1-99");
     expect_err(ask(world, other, 9, NODE_JOB_ASK_GET, "9-1-1"), ERR_NOT_FOUND, "no node 9");
     world_crash(world, owner, MEMDISK_KEEP_ALL);
-    world_tell_gone(world, owner);
+    world_report_gone(world, owner);
     world_run(world, 3000);
     call = ask(world, other, owner, NODE_JOB_ASK_GET, id);
     ck_assert_int_ne(call.call.err, OK); /* after its deadline, or because there is no link */

@@ -128,7 +128,7 @@ START_TEST(a_command_succeeds_if_the_target_of_a_transfer_stops)
     ck_assert_int_eq(test_call_transfer(world, leader, &transfer, 0, to, 2000), OK);
     world_run(world, 10);
     world_crash(world, to, MEMDISK_KEEP_ALL);
-    world_tell_gone(world, to);
+    world_report_gone(world, to);
     ck_assert_int_eq(test_call_command(world, leader, &send, 0, test_append("c", "x", NULL), 5000), OK);
     expect_ok(world, &send, 500);
     test_wait(world, &transfer, 3000);
@@ -175,7 +175,7 @@ START_TEST(a_call_waits_a_bounded_time_for_a_leader)
     for (node_id id = 1; id <= 3; id++) {
         if (id != leader) {
             world_crash(world, id, MEMDISK_KEEP_ALL);
-            world_tell_gone(world, id);
+            world_report_gone(world, id);
         }
     }
     struct raft_status status;
@@ -245,7 +245,7 @@ static struct world *lopsided(uint64_t seed, bool balance)
     struct world *world = world_of(seed, 12, balance);
     world_run(world, 5000);
     world_crash(world, 3, MEMDISK_KEEP_ALL);
-    world_tell_gone(world, 3);
+    world_report_gone(world, 3);
     world_run(world, 5000);
     uint32_t counts[4];
     count_leaders(world, 12, counts);
@@ -349,7 +349,7 @@ static void do_nothing(struct node_background_job *job)
 /* The simulated reads take no time, so the test says when one begins and ends. */
 static void read_for(struct world *world, node_id id, uint64_t ms)
 {
-    node_watch_reader(world_node(world, id), NODE_READERS_MAX - 1);
+    node_watch_read_thread(world_node(world, id), NODE_READ_THREADS_MAX - 1);
     engine_note_read();
     engine_begin_read();
     store_count_reads(NULL); /* all nodes run on this thread */
@@ -361,7 +361,7 @@ START_TEST(a_read_that_hangs_on_a_thread_of_the_server_is_noticed)
     struct world *world = world_of(23, 1, false);
     node_id leader = elected(world);
     struct node_alarm alarm;
-    node_watch_reader(world_node(world, leader), 0); /* long work without reads */
+    node_watch_read_thread(world_node(world, leader), 0); /* long work without reads */
     store_count_reads(NULL);
     world_run(world, 2 * NODE_READ_HUNG_MS);
     ck_assert(!test_alarm(world, leader, NODE_ALARM_SLOW_DISK, &alarm));
@@ -667,7 +667,7 @@ START_TEST(a_majority_that_is_lost_in_a_handover_is_reported_at_once)
     node_id third = stop_in_handover(world, &call);
     for (node_id id = third % 3 + 1; id != third; id = id % 3 + 1) {
         world_crash(world, id, MEMDISK_KEEP_ALL);
-        world_tell_gone(world, id);
+        world_report_gone(world, id);
     }
     ck_assert(!is_serving(world, third));
     test_call_done(&call);
@@ -699,7 +699,7 @@ START_TEST(a_leader_that_dies_soon_after_a_handover_is_missed_at_once)
     expect_ok(world, &call, 2000);
     world_run(world, 200);
     world_crash(world, to, MEMDISK_KEEP_ALL);
-    world_tell_gone(world, to);
+    world_report_gone(world, to);
     world_run(world, 100);
     ck_assert_uint_eq(world_leader(world, 0), 0);
     ck_assert(!is_serving(world, to % 3 + 1));

@@ -270,7 +270,7 @@ END_TEST
 /* A node was removed while it was down, and returns with all its data. It must neither vote nor
  * serve. Fails with LETHE_MUTANT=any_incarnation. */
 /* Node 4 receives only responses, except from the node at arg. */
-static bool is_news_for_4(const struct parcel *parcel, void *arg)
+static bool is_notification_for_4(const struct parcel *parcel, void *arg)
 {
     return parcel->to == 4 && parcel->kind != PARCEL_RESPONSE && parcel->from != *(node_id *)arg;
 }
@@ -283,7 +283,7 @@ START_TEST(a_new_node_forwards_no_read_before_it_knows_its_cluster)
     struct msg_query query = {.kind = MSG_QUERY_CHANNEL, .channel = test_channel("c")};
     slot_id slot = channel_slot(query.channel, SLOTS);
     node_id heard = 0;
-    world_drop_if(world, is_news_for_4, &heard);
+    world_drop_if(world, is_notification_for_4, &heard);
     world_run(world, 50); /* its ticks are between those of the others */
     test_start(world, 4);
     (void)change(world, 1, adding(4, 0), NULL);

@@ -590,7 +590,7 @@ START_TEST(options_change_under_load)
 }
 END_TEST
 
-/* The HTTP threads sleep until the news of their calls. */
+/* The HTTP threads sleep until the notifications of their calls. */
 struct ended {
     bool is_done; /* Thread: loop */
     atomic_bool is_reported;
@@ -602,10 +602,10 @@ static void note_end(struct node_call *call, void *arg)
     ((struct ended *)arg)->is_done = true;
 }
 
-static void note_news(void *arg, const struct node_news *news, uint32_t count)
+static void note_notification(void *arg, const struct node_notification *notifications, uint32_t count)
 {
     struct ended *ended = arg;
-    (void)news;
+    (void)notifications;
     if (ended->is_done && count == 0)
         atomic_store(&ended->is_reported, true);
 }
@@ -616,7 +616,7 @@ START_TEST(a_call_that_applies_nothing_is_reported)
     struct node *node = start(dir);
     struct ended ended = {0};
     struct node_call reads[100]; /* the first ones may end together with entries of the start */
-    node_on_news(node, note_news, &ended);
+    node_set_listener(node, note_notification, &ended);
     for (size_t i = 0; i < ARRAY_LEN(reads) && !atomic_load(&ended.is_reported); i++) {
         reads[i] = (struct node_call){
             .kind = NODE_CALL_READ, .deadline_ms = clock_mono_ms() + 10000, .on_done = note_end, .arg = &ended};
@@ -649,7 +649,7 @@ START_TEST(the_thread_takes_the_jobs_of_a_slow_disk)
     take_jobs(&disk, 200, 5);
     ck_assert_uint_eq(disk.thread_until_ms, 10000);
     take_jobs(&disk, 1, 600);
-    real_disk_took(&disk, NODE_DISK_CARE, 300000, 0); /* does not shorten the time */
+    real_disk_took(&disk, NODE_DISK_UPKEEP, 300000, 0); /* does not shorten the time */
     ck_assert_uint_eq(disk.thread_until_ms, 300000);
 }
 END_TEST
@@ -666,7 +666,7 @@ static void hang_until_fatal(void *arg)
 {
     struct real_watch *watch = arg;
     mutex_lock(&watch->lock);
-    watch->look_ms = 1;
+    watch->interval_ms = 1;
     mutex_unlock(&watch->lock);
     while (atomic_load(&fatal_err) == OK)
         nap(10);

@@ -49,9 +49,9 @@ START_TEST(a_single_node_appends_reads_and_deletes)
 }
 END_TEST
 
-static void count_call(void *arg, const struct node_news *news, uint32_t count)
+static void count_call(void *arg, const struct node_notification *notifications, uint32_t count)
 {
-    *(int *)arg += count > 0 && news[0].through > news[0].after;
+    *(int *)arg += count > 0 && notifications[0].through > notifications[0].after;
 }
 
 /* Listeners are called at most once per turn, after the entries are visible in the store. */
@@ -60,7 +60,7 @@ START_TEST(listeners_learn_what_was_applied)
     struct world *world = test_world(1, NULL);
     struct node *node = world_node(world, 1);
     int calls = 0;
-    node_on_news(node, count_call, &calls);
+    node_set_listener(node, count_call, &calls);
     uint64_t before = node_applied_index(node, 0);
     ck_assert_uint_eq(before, test_state(world, 1).applied_index);
     (void)test_send(world, 1, "new");
@@ -71,7 +71,7 @@ START_TEST(listeners_learn_what_was_applied)
     int seen = calls;
     world_run(world, 300); /* nothing is applied, so nothing is reported */
     ck_assert_int_eq(calls, seen);
-    node_on_news(node, NULL, NULL);
+    node_set_listener(node, NULL, NULL);
     (void)test_send(world, 1, "unheard");
     ck_assert_int_eq(calls, seen);
     world_stop(world, 1);

@@ -85,11 +85,11 @@ START_TEST(a_full_disk_frees_its_ballast)
 }
 END_TEST
 
-static enum err consumer_err(struct world *world, const char *name, uint64_t since_index, bool removes)
+static enum err consumer_err(struct world *world, const char *name, uint64_t since_index, enum consumer_action action)
 {
     const struct command command = {
         .kind = COMMAND_CONSUMER,
-        .consumer = {.stated.name = bytes_of_string(name), .since_index = since_index, .removes = removes}};
+        .consumer = {.stated.name = bytes_of_string(name), .since_index = since_index, .action = action}};
     return command_err(world, 1, command_encode(&command));
 }
 
@@ -106,20 +106,20 @@ START_TEST(consumers_and_jobs_do_not_fill_the_disk)
 {
     struct world *world = world_of(1, 1);
     (void)world_elect(world, 0);
-    ck_assert_int_eq(consumer_err(world, "old", 0, false), OK);
+    ck_assert_int_eq(consumer_err(world, "old", 0, CONSUMER_CREATE), OK);
     raft_index since = last_of(world, 1);
 
     leave(world, 1, 50 * MIB);
     world_run(world, 2000);
-    ck_assert_int_eq(consumer_err(world, "new", 0, false), ERR_DISK_FULL);
-    ck_assert_int_eq(consumer_err(world, "old", since, false), OK);
+    ck_assert_int_eq(consumer_err(world, "new", 0, CONSUMER_CREATE), ERR_DISK_FULL);
+    ck_assert_int_eq(consumer_err(world, "old", since, CONSUMER_CONFIRM), OK);
     ck_assert_int_eq(job_err(world, "first"), OK);
 
     leave(world, 1, 10 * MIB);
     world_run(world, 2000);
-    ck_assert_int_eq(consumer_err(world, "old", since, false), ERR_DISK_FULL);
+    ck_assert_int_eq(consumer_err(world, "old", since, CONSUMER_CONFIRM), ERR_DISK_FULL);
     ck_assert_int_eq(job_err(world, "second"), ERR_DISK_FULL);
-    ck_assert_int_eq(consumer_err(world, "old", 0, true), OK);
+    ck_assert_int_eq(consumer_err(world, "old", 0, CONSUMER_REMOVE), OK);
     world_free(world);
 }
 END_TEST

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "helpers.h"
+#include "node/calls/admin_codec.h"
 #include "node/driver.h"
 #include "sys/log.h"
 #include "wire/call.h"
@@ -117,6 +118,61 @@ START_TEST(forwarded_calls_carry_their_request_id)
 END_TEST
 
 /* A command from another node is stored on all replicas, so it is checked first. */
+/* Sends the member table of node `to` back to it, with a higher revision, and with `from` as one more member. */
+static void announce_self(struct world *world, node_id to, node_id from)
+{
+    struct members table = *node_members(world_node(world, to));
+    struct members_row rows[4];
+    memcpy(rows, table.rows, 3 * sizeof(*rows));
+    rows[3] = (struct members_row){.id = from, .state = rows[0].state, .name = "stranger", .address = "stranger:1"};
+    table.rows = rows;
+    table.rows_count = 4;
+    struct buf encoded = BUF_INIT, command = BUF_INIT, body = BUF_INIT;
+    members_encode(&encoded, &table);
+    buf_put_le64(&command, table.revision + 1);
+    buf_put_varint(&command, 0);
+    buf_put_block(&command, buf_bytes(&encoded));
+    buf_put_block(&command, BYTES_NONE);
+    struct node_call call = {.kind = NODE_CALL_ANNOUNCE, .command = blob_copy(buf_bytes(&command))};
+    admin_encode_request(&body, &call);
+    node_receive_request(world_node(world, to), from,
+                         &(struct call_request){.kind = CALL_ADMIN, .deadline_ms = 1000, .body = buf_bytes(&body)});
+    world_run(world, 10);
+    blob_unref(call.command);
+    buf_done(&encoded);
+    buf_done(&command);
+    buf_done(&body);
+}
+
+START_TEST(only_members_are_served)
+{
+    enum { STRANGER = 4 };
+    node_id leader;
+    struct world_options options;
+    world_options_init(&options, STRANGER, 10);
+    options.founders = 3;
+    struct world *world = test_world_of(&options, &leader);
+    struct node *node = world_node(world, leader);
+    struct blob *command = test_append("c", "never", NULL);
+    struct call_request request = {.kind = CALL_COMMAND, .deadline_ms = 1000, .body = blob_bytes(command)};
+    node_receive_request(node, STRANGER, &request);
+    node_receive(node, &(struct raft_packet){.kind = RAFT_APPEND, .from = STRANGER, .to = leader, .term = 1000});
+    world_run(world, 100);
+    ck_assert_uint_eq(test_send(world, leader, "x"), 1);
+    ck_assert_uint_lt(test_state(world, leader).applied_term, 1000);
+    for (node_id id = 1; id <= 3; id++) {
+        announce_self(world, id, STRANGER);
+        ck_assert_ptr_null(node_find_peer(world_node(world, id), STRANGER));
+    }
+    world_cut(world, 0, leader, true);
+    world_run(world, 10000);
+    announce_self(world, leader, STRANGER); /* now no member could bring this table */
+    ck_assert_ptr_nonnull(node_find_peer(node, STRANGER));
+    blob_unref(command);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(invalid_commands_of_a_peer_are_refused)
 {
     node_id leader;
@@ -518,7 +574,7 @@ START_TEST(a_follower_campaigns_soon_after_its_leader_ended)
     world_run(world, 500);
     uint64_t began_ms = world->now_us / 1000;
     world_crash(world, leader, 0);
-    world_tell_gone(world, leader);
+    world_report_gone(world, leader);
     node_id next = world_elect(world, 0);
     ck_assert_uint_ne(next, 0);
     ck_assert_uint_lt(world->now_us / 1000 - began_ms, 1400); /* below an election timeout */
@@ -691,18 +747,18 @@ END_TEST
 
 Suite *suite_three(void)
 {
-    Suite *suite =
-        UNIT_SUITE("three", 60, three_nodes_replicate, shared_entries_leave_memory,
-                   a_follower_reads_and_forwards_commands, invalid_commands_of_a_peer_are_refused,
-                   forwarded_calls_carry_their_request_id, a_cluster_survives_the_loss_of_its_leader,
-                   old_entries_for_a_late_peer_come_from_the_disk, a_command_that_another_leader_replaced_is_refused,
-                   replaced_commands_are_counted_once, a_follower_that_is_cut_off_serves_only_local_reads,
-                   a_node_that_heard_no_leader_does_not_know_how_old_its_state_is,
-                   a_leader_that_is_cut_off_serves_no_fresh_local_reads, a_read_with_min_index_waits_for_that_write,
-                   a_node_with_a_slow_disk_loses_leadership, a_leader_that_stops_hands_over,
-                   an_operator_transfers_a_leadership, a_follower_campaigns_soon_after_its_leader_ended,
-                   a_node_with_a_damaged_log_has_no_vote, a_peer_gets_a_copy_instead_of_a_damaged_entry,
-                   a_node_that_returns_learns_the_leader_at_once, the_same_seed_gives_the_same_run);
+    Suite *suite = UNIT_SUITE(
+        "three", 60, three_nodes_replicate, shared_entries_leave_memory, a_follower_reads_and_forwards_commands,
+        invalid_commands_of_a_peer_are_refused, forwarded_calls_carry_their_request_id,
+        a_cluster_survives_the_loss_of_its_leader, old_entries_for_a_late_peer_come_from_the_disk,
+        a_command_that_another_leader_replaced_is_refused, replaced_commands_are_counted_once,
+        a_follower_that_is_cut_off_serves_only_local_reads,
+        a_node_that_heard_no_leader_does_not_know_how_old_its_state_is,
+        a_leader_that_is_cut_off_serves_no_fresh_local_reads, a_read_with_min_index_waits_for_that_write,
+        a_node_with_a_slow_disk_loses_leadership, a_leader_that_stops_hands_over, an_operator_transfers_a_leadership,
+        a_follower_campaigns_soon_after_its_leader_ended, a_node_with_a_damaged_log_has_no_vote,
+        a_peer_gets_a_copy_instead_of_a_damaged_entry, a_node_that_returns_learns_the_leader_at_once,
+        the_same_seed_gives_the_same_run, only_members_are_served);
     TCase *random = tcase_create("random");
     tcase_set_timeout(random, 120);
     int count = (int)unit_rounds(20);

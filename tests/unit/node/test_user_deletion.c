@@ -101,6 +101,10 @@ START_TEST(a_job_ends_when_every_member_has_deleted)
     struct msg_user_deletion job = job_of(world, leader, &arena);
     ck_assert_uint_eq(job.state, 0);
     ck_assert_uint_eq(job.messages, 105);
+    struct msg_query all = {.kind = MSG_QUERY_USER_DELETIONS};
+    struct msg_answer listed;
+    ck_assert_int_eq(node_ask(world_node(world, leader), &all, &arena, &listed, NULL), OK);
+    ck_assert_uint_eq(listed.user_deletions.items[0].messages, 105);
     ck_assert_uint_gt(test_state(world, leader).erase, 0); /* the others purge their files now */
     ck_assert_uint_eq(job.selection.from_uid.len, 3);
     test_start(world, down);
@@ -349,9 +353,9 @@ static void confirm_all(struct world *world, const char *name, const char *prefi
                                                   .cluster = node_history(world_node(world, 1)),
                                                   .indexes = &slot.applied_index,
                                                   .slots_count = 1}};
-    command.consumer.removes = true; /* so that it begins at this cursor */
+    command.consumer.action = CONSUMER_REMOVE; /* so that it begins at this cursor */
     run_command(world, command_encode(&command));
-    command.consumer.removes = false;
+    command.consumer.action = CONSUMER_CREATE;
     run_command(world, command_encode(&command));
 }
 

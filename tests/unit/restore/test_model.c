@@ -178,7 +178,8 @@ static void draw_upkeep(struct run *run, uint32_t c)
         {COMMAND_RAISE_FLOOR, .raise_floor.floor = last - rng_below(&run->rng, MIN(last, 20))},
         {COMMAND_CHECK, .check.id = 1},
         {COMMAND_DROP_TTLS, .drop_ttls = {&ttl, 1}},
-        {COMMAND_CONSUMER, .consumer = {.stated.name = past_text(run->past, "c%u", c), .removes = one_in(run, 3)}},
+        {COMMAND_CONSUMER, .consumer = {.stated.name = past_text(run->past, "c%u", c),
+                                        .action = one_in(run, 3) ? CONSUMER_REMOVE : CONSUMER_CREATE}},
         {COMMAND_MEMBERS, .members = {0, buf_bytes(&encoded)}}};
     struct command command = commands[rng_below(&run->rng, ARRAY_LEN(commands))];
     (void)past_apply(run->past, command.kind == COMMAND_CONSUMER || command.kind == COMMAND_MEMBERS ? 0 : slot,

@@ -86,14 +86,14 @@ START_TEST(iterators_seek_in_their_direction)
 }
 END_TEST
 
-START_TEST(intervals_that_touch_the_range_are_shown)
+START_TEST(deleted_ranges_that_touch_the_range_are_shown)
 {
     struct fixture f;
     fixture_open(&f, _i);
     struct channel channel = channel_of(2, "b");
-    const uint64_t intervals[][2] = {{1, 1}, {10, 20}, {30, 40}, {50, 50}, {60, UINT64_MAX}};
+    const uint64_t deleted_ranges[][2] = {{1, 1}, {10, 20}, {30, 40}, {50, 50}, {60, UINT64_MAX}};
     for (size_t i = 0; i < 5; i++) {
-        struct row_deleted row = deleted_of(intervals[i][0], intervals[i][1]);
+        struct row_deleted row = deleted_of(deleted_ranges[i][0], deleted_ranges[i][1]);
         store_put_deleted(f.batch, 1, channel, &row);
         store_put_deleted(f.batch, 1, channel_of(2, "a"), &row);
         store_put_deleted(f.batch, 1, channel_of(2, "c"), &row);
@@ -234,6 +234,6 @@ END_TEST
 Suite *suite_iter(void)
 {
     return BOTH_SUITE("iter", iterators_stay_within_their_bounds, iterators_seek_in_their_direction,
-                      intervals_that_touch_the_range_are_shown, channels_are_listed_by_type_prefix_and_start,
+                      deleted_ranges_that_touch_the_range_are_shown, channels_are_listed_by_type_prefix_and_start,
                       a_snapshot_does_not_change);
 }

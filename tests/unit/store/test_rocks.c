@@ -497,6 +497,24 @@ START_TEST(a_thread_that_must_not_wait_reads_only_what_is_in_memory)
 }
 END_TEST
 
+START_TEST(a_sleep_between_reads_is_no_slow_disk)
+{
+    struct fixture f;
+    struct channel room = channel_of(1, "room");
+    fixture_open(&f, ON_ROCKS);
+    put_messages(&f, 0, room, 1, 1);
+    fixture_write(&f, false);
+    store_forbid_waiting(true);
+    for (int i = 0; i < 3; i++) {
+        assert_ok(get_message(&f, room, 1));
+        usleep(1000); /* as for a lock */
+    }
+    store_forbid_waiting(false);
+    ck_assert_uint_eq(atomic_load(&rocks_of(f.store->engine)->avoids_files_until_us), 0);
+    fixture_done(&f);
+}
+END_TEST
+
 /* A block that RocksDB reads from a file goes into the cache. The indexes of level 0 never leave it. */
 START_TEST(a_thread_that_must_not_wait_reads_no_index)
 {
@@ -570,11 +588,12 @@ END_TEST
 
 Suite *suite_rocks(void)
 {
-    Suite *suite = UNIT_SUITE(
-        "rocks", 60, all_settings_are_in_force, a_flipped_bit_inside_the_log_costs_nothing,
-        rows_are_flushed_near_a_thousand_range_tombstones, the_store_reports_metrics,
-        indexes_and_filters_are_inside_the_cache, foreign_database_is_refused, an_interrupted_restore_cannot_be_opened,
-        a_thread_that_must_not_wait_reads_only_what_is_in_memory, a_thread_that_must_not_wait_reads_no_index);
+    Suite *suite =
+        UNIT_SUITE("rocks", 60, all_settings_are_in_force, a_flipped_bit_inside_the_log_costs_nothing,
+                   rows_are_flushed_near_a_thousand_range_tombstones, the_store_reports_metrics,
+                   indexes_and_filters_are_inside_the_cache, foreign_database_is_refused,
+                   an_interrupted_restore_cannot_be_opened, a_thread_that_must_not_wait_reads_only_what_is_in_memory,
+                   a_sleep_between_reads_is_no_slow_disk, a_thread_that_must_not_wait_reads_no_index);
     TCase *forking = tcase_create("rocks, forking");
     tcase_set_timeout(forking, 60);
     tcase_add_loop_test(forking, killed_writer_loses_nothing_acknowledged, 0, 5);

@@ -68,7 +68,8 @@ START_TEST(a_channel_is_read_as_it_was_written)
 {
     struct fixture f;
     fixture_open(&f, _i);
-    struct row_channel row = {11, 12, 13, 14, {15, {16, 17}}, 18, 19, 22, 20, TEXT("ret"), TEXT("skip"), 21, {23, 24}};
+    struct row_channel row = {11, 12,          13,           14, {15, {16, 17}}, 18, 19,       22,
+                              20, TEXT("ret"), TEXT("skip"), 21, {23, 24},       25, {26, 27}, {28, 29, {30, 31}}};
     struct row_channel got;
     struct store_value value;
     store_value_init(&value);
@@ -85,7 +86,7 @@ START_TEST(a_channel_is_read_as_it_was_written)
     ck_assert_uint_eq(got.deleted_bytes, 19);
     ck_assert_uint_eq(got.delete_version, 20);
     ck_assert_uint_eq(got.edited_count, 22);
-    ck_assert(got.import_mark.time_ms == 23 && got.import_mark.count == 24);
+    ck_assert(got.import_position.time_ms == 23 && got.import_position.count == 24);
     assert_bytes(got.retention, row.retention);
     assert_bytes(got.skipped, row.skipped);
     assert_err(store_get_channel(f.store, NULL, 63, channel_of(254, "c"), &value, &got), ERR_NOT_FOUND);
@@ -94,7 +95,7 @@ START_TEST(a_channel_is_read_as_it_was_written)
 }
 END_TEST
 
-START_TEST(deleted_intervals_are_written_found_and_removed)
+START_TEST(deleted_ranges_are_written_found_and_removed)
 {
     struct fixture f;
     fixture_open(&f, _i);
@@ -407,7 +408,7 @@ END_TEST
 Suite *suite_rows(void)
 {
     return BOTH_SUITE("rows", a_message_is_read_as_it_was_written, a_channel_is_read_as_it_was_written,
-                      deleted_intervals_are_written_found_and_removed, a_delete_record_is_read_as_it_was_written,
+                      deleted_ranges_are_written_found_and_removed, a_delete_record_is_read_as_it_was_written,
                       delete_log_is_read_by_index_and_by_channel, retry_rows_are_removed_with_their_generation,
                       each_slot_has_an_applied_position, slot_values_and_configs, removing_a_slots_state_keeps_its_log,
                       messages_are_removed_one_by_one_or_by_range);

@@ -71,22 +71,46 @@ static void put_file(const char *root, const char *dir, const char *name, const 
 START_TEST(the_lowest_limit_of_memory_counts)
 {
     char *root = unit_temp_dir();
-    uint64_t machine = process_memory_limit(root);
+    uint64_t machine = process_get_limits(root).memory_bytes;
     ck_assert_uint_gt(machine, 64 << 20);
     put_file(root, "proc/self", "cgroup", "0::/a/b\n");
     put_file(root, "sys/fs/cgroup/a/b", "memory.max", "max\n");
     put_file(root, "sys/fs/cgroup/a/bc", "memory.max", "1000\n");
-    ck_assert_uint_eq(process_memory_limit(root), machine);
+    ck_assert_uint_eq(process_get_limits(root).memory_bytes, machine);
     put_file(root, "sys/fs/cgroup/a", "memory.max", "9000\n");
-    ck_assert_uint_eq(process_memory_limit(root), 9000);
+    ck_assert_uint_eq(process_get_limits(root).memory_bytes, 9000);
     put_file(root, "sys/fs/cgroup/a/b", "memory.high", "8000\n");
-    ck_assert_uint_eq(process_memory_limit(root), 8000);
+    ck_assert_uint_eq(process_get_limits(root).memory_bytes, 8000);
 
     put_file(root, "proc/self", "cgroup", "5:cpu:/a\n4:memory:/docker/c\n0::/\n");
     put_file(root, "sys/fs/cgroup/memory", "memory.limit_in_bytes", "9223372036854771712\n");
-    ck_assert_uint_eq(process_memory_limit(root), machine);
+    ck_assert_uint_eq(process_get_limits(root).memory_bytes, machine);
     put_file(root, "sys/fs/cgroup/memory", "memory.limit_in_bytes", "7000\n"); /* as a container sees its group */
-    ck_assert_uint_eq(process_memory_limit(root), 7000);
+    ck_assert_uint_eq(process_get_limits(root).memory_bytes, 7000);
+    ck_assert_int_eq(file_remove_tree(root, NULL), OK);
+    free(root);
+}
+END_TEST
+
+START_TEST(a_quota_limits_the_processors)
+{
+    char *root = unit_temp_dir();
+    uint32_t machine = process_get_limits(root).processors;
+    put_file(root, "proc/self", "cgroup", "0::/a/b\n");
+    put_file(root, "sys/fs/cgroup/a/b", "cpu.max", "max 100000\n");
+    ck_assert_uint_eq(process_get_limits(root).processors, machine);
+    put_file(root, "sys/fs/cgroup/a", "cpu.max", "150000 100000\n");
+    ck_assert_uint_eq(process_get_limits(root).processors, MIN(machine, 2u));
+    put_file(root, "sys/fs/cgroup/a", "cpu.max", "150000 200000\n");
+    ck_assert_uint_eq(process_get_limits(root).processors, 1);
+
+    put_file(root, "proc/self", "cgroup", "6:cpuset:/d\n5:cpuacct,cpu:/c\n");
+    put_file(root, "sys/fs/cgroup/cpu/d", "cpu.cfs_quota_us", "1000\n");
+    put_file(root, "sys/fs/cgroup/cpu/c", "cpu.cfs_quota_us", "-1\n");
+    put_file(root, "sys/fs/cgroup/cpu/c", "cpu.cfs_period_us", "100000\n");
+    ck_assert_uint_eq(process_get_limits(root).processors, machine);
+    put_file(root, "sys/fs/cgroup/cpu/c", "cpu.cfs_quota_us", "100000\n");
+    ck_assert_uint_eq(process_get_limits(root).processors, 1);
     ck_assert_int_eq(file_remove_tree(root, NULL), OK);
     free(root);
 }
@@ -95,5 +119,5 @@ END_TEST
 Suite *suite_process(void)
 {
     return UNIT_SUITE("process", 20, metrics_are_plausible, open_files_are_counted, cpu_time_and_memory_grow,
-                      the_lowest_limit_of_memory_counts);
+                      the_lowest_limit_of_memory_counts, a_quota_limits_the_processors);
 }

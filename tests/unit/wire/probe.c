@@ -232,6 +232,22 @@ bool probe_digests(struct bytes body)
     return err == OK;
 }
 
+bool probe_notification(struct bytes body)
+{
+    struct arena arena;
+    struct buf again = BUF_INIT;
+    struct wire_notification notification;
+    arena_init(&arena);
+    enum err err = notification_decode(body, &arena, &notification, NULL);
+    if (err == OK) {
+        notification_encode(&again, &notification);
+        demand(bytes_is_equal(buf_bytes(&again), body));
+    }
+    buf_done(&again);
+    arena_done(&arena);
+    return err == OK;
+}
+
 /* ---- streams -------------------------------------------------------------------------------- */
 
 static bool probe_body(const struct frame *frame)
@@ -258,6 +274,8 @@ static bool probe_body(const struct frame *frame)
         return frame_decode_ping(frame->body, &number, NULL) == OK;
     case FRAME_CLOCK:
         return frame_decode_clock(frame->body, &(struct frame_clock){0}, NULL) == OK;
+    case FRAME_NOTIFICATION:
+        return probe_notification(frame->body);
     case FRAME_KINDS:
         break;
     }

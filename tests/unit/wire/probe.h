@@ -16,6 +16,7 @@ bool probe_hello(struct bytes body);
 bool probe_hello_reply(struct bytes body);
 bool probe_chunk(struct bytes body);
 bool probe_digests(struct bytes body);
+bool probe_notification(struct bytes body);
 /* Reads a stream of frames at once and in random pieces, which must give the same frames and the same error. Decodes each
  * body. Returns whether the whole stream consists of valid frames. */
 bool probe_stream(struct bytes stream, uint64_t seed);

@@ -308,8 +308,8 @@ START_TEST(invalid_bodies_are_refused)
         {COMMAND_APPEND, "010101630002010802060705", false}, /* 7-5 */
         {COMMAND_APPEND, "0101016300020108020407", false},   /* an end without a start */
         {COMMAND_APPEND, "010101630002010802", false},
-        {COMMAND_RAISE_FLOOR, "0501", true},
-        {COMMAND_RAISE_FLOOR, "0502", false},
+        {COMMAND_RAISE_FLOOR, "0500", true},
+        {COMMAND_RAISE_FLOOR, "050100", false},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         size_t len;

@@ -73,7 +73,7 @@ static void write_dedup_generation(struct buf *buf)
 
 static void write_raise_floor(struct buf *buf)
 {
-    struct command command = {.kind = COMMAND_RAISE_FLOOR, .raise_floor = {1000, true}};
+    struct command command = {.kind = COMMAND_RAISE_FLOOR, .raise_floor = {1000}};
     put_command(buf, &command);
 }
 
@@ -136,7 +136,7 @@ static void write_user_deletion(struct buf *buf)
                                                            .blocks = true,
                                                            .origin.reason = bytes_of_string("gdpr"),
                                                            .selection.before_ms = 1000,
-                                                           .selection.channel_types = 3,
+                                                           .selection.channel_type.encoded = 3,
                                                            .selection.channel_prefix = bytes_of_string("r")};
     put_command(buf, &command);
 }
@@ -327,7 +327,7 @@ static void write_stop(struct buf *buf)
 static void write_digests(struct buf *buf)
 {
     const struct wire_digest digests[] = {
-        {.slot = 17, .verdict = DIGEST_TOLD, .index = 1000, .digest = {1, 2}},
+        {.slot = 17, .verdict = DIGEST_FROM_LEADER, .index = 1000, .digest = {1, 2}},
         {.slot = 18, .verdict = DIGEST_UNKNOWN, .index = 1001, .digest = {3, 4}},
     };
     digest_encode(buf, digests, 2);
@@ -357,7 +357,7 @@ static const struct sample {
     {"delete", write_delete, probe_command,
      "0102020052d43f0e0168e5cf8b01000001016302646464000703722d3103616e6e0467647072"},
     {"dedup_generation", write_dedup_generation, probe_command, "0103000089127721050000000000000080b89929"},
-    {"raise_floor", write_raise_floor, probe_command, "010400007d2df0eb0000000000000000e80701"},
+    {"raise_floor", write_raise_floor, probe_command, "01040000181522db0000000000000000e80700"},
     {"check", write_check, probe_command, "01050000d7adff3000000000000000004d"},
     {"set_retention", write_set_retention, probe_command, "01060000d141bd8a00000000000000000904726f6f6de80700808040"},
     {"config", write_config, probe_config, "019b9f9fc90301020302010201ac020102"},
@@ -390,9 +390,9 @@ static const struct sample {
      "302e302e302e313a3737303005302e312e30067261636b2d3110737461727420342e737461727420"
      "332e01610162"},
     {"members", write_members, probe_command,
-     "010700000f862c37000000000000000004450103010201010000010b686f7374313a313131313000"
-     "067261636b2d31016102040088ef99abc5e88c911100000000000101010102050102e80700010102"
-     "01010002010200"},
+     "01070000a7065384000000000000000004460103010201010000010b686f7374313a313131313000"
+     "067261636b2d31016102040088ef99abc5e88c911100000000000101010102050102e80700000101"
+     "0201010002010200"},
     {"user_deletion", write_user_deletion, probe_command,
      "0108000066cba93609000000000000000106757365722d3101000f03616e6ee80703017204046764"
      "7072000000"},

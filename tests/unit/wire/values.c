@@ -224,7 +224,7 @@ static void gen_user_deletion(struct rng *rng, struct arena *arena, struct comma
     ret->origin.operator_name = gen_bytes(rng, arena, 0, DELETE_TEXT_MAX_BYTES);
     ret->origin.reason = gen_bytes(rng, arena, 0, DELETE_TEXT_MAX_BYTES);
     ret->selection.before_ms = gen_number(rng);
-    ret->selection.channel_types = (uint32_t)rng_below(rng, UINT8_MAX + 2);
+    ret->selection.channel_type.encoded = (uint32_t)rng_below(rng, UINT8_MAX + 2);
     *(gen_bool(rng) ? &ret->selection.channel_prefix : &ret->selection.channel_id) =
         gen_bytes(rng, arena, 0, CHANNEL_ID_MAX_BYTES);
     ret->deletes = gen_number(rng);
@@ -248,7 +248,7 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         break;
     case COMMAND_RAISE_FLOOR:
         ret->raise_floor.floor = gen_number(rng);
-        ret->raise_floor.forced = gen_bool(rng);
+        ret->raise_floor.keeps_from = gen_number(rng);
         break;
     case COMMAND_CHECK:
         ret->check.id = gen_number(rng);
@@ -263,12 +263,12 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
     case COMMAND_CONSUMER:
         ret->consumer.stated = (struct consumer){.name = bytes_of_string("search"), .owner = bytes_of_string("app")};
         ret->consumer.stated.channel_prefix = gen_channel(rng, arena).id;
-        ret->consumer.stated.channel_types = (uint32_t)rng_below(rng, UINT8_MAX + 2);
+        ret->consumer.stated.channel_type.encoded = (uint32_t)rng_below(rng, UINT8_MAX + 2);
         ret->consumer.stated.cluster = gen_number(rng);
         ret->consumer.stated.indexes = (const void *)arena_copy(arena, bytes_of(&(uint64_t){gen_number(rng)}, 8)).data;
         ret->consumer.stated.slots_count = 1;
-        ret->consumer.since_index = gen_number(rng);
-        ret->consumer.removes = gen_bool(rng);
+        ret->consumer.action = (enum consumer_action)rng_below(rng, CONSUMER_REMOVE + 1);
+        ret->consumer.since_index = ret->consumer.action == CONSUMER_CONFIRM ? gen_number(rng) | 1 : 0;
         break;
     case COMMAND_EDIT:
         ret->flags = gen_bool(rng) ? COMMAND_ERASE : 0;
@@ -283,7 +283,7 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
     case COMMAND_RULES: {
         struct retention_rule *rule = arena_alloc(arena, sizeof(*rule));
         *rule = (struct retention_rule){bytes_of_string("all"),
-                                        (uint32_t)rng_below(rng, UINT8_MAX + 2),
+                                        {(uint32_t)rng_below(rng, UINT8_MAX + 2)},
                                         gen_channel(rng, arena).id,
                                         {1, gen_number(rng), gen_number(rng), 2}};
         ret->rules.rules = (struct retention_rules){1 + rng_below(rng, 1000), gen_number(rng), rule, gen_bool(rng)};
@@ -300,6 +300,7 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         static const struct bytes users[] = {{(const uint8_t *)"ann", 3}, {(const uint8_t *)"bob", 3}};
         ret->forget.channel = gen_channel(rng, arena);
         ret->forget.planned_at = gen_number(rng);
+        ret->forget.name_key = gen_number(rng);
         ret->forget.users = users;
         ret->forget.users_count = (uint32_t)rng_below(rng, ARRAY_LEN(users) + 1);
         ret->forget.has_more_users = gen_bool(rng);
@@ -578,7 +579,7 @@ static bool same_user_deletion(const struct command_user_deletion *a, const stru
            bytes_is_equal(a->selection.from_uid, b->selection.from_uid) && a->blocks == b->blocks &&
            a->erases == b->erases && bytes_is_equal(a->origin.operator_name, b->origin.operator_name) &&
            bytes_is_equal(a->origin.reason, b->origin.reason) && a->selection.before_ms == b->selection.before_ms &&
-           a->selection.channel_types == b->selection.channel_types &&
+           type_filter_get(a->selection.channel_type) == type_filter_get(b->selection.channel_type) &&
            bytes_is_equal(a->selection.channel_id, b->selection.channel_id) &&
            a->selection.forget_channels == b->selection.forget_channels &&
            bytes_is_equal(a->selection.channel_prefix, b->selection.channel_prefix) && a->deletes == b->deletes &&
@@ -590,7 +591,7 @@ static bool same_rules(const struct retention_rules *a, const struct retention_r
     bool ret = a->revision == b->revision && a->restored_ms == b->restored_ms && a->count == b->count;
     for (uint32_t i = 0; ret && i < a->count; i++)
         ret = bytes_is_equal(a->items[i].name, b->items[i].name) &&
-              a->items[i].channel_types == b->items[i].channel_types &&
+              a->items[i].channel_type.encoded == b->items[i].channel_type.encoded &&
               bytes_is_equal(a->items[i].channel_prefix, b->items[i].channel_prefix) &&
               memcmp(&a->items[i].limits, &b->items[i].limits, sizeof(struct retention)) == 0;
     return ret;
@@ -608,7 +609,7 @@ bool same_command(const struct command *a, const struct command *b)
     case COMMAND_DEDUP_GENERATION:
         return a->dedup_generation.window_ms == b->dedup_generation.window_ms;
     case COMMAND_RAISE_FLOOR:
-        return a->raise_floor.floor == b->raise_floor.floor && a->raise_floor.forced == b->raise_floor.forced;
+        return a->raise_floor.floor == b->raise_floor.floor && a->raise_floor.keeps_from == b->raise_floor.keeps_from;
     case COMMAND_CHECK:
         return a->check.id == b->check.id;
     case COMMAND_MEMBERS:
@@ -618,11 +619,11 @@ bool same_command(const struct command *a, const struct command *b)
         return same_user_deletion(&a->user_deletion, &b->user_deletion);
     case COMMAND_CONSUMER:
         return bytes_is_equal(a->consumer.stated.name, b->consumer.stated.name) &&
-               consumer_check_same(&a->consumer.stated, &b->consumer.stated) == OK &&
+               consumer_check_same(&a->consumer.stated, &b->consumer.stated) == CONSUMER_ACCEPTED &&
                a->consumer.since_index == b->consumer.since_index &&
                consumer_confirmed(&a->consumer.stated, a->consumer.stated.cluster, 0) ==
                    consumer_confirmed(&b->consumer.stated, a->consumer.stated.cluster, 0) &&
-               a->consumer.removes == b->consumer.removes;
+               a->consumer.action == b->consumer.action;
     case COMMAND_EDIT:
         return channel_is_equal(a->edit.channel, b->edit.channel) && a->edit.seq == b->edit.seq &&
                a->edit.expected_version == b->edit.expected_version &&
@@ -639,7 +640,8 @@ bool same_command(const struct command *a, const struct command *b)
                a->drop_ttls.rows[0].seq == b->drop_ttls.rows[0].seq;
     case COMMAND_FORGET:
         return channel_is_equal(a->forget.channel, b->forget.channel) && a->forget.planned_at == b->forget.planned_at &&
-               a->forget.users_count == b->forget.users_count && a->forget.has_more_users == b->forget.has_more_users &&
+               a->forget.name_key == b->forget.name_key && a->forget.users_count == b->forget.users_count &&
+               a->forget.has_more_users == b->forget.has_more_users &&
                (a->forget.users_count == 0 || bytes_is_equal(a->forget.users[0], b->forget.users[0]));
     default:
         return channel_is_equal(a->set_retention.channel, b->set_retention.channel) &&

@@ -12,6 +12,7 @@
 #include "wire/digest.h"
 #include "wire/hello.h"
 #include "wire/members.h"
+#include "wire/notification.h"
 #include "wire/packet.h"
 
 uint64_t gen_number(struct rng *rng); /* of any magnitude, 0 and the largest included */

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* A reference-counted table of client addresses and their usage, shared by all event loops (address_limits.h). */
 #include "http/request/internal/address_limits.h"
 
 #include <netinet/in.h>
@@ -39,18 +40,18 @@ struct address *address_limits_add(struct address_limits *limits, struct address
     struct bytes bytes = bytes_of(key.bytes, sizeof(key.bytes));
     mutex_lock(&limits->lock);
     struct address *address = map_find(limits->addresses, bytes);
-    bool has_room = max == 0 || address == NULL || atomic_load(&address->connections) < max;
-    if (has_room && address == NULL) {
+    bool is_below_limit = max == 0 || address == NULL || atomic_load(&address->connections) < max;
+    if (is_below_limit && address == NULL) {
         address = alloc_zero(sizeof(*address));
         address->key = key;
         map_put(limits->addresses, bytes, address);
     }
-    if (has_room) {
+    if (is_below_limit) {
         address->references++;
         atomic_fetch_add(&address->connections, 1);
     }
     mutex_unlock(&limits->lock);
-    return has_room ? address : NULL;
+    return is_below_limit ? address : NULL;
 }
 
 void address_limits_release(struct address_limits *limits, struct address *address)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What each client address uses: connections, waiting readers and memory. One address gets at most three quarters of
- * each, so that one greedy client does not keep others out. IPv6 addresses are counted by their first 64 bits,
- * because one host can use all addresses below them. Thread: any. */
+ * each, so that one greedy client does not keep others out. IPv6 addresses are counted by their first 64 bits, because
+ * one host can use all addresses with that prefix. Thread: any. */
 #ifndef HTTP_ADDRESS_LIMITS_H
 #define HTTP_ADDRESS_LIMITS_H
 
@@ -18,12 +18,13 @@ struct address_key {
     uint8_t bytes[9]; /* the address family, then the address or its first half */
 };
 
-/* Exists as long as a connection refers to it. */
+/* The usage of one client address. Exists as long as a connection refers to it. */
 struct address {
     struct address_key key;
     uint32_t references; /* protected by the lock */
     atomic_uint connections, readers;
     atomic_uint_fast64_t bytes;
+    atomic_uint_fast64_t excess_bytes; /* the part of `bytes` above the share of one address */
 };
 
 struct address_limits {
@@ -37,7 +38,7 @@ struct address_key address_key_of(const struct sockaddr *address);
 /* Counts one more connection, and returns its address with a new reference. Returns NULL, and counts nothing, if the
  * address already has max connections. max 0 means no limit. After max is lowered, existing connections stay. */
 struct address *address_limits_add(struct address_limits *limits, struct address_key key, uint32_t max);
-/* Releases the reference. The caller has uncounted the connection. */
+/* Releases the reference. The caller must have decremented address->connections. */
 void address_limits_release(struct address_limits *limits, struct address *address);
 /* Returns how much of max one address may use, at least 1. */
 uint64_t address_share(uint64_t max);

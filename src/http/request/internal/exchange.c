@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Manages the memory of a request from its start to its end, and answers small queries from cached rows on the event
+ * loop, which saves a switch to another thread (exchange.h). */
 #include "http/request/internal/exchange.h"
 
 #include <string.h>
@@ -129,10 +131,10 @@ static void uncount_reader(struct exchange *ex)
 
 bool exchange_count_reader(struct exchange *ex)
 {
-    uint32_t places = atomic_load(&ex->req.http->places);
-    uint32_t max = places - MIN(places / 2, HTTP_OTHER_CONNECTIONS);
-    bool has_room = atomic_fetch_add(&ex->req.http->readers_count, 1) < max;
-    if (atomic_fetch_add(&ex->address->readers, 1) < address_share(max) && has_room)
+    uint32_t limit = atomic_load(&ex->req.http->connection_limit);
+    uint32_t max = limit - MIN(limit / 2, HTTP_OTHER_CONNECTIONS);
+    bool is_below_limit = atomic_fetch_add(&ex->req.http->readers_count, 1) < max;
+    if (atomic_fetch_add(&ex->address->readers, 1) < address_share(max) && is_below_limit)
         return true;
     uncount_reader(ex);
     return false;
@@ -155,13 +157,14 @@ void exchange_end(struct exchange *ex)
     ex->req.is_reader = false;
 }
 
-/* The loop exists as long as `waiting` is not 0. */
+/* `waiting` is decremented last, because the loop and its mailbox may be freed as soon as it is 0. */
 void exchange_give_back(struct exchange *ex, uint32_t kind)
 {
     struct mailbox *mailbox = ex->mailbox;
     ex->done.kind = kind;
     mailbox_add(mailbox, &ex->done);
-    if (kind != MAIL_ANSWERED) /* on_news in server/http.c delivers the node's answers together */
+    /* After MAIL_ANSWERED, on_notification (server/http.c) wakes the loop, once for all finished requests. */
+    if (kind != MAIL_ANSWERED)
         mailbox_deliver(mailbox);
     atomic_fetch_sub(&mailbox->waiting, 1);
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A request with the state that its handlers do not see. The functions of request/ note here what a handler wants,
- * and the server acts on it. Thread: the connection's. */
+/* An exchange is a request together with the server's state for it, which handlers do not see. The functions of
+ * request/ record here what a handler waits for, and the server acts on that when the handler returns. Thread: the
+ * connection's. */
 #ifndef HTTP_EXCHANGE_H
 #define HTTP_EXCHANGE_H
 
@@ -10,7 +11,7 @@
 
 enum { EXCHANGE_MAGIC = 0x52455121 };
 
-/* Kinds of mailbox items. */
+/* Kinds of mailbox items: all calls of a request have ended; a worker is done with a request; a new connection. */
 enum { MAIL_ANSWERED, MAIL_WORKED, MAIL_ACCEPTED };
 
 enum request_stage {
@@ -35,49 +36,55 @@ struct exchange {
     enum request_stage stage;
     const char *allow; /* methods of the path, for 405 and OPTIONS; otherwise NULL */
     bool is_head, is_pretty, must_close;
-    bool has_written;                                         /* or may have: only its handlers can tell */
-    bool wants_token, has_bad_token;                          /* for the header WWW-Authenticate */
-    unsigned tokens_version;                                  /* of the tokens that were checked */
-    struct kept *kept;                                        /* in arena; answers of other nodes, kept until the end */
-    uint64_t kept_bytes, held_bytes;                          /* held: see server/inflight.h */
+    /* A call that may change data was started. The server must then not replace the reply by a 503, because the write
+     * may have happened. */
+    bool has_written;
+    bool wants_token, has_bad_token; /* for the header WWW-Authenticate */
+    unsigned tokens_version;         /* access->version when the token was checked */
+    struct kept *kept;               /* in arena; answers of other nodes, kept until the end */
+    /* kept_bytes: the size of the answers in `kept`. held_bytes: this request's memory, as counted towards
+     * `http.max_inflight_bytes` (server/inflight.h) */
+    uint64_t kept_bytes, held_bytes;
     uint64_t received_bytes, max_discarded_bytes, sent_bytes; /* of the bodies */
 
     /* waiting */
     bool waits; /* set by the request_wait functions, cleared before `next` runs */
     request_handler *next;
     atomic_uint open_calls;
-    uint64_t wake_ms;                         /* or waiting until this time */
-    uint64_t unseen_ms;                       /* request_wait_seen: when it was called first; 0: it was not */
-    bool watches;                             /* also resume when one of the interests has changed */
+    /* monotonic time at which the wait ends; 0: the request waits for calls */
+    uint64_t wake_ms;
+    uint64_t unseen_ms;                       /* time of the first request_wait_seen; 0: none */
+    bool watches;                             /* the wait also ends when a channel or slot in `interests` changes */
     const struct request_interest *interests; /* borrowed */
     uint32_t interests_count;
-    struct request_interest own_interest; /* of request_wait_applied */
+    struct request_interest own_interest; /* storage for request_wait_applied */
     struct waiter *waiters;               /* these four belong to server/watch.c */
     uint64_t watch_bytes;
     struct heap_node deadline;
     struct list due_link;
-    uint64_t away_ms; /* when a worker was given the request, then when the handler began there */
-    bool needs_disk;  /* the next handler, or the next part of a stream, must run on a thread that may wait */
-    bool is_away;     /* it runs on such a thread now */
-    struct local_answer *answers; /* in arena: of the queries of req.call, for the next handler alone; or NULL */
+    uint64_t away_ms; /* when the request was queued for a worker; later, when the worker began */
+    bool needs_disk;  /* the next handler, or the next part of a stream, must run on a disk-read thread */
+    bool is_away;     /* the handler is running on a worker thread now, of either pool */
+    /* in arena: the answers that exchange_read_ahead has read for req.call, valid only for the next handler; or NULL */
+    struct local_answer *answers;
     struct list wake_link;
-    struct mailbox_item done; /* sent when all calls have ended, or a worker has */
+    struct mailbox_item done; /* sent to the loop when all calls have ended, or a worker is done */
 
     /* a reply of unknown length: see request_stream */
     request_stream_more *stream_more; /* NULL: the reply is req.out */
-    bool has_part;                    /* a worker has called stream_more, which returned: */
+    bool has_part;                    /* a worker has already called stream_more; part_next is the result */
     enum stream_next part_next;
-    struct blob *part_answer; /* owned; memory of the current part, like `part` */
-    size_t streamed;          /* bytes of req.out that were passed to the library */
+    struct blob *part_answer; /* owned; another node's answer for the current part of the stream */
+    size_t streamed;          /* bytes of req.out that were passed to libmicrohttpd */
 
     struct request req; /* everything from req.arena on stays for the next request */
-    struct arena part;  /* what `more` of a stream read; released when it returns. Or request_scratch */
+    struct arena part;  /* memory for the current part of a stream; in other requests, for request_scratch */
     struct buf body_buf;
 
     /* set by the server when the connection opens */
     unsigned magic;
     int listener;
-    struct address *address; /* a reference */
+    struct address *address; /* usage of the client's address; holds a reference */
     struct mailbox *mailbox; /* of the event loop */
     const uint64_t *turn_ms; /* when the current turn of the event loop began */
 };
@@ -91,12 +98,13 @@ void exchange_init(struct exchange *ex, struct http_shared *http); /* ex must be
 void exchange_done(struct exchange *ex);
 /* Prepares for a new request on this connection. */
 void exchange_begin(struct exchange *ex, const char *target);
-/* Frees memory that an idle connection should not keep. */
+/* Ends the request: runs on_end, and frees memory that an idle connection should not keep. */
 void exchange_end(struct exchange *ex);
-/* Makes the request own the answers of other nodes. */
+/* Takes ownership of the answers that other nodes sent for the READ calls, until the request ends. */
 void exchange_keep_answers(struct exchange *ex);
-/* Call this on the event loop when the calls have ended. Answers the queries of a single small READ from memory, for
- * request_answer. If that is not possible, and the next handler will read this node's store, sets needs_disk. */
+/* Call this on the event loop when the calls have ended. If the request made a single small READ, tries to answer its
+ * queries from cached rows, and keeps the answers for request_answer. Otherwise, if the next handler will read this
+ * node's store, sets needs_disk, which moves that handler to a disk-read thread. */
 void exchange_read_ahead(struct exchange *ex);
 /* Returns the bytes in use for the body, the handler and the reply. */
 uint64_t exchange_memory(const struct exchange *ex);
@@ -104,9 +112,10 @@ uint64_t exchange_memory(const struct exchange *ex);
 void exchange_forget(struct exchange *ex);
 /* Frees what a stream needed to write its current part. */
 void exchange_end_part(struct exchange *ex);
-/* Counts a waiting sync or stream. Returns false if there are too many, in all or from this address. */
+/* Counts a reader (a long poll or a stream). Returns false if there are too many, in total or from this address. */
 bool exchange_count_reader(struct exchange *ex);
-/* Returns a request to its loop. After that, it may end at any time. Thread: a worker's, or as request_end_call */
+/* Passes a request back to its event loop as a mailbox item of this kind. The request may be freed at any time
+ * afterwards. Thread: a worker's, or the one that ends the last call */
 void exchange_give_back(struct exchange *ex, uint32_t kind);
 
 #endif

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The mailbox of an event loop (mailbox.h): a lock-free stack, reversed when it is taken, and an eventfd. */
 #include "http/request/internal/mailbox.h"
 
 #include <errno.h>

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A queue of items for one event loop, and the way to wake it. A push costs one atomic exchange,
- * and wakes the owner only if it sleeps.
- *
- * The owner watches `fd` with edge-triggered epoll and never reads from it, because each write is
- * an edge. Thread: any to pass items and to wake, otherwise the owner's. */
+/* A lock-free queue through which other threads pass items to one event loop (the owner) and wake it. A push costs
+ * one atomic exchange, and wakes the owner only if it sleeps. The owner watches `fd` with edge-triggered epoll and
+ * never reads from it, because each write is an edge. Thread: any to pass items and to wake, otherwise the owner's. */
 #ifndef HTTP_MAILBOX_H
 #define HTTP_MAILBOX_H
 
@@ -21,16 +19,17 @@ struct mailbox_item {
 struct mailbox {
     _Atomic(struct mailbox_item *) newest;
     atomic_bool is_asleep;
-    atomic_uint waiting; /* items that other threads will pass; they decrement it afterwards */
-    int fd;              /* owned; -1: none */
+    /* Number of items that other threads have yet to push. Each thread decrements it after its push. */
+    atomic_uint waiting;
+    int fd; /* owned; -1: none */
 };
 
 /* Errors: ERR_IO  no file descriptor is available */
 MUST_USE enum err mailbox_init(struct mailbox *mailbox, struct why *why);
-void mailbox_done(struct mailbox *mailbox); /* items in it still belong to their owners */
+void mailbox_done(struct mailbox *mailbox); /* does not free queued items */
 /* Passes item to the owner of the mailbox. The caller must not use it afterwards. */
 void mailbox_push(struct mailbox *mailbox, struct mailbox_item *item);
-/* The two steps of mailbox_push, so that many items cost one wake-up. An owner that sleeps does not see added items
+/* The two halves of mailbox_push, so that many items cost one wake-up. A sleeping owner does not see added items
  * until mailbox_deliver. */
 void mailbox_add(struct mailbox *mailbox, struct mailbox_item *item);
 void mailbox_deliver(struct mailbox *mailbox);
@@ -39,8 +38,8 @@ void mailbox_wake(struct mailbox *mailbox);
 /* Removes and returns all items, oldest first, or NULL. */
 struct mailbox_item *mailbox_take(struct mailbox *mailbox);
 bool mailbox_is_empty(const struct mailbox *mailbox);
-/* Call this before waiting for fd, and mailbox_wake_up after it. Returns false if there are items.
- */
+/* Announces that the owner is about to wait for fd; call mailbox_wake_up afterwards. Returns false if there are
+ * items, in which case the owner must not block. */
 bool mailbox_fall_asleep(struct mailbox *mailbox);
 void mailbox_wake_up(struct mailbox *mailbox);
 

@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Divides the processors and the memory of the process among the parts of a node.
+ *
+ * Caches get a quarter of the memory. The rest serves clients, or is left to the page cache, which holds tables in
+ * their compressed form. A write is in memory several times: as a request body, a command, a packet for each peer, a
+ * log record, and a batch of rows. So the limit for each of these buffers is a small fraction of the memory. */
+#include "config/table.h"
+
+enum {
+    CONNECTION_BYTES = 32 << 10,
+    /* Memory to allow for each thread. A thread can hold a few large requests or blocks that no other limit counts. */
+    THREAD_MEMORY_BYTES = 256 << 20,
+    HTTP_THREADS_MOST = 32,
+    STORE_THREADS_MOST = 8
+};
+
+static uint64_t within(uint64_t value, uint64_t least, uint64_t most)
+{
+    return MAX(least, MIN(value, most));
+}
+
+void config_fit_machine(struct config *config, struct process_limits limits)
+{
+    uint64_t memory = limits.memory_bytes;
+    uint64_t threads = MIN(limits.processors / 2, memory / THREAD_MEMORY_BYTES);
+    config->store_threads = (uint32_t)within(threads, 2, STORE_THREADS_MOST);
+    config->buffer_bytes = within(memory / 32, 8 * CONFIG_MIB, 64 * CONFIG_MIB);
+    if (config->memory_bytes == 0)
+        config->memory_bytes = MAX(memory / 4, CONFIG_MEMORY_MIN_BYTES);
+    else if (config->memory_bytes > memory / 4 * 3)
+        config_table_warn(
+            config, "'storage.memory_bytes' leaves too little of %llu MiB, so the system may kill the node: lower it",
+            (unsigned long long)memory >> 20);
+    if (config->sources[CONFIG_OPTION_threads] == CONFIG_DEFAULT)
+        config->threads = within(threads, config->threads, HTTP_THREADS_MOST);
+    if (config->sources[CONFIG_OPTION_max_inflight_bytes] == CONFIG_DEFAULT)
+        config->max_inflight_bytes = within(memory / 8, 8 * CONFIG_MIB, config->max_inflight_bytes);
+    if (config->sources[CONFIG_OPTION_max_connections] == CONFIG_DEFAULT)
+        config->max_connections = within(memory / 8 / CONNECTION_BYTES, 256, config->max_connections);
+}

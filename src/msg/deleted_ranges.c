@@ -1,0 +1,134 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Finds messages and deleted ranges, at a cost that does not depend on how much was deleted.
+ *
+ * Until a compaction, RocksDB keeps each removed row and its tombstone, and an iterator steps over them one by one. So
+ * no search here uses an iterator to find the next message. The deleted ranges give the seq of that message, and the
+ * search reads it directly. Seqs after last_seq of the channel row are never deleted, because each delete writes that
+ * row.
+ */
+#include "msg/inner.h"
+
+enum { STEPS_MAX = 8 }; /* beyond this many iterator steps, a seek is faster */
+
+struct store_iter *rows_iter_deleted(struct channel_rows rows, uint64_t from, uint64_t to, bool descending)
+{
+    to = rows.row->deleted_count == 0 ? 0 : MIN(to, rows.row->last_seq);
+    struct store_iter *iter =
+        store_iter_deleted(rows.store, rows.snapshot, rows.slot, rows.channel, MAX(from, 1), to, descending);
+    store_iter_expect_deleted_range(iter, rows.row->longest_deleted);
+    return iter;
+}
+
+enum err rows_find_deleted_range(struct channel_rows rows, uint64_t seq, struct row_deleted *ret)
+{
+    struct store_iter *iter = rows_iter_deleted(rows, seq, seq, true);
+    bool is_found = store_iter_next(iter);
+    if (is_found)
+        *ret = *store_iter_deleted_row(iter);
+    enum err err = store_iter_done(iter);
+    return err == OK && !is_found ? ERR_NOT_FOUND : err;
+}
+
+static struct found_message found_of(uint64_t seq, const struct row_message *row)
+{
+    return (struct found_message){seq, row->message_id, row->timestamp_ms, row->totals};
+}
+
+static enum err get(struct channel_rows rows, uint64_t seq, struct store_value *value, struct found_message *ret)
+{
+    struct row_message row;
+    enum err err = store_get_message(rows.store, rows.snapshot, rows.slot, rows.channel, seq, value, &row);
+    if (err == OK)
+        *ret = found_of(seq, &row);
+    return err;
+}
+
+enum err rows_find_newest(struct channel_rows rows, struct store_value *value, struct found_message *ret)
+{
+    uint64_t first = rows.row->last_seq + 1;
+    /* A reverse iterator of RocksDB also reads the row before the one that it returns. To find that row, it steps over
+     * all removed rows, even beyond its bounds. So in a channel with deletes, use the iterator only if at least two
+     * messages were stored after the channel row. */
+    enum err err = rows.row->deleted_count > 0 ? get(rows, first + 1, value, ret) : OK;
+    if (err != OK && err != ERR_CORRUPT) /* a damaged message need not be the last one */
+        return err == ERR_NOT_FOUND ? get(rows, first, value, ret) : err;
+    struct store_iter *iter =
+        store_iter_messages(rows.store, rows.snapshot, rows.slot, rows.channel, first, MSG_SEQ_MAX, true);
+    bool is_found = store_iter_next(iter);
+    if (is_found)
+        *ret = found_of(store_iter_seq(iter), store_iter_message(iter));
+    err = store_iter_done(iter);
+    return err == OK && !is_found ? ERR_NOT_FOUND : err;
+}
+
+enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_value *value, struct found_message *ret)
+{
+    const struct row_channel *row = rows.row;
+    enum err err = seq > row->last_seq && seq < MSG_SEQ_MAX ? get(rows, seq, value, ret) : ERR_NOT_FOUND;
+    if (err == ERR_NOT_FOUND && seq > row->last_seq) {
+        err = rows_find_newest(rows, value, ret);
+        if (err == OK && ret->seq > seq)
+            return ERR_CORRUPT; /* seq has no row, and is not deleted */
+    }
+    if (err != ERR_NOT_FOUND)
+        return err;
+    seq = MIN(seq, row->last_seq);
+    if (seq >= row->longest_deleted.start && seq <= row->longest_deleted.end && seq > 0)
+        seq = row->longest_deleted.start - 1;
+    if (seq <= row->first_deleted_end)
+        return ERR_NOT_FOUND;
+    err = get(rows, seq, value, ret);
+    if (err == ERR_NOT_FOUND) /* most deleted ranges have one seq, and a point read is cheaper than finding the range */
+        err = get(rows, seq - 1, value, ret);
+    if (err != ERR_NOT_FOUND)
+        return err;
+    struct row_deleted deleted_range;
+    err = rows_find_deleted_range(rows, seq, &deleted_range);
+    if (err == OK)
+        err = get(rows, deleted_range.start - 1, value, ret);
+    return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+}
+
+/* ---- testing ascending seqs with one iterator --------------------------------------------------- */
+void deleted_ranges_open(struct deleted_ranges *ret, struct channel_rows rows, struct range range)
+{
+    *ret = (struct deleted_ranges){.iter = rows_iter_deleted(rows, range.start, range.end, false)};
+    ret->is_valid = store_iter_next(ret->iter);
+    if (ret->is_valid)
+        ret->at = *store_iter_deleted_row(ret->iter);
+}
+
+bool deleted_ranges_next_message(struct deleted_ranges *deleted_ranges, struct store_iter *messages, uint64_t *seq)
+{
+    if (deleted_ranges_has(deleted_ranges, *seq) && deleted_ranges->at.end - *seq >= STEPS_MAX)
+        store_iter_seek(messages, deleted_ranges->at.end + 1);
+    if (!store_iter_next(messages))
+        return false;
+    *seq = store_iter_seq(messages) + 1;
+    return true;
+}
+
+bool deleted_ranges_reach(struct deleted_ranges *deleted_ranges, uint64_t seq)
+{
+    for (uint32_t steps = 0; deleted_ranges->is_valid && deleted_ranges->at.end < seq; steps++) {
+        if (steps == STEPS_MAX)
+            store_iter_seek(deleted_ranges->iter, seq);
+        deleted_ranges->is_valid = store_iter_next(deleted_ranges->iter);
+        if (deleted_ranges->is_valid)
+            deleted_ranges->at = *store_iter_deleted_row(deleted_ranges->iter);
+    }
+    return deleted_ranges->is_valid;
+}
+
+bool deleted_ranges_has(struct deleted_ranges *deleted_ranges, uint64_t seq)
+{
+    return deleted_ranges_reach(deleted_ranges, seq) && deleted_ranges->at.start <= seq;
+}
+
+enum err deleted_ranges_close(struct deleted_ranges *deleted_ranges)
+{
+    enum err err = store_iter_done(deleted_ranges->iter);
+    *deleted_ranges = (struct deleted_ranges){0};
+    return err;
+}

@@ -1,0 +1,136 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Stores and reports how far each slot is purged on this node. Each run of the purge (a *pass*, see purge.c) advances
+ * this *position*, which is unrelated to the position of a reader. A position is a log index and a time. It states
+ * that, at this time, no file of this node had a message that was deleted up to this index, nor any log entry up to it.
+ * Later events cannot make that false. So a position goes back only when the replica loses its rows: when the replica
+ * is removed, or replaced by an older copy. */
+#include "node/engine/cluster_time.h"
+#include "node/engine/disk.h"
+#include "node/erasure/purge_state.h"
+#include "node/upkeep/upkeep.h"
+
+/* The stored value for POSITION_DROPPED, which says that the files may have rows of a removed or replaced replica. No
+ * pass stores the index 0, and a missing row reads as all zeros. */
+static const struct row_purge_marker DROPPED_ROW = {.log_index = 0, .time_ms = 1};
+
+static struct purge_position dropped_now(const struct node *node)
+{
+    return (struct purge_position){.state = POSITION_DROPPED, .dropped_ms = node->now_ms};
+}
+
+const struct purge_position *purge_position_load(struct group *group)
+{
+    struct purge_position *position = &purge_slot_of(group)->position;
+    struct row_purge_marker row = {0};
+    if (position->state != POSITION_UNREAD)
+        return position;
+    enum err err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_PURGED, &row);
+    if (row.log_index == DROPPED_ROW.log_index && row.time_ms == DROPPED_ROW.time_ms)
+        *position = dropped_now(group->node);
+    else
+        *position = (struct purge_position){.state = POSITION_CURRENT, .index = row.log_index, .time_ms = row.time_ms};
+    if (err == ERR_CORRUPT) { /* no other replica has this row, so the whole slot is purged again */
+        purge_dropped(group);
+        damage_found(group->node, group->slot);
+    } else if (err != OK) {
+        node_fail(group->node, err, "cannot read which deletes are purged");
+    }
+    return position;
+}
+
+void purge_position_save(struct group *group, raft_index index, uint64_t time_ms)
+{
+    struct purge_slot *slot = purge_slot_of(group);
+    struct store_batch *batch = disk_batch(group->node);
+    if (index == 0) { /* the pass has purged only the rows of a dropped replica: removes DROPPED_ROW */
+        store_put_slot_value(batch, group->slot, STORE_SLOT_PURGED, BYTES_NONE);
+        return;
+    }
+    /* the times of old purges are not needed: their delete records are gone, so no client can ask */
+    if (slot->due.floor > slot->position.times_floor) {
+        store_remove_purge_times(batch, group->slot, slot->due.floor);
+        slot->position.times_floor = slot->due.floor;
+    }
+    if (index > slot->position.index)
+        store_put_purged(batch, group->slot, (struct row_purge_marker){index, time_ms});
+}
+
+/* ---- events that leave bytes in the files without a delete ------------------------------------ */
+
+void purge_dropped(struct group *group)
+{
+    struct purge_slot *slot = purge_slot_of(group);
+    struct store_batch *batch = disk_batch(group->node);
+    slot->position = dropped_now(group->node);
+    slot->part = NULL;
+    slot->counts = (struct purge_counts){0};
+    store_remove_purge_times(batch, group->slot, UINT64_MAX);
+    store_put_purged(batch, group->slot, DROPPED_ROW);
+}
+
+void purge_put_marker(struct group *group, enum store_slot_key kind, raft_index index)
+{
+    store_put_purge_marker(disk_batch(group->node), group->slot, kind,
+                           (struct row_purge_marker){index, node_time_ms(group->node)});
+}
+
+void purge_discarded(struct group *group, raft_index from)
+{
+    purge_put_marker(group, STORE_SLOT_REMAINS, from);
+}
+
+/* Returns the kind of purge marker for the bytes that an install leaves in the files. Every install discards log
+ * entries. A delta also removes dedup rows, and a full install removes all rows. */
+static enum store_slot_key mark_of_install(const struct group *group, bool is_full)
+{
+    if (group->applied == 0) /* the replica has no rows */
+        return STORE_SLOT_REMAINS;
+    return is_full ? STORE_SLOT_REPLACED : STORE_SLOT_EXPIRED;
+}
+
+void purge_replaced(struct group *group, raft_index index, bool is_full)
+{
+    struct purge_slot *slot = purge_slot_of(group);
+    raft_index purged = purge_position_load(group)->index;
+    /* The slot may already be purged up to the applied index. So if unapplied entries are discarded, the marker needs a
+     * higher index, or it would count as purged. */
+    raft_index discarded = group->last.index > group->applied ? group->applied + 1 : group->applied;
+    purge_put_marker(group, mark_of_install(group, is_full), MAX(index, discarded));
+    bool is_older = purged > index || (slot->part != NULL && slot->part->target > index);
+    if (is_older)
+        purge_dropped(group);
+    purge_reread(group); /* the install can end before the next scan notices it */
+    if (!purge_is_saving(group->node))
+        slot->part = NULL; /* leave the running pass, so that its other slots do not wait for the install */
+    slot->counts = (struct purge_counts){0};
+}
+
+/* ---- queries ---------------------------------------------------------------------------------- */
+
+raft_index purge_get(struct group *group)
+{
+    return purge_position_load(group)->index;
+}
+
+uint64_t purge_get_time(struct group *group, raft_index index)
+{
+    const struct purge_position *last = purge_position_load(group);
+    struct row_purge_marker first;
+    if (index == 0 || index > last->index)
+        return 0;
+    enum err err = store_find_purge_time(group->node->store, group->slot, index, &first);
+    if (err != OK && err != ERR_NOT_FOUND && err != ERR_CORRUPT)
+        node_fail(group->node, err, "cannot read when a delete was purged");
+    /* `first` is the first purge that covered `index`. If its row is gone or damaged, return the time of the latest
+     * purge: the delete was purged by then too. */
+    return err == OK ? first.time_ms : last->time_ms;
+}
+
+const char *purge_find_leftover(struct group *group)
+{
+    if (group->state != REPLICA_REMOVED && !replica_is_blank(group))
+        return "removing a replica";
+    /* A crash can leave log entries of a removed replica. */
+    bool has_entries = replica_is_removed(group) && group->last.index > group->base.index;
+    return purge_position_load(group)->state == POSITION_DROPPED || has_entries ? "not purged yet" : NULL;
+}

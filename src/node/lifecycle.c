@@ -1,0 +1,289 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Creates and frees a node, and checks its options. Each subdirectory creates its own state; the order of these
+ * calls matters only where a comment says so. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/alloc.h"
+#include "node/engine/alarm.h"
+#include "node/engine/notifications.h"
+#include "node/engine/background.h"
+#include "node/engine/cluster_time.h"
+#include "node/engine/disk.h"
+#include "node/engine/engine.h"
+#include "node/engine/reads.h"
+#include "node/engine/space.h"
+#include "node/engine/subscriptions.h"
+#include "node/internal.h"
+#include "wire/limits.h"
+
+#ifndef LETHE_FEATURE_LEVEL /* tests of upgrades build with another level */
+#define LETHE_FEATURE_LEVEL NODE_FEATURE_LEVEL
+#endif
+
+void node_options_init(struct node_options *options)
+{
+    *options = (struct node_options)
+    {
+        .buffer_bytes = 64 * CONFIG_MIB, .store_threads = STORE_THREADS, .leave_delay_ms = 10000,
+        .feature_level = LETHE_FEATURE_LEVEL, CONFIG_TABLE(CONFIG_INIT, CONFIG_SKIP, CONFIG_SKIP)
+    };
+}
+
+/* ---- options --------------------------------------------------------------------------------- */
+
+static enum err check_members(const struct node_options *options, struct why *why)
+{
+    if (options->members_count > NODE_MEMBERS_MAX) {
+        return why_set(why, ERR_BAD_CONFIG, "there are %u members, the limit is %d", options->members_count,
+                       NODE_MEMBERS_MAX);
+    }
+    bool has_self = options->members_count == 0;
+    for (uint32_t i = 0; i < options->members_count; i++) {
+        const char *name = options->members[i].name;
+        has_self |= strcmp(name, options->name) == 0;
+        if (!name_is_valid(bytes_of_string(name)))
+            return why_set(why, ERR_BAD_CONFIG, "member '%s': a name has " NAME_RULE, name);
+        for (uint32_t k = 0; k < i; k++)
+            if (strcmp(options->members[k].name, name) == 0)
+                return why_set(why, ERR_BAD_CONFIG, "member %s is listed twice", name);
+    }
+    return has_self ? OK : why_set(why, ERR_BAD_CONFIG, "node '%s' is missing in the members", options->name);
+}
+
+static enum err check_options(const struct node_options *options, struct why *why)
+{
+    if (options->slot_count == 0 || options->slot_count > 4096)
+        return why_set(why, ERR_BAD_CONFIG, "%" PRIu64 " slots: must be 1 to 4096", options->slot_count);
+    if (options->tick_ms == 0 || options->submit_max_commands == 0 || options->submit_max_bytes == 0)
+        return why_set(why, ERR_BAD_CONFIG, "the tick and the limits of the queue must not be 0");
+    if (options->replica_count == 0 || options->replica_count > RAFT_MEMBERS_MAX) {
+        return why_set(why, ERR_BAD_CONFIG, "%" PRIu64 " replicas of a slot: must be 1 to %d", options->replica_count,
+                       RAFT_MEMBERS_MAX);
+    }
+    return check_members(options, why);
+}
+
+static int by_name(const void *a, const void *b)
+{
+    return name_compare(((const struct node_member *)a)->name, ((const struct node_member *)b)->name);
+}
+
+/* Sorts the members by name, and assigns the ids that they would have in a new cluster. A name that is a number is
+ * also the id; the other names get the lowest free ids. */
+static void number_members(struct node_member *members, uint32_t count)
+{
+    qsort(members, count, sizeof(*members), by_name);
+    for (uint32_t i = 0; i < count; i++) {
+        node_id id = members[i].id != 0 ? members[i].id : name_number(members[i].name);
+        for (node_id next = 1; id == 0; next++) {
+            id = next;
+            for (uint32_t k = 0; k < i; k++)
+                id = members[k].id == next ? 0 : id;
+        }
+        members[i].id = id;
+    }
+}
+
+static void copy_options(struct node *node, const struct node_options *options)
+{
+    struct node_member *members = alloc_array(options->members_count + 1, sizeof(*members));
+    node->options = *options;
+    node->options.members = members;
+    for (uint32_t i = 0; i < options->members_count; i++)
+        members[i] = options->members[i];
+    node->is_unlisted = options->members_count == 0;
+    if (node->is_unlisted) { /* a cluster of one: the node itself */
+        (void)snprintf(members[0].name, NAME_SIZE, "%s", options->name);
+        (void)snprintf(members[0].address, NODE_ADDRESS_MAX_BYTES, "%s", options->listen);
+        (void)snprintf(members[0].http_address, NODE_ADDRESS_MAX_BYTES, "%s", options->http_address);
+        node->options.members_count = 1;
+    }
+    number_members(members, node->options.members_count);
+    for (uint32_t i = 0; i < node->options.members_count; i++) {
+        if (strcmp(members[i].name, options->name) == 0) {
+            node->options.id = members[i].id;
+            node->options.name = members[i].name;
+        }
+    }
+}
+
+/* ---- creating and freeing -------------------------------------------------------------------- */
+
+static void driver_new(struct node *node, const struct node_boot *boot)
+{
+    struct driver *driver = alloc_zero(sizeof(*driver));
+    node->driver = driver;
+    driver->boot = *boot;
+    if (boot->limits != NULL) {
+        driver->limits = *boot->limits;
+        driver->boot.limits = &driver->limits;
+    }
+    driver->ticked_ms = driver->second_ms = node->now_ms;
+    tune_new(node);
+    stats_new(node);
+}
+
+static void driver_free(struct node *node)
+{
+    tune_free(node);
+    stats_free(node);
+    free(node->driver);
+}
+
+static void groups_new(struct node *node)
+{
+    node->groups_count = node->options.slot_count;
+    node->groups = alloc_array(node->groups_count, sizeof(struct group));
+    for (slot_id i = 0; i < node->groups_count; i++)
+        group_init(&node->groups[i], node, i);
+    list_init(&node->dirty);
+    list_init(&node->touched);
+    list_init(&node->undurable);
+    list_init(&node->commits_due);
+}
+
+/* Allocates a node and the state of all its parts. The caller then loads what is stored. */
+static struct node *make(const struct node_options *options, const struct node_world *world, struct store *store,
+                         struct msg *msg, const struct node_boot *boot)
+{
+    struct node *node = alloc_zero(sizeof(*node));
+    node->world = *world;
+    node->store = store;
+    node->msg = msg;
+    copy_options(node, options);
+    node->now_ms = node_now_us(node) / 1000;
+    arena_init(&node->scratch);
+    mutex_init(&node->view_lock);
+    time_new(node);
+    groups_new(node);
+    driver_new(node, boot);
+    alarm_new(node);
+    notifications_new(node);
+    subscriptions_new(node);
+    background_new(node);
+    reads_new(node);
+    disk_new(node);
+    space_new(node, boot);
+    calls_new(node, node_call_table);
+    node->catchup = catchup_new(node->groups_count, digest_note_install);
+    node->checks = checks_new(node->groups_count);
+    node->upkeep = upkeep_new(node->groups_count, node->now_ms);
+    node->purge = purge_new(node->groups_count);
+    node->user_deletions = user_deletions_new(node->groups_count);
+    node->job_table = jobs_new(node->options.id, store_identity(store)->boot);
+    node->compaction = compaction_new();
+    return node;
+}
+
+enum err node_new(const struct node_options *options, const struct node_world *world, struct store *store,
+                  struct msg *msg, const struct node_boot *boot, struct node **ret_node, struct why *why)
+{
+    enum err err = check_options(options, why);
+    if (err != OK)
+        return err;
+    struct node *node = make(options, world, store, msg, boot);
+    err = time_boot(node, why);
+    if (err == OK)
+        err = members_boot(node, why);
+    if (err == OK)
+        err = boot_groups(node, boot, why);
+    if (err != OK) {
+        node_free(node);
+        return err;
+    }
+    members_start(node);
+    stats_publish(node);
+    *ret_node = node;
+    return OK;
+}
+
+void node_free(struct node *node)
+{
+    if (node == NULL)
+        return;
+    node_end_calls(node);
+    background_free(node); /* first, because it calls `forget` of jobs whose owners are freed below */
+    reads_free(node);
+    disk_forget_tasks(node);
+    catchup_free(node);
+    checks_free(node);
+    upkeep_free(node->upkeep);
+    purge_free(node->purge);
+    user_deletions_free(node->user_deletions, node->groups_count);
+    compaction_free(node->compaction);
+    jobs_free(node->job_table);
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        group_done(&node->groups[i]);
+    disk_free(node);
+    space_free(node);
+    time_free(node);
+    calls_free(node);
+    subscriptions_free(node);
+    notifications_free(node);
+    alarm_free(node);
+    driver_free(node);
+    mutex_done(&node->view_lock);
+    arena_done(&node->scratch);
+    free(node->groups);
+    free((void *)(uintptr_t)node->options.members);
+    members_free(node);
+    free(node);
+}
+
+/* ---- for worlds and tests -------------------------------------------------------------------- */
+
+bool node_group_status(const struct node *node, slot_id slot, struct raft_status *ret)
+{
+    if (slot >= node->groups_count)
+        return false;
+    raft_status(node->groups[slot].raft, ret);
+    return true;
+}
+
+struct raft *node_group_raft(struct node *node, slot_id slot)
+{
+    return node_group(node, slot)->raft;
+}
+
+void node_group_touch(struct node *node, slot_id slot)
+{
+    group_dirty(node_group(node, slot));
+    group_touch(node_group(node, slot));
+}
+
+struct store *node_store(struct node *node)
+{
+    return node->store;
+}
+
+struct msg *node_msg(struct node *node)
+{
+    return node->msg;
+}
+
+bool node_is_idle(const struct node *node)
+{
+    return background_is_idle(node) && reads_are_idle(node) && disk_is_idle(node);
+}
+
+bool node_is_failed(const struct node *node)
+{
+    return node->is_failed;
+}
+
+void node_claim_loop(struct node *node)
+{
+    thread_claim(&node->loop);
+}
+
+void node_release_loop(struct node *node)
+{
+    thread_release(&node->loop);
+}
+
+void *node_world_arg(const struct node *node)
+{
+    return node->world.arg;
+}

@@ -1,0 +1,117 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Delete records, and the two indexes that are written and removed with them.
+ *
+ * The first index lists the records of a channel. The second maps a seq to the records that delete it. The ranges of
+ * different records can overlap in any way, so the second index divides each range into blocks: a block of level n
+ * has 2^n seqs, and starts at a multiple of 2^n. A seq is in one block of each level, so a search needs at most one
+ * seek per level. A range of one seq has one row, and a range of n seqs has about log2(n). */
+#include "store/internal.h"
+
+enum { LEVEL_MAX = 62 };
+
+/* Divides the record's ranges into blocks, and returns their number. Unless `visit` is NULL, calls it with the key
+ * of each block. */
+static uint64_t visit_blocks(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row,
+                             void (*visit)(struct store_batch *, enum store_family, const struct store_key *))
+{
+    uint64_t count = 0;
+    if (row->channel.id.len == 0 || row->deleted_count == 0) /* a forgotten channel, or nothing deleted (an edit) */
+        return 0;
+    for (uint32_t i = 0; i < row->ranges_count; i++) {
+        uint64_t start = row->ranges[i].start;
+        for (uint64_t left = row->ranges[i].end - start + 1; left > 0; count++) {
+            int level = MIN(__builtin_ctzll(start | UINT64_C(1) << LEVEL_MAX), 63 - __builtin_clzll(left));
+            if (visit != NULL) {
+                struct store_key key;
+                key_delete_block(&key, slot, row->channel, (uint8_t)level, start, row->log_index);
+                visit(batch, STORE_DELETE_LOG, &key);
+            }
+            start += UINT64_C(1) << level;
+            left -= UINT64_C(1) << level;
+        }
+    }
+    return count;
+}
+
+uint64_t store_count_delete_blocks(const struct row_delete_record *row)
+{
+    return visit_blocks(NULL, 0, row, NULL);
+}
+
+static void put_empty(struct store_batch *batch, enum store_family family, const struct store_key *key)
+{
+    record_opaque_encode(&batch->value, family, key_bytes(key), BYTES_NONE);
+    store_batch_put(batch, family, key);
+}
+
+void store_put_delete_record(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row)
+{
+    struct store_key key;
+    key_delete_record(&key, slot, row->log_index);
+    record_delete_record_encode(&batch->value, key_bytes(&key), row);
+    store_batch_put(batch, STORE_DELETE_LOG, &key);
+    key_delete_index(&key, slot, row->channel, row->log_index);
+    put_empty(batch, STORE_DELETE_LOG, &key);
+    visit_blocks(batch, slot, row, put_empty);
+}
+
+void store_remove_delete_record(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row)
+{
+    struct store_key key;
+    key_delete_record(&key, slot, row->log_index);
+    store_batch_remove(batch, STORE_DELETE_LOG, &key);
+    key_delete_index(&key, slot, row->channel, row->log_index);
+    store_batch_remove(batch, STORE_DELETE_LOG, &key);
+    visit_blocks(batch, slot, row, store_batch_remove);
+}
+
+/* Sets *log_index to the log index in the first key of [lower, upper). Leaves it unchanged if there is no such key. */
+static enum err read_first(struct store *store, const struct store_snapshot *snapshot, const struct store_key *lower,
+                           const struct store_key *upper, uint64_t *log_index)
+{
+    const struct engine_ops *ops = store->engine->ops;
+    struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_DELETE_LOG,
+                                             key_bytes(lower), key_bytes(upper), false);
+    ops->iter_first(iter);
+    enum err err =
+        iter->valid ? record_opaque_decode(STORE_DELETE_LOG, iter->key, iter->value, &(struct bytes){0}) : OK;
+    if (err == OK && iter->valid && !key_delete_index_parse(iter->key, log_index))
+        err = ERR_CORRUPT;
+    enum err closed = ops->iter_close(iter);
+    return err == OK ? closed : err;
+}
+
+/* Sets *ret to whether the delete record at log_index found none of its seqs already deleted. If so, no earlier record
+ * contains any of them, and the search can stop. */
+static enum err read_is_first(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                              uint64_t log_index, bool *ret)
+{
+    struct store_value value;
+    struct row_delete_record row;
+    store_value_init(&value);
+    enum err err = store_get_delete_record(store, snapshot, slot, log_index, &value, &row);
+    *ret = err == OK && row.already_deleted == 0;
+    store_value_done(&value);
+    return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+}
+
+enum err store_find_delete_of(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                              struct channel channel, uint64_t seq, struct range deleted_range, uint64_t *ret_log_index)
+{
+    uint64_t found = UINT64_MAX;
+    bool is_first = false;
+    enum err err = OK;
+    for (uint8_t level = 0; err == OK && !is_first && level <= LEVEL_MAX; level++) {
+        uint64_t mask = (UINT64_C(1) << level) - 1, before = found;
+        if ((seq & ~mask) < deleted_range.start || (seq | mask) > deleted_range.end)
+            break; /* this block and all larger ones contain a seq that is not deleted, so no record has them */
+        struct store_key lower, upper;
+        key_delete_block(&lower, slot, channel, level, seq & ~mask, 0);
+        key_delete_block(&upper, slot, channel, level, seq & ~mask, found);
+        err = read_first(store, snapshot, &lower, &upper, &found);
+        if (err == OK && found != before)
+            err = read_is_first(store, snapshot, slot, found, &is_first);
+    }
+    *ret_log_index = found;
+    return err == OK && found == UINT64_MAX ? ERR_NOT_FOUND : err;
+}
