@@ -77,7 +77,7 @@ struct net_peer {
         dropped, waiting_bytes, connects, garbage;
 };
 
-struct net_peer *net_peer_new(struct net *net, const struct net_member *member);
+struct net_peer *net_peer_new(struct net *net, const struct net_member *member, bool is_newer);
 /* Closes the peer's links without callbacks, and frees the peer. */
 void net_peer_free(struct net_peer *peer);
 /* Updates the peer from its member table entry. Reconnects at once if the address has changed. */
@@ -157,8 +157,9 @@ struct net {
 
 struct net_peer *net_find_peer(const struct net *net, node_id id);
 /* Adds a peer that belongs to this cluster but is missing from this node's member table. The table may be outdated, and
- * the new peer can then deliver the current one. Returns NULL if the list of peers is full, or if the peer's name
- * belongs to a removed member and to no current one. */
+ * the new peer can then deliver the current one. The peer is dropped when its connection has closed, or the members
+ * change. Returns NULL if there are too many such peers, or if the peer's name belongs to a removed member and to no
+ * current one. */
 struct net_peer *net_meet_newer(struct net *net, const struct hello *hello);
 /* Whether the node was removed from the cluster. */
 bool net_is_removed(const struct net *net, node_id id);

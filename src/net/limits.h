@@ -32,6 +32,11 @@ enum {
     NET_PENDING_MAX = 64, /* connections that await their HELLO; a new one replaces the oldest */
     NET_BACKLOG = 128,
 
+    /* ---- nodes that are not members here (net_meet_newer) ---- */
+    NET_NEWER_MAX = 8, /* connected at the same time; one is enough to bring the member table */
+    /* Their largest frame, and the size of the send queue for them. It is enough for the largest member table. */
+    NET_NEWER_MAX_BYTES = 576 * 1024,
+
     /* ---- times ---- */
     NET_CHECK_MS = 250,          /* interval of checks of all links */
     NET_HANDSHAKE_MS = 3000,     /* to connect and exchange HELLOs */

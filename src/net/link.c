@@ -379,6 +379,8 @@ void net_link_open(struct net_link *link)
         link->net->pending_count--;
     link->peer_was_known = true;
     frame_reader_trust(&link->reader);
+    /* A new member may send large packets before it sends the member table, so they must not close the link. */
+    link->reader.skip_above = link->peer->is_newer ? NET_NEWER_MAX_BYTES : 0;
     (void)bufferevent_set_max_single_read(link->bev, NET_READ_BYTES);
 }
 

@@ -78,7 +78,7 @@ void net_link_close(struct net_link *link, enum net_close cause, const struct wh
 /* Closes the link if the certificate of the other side is revoked. Returns true if it closed the link. */
 bool net_link_close_revoked(struct net_link *link);
 
-/* Call it after the handshake: allows frames of all kinds and sizes. */
+/* Call it after the handshake, when link->peer is set: allows frames of all kinds. */
 void net_link_open(struct net_link *link);
 /* Writes a whole frame, after the data in the buffer of the socket. */
 void net_link_write(struct net_link *link, struct bytes bytes);

@@ -124,7 +124,7 @@ static bool is_from_peer(const struct net_link *link)
     const struct net *net = link->net;
     for (uint32_t i = 0; i < net->peers_count; i++) {
         const struct net_addresses *known = &net_peer_outlet(net->peers[i], HELLO_LANE_MAIN)->addresses;
-        for (unsigned k = 0; k < known->count; k++)
+        for (unsigned k = 0; k < known->count && !net->peers[i]->is_newer; k++)
             if (has_host(link, &known->items[k]))
                 return true;
     }

@@ -13,6 +13,9 @@
 #include "sys/clock.h"
 #include "sys/random.h"
 #include "wire/limits.h"
+#include "wire/members.h"
+
+_Static_assert(NET_NEWER_MAX_BYTES >= MEMBERS_MAX_BYTES + 32 * 1024, "a member table, and the leaders of all slots");
 
 void net_options_init(struct net_options *options)
 {
@@ -68,10 +71,29 @@ static size_t check_outlet(struct net_outlet *outlet, uint64_t now_ms)
     return waiting;
 }
 
+static void drop_peer(struct net *net, uint32_t at);
+
+/* Reports the peers that are not members and are still connected, and drops the others. A running lookup keeps its
+ * peer, because it cannot be stopped: this limits the number of threads that strangers can cause. */
+static void check_newer_peers(struct net *net)
+{
+    for (uint32_t at = net->peers_count; at-- > 0;) {
+        struct net_peer *peer = net->peers[at];
+        if (!peer->is_newer)
+            continue;
+        bool is_connected = peer->in[HELLO_LANE_MAIN - 1] != NULL;
+        if (is_connected && net->events.on_called != NULL)
+            net->events.on_called(peer->id, peer->name, &net->identity, net->events.arg);
+        if (!is_connected && net_peer_outlet(peer, HELLO_LANE_MAIN)->lookup == NULL)
+            drop_peer(net, at);
+    }
+}
+
 static void on_check(void *arg)
 {
     struct net *net = arg;
     check_links(net);
+    check_newer_peers(net);
     for (uint32_t i = 0; i < net->peers_count; i++) {
         size_t waiting = 0;
         for (unsigned k = 0; k < NET_OUTLETS; k++)
@@ -276,9 +298,9 @@ static void set_removed(struct net *net, const struct net_member *members, uint3
     }
 }
 
-static struct net_peer *add_peer(struct net *net, const struct net_member *member)
+static struct net_peer *add_peer(struct net *net, const struct net_member *member, bool is_newer)
 {
-    struct net_peer *peer = net_peer_new(net, member);
+    struct net_peer *peer = net_peer_new(net, member, is_newer);
     put_in(net, peer);
     net_peer_start(peer);
     return peer;
@@ -299,14 +321,15 @@ static bool has_left(const struct net *net, const char *name)
 struct net_peer *net_meet_newer(struct net *net, const struct hello *hello)
 {
     struct net_member member = {.id = hello->node};
-    if (net->peers_count == NET_MEMBERS_MAX || hello->peer_address.len >= sizeof(member.address) ||
-        has_left(net, hello->name))
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < net->peers_count; i++)
+        count += net->peers[i]->is_newer;
+    if (count == NET_NEWER_MAX || net->peers_count == NET_MEMBERS_MAX ||
+        hello->peer_address.len >= sizeof(member.address) || has_left(net, hello->name))
         return NULL;
     memcpy(member.name, hello->name, NAME_SIZE);
     memcpy(member.address, hello->peer_address.data, hello->peer_address.len);
-    struct net_peer *peer = add_peer(net, &member);
-    peer->is_newer = true;
-    return peer;
+    return add_peer(net, &member, true);
 }
 
 void net_set_members(struct net *net, const struct net_member *members, uint32_t count)
@@ -316,7 +339,8 @@ void net_set_members(struct net *net, const struct net_member *members, uint32_t
     for (uint32_t at = net->peers_count; at > 0; at--) {
         struct net_peer *peer = net->peers[at - 1];
         const struct net_member *member = find_member(members, count, peer->id);
-        if (member == NULL || member->is_removed || strcmp(member->name, peer->name) != 0)
+        /* A newer peer must repeat its handshake, which was neither stored nor compared with the table. */
+        if (peer->is_newer || member == NULL || member->is_removed || strcmp(member->name, peer->name) != 0)
             drop_peer(net, at - 1);
         else
             net_peer_update(peer, member);
@@ -328,7 +352,7 @@ void net_set_members(struct net *net, const struct net_member *members, uint32_t
         bool is_self = members[i].id == net->self || strcmp(members[i].name, net->name) == 0;
         if (members[i].is_removed || is_self || net_find_peer(net, members[i].id) != NULL)
             continue;
-        add_peer(net, &members[i]);
+        add_peer(net, &members[i], false);
     }
 }
 

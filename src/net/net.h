@@ -81,7 +81,8 @@ struct net_events {
      * call. Must not call functions of this module. May be NULL. */
     void (*on_peer_refused)(node_id peer, bool is_by_peer, enum err err, const char *text, void *arg);
     /* Called when a node that belongs to a cluster connects and regards this node as a member. A blank node thus learns
-     * that the cluster exists, and that it must not create a new one. The handshake may still be refused. Must not call
+     * that the cluster exists, and that it must not create a new one. The handshake may still be refused. If that node
+     * is not a member here, the call is repeated several times a second while it stays connected. Must not call
      * functions of this module. May be NULL. */
     void (*on_called)(node_id from, const char *name, const struct cluster_identity *identity, void *arg);
     /* Called when this node refuses a blank node because the member with its name is known to have a different data

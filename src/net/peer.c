@@ -328,7 +328,7 @@ static void outlet_init(struct net_outlet *outlet, struct net_peer *peer, uint8_
 {
     *outlet = (struct net_outlet){.peer = peer, .lane = lane, .backoff_ms = NET_BACKOFF_MIN_MS};
     size_t bulk_max = lane == HELLO_LANE_MAIN ? peer->net->bulk_max_bytes : NET_INSTALL_MAX_BYTES;
-    net_sendq_init(&outlet->sendq, NET_URGENT_MAX_BYTES, bulk_max);
+    net_sendq_init(&outlet->sendq, NET_URGENT_MAX_BYTES, peer->is_newer ? NET_NEWER_MAX_BYTES : bulk_max);
     net_timer_init(&outlet->timer, peer->net->loop, on_backoff_over, outlet);
 }
 
@@ -349,9 +349,10 @@ static void take_boot(struct net_peer *peer, const struct net_member *member)
     memcpy(peer->nonce, member->nonce, sizeof(peer->nonce));
 }
 
-struct net_peer *net_peer_new(struct net *net, const struct net_member *member)
+struct net_peer *net_peer_new(struct net *net, const struct net_member *member, bool is_newer)
 {
     struct net_peer *peer = alloc_zero(sizeof(*peer));
+    peer->is_newer = is_newer;
     peer->net = net;
     peer->id = member->id;
     peer->info.id = member->id;
@@ -376,10 +377,6 @@ void net_peer_free(struct net_peer *peer)
 
 void net_peer_update(struct net_peer *peer, const struct net_member *member)
 {
-    if (peer->is_newer) { /* its handshake was neither stored nor compared with the table, so it must repeat it */
-        net_peer_reset(peer);
-        peer->is_newer = false;
-    }
     uint64_t known = COUNT_OF(peer->incarnation);
     peer->is_leaving = member->is_leaving;
     if (member->incarnation != 0 && member->incarnation != known) {
@@ -491,9 +488,9 @@ void net_peer_take_in(struct net_peer *peer, struct net_link *link, const struct
     hello_encode_reply(&buf, &reply);
     net_link_write(link, buf_bytes(&buf));
     buf_done(&buf);
-    net_link_open(link); /* hello is invalid from here on */
     link->peer = peer;
     link->lane = lane;
+    net_link_open(link); /* hello is invalid from here on */
     for (unsigned i = 0; i < NET_OUTLETS; i++) {
         struct net_outlet *outlet = &peer->outlets[i];
         if (outlet->state == NET_OUTLET_OPEN && outlet->boot != COUNT_OF(peer->boot))
@@ -551,6 +548,8 @@ static enum err receive_packets(struct net_peer *peer, struct net_link *link, co
 
 enum err net_peer_receive(struct net_peer *peer, struct net_link *link, const struct frame *frame, struct why *why)
 {
+    if (peer->is_newer && frame->kind != FRAME_REQUEST) /* only a request can bring the member table */
+        return OK;
     switch (frame->kind) {
     case FRAME_PACKETS:
     case FRAME_HEARTBEATS:

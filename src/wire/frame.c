@@ -166,10 +166,9 @@ static enum err check_header(const struct frame_reader *reader, const struct fra
     return OK;
 }
 
-enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool *ret_has, struct why *why)
+/* As frame_reader_next, but also returns without a frame when it has found one to skip. */
+static enum err read_frame(struct frame_reader *reader, struct frame *ret, bool *ret_has, struct why *why)
 {
-    if (reader->failed)
-        return why_set(why, ERR_BAD_FORMAT, "invalid data was received before");
     size_t len_left = reader->buf.len - reader->at;
     if (len_left < FRAME_HEADER_BYTES) {
         *ret_has = false;
@@ -189,7 +188,9 @@ enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool 
         reader->failed = true;
         return err;
     }
-    if (left.len - FRAME_HEADER_BYTES < len) {
+    if (reader->skip_above != 0 && len > reader->skip_above)
+        reader->skip_left = FRAME_HEADER_BYTES + (size_t)len;
+    if (reader->skip_left > 0 || left.len - FRAME_HEADER_BYTES < len) {
         *ret_has = false;
         return OK;
     }
@@ -202,4 +203,18 @@ enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool 
     *ret = frame;
     *ret_has = true;
     return OK;
+}
+
+enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool *ret_has, struct why *why)
+{
+    if (reader->failed)
+        return why_set(why, ERR_BAD_FORMAT, "invalid data was received before");
+    enum err err;
+    do {
+        size_t skipped = MIN(reader->skip_left, reader->buf.len - reader->at);
+        reader->at += skipped;
+        reader->skip_left -= skipped;
+        err = read_frame(reader, ret, ret_has, why);
+    } while (reader->skip_left > 0 && reader->at < reader->buf.len);
+    return err;
 }

@@ -13,6 +13,7 @@
 #include "net/inner.h"
 #include "rig.h"
 #include "sys/clock.h"
+#include "wire/limits.h"
 
 START_TEST(two_nodes_connect)
 {
@@ -590,6 +591,66 @@ START_TEST(a_newer_member_is_accepted)
 }
 END_TEST
 
+static atomic_uint calls;
+
+static void count_call(node_id from, const char *name, const struct cluster_identity *identity, void *arg)
+{
+    (void)from, (void)name, (void)identity, (void)arg;
+    calls++;
+}
+
+static enum err greet_as_stranger(struct raw *raw, struct rig *rig, node_id id)
+{
+    struct hello hello;
+    raw_hello_fill(&hello, id, 1);
+    strcpy(hello.name, "2"); /* the name in the certificate */
+    hello.peer_address = bytes_of_string("127.0.0.1:1");
+    return greet(raw, rig, &hello);
+}
+
+START_TEST(a_stranger_has_a_place_only_while_it_is_connected)
+{
+    static struct rig rig;
+    struct raw raws[NET_NEWER_MAX + 1];
+    rig_init(&rig, 1);
+    rig.options.events.on_called = count_call;
+    rig_start(&rig);
+    for (unsigned round = 1; round <= 2; round++) {
+        for (unsigned i = 0; i <= NET_NEWER_MAX; i++) {
+            ck_assert_int_eq(greet_as_stranger(&raws[i], &rig, 100 * round + i),
+                             i < NET_NEWER_MAX ? OK : ERR_WRONG_IDENTITY);
+        }
+        calls = 0;
+        unit_wait_for(calls > 0);
+        for (unsigned i = 0; i <= NET_NEWER_MAX; i++)
+            raw_close(&raws[i]);
+        unit_wait_for(rig_status(&rig).peers_count == 0);
+    }
+    rig_stop(&rig);
+}
+END_TEST
+
+START_TEST(only_small_requests_of_a_stranger_are_read)
+{
+    static struct rig rig;
+    static uint8_t body[WIRE_BODY_MAX_BYTES];
+    struct raw raw;
+    struct buf frames = BUF_INIT;
+    rig_init(&rig, 1);
+    rig_start(&rig);
+    ck_assert_int_eq(greet_as_stranger(&raw, &rig, 2), OK);
+    frame_encode(&frames, FRAME_REQUEST, bytes_of(body, sizeof(body)));
+    frame_encode(&frames, FRAME_RESPONSE, bytes_of(body, 1));
+    frame_encode(&frames, FRAME_REQUEST, bytes_of(body, NET_NEWER_MAX_BYTES));
+    raw_send(&raw, buf_bytes(&frames));
+    unit_wait_for(rig_seen(&rig, 2).frames > 0);
+    ck_assert_uint_eq(rig_seen(&rig, 2).frame_bytes, NET_NEWER_MAX_BYTES);
+    buf_done(&frames);
+    raw_close(&raw);
+    rig_stop(&rig);
+}
+END_TEST
+
 START_TEST(start_reports_invalid_options)
 {
     struct rig rig;
@@ -822,6 +883,7 @@ Suite *suite_handshake(void)
         a_peer_that_replies_is_stored_too, a_stored_nonce_is_checked, an_old_copy_with_more_starts_is_refused,
         the_connecting_side_checks_the_reply, a_node_does_not_connect_to_itself, a_restarted_node_connects_again,
         a_copied_data_directory_is_refused, removed_members_are_disconnected, a_newer_member_is_accepted,
+        a_stranger_has_a_place_only_while_it_is_connected, only_small_requests_of_a_stranger_are_read,
         start_reports_invalid_options, a_probe_leaves_the_link_of_its_sender_alone, a_probe_finds_out_who_listens,
         a_probe_of_a_silent_address_ends, a_peer_whose_name_fails_is_called_back,
         a_peer_whose_old_address_is_taken_is_called_back, a_member_at_the_address_of_another_is_no_replacement);
