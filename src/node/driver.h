@@ -88,7 +88,8 @@ void node_explain_blank(const struct node *node, node_id member, struct why *why
  * (ERR_NEW_DIRECTORY), or have an older copy of its directory (ERR_OLD_DIRECTORY). */
 void node_peer_refused(struct node *node, node_id peer, bool is_by_peer, enum err err, const char *text);
 /* Reports that a node that is not blank has connected to this node, which it knows from its own member table. Call it
- * before anything from that node is passed on, even if the handshake is refused. Do not call it for probes. */
+ * before anything from that node is passed on, even if the handshake is refused. While a node that is not a member
+ * stays connected, repeat the call every few seconds. Do not call it for probes. */
 void node_called(struct node *node, node_id from, const char *name, const struct cluster_identity *identity);
 /* Returns whether the stored member table has more than one node, or `otherwise` if the store has no readable table. */
 bool node_has_peers(struct store *store, bool otherwise);

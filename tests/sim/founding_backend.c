@@ -375,7 +375,8 @@ static void expect_silence(struct founding *founding, node_id id, bool may_read)
     }
 }
 
-/* The node must not serve: not at first, when nothing has arrived yet, and not after a restart without its peers. */
+/* The node must not serve: not at first, when nothing has arrived yet, and not after a restart. If its configuration names
+ * its peers, it remembers them, and must not serve after a restart without them either. */
 static enum step relapse(struct founding *founding, node_id id, bool is_alone, bool is_empty)
 {
     struct world *world = founding->world;
@@ -398,7 +399,7 @@ static enum step relapse(struct founding *founding, node_id id, bool is_alone, b
         (void)start(founding, id, is_alone);
         if (world->error[0] == '\0' && send(founding, id) == OK)
             world_fail(world, "I47: node %llu serves before it has asked", LLU(id));
-        if (round == 0)
+        if (round == 0 || is_alone)
             world_cut(world, 0, 0, false);
         expect_silence(founding, id, is_empty);
         world_crash(world, id, MEMDISK_KEEP_ALL);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The alarms of this node, at most one per kind. Some kinds report a condition, and end with that condition. The
  * other kinds (is_kept) report an event: they stay until an operator clears them, even across restarts. So a disk or
- * memory fault stays visible after the node has repaired its data.
+ * memory fault stays visible after the node has repaired its data. alarm_hold raises any kind as a condition.
  *
  * Kept alarms are saved as text: the line "lethe-alarms 1", then one line per alarm with kind, first time, last
  * time, count and detail. The disk thread writes the text at most once per second; a failing node writes it at once. */
@@ -36,6 +36,7 @@ const char *node_alarm_slug(enum node_alarm_kind kind)
 struct alarms {
     struct mutex lock;
     struct node_alarm list[NODE_ALARM_KINDS]; /* under lock; count 0: not raised */
+    bool is_saved[NODE_ALARM_KINDS];          /* under lock: the alarm is raised, and survives a restart */
     bool has_changed;                         /* under lock: the alarms must be saved again */
 };
 
@@ -75,7 +76,8 @@ static void raise_with(struct node *node, enum node_alarm_kind kind, bool counts
     alarm->last_ms = now_ms;
     alarm->active = true;
     set_detail(alarm, format, args);
-    node->alarms->has_changed |= kinds[kind].is_kept;
+    node->alarms->is_saved[kind] |= counts && kinds[kind].is_kept;
+    node->alarms->has_changed |= node->alarms->is_saved[kind];
     mutex_unlock(&node->alarms->lock);
 }
 
@@ -103,6 +105,14 @@ bool alarm_is_raised(struct node *node, enum node_alarm_kind kind)
     return ret;
 }
 
+bool alarm_is_saved(struct node *node, enum node_alarm_kind kind)
+{
+    mutex_lock(&node->alarms->lock);
+    bool ret = node->alarms->is_saved[kind];
+    mutex_unlock(&node->alarms->lock);
+    return ret;
+}
+
 static void alarm_clear(struct node_alarm *alarm)
 {
     *alarm = (struct node_alarm){.kind = alarm->kind};
@@ -110,9 +120,9 @@ static void alarm_clear(struct node_alarm *alarm)
 
 void alarm_end(struct node *node, enum node_alarm_kind kind)
 {
-    assert(!kinds[kind].is_kept);
     mutex_lock(&node->alarms->lock);
-    alarm_clear(&node->alarms->list[kind]);
+    if (!node->alarms->is_saved[kind])
+        alarm_clear(&node->alarms->list[kind]);
     mutex_unlock(&node->alarms->lock);
 }
 
@@ -178,6 +188,7 @@ enum err node_clear_alarm(struct node *node, enum node_alarm_kind kind, struct w
     }
     mutex_lock(&node->alarms->lock);
     alarm_clear(&node->alarms->list[kind]);
+    node->alarms->is_saved[kind] = false;
     node->alarms->has_changed = true;
     mutex_unlock(&node->alarms->lock);
     log_info("node", "alarm cleared", "alarm=%s", kinds[kind].slug);
@@ -195,7 +206,7 @@ void alarm_save(struct node *node)
     buf_append_string(&text, ALARM_HEAD);
     for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
         const struct node_alarm *alarm = &node->alarms->list[kind];
-        if (kinds[kind].is_kept && alarm->count > 0) {
+        if (node->alarms->is_saved[kind]) {
             buf_printf(&text, "%s %" PRIu64 " %" PRIu64 " %" PRIu64 " %s\n", kinds[kind].slug, alarm->since_ms,
                        alarm->last_ms, alarm->count, alarm->detail);
         }
@@ -223,6 +234,7 @@ static bool recall_line(struct node *node, const char *line)
             alarm->since_ms = since_ms;
             alarm->last_ms = last_ms;
             alarm->count = count;
+            node->alarms->is_saved[kind] = true;
             (void)snprintf(alarm->detail, sizeof(alarm->detail), "%s", line + used);
             return true;
         }

@@ -16,11 +16,13 @@ void alarm_new(struct node *node);
 void alarm_free(struct node *node);
 /* Raises the alarm. If it is raised already, increments its count and replaces its detail. */
 void alarm_raise(struct node *node, enum node_alarm_kind kind, const char *format, ...) PRINTF_LIKE(3, 4);
-/* As alarm_raise, but does not increment the count of a raised alarm. Use it for a condition that is checked
- * periodically. */
+/* As alarm_raise, but does not increment the count of a raised alarm, and does not make it survive a restart. Use it
+ * for a condition that is checked periodically. */
 void alarm_hold(struct node *node, enum node_alarm_kind kind, const char *format, ...) PRINTF_LIKE(3, 4);
 bool alarm_is_raised(struct node *node, enum node_alarm_kind kind);
-/* Ends an alarm whose condition is over. Not allowed for the kinds that stay until an operator clears them. */
+/* Whether alarm_raise has raised an alarm of a kind that stays until an operator clears it. */
+bool alarm_is_saved(struct node *node, enum node_alarm_kind kind);
+/* Ends an alarm whose condition is over, unless alarm_is_saved. */
 void alarm_end(struct node *node, enum node_alarm_kind kind);
 /* Saves the alarms if they have changed. Thread: disk, or loop when the node fails */
 void alarm_save(struct node *node);

@@ -293,13 +293,14 @@ static bool take_leaders(struct node *node, struct reader *reader, bool is_from_
 }
 
 /* Whether to believe a node that is not a member here. It may have been added while this node was away, and be needed for
- * a majority. But as long as a member leads slot 0, that member sends every new table. */
+ * a majority. But as long as a member leads slot 0, that member sends every new table. And a node that is the only member
+ * makes every new table itself. */
 static bool accepts_table(const struct node *node, node_id from, const struct members *table)
 {
     const struct group *first = &node->groups[0];
     node_id leader = atomic_load(&first->holds) ? first->leader : first->reported_leader;
     return (leader == 0 || !node_peer_is_up(node, leader)) && table->revision > node->membership->table.revision &&
-           members_find(table, from) != NULL;
+           members_find(table, from) != NULL && node->peers_count > 1;
 }
 
 void member_announcement(struct group *group, struct node_call *call)

@@ -8,7 +8,7 @@
  * connect to it. It reacts to the nodes that it finds as follows:
  *
  *   - A node of the same cluster that is missing from the table proves that this data directory is old, because only
- *     this node could have added the other node. This node then refuses all requests, permanently.
+ *     this node could have added the other node. This node then refuses all requests.
  *   - If a node has data of another cluster, this node cannot know which data is right. It raises the alarm
  *     other_cluster and refuses writes, but serves reads so that its messages can be exported. The alarm ends when
  *     the other data directory is empty, or when an operator clears it.
@@ -16,6 +16,10 @@
  *     cluster.
  *   - Nodes of the cluster from which this one was restored or recovered only cause a warning: the operator has
  *     chosen the data.
+ *
+ * A refusal outlasts a restart only if a probe has found the other node, because the operator has chosen that address.
+ * Anyone can *call*, that is connect and claim to be such a node. So a call counts only for CALL_MS. A real member
+ * calls for as long as it runs.
  *
  * A cluster of several nodes does not probe, so a node of another cluster cannot stop it. The exception is its first
  * start: the listed nodes may all have lost their disks, while members that were added later still have data. Those
@@ -31,6 +35,7 @@
 enum {
     LISTEN_MS = 3000, /* wait after startup for unknown members, which reconnect every 2 s */
     YOUNG_MS = 10000, /* how long unknown members are noticed after a blank start; allows for slow DNS */
+    CALL_MS = 10000,  /* how long a call counts; allows for a few failed attempts to connect */
     LOG_EVERY_MS = 30000
 };
 
@@ -106,9 +111,10 @@ static void refuse_writes(struct node *node)
               LOG_QUOTED(node->notice));
 }
 
-/* Handles another node that has data, and was found while this node is the only member. The comment at the top of the
- * file lists the cases. */
-static void dispute(struct node *node, node_id id, const char *name, const struct cluster_identity *theirs)
+/* Handles another node that has data, and was probed or has called while this node is the only member. The comment at
+ * the top of the file lists the cases. */
+static void dispute(struct node *node, node_id id, const char *name, const struct cluster_identity *theirs,
+                    bool is_probed)
 {
     const struct cluster_identity *own = &node->membership->identity;
     struct growth *growth = &node->membership->growth;
@@ -117,7 +123,8 @@ static void dispute(struct node *node, node_id id, const char *name, const struc
     bool is_copy = cluster_identity_is_same(theirs, own) && id == node->options.id;
     if (cluster_identity_is_same(theirs, own) && !is_copy) {
         if (members_find(&node->membership->table, id) == NULL) {
-            growth->relative = id;
+            if (is_probed || !growth->relative.is_probed)
+                growth->relative = (struct relative){id, is_probed, node->now_ms};
             table_update_rejection(node);
         }
         return;
@@ -128,21 +135,25 @@ static void dispute(struct node *node, node_id id, const char *name, const struc
                   "name=%s", name);
         return;
     }
-    (void)snprintf(growth->stranger, sizeof(growth->stranger), "%s", name);
-    if (atomic_load(&node->is_disputed))
+    if (is_probed)
+        (void)snprintf(growth->stranger, sizeof(growth->stranger), "%s", name);
+    growth->disputed_ms = node->now_ms;
+    if (alarm_is_saved(node, NODE_ALARM_OTHER_CLUSTER))
         return;
     if (is_copy) {
-        alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
-                    "node %s and this node have copies of one data directory: keep one, and start the other nodes "
-                    "with empty ones",
-                    name);
+        (is_probed ? alarm_raise : alarm_hold)(node, NODE_ALARM_OTHER_CLUSTER,
+                                               "node %s and this node have copies of one data directory: keep one, and "
+                                               "start the other nodes with empty ones",
+                                               name);
     } else {
-        alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
-                    "node %s has data of the cluster %s, this node of the cluster %s: start one of them "
-                    "with its right data directory, or with an empty one",
-                    name, cluster_identity_text(theirs).text, cluster_identity_text(own).text);
+        (is_probed ? alarm_raise
+                   : alarm_hold)(node, NODE_ALARM_OTHER_CLUSTER,
+                                 "node %s has data of the cluster %s, this node of the cluster %s: start one of them "
+                                 "with its right data directory, or with an empty one",
+                                 name, cluster_identity_text(theirs).text, cluster_identity_text(own).text);
     }
-    refuse_writes(node);
+    if (!atomic_load(&node->is_disputed))
+        refuse_writes(node);
 }
 
 void node_called(struct node *node, node_id from, const char *name, const struct cluster_identity *identity)
@@ -155,7 +166,7 @@ void node_called(struct node *node, node_id from, const char *name, const struct
         (void)snprintf(growth->caller, sizeof(growth->caller), "%s", name);
         growth->caller_identity = *identity;
     }
-    dispute(node, from, name, identity);
+    dispute(node, from, name, identity, false);
 }
 
 static bool began_with_others(const struct node *node)
@@ -185,7 +196,7 @@ static bool check_probed(struct node *node, const struct node_member *member, co
     struct why why = {0};
     enum err err = probe_check(node, member->name, member->address, found, &why);
     if (found->is_answered && strcmp(found->name, member->name) == 0 && !cluster_identity_is_none(&found->identity)) {
-        dispute(node, found->node, member->name, &found->identity);
+        dispute(node, found->node, member->name, &found->identity, true);
         return false;
     }
     if (err == OK && strcmp(node->membership->growth.stranger, member->name) == 0)
@@ -212,7 +223,7 @@ bool grow_found(struct node *node, uint64_t number, const struct node_found *fou
         return true;
     }
     growth->has_asked = true;
-    if (growth->is_ready && growth->relative == 0) {
+    if (growth->is_ready && growth->relative.id == 0) {
         end_dispute(node);
         add_all(node);
     }
@@ -233,27 +244,42 @@ static bool ask_all(struct node *node)
     return growth->number != 0;
 }
 
-bool grow_must_wait(const struct node *node)
+enum err grow_rejection(const struct node *node)
 {
-    return !node->membership->growth.may_serve || node->membership->growth.relative != 0;
+    const struct growth *growth = &node->membership->growth;
+    if (growth->is_outdated)
+        return ERR_OLD_DIRECTORY;
+    return !growth->may_serve || growth->relative.id != 0 ? ERR_STARTING : OK;
 }
 
-/* Declares the data directory outdated if growth->relative, a node with data of this cluster, is still missing from the
- * member table. Waits until slot 0's log is applied, because the log may contain a newer table. */
-static void check_relative(struct node *node)
+/* Returns whether the data directory is outdated, because growth->relative, a node with data of this cluster, is still
+ * missing from the member table. Waits until slot 0's log is applied, because the log may contain a newer table. */
+static bool check_relative(struct node *node)
 {
-    struct growth *growth = &node->membership->growth;
+    struct relative *relative = &node->membership->growth.relative;
     char text[NODE_NOTICE_MAX_BYTES];
-    if (members_find(&node->membership->table, growth->relative) != NULL || !is_alone(node)) {
-        growth->relative = 0;
-    } else if (node->groups[0].applied >= node->groups[0].last_at_start) {
-        (void)snprintf(text, sizeof(text),
-                       "node %u is a member of this cluster, but the data directory of this node "
-                       "is from a time before that",
-                       (unsigned)growth->relative);
-        table_set_outdated(node, text);
-        growth->relative = 0;
+    table_refresh(node);
+    if (members_find(&node->membership->table, relative->id) != NULL || !is_alone(node) ||
+        (!relative->is_probed && node->now_ms - relative->met_ms >= CALL_MS)) {
+        *relative = (struct relative){0};
+        return false;
     }
+    if (node->groups[0].applied < node->groups[0].last_at_start)
+        return false;
+    (void)snprintf(text, sizeof(text),
+                   "node %u is a member of this cluster, but the data directory of this node "
+                   "is from a time before that",
+                   (unsigned)relative->id);
+    if (relative->is_probed) {
+        table_set_outdated(node, text);
+    } else {
+        log_every(LOG_EVERY_MS, LOG_LEVEL_ERROR, "node",
+                  "another node says that the data directory is an older copy, and this node refuses all requests "
+                  "while that node is connected; if it is right, start this node with the newest copy, or with an "
+                  "empty data directory so that it is replaced",
+                  "detail=%s", LOG_QUOTED(text));
+    }
+    return true;
 }
 
 /* Whether the table has other nodes, and all of them have accepted a connection with this node. */
@@ -268,14 +294,15 @@ static bool is_accepted(const struct node *node)
 void grow_tick(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
+    if (node->now_ms - growth->disputed_ms >= CALL_MS)
+        alarm_end(node, NODE_ALARM_OTHER_CLUSTER);
     follow_alarm(node);
     bool has_grown = !is_alone(node) && !began_with_others(node);
     if (atomic_load(&node->is_disputed) && (has_grown || node->options.listen[0] == 0))
         end_dispute(node); /* an operator has added nodes, or has configured this node to run alone */
     if (growth->caller[0] != 0 && !members_is_blank(node))
         check_caller(node);
-    if (growth->relative != 0)
-        check_relative(node);
+    growth->is_outdated = growth->relative.id != 0 && check_relative(node);
     if (!growth->may_serve) {
         bool has_asked = growth->has_asked || !ask_all(node);
         bool has_listened = node->now_ms - node->membership->started_ms >= LISTEN_MS;

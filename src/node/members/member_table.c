@@ -277,8 +277,7 @@ void table_update_rejection(struct node *node)
     enum err err = membership->is_removed          ? ERR_REMOVED
                    : membership->has_old_directory ? ERR_OLD_DIRECTORY
                    : is_rejected                   ? ERR_NEW_DIRECTORY
-                   : grow_must_wait(node)          ? ERR_STARTING
-                                                   : OK;
+                                                   : grow_rejection(node);
     atomic_store(&node->rejection, err);
 }
 

@@ -76,9 +76,16 @@ struct growth {
     uint32_t at;              /* index of the probed node in options.members */
     bool is_ready;            /* every node probed so far in this pass over the list can be added */
     bool has_asked;           /* every listed node has been probed at least once since startup */
-    bool may_serve;           /* the wait after startup (grow_must_wait) is over */
+    bool may_serve;           /* the wait after startup is over */
     char stranger[NAME_SIZE]; /* name of a node found with another cluster's data; "": none */
-    node_id relative;         /* a node with data of this cluster that the member table lacks; 0: none */
+    uint64_t disputed_ms;     /* when a node with another cluster's data was last found, or has last called */
+    /* A node with data of this cluster that the member table lacks. */
+    struct relative {
+        node_id id;     /* 0: none */
+        bool is_probed; /* it has answered at an address of 'cluster.members'; otherwise it has only called */
+        uint64_t met_ms;
+    } relative;
+    bool is_outdated; /* `relative` is not in slot 0's log either */
     /* Name of a node that is not in the table, and connected while this node was blank or soon after; "": none. */
     char caller[NAME_SIZE];
     struct cluster_identity caller_identity;
@@ -219,9 +226,9 @@ void offer_clear(struct offer *offer);
 /* ---- grow.c ---------------------------------------------------------------------------------- */
 void grow_tick(struct node *node);
 void grow_second(struct node *node);
-/* Whether this node must not serve yet, because its data directory may be outdated while the real cluster runs
- * elsewhere. */
-bool grow_must_wait(const struct node *node);
+/* Returns ERR_OLD_DIRECTORY if this node's real cluster seems to run elsewhere, ERR_STARTING while that is not known
+ * yet, and otherwise OK. */
+enum err grow_rejection(const struct node *node);
 /* Handles the answer to a probe. Returns false if grow.c did not send that probe. */
 bool grow_found(struct node *node, uint64_t number, const struct node_found *found);
 

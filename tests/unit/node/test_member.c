@@ -426,6 +426,33 @@ START_TEST(a_single_node_that_meets_its_copy_refuses_writes)
 }
 END_TEST
 
+/* The caller claims to be an unknown member, a copy of the node, or a node of another cluster. */
+START_TEST(a_caller_stops_a_single_node_only_while_it_calls)
+{
+    struct world *world = member_world(1, 1, 1);
+    struct cluster_identity identity = *node_identity(world_node(world, 1));
+    struct test_call call;
+    struct node_alarm alarm;
+    identity.id[0] ^= _i == 2;
+    for (int restarts = 0; restarts < 2; restarts++) {
+        for (int i = 0; i < 10; i++) {
+            node_called(world_node(world, 1), _i == 1 ? 1 : 9, "b", &identity);
+            world_run(world, 3000);
+            ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_append("c", "x", NULL), 5000),
+                             _i == 0 ? ERR_OLD_DIRECTORY : ERR_UNREADY);
+        }
+        if (restarts) {
+            world_stop(world, 1);
+            test_start(world, 1);
+        }
+        world_run(world, restarts ? 4000 : 8000);
+        ck_assert(!test_alarm(world, 1, NODE_ALARM_OTHER_CLUSTER, &alarm));
+        ck_assert_uint_gt(test_send(world, 1, "text"), 0);
+    }
+    world_free(world);
+}
+END_TEST
+
 /* Returns whether the status of a delete in the slot waits for the node because it may return. */
 static bool may_return(struct world *world, slot_id slot, node_id id)
 {
@@ -1366,6 +1393,7 @@ Suite *suite_member(void)
     tcase_add_test(tcase, empty_nodes_that_a_member_calls_begin_no_cluster);
     tcase_add_test(tcase, a_cluster_that_is_called_when_it_has_just_begun_refuses_writes);
     tcase_add_test(tcase, a_single_node_that_meets_its_copy_refuses_writes);
+    tcase_add_loop_test(tcase, a_caller_stops_a_single_node_only_while_it_calls, 0, 3);
     tcase_add_loop_test(tcase, a_leaving_member_counts_for_deletes_until_it_is_removed, 0, 2);
     tcase_add_test(tcase, a_leaving_node_is_not_ready_while_another_member_has_its_name);
     tcase_add_test(tcase, impossible_changes_are_refused);
