@@ -1003,7 +1003,7 @@ paths:
       description: >-
         The job covers the messages that were stored before the request. After an error with status 503 or
         504, repeat the request: the job may have begun in some slots, and deletes there.
-        A token for some channels gets 409 while 8 of its jobs run.
+        A token for some channels gets 409 while 8 of its jobs run, or while the cluster keeps 1,000 of them.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -1098,7 +1098,7 @@ paths:
       description: >-
         The job covers all messages that were stored before the request. After an error with status 503 or
         504, repeat the request: the job may have begun in some slots, and deletes there.
-        A token for some channels gets 409 while 8 of its jobs run.
+        A token for some channels gets 409 while 8 of its jobs run, or while the cluster keeps 1,000 of them.
       parameters:
       - $ref: '#/components/parameters/sender'
       - $ref: '#/components/parameters/reason'

@@ -68,6 +68,14 @@ void codec_u64(struct codec *codec, uint64_t *value, uint64_t max);
     codec_numbers(codec, (uint64_t *const[]){__VA_ARGS__},                                                             \
                   sizeof((uint64_t *const[]){__VA_ARGS__}) / sizeof(uint64_t *))
 void codec_numbers(struct codec *codec, uint64_t *const *values, size_t count);
+/* Writes or reads a variable of an enum whose values are below `count`, as one byte. */
+#define CODEC_ENUM(codec, value, count)                                                                                \
+    do {                                                                                                               \
+        uint8_t byte_ = (uint8_t)(value);                                                                              \
+        codec_u8(codec, &byte_, (count) - 1);                                                                          \
+        if (codec_is_reading(codec))                                                                                   \
+            (value) = byte_;                                                                                           \
+    } while (0)
 void codec_hash(struct codec *codec, struct hash128 *value);
 /* Exactly size bytes, without a length. */
 void codec_fixed(struct codec *codec, void *value, size_t size);

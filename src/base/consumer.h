@@ -55,6 +55,7 @@ enum consumer_outcome {
     CONSUMER_OTHER_FILTER, /* the consumer exists with another filter */
     CONSUMER_OTHER_CURSOR, /* the request's cursor does not continue the stored cursor */
     CONSUMER_TOO_MANY,     /* the cluster, or the owner, has as many consumers as it may */
+    CONSUMER_OUTCOMES
 };
 
 /* A name has 1 to 64 ASCII letters, digits, '-', '_' and '.', and begins with a letter or a digit.

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The in-memory index of delete jobs (job_index.h). Each slot has a map by job id, a map by blocked user, and a list of
- * the jobs that RAISE_FLOOR must examine. One mutex protects all slots. */
+/* The in-memory index of delete jobs (job_index.h). Each slot has a map by job id, a map by blocked user, the
+ * numbers of jobs of each operator, and a list of the jobs that RAISE_FLOOR must examine. One mutex protects all slots. */
 #include "msg/job_index.h"
 
 #include <pthread.h>
@@ -18,11 +18,13 @@ struct job {
     struct job *next_block; /* the next older job that blocks the same user */
     uint64_t log_index;
     uint64_t due_floor; /* the lowest floor for which JOBS_DUE selects the job */
+    uint64_t ended_ms;  /* the time of the entry at due_floor, if that entry ended the job; otherwise NEVER */
 };
 
 struct slot_jobs {
-    struct map *by_id;   /* owned, including the jobs; NULL: no job yet */
-    struct map *by_user; /* owned; the newest job that blocks each user; NULL if by_id is NULL */
+    struct map *by_id;       /* owned, including the jobs; NULL: no job yet */
+    struct map *by_user;     /* owned; the newest job that blocks each user; NULL if by_id is NULL */
+    struct map *by_operator; /* owned, including its struct job_counts; NULL if by_id is NULL */
     struct list due;
     bool is_complete;
 };
@@ -92,6 +94,7 @@ void job_index_clear(struct job_index *index, uint32_t slot)
     struct slot_jobs *jobs = lock(index, slot);
     map_free(jobs->by_id, free);
     map_free(jobs->by_user, NULL);
+    map_free(jobs->by_operator, free);
     *jobs = (struct slot_jobs){0};
     list_init(&jobs->due);
     unlock(index);
@@ -103,7 +106,7 @@ void job_index_complete(struct job_index *index, uint32_t slot)
     unlock(index);
 }
 
-static struct job *find(const struct map *map, struct bytes key)
+static void *find(const struct map *map, struct bytes key)
 {
     return map == NULL ? NULL : map_find(map, key);
 }
@@ -118,6 +121,23 @@ static void end_block(struct slot_jobs *jobs, struct bytes from_uid, const struc
         map_put(jobs->by_user, from_uid, first);
 }
 
+/* Adds a row to the counts of its operator (change 1), or subtracts it (change -1). */
+static void count_row(struct slot_jobs *jobs, const struct row_user_deletion *row, int change)
+{
+    struct bytes name = row->origin.operator_name;
+    if (name.len == 0)
+        return;
+    struct job_counts *counts = map_find(jobs->by_operator, name);
+    if (counts == NULL) {
+        counts = alloc_zero(sizeof(*counts));
+        map_put(jobs->by_operator, name, counts);
+    }
+    counts->kept += change;
+    counts->running += row->state == USER_DELETION_RUNNING ? change : 0;
+    if (counts->kept == 0)
+        free(map_remove(jobs->by_operator, name));
+}
+
 void job_index_put(struct job_index *index, uint32_t slot, const struct row_user_deletion *old,
                    const struct row_user_deletion *row)
 {
@@ -125,7 +145,11 @@ void job_index_put(struct job_index *index, uint32_t slot, const struct row_user
     if (jobs->by_id == NULL) {
         jobs->by_id = map_new();
         jobs->by_user = map_new();
+        jobs->by_operator = map_new();
     }
+    count_row(jobs, row, 1);
+    if (old != NULL)
+        count_row(jobs, old, -1);
     struct job *job = map_find(jobs->by_id, row->job);
     if (job == NULL) {
         job = alloc_zero(sizeof(*job));
@@ -141,6 +165,7 @@ void job_index_put(struct job_index *index, uint32_t slot, const struct row_user
     }
     if (job->log_index == row->log_index) { /* rows from another node or a backup may repeat an id: the first wins */
         job->due_floor = due_floor_of(row);
+        job->ended_ms = row->changed_index == row->ended_index ? row->ended_ms : NEVER;
         list_remove(&job->link);
         if (job->due_floor != NEVER)
             list_append(&jobs->due, &job->link);
@@ -148,9 +173,11 @@ void job_index_put(struct job_index *index, uint32_t slot, const struct row_user
     unlock(index);
 }
 
-void job_index_remove(struct job_index *index, uint32_t slot, struct bytes id)
+void job_index_remove(struct job_index *index, uint32_t slot, const struct row_user_deletion *row)
 {
-    struct job *job = map_remove(lock(index, slot)->by_id, id);
+    struct slot_jobs *jobs = lock(index, slot);
+    struct job *job = map_remove(jobs->by_id, row->job);
+    count_row(jobs, row, -1);
     if (job != NULL)
         list_remove(&job->link);
     free(job);
@@ -161,6 +188,27 @@ uint64_t job_index_find(struct job_index *index, uint32_t slot, struct bytes id)
 {
     const struct job *job = find(lock(index, slot)->by_id, id);
     uint64_t ret = job == NULL ? 0 : job->log_index;
+    unlock(index);
+    return ret;
+}
+
+struct job_counts job_index_count(struct job_index *index, uint32_t slot, struct bytes operator_name)
+{
+    const struct job_counts *counts = find(lock(index, slot)->by_operator, operator_name);
+    struct job_counts ret = counts == NULL ? (struct job_counts){0} : *counts;
+    unlock(index);
+    return ret;
+}
+
+uint64_t job_index_last_end(struct job_index *index, uint32_t slot, uint64_t before_ms, uint64_t max_index)
+{
+    uint64_t ret = 0;
+    const struct slot_jobs *jobs = lock(index, slot);
+    LIST_EACH (item, &jobs->due) {
+        const struct job *job = CONTAINER_OF(item, struct job, link);
+        if (job->ended_ms < before_ms && job->due_floor <= max_index)
+            ret = MAX(ret, job->due_floor);
+    }
     unlock(index);
     return ret;
 }

@@ -34,7 +34,17 @@ void job_index_complete(struct job_index *index, uint32_t slot);
 /* Adds or updates a job. old: its previous row; NULL: the job is new. */
 void job_index_put(struct job_index *index, uint32_t slot, const struct row_user_deletion *old,
                    const struct row_user_deletion *row);
-void job_index_remove(struct job_index *index, uint32_t slot, struct bytes job); /* the job must not block */
+/* Removes a job, which must not block. */
+void job_index_remove(struct job_index *index, uint32_t slot, const struct row_user_deletion *row);
+
+/* The jobs that one operator has begun. */
+struct job_counts {
+    int64_t running;
+    int64_t kept; /* all that have a row, running or ended */
+};
+struct job_counts job_index_count(struct job_index *index, uint32_t slot, struct bytes operator_name);
+/* As msg_last_job_end in jobs.h. */
+uint64_t job_index_last_end(struct job_index *index, uint32_t slot, uint64_t before_ms, uint64_t max_index);
 
 uint64_t job_index_find(struct job_index *index, uint32_t slot, struct bytes job); /* returns its log index; 0: none */
 bool job_index_has_blocks(const struct job_index *index); /* false: no slot has blocked anyone */

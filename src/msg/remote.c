@@ -490,22 +490,6 @@ static void append_result_fields(struct codec *codec, struct msg_append_result *
                   &result->last_seq, &result->delete_version);
 }
 
-/* On the wire, each outcome is the slug of an error. */
-static void consumer_outcome_fields(struct codec *codec, enum consumer_outcome *outcome)
-{
-    static const enum err slugs[] = {[CONSUMER_ACCEPTED] = OK,
-                                     [CONSUMER_OTHER_OWNER] = ERR_FORBIDDEN,
-                                     [CONSUMER_OTHER_FILTER] = ERR_CONFLICT,
-                                     [CONSUMER_OTHER_CURSOR] = ERR_NOT_FOUND,
-                                     [CONSUMER_TOO_MANY] = ERR_TOO_LARGE};
-    enum err slug = slugs[*outcome];
-    codec_err(codec, &slug);
-    for (enum consumer_outcome i = 0; i < ARRAY_LEN(slugs) && codec_is_reading(codec); i++)
-        if (slugs[i] == slug)
-            *outcome = i;
-    codec_check(codec, slugs[*outcome] == slug);
-}
-
 static void result_fields(struct codec *codec, struct msg_result *result)
 {
     codec_u8(codec, &result->kind, UINT8_MAX);
@@ -514,13 +498,9 @@ static void result_fields(struct codec *codec, struct msg_result *result)
     CODEC_ARRAY(codec, result->appends, result->appends_count, ENTRY_MESSAGES_MAX, append_result_fields);
     delete_result_fields(codec, &result->deleted);
     if (result->kind == COMMAND_CONSUMER)
-        consumer_outcome_fields(codec, &result->consumer_outcome);
-    if (result->kind == COMMAND_USER_DELETION) { /* on the wire, this is the slug of an error too */
-        enum err slug = result->has_too_many_jobs ? ERR_TOO_LARGE : OK;
-        codec_err(codec, &slug);
-        if (codec_is_reading(codec))
-            result->has_too_many_jobs = slug != OK;
-    }
+        CODEC_ENUM(codec, result->consumer_outcome, CONSUMER_OUTCOMES);
+    if (result->kind == COMMAND_USER_DELETION)
+        CODEC_ENUM(codec, result->job_outcome, JOB_OUTCOMES);
     if (result->kind == COMMAND_EDIT) {
         codec_err(codec, &result->edited.err);
         codec_bool(codec, &result->edited.duplicate);

@@ -73,7 +73,7 @@ struct msg_result {
     enum err members_err;                   /* MEMBERS: OK, or CONFLICT if the command expected another revision */
     uint64_t members_revision;              /* MEMBERS: the current revision */
     enum consumer_outcome consumer_outcome; /* CONSUMER */
-    bool has_too_many_jobs;                 /* USER_DELETION: the job has not begun: its operator is at the limit */
+    enum job_outcome job_outcome;           /* USER_DELETION */
     bool has_set_rules;                     /* RULES: false if the command's revision was not accepted */
     struct arena arena;                     /* owned */
 };

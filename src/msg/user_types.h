@@ -49,6 +49,14 @@ struct msg_user {
     uint64_t applied_index;
 };
 
+/* The result of a USER_DELETION command. Every value but the first is a reason why a job has not begun. */
+enum job_outcome {
+    JOB_ACCEPTED,
+    JOB_TOO_MANY_RUNNING, /* its operator has LIMITED_RUNNING_JOBS_MAX running jobs */
+    JOB_TOO_MANY_KEPT,    /* the slot keeps LIMITED_KEPT_JOBS_MAX jobs of its operator */
+    JOB_OUTCOMES
+};
+
 /* A job that deletes the messages of a selection, in one slot. */
 struct msg_user_deletion {
     uint32_t slot;

@@ -53,11 +53,16 @@ enum command_flag {
     COMMAND_LIMITED = 16
 };
 
-/* The numbers of consumers and of running jobs that one restricted token may have. All replicas must use the same
- * values. A job begins in slot 0, which enforces LIMITED_JOBS_MAX, and then in the other slots. These have the higher
- * limit LIMITED_JOBS_ELSEWHERE_MAX, because earlier jobs may still run there, and a refusal would leave the new job
- * incomplete. */
-enum { LIMITED_CONSUMERS_MAX = 8, LIMITED_JOBS_MAX = 8, LIMITED_JOBS_ELSEWHERE_MAX = 32 };
+/* What one limited token may have: consumers, running jobs, and jobs that a slot keeps, whether running or ended. All
+ * replicas must use the same values. A job begins in slot 0, which enforces these limits, and then in the other slots.
+ * There the limits are higher by a factor, because earlier jobs may end or be removed later than in slot 0, and a
+ * refusal would leave the new job incomplete. */
+enum {
+    LIMITED_CONSUMERS_MAX = 8,
+    LIMITED_RUNNING_JOBS_MAX = 8,
+    LIMITED_KEPT_JOBS_MAX = 1000,
+    LIMITED_JOBS_ELSEWHERE_FACTOR = 4
+};
 
 /* The highest seq that an import may set. It is half of 2^53, the limit of exact integers in JavaScript, so that the
  * channel can still grow. */

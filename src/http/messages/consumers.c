@@ -266,6 +266,7 @@ static enum err error_of(const struct request *req, enum consumer_outcome outcom
                        "a cluster can have at most %d consumers, and a token for some channels %d: remove one",
                        CONSUMERS_MAX, LIMITED_CONSUMERS_MAX);
     case CONSUMER_ACCEPTED:
+    case CONSUMER_OUTCOMES:
         break;
     }
     return OK;

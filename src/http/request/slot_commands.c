@@ -34,6 +34,22 @@ static void refuse(struct request *req, const struct node_call *failed, uint32_t
     reply_problem_end(req);
 }
 
+/* Makes a call fail whose job a slot has refused. */
+static void fail_over_limit(struct node_call *call)
+{
+    enum job_outcome outcome = call->result->job_outcome;
+    node_call_free_result(call);
+    if (outcome == JOB_TOO_MANY_RUNNING)
+        call->err = why_set(&call->why, ERR_CONFLICT,
+                            "a token for some channels can have at most %d running jobs: wait until one has ended",
+                            LIMITED_RUNNING_JOBS_MAX);
+    else
+        call->err = why_set(&call->why, ERR_CONFLICT,
+                            "a token for some channels can have at most %d jobs, and an ended job counts for "
+                            "'delete_log.retention_days': name many users in one job",
+                            LIMITED_KEPT_JOBS_MAX);
+}
+
 static void group_done(struct request *req)
 {
     struct slot_commands *state = req->state;
@@ -41,12 +57,8 @@ static void group_done(struct request *req)
     uint32_t applied = state->at - req->calls_count;
     for (uint32_t i = 0; i < req->calls_count; i++) {
         struct node_call *call = &req->calls[i];
-        if (call->err == OK && call->result->has_too_many_jobs) {
-            node_call_free_result(call);
-            call->err = why_set(&call->why, ERR_CONFLICT,
-                                "a token for some channels can have at most %d running jobs: wait until one has ended",
-                                LIMITED_JOBS_MAX);
-        }
+        if (call->err == OK && call->result->job_outcome != JOB_ACCEPTED)
+            fail_over_limit(call);
         if (call->err != OK) {
             /* Prefer an error with unknown outcome, so that the reply does not claim that nothing was applied. */
             if (failed == NULL ||

@@ -39,7 +39,6 @@ void slot_free(struct msg *msg, struct slot *slot)
     if (slot != NULL) {
         dedup_ids_drop(msg, slot, MSG_GENERATIONS_MAX);
         map_free(slot->subjects, free);
-        map_free(slot->operators, free);
         job_index_clear(msg->jobs, slot->id);
         arena_done(&slot->rules_arena);
         free(slot);

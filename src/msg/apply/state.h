@@ -65,7 +65,6 @@ struct slot {
     bool state_changed;         /* STORE_SLOT_STATE is to be written with the open batch */
     /* owned; from_uid -> the running jobs that delete this user's messages (struct subject, users.c); may be NULL */
     struct map *subjects;
-    struct map *operators;  /* owned; operator name -> the running jobs that this operator began (struct subject) */
     struct job_index *jobs; /* borrowed from msg. NULL in needed.c, whose lookups treat no user as blocked */
     /* owned; for each generation, the ids of its dedup rows (dedup_ids.c); NULL: unknown, so lookups read the store */
     struct dedup_ids *ids[MSG_GENERATIONS_MAX];

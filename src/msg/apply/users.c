@@ -32,7 +32,7 @@ struct user_filter {
     atomic_uint_fast64_t sets[][SET_WAYS]; /* the low halves of the hashes; the high half selects the set */
 };
 
-/* The running jobs that concern one name: a user whose messages they delete, or the operator who began them. */
+/* The running jobs that delete the messages of one user. */
 struct subject {
     uint32_t running_count;
     uint64_t running[]; /* log indexes of the running jobs, ascending */
@@ -319,13 +319,11 @@ static void release_name(struct map *names, struct bytes name, uint64_t log_inde
         free(map_remove(names, name));
 }
 
-/* Adds a running job to slot->subjects and slot->operators. Call it in the order in which the jobs began. */
+/* Adds a running job to slot->subjects. Call it in the order in which the jobs began. */
 static void enter_subjects(struct slot *slot, const struct row_user_deletion *row)
 {
     for (struct bytes users = row->selection.from_uid, name; selection_next_user(&users, &name);)
         enter_name(&slot->subjects, name, row->log_index);
-    if (row->origin.operator_name.len > 0)
-        enter_name(&slot->operators, row->origin.operator_name, row->log_index);
 }
 
 /* Removes a job from slot->subjects. `row` must still have the names of the users. */
@@ -333,8 +331,6 @@ static void release_subjects(struct slot *slot, const struct row_user_deletion *
 {
     for (struct bytes users = row->selection.from_uid, name; selection_next_user(&users, &name);)
         release_name(slot->subjects, name, row->log_index);
-    if (row->origin.operator_name.len > 0)
-        release_name(slot->operators, row->origin.operator_name, row->log_index);
 }
 
 enum err users_load(struct msg *msg, struct slot *slot, struct why *why)
@@ -388,12 +384,16 @@ static void put_changed(struct msg *msg, struct slot *slot, const struct row_use
     job_index_put(msg->jobs, slot->id, old, row);
 }
 
-static bool has_too_many_jobs(const struct slot *slot, const struct command *command)
+/* Decides whether the operator of a BEGIN command may have another job. */
+static enum job_outcome check_limits(struct msg *msg, const struct slot *slot, const struct command *command)
 {
-    if ((command->flags & COMMAND_LIMITED) == 0 || slot->operators == NULL)
-        return false;
-    const struct subject *own = map_find(slot->operators, command->user_deletion.origin.operator_name);
-    return own != NULL && own->running_count >= (slot->id == 0 ? LIMITED_JOBS_MAX : LIMITED_JOBS_ELSEWHERE_MAX);
+    if ((command->flags & COMMAND_LIMITED) == 0)
+        return JOB_ACCEPTED;
+    struct job_counts own = job_index_count(msg->jobs, slot->id, command->user_deletion.origin.operator_name);
+    int factor = slot->id == 0 ? 1 : LIMITED_JOBS_ELSEWHERE_FACTOR;
+    return own.kept >= factor * LIMITED_KEPT_JOBS_MAX         ? JOB_TOO_MANY_KEPT
+           : own.running >= factor * LIMITED_RUNNING_JOBS_MAX ? JOB_TOO_MANY_RUNNING
+                                                              : JOB_ACCEPTED;
 }
 
 static void begin(struct msg *msg, struct slot *slot, const struct entry *entry)
@@ -401,11 +401,11 @@ static void begin(struct msg *msg, struct slot *slot, const struct entry *entry)
     const struct command_user_deletion *command = &entry->command->user_deletion;
     if (job_index_find(msg->jobs, slot->id, command->job) != 0)
         return; /* a repeated command */
-    if (has_too_many_jobs(slot, entry->command)) {
-        if (entry->result != NULL)
-            entry->result->has_too_many_jobs = true;
+    enum job_outcome outcome = check_limits(msg, slot, entry->command);
+    if (entry->result != NULL)
+        entry->result->job_outcome = outcome;
+    if (outcome != JOB_ACCEPTED)
         return;
-    }
     struct row_user_deletion row = {.log_index = entry->index,
                                     .changed_index = entry->index,
                                     .job = command->job,
@@ -523,7 +523,7 @@ struct hash128 user_deletions_collect(struct store_batch *batch, uint32_t slot, 
             gone = hash128_add(gone, row_user_deletion_hash(slot, row));
             store_remove_user_deletion(batch, slot, row->log_index);
             if (index != NULL)
-                job_index_remove(index, slot, row->job);
+                job_index_remove(index, slot, row);
         }
     }
     return gone;

@@ -387,6 +387,11 @@ enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index,
     return err;
 }
 
+uint64_t msg_last_job_end(struct msg *msg, uint32_t slot, uint64_t before_ms, uint64_t max_index)
+{
+    return job_index_last_end(msg->jobs, slot, before_ms, max_index);
+}
+
 static enum err list_jobs(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, struct bytes job,
                           struct arena *arena, struct msg_user_deletions *ret, struct why *why)
 {

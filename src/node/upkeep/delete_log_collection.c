@@ -13,11 +13,15 @@
  * client has requested. Such a record is kept until it is old, even below the floor, so that no client can push out the
  * audit trail and the certificates of another client.
  *
+ * The floor of requested deletes also removes the jobs that ended up to it. So the floors pass an old job even if no
+ * record follows it. Otherwise a slot without deletes would keep its jobs forever.
+ *
  * A record that was written while the clocks were ahead is dated in the future. It counts as old once a later record
  * is old. */
 #include <string.h>
 
 #include "base/alloc.h"
+#include "msg/jobs.h"
 #include "node/calls/calls.h"
 #include "node/engine/limits.h"
 #include "node/upkeep/state.h"
@@ -76,28 +80,37 @@ static enum err find_old_successor(struct node *node, slot_id slot, raft_index f
     return err;
 }
 
-/* Moves both floors of the plan past the old records that no member needs for a delta. Sets *ret_by_age to the log
- * index of the last old record. */
+/* Moves both floors of the plan past the old records and jobs that no member needs for a delta. Sets *ret_by_age to the
+ * log index of the last old record. */
 static enum err pass_old(struct group *group, const struct bounds *bounds, struct plan *plan, raft_index *ret_by_age)
 {
     raft_index old_to;
     enum err err = find_old_successor(group->node, group->slot, plan->requested_before, bounds->young_ms, &old_to);
     struct store_iter *iter =
         store_iter_delete_log(group->node->store, NULL, group->slot, NULL, plan->requested_before + 1, bounds->here);
+    raft_index must_stay = bounds->here + 1; /* the log index from which records are young, or have not been read */
+    raft_index unneeded = MAX(bounds->confirmed, plan->floor_before); /* no member needs a record up to this index */
     *ret_by_age = 0;
     for (uint32_t seen = 1; seen <= NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_dated_old = record->deleted_at_ms < bounds->young_ms;
-        if (!is_dated_old && record->log_index >= old_to)
+        if (!is_dated_old && record->log_index >= old_to) {
+            must_stay = record->log_index;
             break;
+        }
+        if (seen == NODE_COLLECT_MAX_RECORDS)
+            must_stay = record->log_index + 1;
         if (is_dated_old && plan->due_ms == 0)
             plan->due_ms = bounds->young_ms - record->deleted_at_ms;
         *ret_by_age = record->log_index;
-        if (record->log_index <= MAX(bounds->confirmed, plan->floor_before)) {
+        if (record->log_index <= unneeded) {
             plan->requested_after = record->log_index;
             plan->has_more = seen == NODE_COLLECT_MAX_RECORDS;
         }
     }
+    raft_index job_end =
+        msg_last_job_end(group->node->msg, group->slot, bounds->young_ms, MIN(unneeded, must_stay - 1));
+    plan->requested_after = MAX(plan->requested_after, job_end);
     plan->floor_after = MAX(plan->floor_after, plan->requested_after);
     enum err done = store_iter_done(iter);
     return err == OK ? done : err;

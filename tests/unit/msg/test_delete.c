@@ -594,7 +594,7 @@ static bool own(struct rig *rig, uint32_t slot, uint8_t kind, const char *token,
             .step = USER_DELETION_BEGIN, .job = name, .selection.from_uid = name, .origin.operator_name = owner};
     struct msg_result *result = rig_apply(rig, slot, &command);
     ck_assert(result->consumer_outcome == CONSUMER_ACCEPTED || result->consumer_outcome == CONSUMER_TOO_MANY);
-    bool ret = result->consumer_outcome == CONSUMER_ACCEPTED && !result->has_too_many_jobs;
+    bool ret = result->consumer_outcome == CONSUMER_ACCEPTED && result->job_outcome == JOB_ACCEPTED;
     msg_result_free(result);
     return ret;
 }
@@ -619,8 +619,29 @@ static void assert_token_limit(uint32_t slot, uint8_t kind, int most)
 START_TEST(a_limited_token_has_few_jobs_and_consumers)
 {
     assert_token_limit(0, COMMAND_CONSUMER, LIMITED_CONSUMERS_MAX);
-    assert_token_limit(0, COMMAND_USER_DELETION, LIMITED_JOBS_MAX);
-    assert_token_limit(1, COMMAND_USER_DELETION, LIMITED_JOBS_ELSEWHERE_MAX);
+    assert_token_limit(0, COMMAND_USER_DELETION, LIMITED_RUNNING_JOBS_MAX);
+    assert_token_limit(1, COMMAND_USER_DELETION, LIMITED_JOBS_ELSEWHERE_FACTOR * LIMITED_RUNNING_JOBS_MAX);
+}
+END_TEST
+
+START_TEST(the_ended_jobs_of_a_limited_token_count_until_they_are_removed)
+{
+    struct rig rig = {0};
+    const uint8_t kind = COMMAND_USER_DELETION;
+    rig_open_memory(&rig);
+    for (int i = 0; i < LIMITED_KEPT_JOBS_MAX; i++)
+        ck_assert(own(&rig, 0, kind, "guest", COMMAND_LIMITED, i, false) && own(&rig, 0, kind, "guest", 0, i, true));
+    ck_assert(!own(&rig, 0, kind, "guest", COMMAND_LIMITED, -1, false));
+    ck_assert(own(&rig, 0, kind, "other", COMMAND_LIMITED, 0, false));
+
+    uint64_t first_end = rig.index[0] - 2 * LIMITED_KEPT_JOBS_MAX;
+    ck_assert_uint_eq(msg_last_job_end(rig.msg, 0, UINT64_MAX, first_end + 1), first_end);
+    ck_assert_uint_eq(msg_last_job_end(rig.msg, 0, 0, UINT64_MAX), 0);
+    msg_result_free(rig_apply(&rig, 0, &(struct command){.kind = COMMAND_RAISE_FLOOR, .raise_floor = {first_end}}));
+    ck_assert(own(&rig, 0, kind, "guest", COMMAND_LIMITED, -1, false));
+    ck_assert(!own(&rig, 0, kind, "guest", COMMAND_LIMITED, -2, false));
+    (void)rig_check(&rig, 0);
+    rig_close(&rig);
 }
 END_TEST
 
@@ -632,5 +653,6 @@ Suite *suite_delete(void)
         a_wide_delete_writes_what_it_changes, a_deleted_seq_names_its_delete, previews_resolve_every_form,
         the_delete_log_lists_and_filters, skipped_seqs_are_not_deleted_messages, deletes_above_an_index_are_counted,
         retention_is_kept_in_the_row, a_job_covers_its_collected_deletes, a_job_counts_its_collected_deletes,
-        a_job_covers_the_deletes_of_others, a_limited_token_has_few_jobs_and_consumers);
+        a_job_covers_the_deletes_of_others, a_limited_token_has_few_jobs_and_consumers,
+        the_ended_jobs_of_a_limited_token_count_until_they_are_removed);
 }

@@ -649,6 +649,26 @@ START_TEST(largest_result_fits_a_call)
 }
 END_TEST
 
+START_TEST(outcomes_are_sent_as_themselves)
+{
+    for (int i = 0; i <= CONSUMER_OUTCOMES + JOB_OUTCOMES + 1; i++) {
+        struct msg_result want = {.kind = COMMAND_CONSUMER, .consumer_outcome = i};
+        if (i > CONSUMER_OUTCOMES)
+            want = (struct msg_result){.kind = COMMAND_USER_DELETION, .job_outcome = i - CONSUMER_OUTCOMES - 1};
+        struct buf buf = BUF_INIT;
+        msg_encode_result(&buf, &want);
+        struct msg_result *got = msg_decode_result(buf_bytes(&buf));
+        if (want.consumer_outcome == CONSUMER_OUTCOMES || want.job_outcome == JOB_OUTCOMES)
+            ck_assert_ptr_null(got);
+        else
+            ck_assert(got != NULL && got->consumer_outcome == want.consumer_outcome &&
+                      got->job_outcome == want.job_outcome);
+        msg_result_free(got);
+        buf_done(&buf);
+    }
+}
+END_TEST
+
 /* ---- invalid data -------------------------------------------------------------------------------------- */
 START_TEST(damaged)
 {
@@ -770,6 +790,6 @@ END_TEST
 
 Suite *suite_remote(void)
 {
-    return UNIT_SUITE("remote", 30, every_field_of_queries, every_field_of_answers, damaged, every_field_of_results,
-                      largest_result_fits_a_call, refused, smallest, ranges_ascend);
+    return UNIT_SUITE("remote", 30, every_field_of_queries, every_field_of_answers, outcomes_are_sent_as_themselves,
+                      damaged, every_field_of_results, largest_result_fits_a_call, refused, smallest, ranges_ascend);
 }

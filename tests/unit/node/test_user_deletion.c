@@ -332,6 +332,39 @@ START_TEST(blocked_work_is_reported_until_it_is_done)
 }
 END_TEST
 
+static uint32_t count_jobs(struct world *world, node_id id)
+{
+    struct msg_answer answer;
+    struct arena arena;
+    arena_init(&arena);
+    const struct msg_query all = {.kind = MSG_QUERY_USER_DELETIONS};
+    ck_assert_int_eq(node_ask(world_node(world, id), &all, &arena, &answer, NULL), OK);
+    arena_done(&arena);
+    return answer.user_deletions.count;
+}
+
+/* No delete follows the job. Its row is removed anyway, but only when it is old. */
+START_TEST(an_old_job_is_removed_from_a_slot_without_deletes)
+{
+    node_id leader;
+    struct world_options options;
+    world_options_init(&options, 3, 1);
+    options.node.delete_log_retention_ms = 60000;
+    struct world *world = test_world_of(&options, &leader);
+    begin(world, leader, "bob", false);
+    world_run(world, 50000);
+    ck_assert_uint_eq(count_jobs(world, leader), 1);
+    for (node_id id = 1; id <= 3; id++)
+        world_stop(world, id);
+    for (node_id id = 1; id <= 3; id++)
+        test_start(world, id);
+    world_run(world, 60000);
+    for (node_id id = 1; id <= 3; id++)
+        ck_assert_uint_eq(count_jobs(world, id), 0);
+    world_free(world);
+}
+END_TEST
+
 static void run_command(struct world *world, struct blob *command)
 {
     struct test_call call;
@@ -418,6 +451,6 @@ Suite *suite_user_deletion(void)
                       a_cancelled_job_deletes_nothing_more, a_restart_does_not_continue_a_cancelled_job,
                       a_blocked_user_cannot_send, a_job_that_meets_damage_does_not_stop_others,
                       a_job_that_waits_for_a_member_becomes_overdue, a_job_without_progress_becomes_overdue,
-                      blocked_work_is_reported_until_it_is_done, a_consumer_that_does_not_confirm_becomes_overdue,
-                      a_backlog_ends_in_steps);
+                      blocked_work_is_reported_until_it_is_done, an_old_job_is_removed_from_a_slot_without_deletes,
+                      a_consumer_that_does_not_confirm_becomes_overdue, a_backlog_ends_in_steps);
 }
