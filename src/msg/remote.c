@@ -328,7 +328,7 @@ static void user_fields(struct codec *codec, struct msg_user *user)
 static void user_deletion_fields(struct codec *codec, struct msg_user_deletion *deletion)
 {
     codec_u32(codec, &deletion->slot, SLOTS_MAX - 1);
-    codec_u8(codec, &deletion->state, 2);
+    codec_u8(codec, &deletion->state, USER_DELETION_STATES - 1);
     codec_block(codec, &deletion->job, DELETE_TEXT_MAX_BYTES);
     codec_bool(codec, &deletion->blocks);
     codec_bool(codec, &deletion->erases);

@@ -10,6 +10,7 @@
 #include "base/delete_origin.h"
 #include "base/ranges.h"
 #include "base/selection.h"
+#include "base/user_deletion.h"
 
 struct msg_message;
 
@@ -61,7 +62,7 @@ enum job_outcome {
 struct msg_user_deletion {
     uint32_t slot;
     uint64_t log_index; /* the job covers the messages of earlier log entries */
-    uint8_t state;      /* 0: running, 1: done, 2: cancelled */
+    uint8_t state;      /* enum user_deletion_state */
     struct bytes job;
     struct selection selection; /* as in struct row_user_deletion */
     bool blocks, erases;

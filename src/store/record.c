@@ -396,7 +396,7 @@ static void user_deletion_fields(struct codec *codec, void *row)
 {
     struct row_user_deletion *deletion = row;
     CODEC_NUMBERS(codec, &deletion->changed_index, &deletion->ended_index);
-    codec_u8(codec, &deletion->state, USER_DELETION_CANCELLED);
+    codec_u8(codec, &deletion->state, USER_DELETION_STATES - 1);
     codec_block(codec, &deletion->job, SIZE_MAX);
     codec_bool(codec, &deletion->blocks);
     codec_bool(codec, &deletion->has_blocked);

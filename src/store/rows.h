@@ -11,6 +11,7 @@
 #include "base/message.h"
 #include "base/ranges.h"
 #include "base/selection.h"
+#include "base/user_deletion.h"
 
 /* Totals of all messages of a channel up to a seq, including deleted ones. Each message row stores them, so the totals
  * of a range of seqs are the difference of two rows. They count each message as it was first stored, so an edit does
@@ -114,8 +115,6 @@ struct row_user_channel {
     uint64_t log_index; /* of the last write of this row */
     uint64_t first_seq; /* the user has no earlier message in the channel */
 };
-
-enum user_deletion_state { USER_DELETION_RUNNING, USER_DELETION_DONE, USER_DELETION_CANCELLED };
 
 /* One slot's record of a job that deletes the messages matching a selection. The job covers the messages of all log
  * entries before log_index. */

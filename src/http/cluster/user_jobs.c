@@ -18,13 +18,12 @@
 #include "sys/clock.h"
 
 enum { LISTED_MAX = 100, SHOWN_SLOTS_MAX = 64, FIRST_PAUSE_MS = 50, LONGEST_PAUSE_MS = 2000 };
-enum state { RUNNING, DONE, CANCELLED, STATES }; /* state of a job's part in one slot, as in struct msg_user_deletion */
 
 /* One job, with the totals of its parts in all slots. */
 struct job {
     struct msg_user_deletion
-        first;              /* the first part that was found, or the first running one; its strings are in the arena */
-    uint32_t parts[STATES]; /* number of slots by the state of their part */
+        first; /* the first part that was found, or the first running one; its strings are in the arena */
+    uint32_t parts[USER_DELETION_STATES]; /* number of slots by the state of their part */
     uint64_t deletes, messages, began_ms, ended_ms;
 };
 
@@ -101,13 +100,13 @@ static struct job *find(struct request *req, struct user_jobs *jobs, const struc
 static void add(struct request *req, struct user_jobs *jobs, const struct msg_user_deletion *part)
 {
     struct job *job = find(req, jobs, part);
-    assert(part->state < STATES);
+    assert(part->state < USER_DELETION_STATES);
     job->parts[part->state]++;
     job->deletes += part->deletes;
     job->messages += part->messages;
     /* a part drops the selector's user and channel names when it ends, so take them from a running part */
-    if (job->first.state != RUNNING && part->state == RUNNING) {
-        job->first.state = RUNNING;
+    if (job->first.state != USER_DELETION_RUNNING && part->state == USER_DELETION_RUNNING) {
+        job->first.state = USER_DELETION_RUNNING;
         job->first.selection = part->selection;
         fields_keep(&req->arena, selection_fields(&job->first.selection));
     }
@@ -115,7 +114,7 @@ static void add(struct request *req, struct user_jobs *jobs, const struct msg_us
         job->began_ms = part->began_ms;
     if (part->ended_ms > job->ended_ms)
         job->ended_ms = part->ended_ms;
-    if (jobs->id.len > 0 && part->state == RUNNING && jobs->open_count < SHOWN_SLOTS_MAX)
+    if (jobs->id.len > 0 && part->state == USER_DELETION_RUNNING && jobs->open_count < SHOWN_SLOTS_MAX)
         jobs->open[jobs->open_count++] =
             (struct open_part){part->slot, part->last_index > 0 ? part->last_index : part->log_index};
 }
@@ -184,15 +183,15 @@ static void read_jobs(struct request *req, struct bytes id, struct job_list *lis
 /* ---- views ------------------------------------------------------------------------------------ */
 static uint32_t parts_known(const struct job *job)
 {
-    return job->parts[RUNNING] + job->parts[DONE] + job->parts[CANCELLED];
+    return job->parts[USER_DELETION_RUNNING] + job->parts[USER_DELETION_DONE] + job->parts[USER_DELETION_CANCELLED];
 }
 
 static enum node_job_state state_of(const struct user_jobs *jobs, const struct job *job)
 {
-    return job->parts[RUNNING] > 0 || jobs->unread > 0 ? NODE_JOB_RUNNING
-           : job->parts[CANCELLED] > 0                 ? NODE_JOB_CANCELLED
-           : parts_known(job) < jobs->scan.end         ? NODE_JOB_FAILED /* detail_of says why */
-                                                       : NODE_JOB_DONE;
+    return job->parts[USER_DELETION_RUNNING] > 0 || jobs->unread > 0 ? NODE_JOB_RUNNING
+           : job->parts[USER_DELETION_CANCELLED] > 0                 ? NODE_JOB_CANCELLED
+           : parts_known(job) < jobs->scan.end                       ? NODE_JOB_FAILED /* detail_of says why */
+                                                                     : NODE_JOB_DONE;
 }
 
 /* Drops old jobs whose records have expired in some slots; they would otherwise be shown as failed. A slot removes
@@ -207,7 +206,7 @@ static void drop_expired(struct request *req, struct user_jobs *jobs)
     node_get_cluster(http_node(req->http), cluster);
     for (uint32_t i = 0; i < jobs->count; i++) {
         const struct job *job = &jobs->jobs[i];
-        if (job->parts[RUNNING] > 0 || parts_known(job) == jobs->scan.end || job->first.blocks ||
+        if (job->parts[USER_DELETION_RUNNING] > 0 || parts_known(job) == jobs->scan.end || job->first.blocks ||
             job->began_ms >= cluster->kept_from_ms)
             jobs->jobs[kept++] = *job;
     }
@@ -280,14 +279,14 @@ static struct job_view view_of(struct request *req, const struct user_jobs *jobs
                              .kind = "delete_messages",
                              .state = state,
                              .slot = -1,
-                             .done = job->parts[DONE],
+                             .done = job->parts[USER_DELETION_DONE],
                              .total = jobs->scan.end,
                              .created_ms = job->began_ms,
                              .started_ms = job->began_ms,
                              .ended_ms = state == NODE_JOB_RUNNING ? 0 : job->ended_ms,
                              .detail = detail_of(req, jobs, job),
                              .details = details_of(job),
-                             .items_count = job->parts[RUNNING]};
+                             .items_count = job->parts[USER_DELETION_RUNNING]};
 }
 
 static int newest_first(const void *a, const void *b)
@@ -341,7 +340,8 @@ static enum err take_confirmations(struct request *req, struct user_jobs *jobs, 
     const struct confirmable deletes = {.selection = job->first.selection,
                                         .indexes = jobs->indexes,
                                         .slots_count = jobs->scan.end,
-                                        .is_incomplete = job->parts[RUNNING] > 0 || parts_known(job) < jobs->scan.end};
+                                        .is_incomplete =
+                                            job->parts[USER_DELETION_RUNNING] > 0 || parts_known(job) < jobs->scan.end};
     return confirmations_take(req, &deletes, &jobs->confirmations, why);
 }
 

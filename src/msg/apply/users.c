@@ -427,28 +427,26 @@ void user_deletion_withhold(struct row_user_deletion *row)
         row->selection.from_uid = from_uid;
 }
 
-static void end_block(struct msg *msg, struct slot *slot, const struct entry *entry, struct row_user_deletion *row)
-{
-    struct row_user_deletion old = *row;
-    row->blocks = false;
-    row->changed_index = entry->index;
-    if (row->state != USER_DELETION_RUNNING)
-        user_deletion_withhold(row);
-    put_changed(msg, slot, &old, row);
-}
+/* The state of a job after each command but BEGIN. A job ends once, and then keeps its state: an END can be repeated,
+ * and a CANCEL can arrive after the job has finished in this slot. */
+static const uint8_t next_states[USER_DELETION_STATES][USER_DELETION_UNBLOCK + 1] = {
+    [USER_DELETION_RUNNING] = {[USER_DELETION_END] = USER_DELETION_DONE,
+                               [USER_DELETION_CANCEL] = USER_DELETION_CANCELLED,
+                               [USER_DELETION_UNBLOCK] = USER_DELETION_RUNNING},
+    [USER_DELETION_DONE] = {[USER_DELETION_END] = USER_DELETION_DONE,
+                            [USER_DELETION_CANCEL] = USER_DELETION_DONE,
+                            [USER_DELETION_UNBLOCK] = USER_DELETION_DONE},
+    [USER_DELETION_CANCELLED] = {[USER_DELETION_END] = USER_DELETION_CANCELLED,
+                                 [USER_DELETION_CANCEL] = USER_DELETION_CANCELLED,
+                                 [USER_DELETION_UNBLOCK] = USER_DELETION_CANCELLED},
+};
 
+/* Ends a job. `row` already has its final state, and still has its names. */
 static enum err end(struct msg *msg, struct slot *slot, const struct entry *entry, struct row_user_deletion *row,
                     struct why *why)
 {
     const struct command_user_deletion *command = &entry->command->user_deletion;
-    bool is_done = command->step == USER_DELETION_END;
-    if (row->state != USER_DELETION_RUNNING) {
-        if (row->blocks && !is_done)
-            end_block(msg, slot, entry, row); /* the job was cancelled after it had finished in this slot */
-        return OK;                            /* a repeated command */
-    }
-    struct row_user_deletion old = *row;
-    if (is_done) {
+    if (row->state == USER_DELETION_DONE) {
         struct hash128 gone;
         enum err err = user_channels_remove(msg->store, msg->batch, slot->id, row, &gone, why);
         if (err != OK) {
@@ -457,20 +455,36 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
         }
         slot_sub(slot, gone);
     }
-    row->state = is_done ? USER_DELETION_DONE : USER_DELETION_CANCELLED;
-    row->changed_index = row->ended_index = entry->index;
+    row->ended_index = entry->index;
     row->ended_ms = entry->command->time_ms;
     row->deletes = command->deletes;
     row->messages = command->messages;
     row->last_index = command->last_index;
-    row->blocks = row->blocks && is_done;
-    user_deletion_withhold(row);
-    put_changed(msg, slot, &old, row);
-    release_subjects(slot, &old);
+    release_subjects(slot, row);
     /* For an erase, purge even if the job has deleted nothing in this slot: messages that the users had deleted
      * themselves may still be in the files. */
     if (row->erases)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
+    return OK;
+}
+
+/* Applies END, CANCEL or UNBLOCK to one job. The last two lift its block in every state. */
+static enum err change_job(struct msg *msg, struct slot *slot, const struct entry *entry,
+                           const struct row_user_deletion *old, struct why *why)
+{
+    uint8_t step = entry->command->user_deletion.step;
+    struct row_user_deletion row = *old;
+    row.state = next_states[old->state][step];
+    row.blocks = old->blocks && step == USER_DELETION_END;
+    if (row.state == old->state && row.blocks == old->blocks)
+        return OK;
+    enum err err = row.state == old->state ? OK : end(msg, slot, entry, &row, why);
+    if (err != OK)
+        return err;
+    row.changed_index = entry->index;
+    if (row.state != USER_DELETION_RUNNING)
+        user_deletion_withhold(&row);
+    put_changed(msg, slot, old, &row);
     return OK;
 }
 
@@ -487,10 +501,7 @@ static enum err change(struct msg *msg, struct slot *slot, const struct entry *e
     struct user_deletions jobs;
     enum err err = user_deletions_find(msg, NULL, slot->id, user_deletion_filter(command), &msg->arena, &jobs, why);
     for (uint32_t i = 0; err == OK && i < jobs.count; i++)
-        if (command->step == USER_DELETION_UNBLOCK)
-            end_block(msg, slot, entry, &jobs.rows[i]);
-        else
-            err = end(msg, slot, entry, &jobs.rows[i], why);
+        err = change_job(msg, slot, entry, &jobs.rows[i], why);
     return err;
 }
 

@@ -245,7 +245,7 @@ static void list_jobs_done(struct group *group, struct task *task)
     struct list *later = slot->searching.next; /* the listed jobs are inserted before this link */
     for (uint32_t i = 0; i < task->listed.count; i++) {
         const struct msg_user_deletion *row = &task->listed.items[i];
-        if (row->ended_ms == 0 && row->log_index <= task->applied)
+        if (row->state == USER_DELETION_RUNNING && row->log_index <= task->applied)
             list_append(later, &job_new(row->job, &row->selection, row->log_index, row->began_ms)->link);
     }
 }
@@ -403,31 +403,63 @@ static void task_clear(struct node_background_job *background)
     arena_clear(&task->arena);
 }
 
+/* What the loop does with a task that has run. */
+enum task_outcome {
+    TASK_USABLE,       /* uses its result */
+    TASK_OBSOLETE,     /* ignores it: its job has ended meanwhile */
+    TASK_JOB_GONE,     /* frees its job, which has no running row: it has just ended, or its BEGIN was a repetition */
+    TASK_JOB_DAMAGED,  /* pauses its job, which has met a damaged row; the other jobs of the slot continue */
+    TASK_SLOT_DAMAGED, /* pauses the slot, whose rows are damaged or incomplete, and then lists its jobs again */
+    TASK_OLD_TERM,     /* lists the jobs again when this node next leads the slot */
+    TASK_FAILED,       /* stops the node */
+};
+
+static enum task_outcome outcome_of(const struct group *group, const struct task *task)
+{
+    bool is_list = task->kind == TASK_LIST_JOBS;
+    if (!replica_is_complete(group))
+        return TASK_SLOT_DAMAGED;
+    if (task->err == ERR_CORRUPT)
+        return task->job != NULL ? TASK_JOB_DAMAGED : TASK_SLOT_DAMAGED;
+    if (task->err != OK && (is_list || task->err != ERR_NOT_FOUND))
+        return TASK_FAILED;
+    if (group->role != RAFT_LEADER || group->term != task->term)
+        return TASK_OLD_TERM;
+    if (!is_list && task->job == NULL)
+        return TASK_OBSOLETE;
+    return task->err == OK ? TASK_USABLE : TASK_JOB_GONE;
+}
+
 static void task_done(struct node_background_job *background)
 {
     struct task *task = CONTAINER_OF(background, struct task, background);
     struct node *node = background->node;
     struct group *group = &node->groups[task->slot];
     struct led_slot *slot = led_slot_of(group);
-    bool is_list = task->kind == TASK_LIST_JOBS;
-    /* The job has no running row: it has just ended, or its BEGIN only repeated an earlier one. */
-    bool is_job_gone = !is_list && task->err == ERR_NOT_FOUND;
     if (task->err == ERR_CORRUPT)
         damage_found(node, group->slot);
-
-    if (task->err == ERR_CORRUPT && task->job != NULL && replica_is_complete(group)) {
-        task->job->damage_retry_ms = node->now_ms + NODE_SECOND_MS; /* the other jobs of the slot continue */
-    } else if (task->err == ERR_CORRUPT || !replica_is_complete(group)) {
+    switch (outcome_of(group, task)) {
+    case TASK_USABLE:
+        tasks[task->kind].done(group, task);
+        break;
+    case TASK_OBSOLETE:
+        break;
+    case TASK_JOB_GONE:
+        job_free(task, task->job);
+        break;
+    case TASK_JOB_DAMAGED:
+        task->job->damage_retry_ms = node->now_ms + NODE_SECOND_MS;
+        break;
+    case TASK_SLOT_DAMAGED:
         slot->retry_ms = node->now_ms + NODE_SECOND_MS;
         slot->must_list = true;
-    } else if (task->err != OK && !is_job_gone) {
-        node_fail(node, task->err, task->why.text);
-    } else if (group->role != RAFT_LEADER || group->term != task->term) {
+        break;
+    case TASK_OLD_TERM:
         slot->must_list = true;
-    } else if (is_job_gone && task->job != NULL) {
-        job_free(task, task->job);
-    } else if (is_list || task->job != NULL) {
-        tasks[task->kind].done(group, task);
+        break;
+    case TASK_FAILED:
+        node_fail(node, task->err, task->why.text);
+        break;
     }
     node->user_deletions->is_active = true;
     task_clear(background);
