@@ -68,10 +68,7 @@ struct msg_user_deletion {
     bool blocks, erases;
     struct delete_origin origin;
     uint64_t began_ms, ended_ms; /* ended_ms 0: running */
-    /*
-     * The number of its deletes and deleted messages so far, and the log index of its last delete. For a running job,
-     * these are set only if the query names the job.
-     */
+    /* The number of its deletes and deleted messages so far, and the log index of its last delete. */
     uint64_t deletes, messages, last_index;
     uint64_t changed_index; /* as in struct row_user_deletion */
 };

@@ -323,17 +323,23 @@ enum err msg_get_user(struct msg *msg, const struct msg_user_query *query, struc
 
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
+/* A delete that the leader had proposed before it applied a CANCEL can follow the CANCEL in the log. A list of jobs
+ * looks for such deletes until it has passed this many records of others. */
+enum { OTHERS_AFTER_CANCEL_MAX = 16 };
+
 /* Adds to *item those deletes of the job that its row does not count yet, by reading the delete log. For a running job,
  * it also raises last_index to the latest delete of anyone since the job began. Such a delete may have removed selected
- * messages before the job found them, so consumers must confirm it too. */
-static enum err count_deletes(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
+ * messages before the job found them, so consumers must confirm it too. Reads all records up to the log index
+ * `cancelled`, but few after it; UINT64_MAX: reads all. */
+static enum err count_deletes(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, uint64_t cancelled,
                               struct msg_user_deletion *item)
 {
     uint64_t counted = user_deletion_counted(item->log_index, item->last_index);
     struct store_iter *iter = store_iter_delete_log(msg->store, snapshot, slot, NULL, counted + 1, UINT64_MAX);
-    while (store_iter_next(iter)) {
+    for (uint32_t others = 0; others < OTHERS_AFTER_CANCEL_MAX && store_iter_next(iter);) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_own = bytes_is_equal(record->origin.request_id, item->job);
+        others += !is_own && record->log_index > cancelled;
         if (is_own && !record->trace.is_last) {
             item->deletes++;
             item->messages += record->deleted_count;
@@ -379,7 +385,7 @@ enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index,
         err = why_set(why, ERR_NOT_FOUND, "the job has ended");
     if (err == OK) {
         *ret = item_of(slot, &row);
-        err = counts_deletes ? count_deletes(msg, snapshot, slot, ret) : OK;
+        err = counts_deletes ? count_deletes(msg, snapshot, slot, UINT64_MAX, ret) : OK;
         if (err != OK)
             why_set(why, err, "cannot read the delete log of slot %u", slot);
     }
@@ -406,10 +412,12 @@ static enum err list_jobs(struct msg *msg, const struct store_snapshot *snapshot
     if (err == OK)
         items = arena_alloc(arena, deletions.count * sizeof(*items) + 1);
     for (uint32_t i = 0; err == OK && i < deletions.count; i++) {
-        items[count] = item_of(slot, &deletions.rows[i]);
-        /* A list omits this for cancelled jobs, because the delete log after them grows without a limit. */
-        if (items[count].state == USER_DELETION_RUNNING || (items[count].state != USER_DELETION_DONE && job.len > 0))
-            err = count_deletes(msg, snapshot, slot, &items[count]);
+        const struct row_user_deletion *row = &deletions.rows[i];
+        items[count] = item_of(slot, row);
+        /* A list stops soon after a CANCEL, because the delete log after it grows without a limit. */
+        bool stops = row->state == USER_DELETION_CANCELLED && job.len == 0;
+        if (row->state != USER_DELETION_DONE)
+            err = count_deletes(msg, snapshot, slot, stops ? row->ended_index : UINT64_MAX, &items[count]);
         count++;
     }
     if (err != OK)

@@ -577,6 +577,40 @@ START_TEST(a_job_counts_its_collected_deletes)
 }
 END_TEST
 
+/* The last delete was proposed before the leader had applied the CANCEL. */
+START_TEST(a_list_counts_the_deletes_of_a_cancelled_job)
+{
+    struct rig rig = {0};
+    struct msg_user_deletions listed;
+    uint32_t slot = rig_slot(channel_of("room"));
+    struct command job = {.kind = COMMAND_USER_DELETION,
+                          .user_deletion = {.step = USER_DELETION_BEGIN,
+                                            .job = bytes_of_string("job"),
+                                            .selection.from_uid = bytes_of_string("ann")}};
+    rig_open_memory(&rig);
+    for (int i = 0; i < 90; i++)
+        (void)rig_append(&rig, "room", message_from("text", "ann", ""));
+    msg_result_free(rig_apply(&rig, slot, &job));
+    job.user_deletion = (struct command_user_deletion){.step = USER_DELETION_CANCEL, .job = job.user_deletion.job};
+    for (uint64_t seq = 1; seq <= 90; seq += 2) {
+        const struct command delete_ = {.kind = COMMAND_DELETE,
+                                        .delete_ = {.channel = channel_of("room"),
+                                                    .ranges = &(struct range){seq, seq},
+                                                    .ranges_count = 1,
+                                                    .origin.request_id = job.user_deletion.job}};
+        if (seq == 89)
+            msg_result_free(rig_apply(&rig, slot, &job));
+        (void)rig_delete(&rig, "room", seq + 1, seq + 1);
+        msg_result_free(rig_apply(&rig, slot, &delete_));
+    }
+    rig_flush(&rig);
+    ck_assert_ok(msg_list_user_deletions(rig.msg, slot, BYTES_NONE, &rig.arena, &listed, why));
+    ck_assert_uint_eq(listed.items[0].state, USER_DELETION_CANCELLED);
+    ck_assert_uint_eq(listed.items[0].messages, 45);
+    rig_close(&rig);
+}
+END_TEST
+
 /* Creates the job or the consumer `number` of a token, or removes it. Returns whether that was accepted. */
 static bool own(struct rig *rig, uint32_t slot, uint8_t kind, const char *token, uint16_t flags, int number, bool ends)
 {
@@ -653,6 +687,6 @@ Suite *suite_delete(void)
         a_wide_delete_writes_what_it_changes, a_deleted_seq_names_its_delete, previews_resolve_every_form,
         the_delete_log_lists_and_filters, skipped_seqs_are_not_deleted_messages, deletes_above_an_index_are_counted,
         retention_is_kept_in_the_row, a_job_covers_its_collected_deletes, a_job_counts_its_collected_deletes,
-        a_job_covers_the_deletes_of_others, a_limited_token_has_few_jobs_and_consumers,
-        the_ended_jobs_of_a_limited_token_count_until_they_are_removed);
+        a_job_covers_the_deletes_of_others, a_list_counts_the_deletes_of_a_cancelled_job,
+        a_limited_token_has_few_jobs_and_consumers, the_ended_jobs_of_a_limited_token_count_until_they_are_removed);
 }
