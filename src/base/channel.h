@@ -34,6 +34,9 @@ uint64_t channel_hash(struct channel channel);
 struct channel_trace {
     uint64_t number; /* row_channel.number: unique in the slot, and not derived from the name */
     bool is_last;    /* this delete record is the one that removed the channel */
+    /* The token_prefix (selection.h) of the job that forgot the channel. The id began with it, and was longer. May be
+     * empty. Borrowed. */
+    struct bytes token_prefix;
 };
 
 /* A message id is made of the slot (12 bits), the log index of the entry (40 bits) and the number of the message

@@ -86,7 +86,8 @@ bool consumer_filter_meets(struct selection filter, const struct selection *sele
         return false;
     if (selection->channel_id.len > 0)
         return bytes_has_prefix(selection->channel_id, prefix);
-    return bytes_has_prefix(selection->channel_prefix, prefix) || bytes_has_prefix(prefix, selection->channel_prefix);
+    struct bytes known = selection->channel_prefix.len > 0 ? selection->channel_prefix : selection->token_prefix;
+    return bytes_has_prefix(known, prefix) || bytes_has_prefix(prefix, known);
 }
 
 uint64_t consumer_confirmed(const struct consumer *consumer, uint64_t cluster, uint32_t slot)

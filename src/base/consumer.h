@@ -70,8 +70,8 @@ void consumers_fields(struct codec *codec, struct consumers *consumers);
 struct selection consumer_filter(const struct consumer *consumer);
 /* Checks that the request `stated` has the owner and the filter of `stored`. An empty owner matches every owner. */
 MUST_USE enum consumer_outcome consumer_check_same(const struct consumer *stored, const struct consumer *stated);
-/* Whether some channel can match both a consumer's filter and a selection. A condition that selection_withhold has
- * removed counts as matching. */
+/* Whether some channel can match both a consumer's filter and a selection. If the selection has lost its channel id or
+ * prefix, every id that begins with its token_prefix counts as selected. */
 bool consumer_filter_meets(struct selection filter, const struct selection *selection);
 /* Returns the log index up to which the consumer has confirmed a slot of the cluster; 0: nothing. A cursor of another
  * cluster confirms nothing. So a restore, which gives the cluster a new id, resets all consumers. */

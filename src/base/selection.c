@@ -23,6 +23,9 @@ enum err selection_check(const struct selection *selection, struct why *why)
         return why_set(why, ERR_BAD_PARAMETER, "the selection is that of an ended job, and lacks its names");
     if (selection->channel_id.len > 0 && selection->channel_prefix.len > 0)
         return why_set(why, ERR_BAD_PARAMETER, "'channel_id' and 'channel_prefix' exclude each other");
+    if (!bytes_has_prefix(selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix,
+                          selection->token_prefix))
+        return why_set(why, ERR_BAD_PARAMETER, "the selection has channels outside the prefix of its token");
     enum err err = fields_check(selection_fields(selection), why);
     return err == OK ? check_users(selection->from_uid, why) : err;
 }

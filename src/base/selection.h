@@ -53,6 +53,9 @@ struct selection {
     uint8_t withheld;
     /* for a job: a salted hash of the names (certificate_hash_names); selection_withhold keeps it */
     struct bytes names_hash;
+    /* For a job of a limited token: the token's prefix, with which every selected channel id begins. selection_withhold
+     * keeps it, so that an ended job does not wait for the consumers of other prefixes. */
+    struct bytes token_prefix;
 };
 
 static inline struct fields selection_fields(const struct selection *selection)
@@ -66,11 +69,13 @@ static inline struct fields selection_fields(const struct selection *selection)
         {"forget_channels", FIELD_NUMBER, FIELD_AT(selection, forget_channels), 1},
         {"withheld", FIELD_NUMBER, FIELD_AT(selection, withheld), SELECTION_NAMES},
         {"names_hash", FIELD_BYTES, FIELD_AT(selection, names_hash), SELECTION_HASH_DIGITS},
+        {"token_prefix", FIELD_BYTES, FIELD_AT(selection, token_prefix), CHANNEL_ID_MAX_BYTES},
     };
     return (struct fields){table, ARRAY_LEN(table), (void *)selection};
 }
 
-/* Checks the limits, the form of from_uid, and that nothing is withheld. Errors: ERR_BAD_PARAMETER */
+/* Checks the limits, the form of from_uid and token_prefix, and that nothing is withheld.
+ * Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err selection_check(const struct selection *selection, struct why *why);
 /* Builds a from_uid value in arena from one or more names. Sorts the array `names`, and leaves out duplicates. */
 struct bytes selection_join_users(struct bytes *names, uint32_t count, struct arena *arena);
@@ -79,11 +84,18 @@ struct bytes selection_join_users(struct bytes *names, uint32_t count, struct ar
 bool selection_next_user(struct bytes *users, struct bytes *ret_name);
 uint32_t selection_count_users(const struct selection *selection);
 bool selection_has_channel(const struct selection *selection, struct channel channel);
-/* Returns the selection of one channel. If the id is empty, as for a forgotten channel, it selects all channels of
- * the type. */
+/* Returns the selection of one channel. */
 static inline struct selection selection_of_channel(struct channel channel)
 {
     return (struct selection){.channel_type = type_filter_of(channel.type), .channel_id = channel.id};
+}
+/* Returns a selection that has the channel of a delete record. If that channel is forgotten, the selection has all
+ * channels that it may have been, and only serves consumer_filter_meets. */
+static inline struct selection selection_of_record(struct channel channel, struct channel_trace trace)
+{
+    struct selection ret = selection_of_channel(channel);
+    ret.token_prefix = trace.token_prefix;
+    return ret;
 }
 /* Removes the names that a finished job must not keep, because they can be personal data: the users, the channel id,
  * and with forget_channels the channel prefix. Records them in `withheld`. */

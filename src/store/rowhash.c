@@ -142,6 +142,7 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
     if (row->channel.id.len == 0) {
         add_number(&run, row->trace.number);
         add_number(&run, row->trace.is_last);
+        add_slice(&run, row->trace.token_prefix);
     }
     /* Chains the hashes of the ranges, because their number varies. */
     struct hash128 chain = {0, 0};

@@ -199,6 +199,8 @@ static enum err check_forget(const struct command_forget *forget, struct why *wh
     for (uint32_t i = 0; i < forget->users_count; i++)
         if (forget->users[i].len == 0 || forget->users[i].len > MESSAGE_FROM_UID_MAX_BYTES)
             return why_set(why, ERR_BAD_PARAMETER, "a 'from_uid' has %zu bytes", forget->users[i].len);
+    if (forget->token_prefix.len > 0 && !command_may_keep_prefix(forget->channel, forget->token_prefix))
+        return why_set(why, ERR_BAD_PARAMETER, "the prefix to keep is not a part of the channel id");
     enum err err = channel_check(forget->channel, why);
     return err == OK ? check_origin(&forget->origin, why) : err;
 }
@@ -326,6 +328,7 @@ static void forget_fields(struct codec *codec, struct command_forget *forget)
     CODEC_ARRAY(codec, forget->users, forget->users_count, FORGET_USERS_MAX, forgotten_user);
     codec_bool(codec, &forget->has_more_users);
     fields_codec(codec, delete_origin_fields(&forget->origin));
+    codec_block(codec, &forget->token_prefix, CHANNEL_ID_MAX_BYTES);
 }
 
 static void ttl_fields(struct codec *codec, struct command_ttl *row)

@@ -172,8 +172,15 @@ struct command_forget {
     uint32_t users_count;      /* at most FORGET_USERS_MAX */
     bool has_more_users;       /* the list is not complete, so the channel stays */
     struct delete_origin origin;
-    uint64_t name_key; /* random; the first FORGET of a slot stores it as STORE_SLOT_NAME_KEY */
+    uint64_t name_key;         /* random; the first FORGET of a slot stores it as STORE_SLOT_NAME_KEY */
+    struct bytes token_prefix; /* for struct channel_trace: empty, or allowed by command_may_keep_prefix */
 };
+
+/* Whether a prefix may remain of a channel that is forgotten: it must be true, and must not be the whole id. */
+static inline bool command_may_keep_prefix(struct channel channel, struct bytes prefix)
+{
+    return prefix.len < channel.id.len && bytes_has_prefix(channel.id, prefix);
+}
 
 enum consumer_action {
     CONSUMER_CREATE,  /* the consumer begins at the stated cursor, unless it already has a cursor of the same cluster */

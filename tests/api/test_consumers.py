@@ -7,7 +7,7 @@ import json
 
 from ..cluster.lib import Daemon, check, equal, spans, wait_until
 from .lib import Client, crc32c, lethectl, path_of, varint
-from .test_access import Guarded
+from .test_access import Guarded, make_token
 
 
 def cursor_now(daemon, query="", token=None, start="start", cursor=None):
@@ -157,21 +157,42 @@ def test_a_consumer_confirms_a_job(_daemon):
         client.get("/v1/jobs/1-1-1?wait_for=confirmed", expect=400)
 
 
-def test_a_job_without_names_concerns_all_consumers_of_its_type(_daemon):
-    with Guarded("--cluster-slot-count", "2") as it:
-        it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "hi"}, expect=201)
+def test_a_job_without_names_concerns_the_consumers_of_its_token(_daemon):
+    it = Guarded("--cluster-slot-count", "2")
+    it.tokens["all"] = make_token("all", "read,delete", it.file)
+    with it:
         it.ask("app", "PUT", "/v1/consumers/theirs", {"channel_type": 2, "channel_prefix": "hall-"}, expect=200)
         it.ask("app", "PUT", "/v1/consumers/groups", {"channel_type": 3}, expect=200)
         rooms = {"channel_type": 2, "channel_prefix": "room-"}
         it.ask("part", "PUT", "/v1/consumers/mine", rooms, expect=200)
-        job = it.ask("part", "POST", "/v1/messages:delete", {"channel_type": 2, "erase": True, "channel_id": "room-1"},
-                     expect=202).headers["location"]
-        wait_until(lambda: it.ask("part", "GET", f"{job}/certificate").status == 200, 60, "a certificate", pause=0.1)
+
+        def forget(channel, **selector):
+            """Returns the paths of a delete in the channel, and of the job that has then forgotten it."""
+            it.ask("app", "POST", f"/v1/channels/2/{channel}/messages", {"payload": "hi"}, expect=201)
+            gone = it.ask("part", "DELETE", f"/v1/channels/2/{channel}", expect=200).json["delete_id"]
+            job = it.ask("part", "POST", "/v1/messages:delete",
+                         {"channel_type": 2, "erase": True, "forget_channels": True, **selector}, expect=202).headers["location"]
+            wait_until(lambda: it.ask("part", "GET", f"{job}/certificate").status == 200, 60, "a certificate", pause=0.1)
+            return f"/v1/deletes/{gone}", job
+
+        def status(path):
+            return states(it.ask("all", "GET", path, expect=200).json)
+
+        paths = forget("room-1", channel_id="room-1") + forget("room-2", channel_prefix="room-")
+        whole = forget("room-", channel_id="room-")
+        equal([status(path) for path in paths], [({"mine": "pending"}, False)] * 4)
         cursor = follow(it.daemon, "mine", "channel_type=2&channel_prefix=room-", it.tokens["part"])
         it.ask("part", "PUT", "/v1/consumers/mine", {**rooms, "cursor": cursor}, expect=200)
-        equal(states(it.ask("part", "GET", job, expect=200).json), ({"mine": "confirmed"}, False))
-        found = wait_until(lambda: it.ask("part", "GET", f"{job}/certificate").json.get("consumers"), 60, "consumers")
-        equal(found, [{"name": "mine", "state": "confirmed"}, {"name": "theirs", "state": "pending"}])
+        equal([status(path) for path in paths], [({"mine": "confirmed"}, True)] * 4)
+        equal(it.ask("part", "GET", f"{paths[1]}/certificate").json["consumers"], [{"name": "mine", "state": "confirmed"}])
+
+        # The prefix is not kept if it is the whole id of the channel. Then any consumer of the type may have seen it.
+        equal([status(path) for path in whole], [({"mine": "confirmed", "theirs": "pending"}, False)] * 2)
+
+        # So may every consumer with a longer or a shorter prefix.
+        for name, prefix in (("long", "room-7"), ("short", "r")):
+            it.ask("app", "PUT", f"/v1/consumers/{name}", {"channel_prefix": prefix}, expect=200)
+        equal([status(path) for path in paths], [({"mine": "confirmed", "long": "pending", "short": "pending"}, False)] * 4)
 
 
 def changed(cursor, change):

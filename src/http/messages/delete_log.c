@@ -117,8 +117,8 @@ static void replicas_ask(struct request *req)
 static void consumers_read(struct request *req)
 {
     struct status_state *state = req->state;
-    const struct confirmable deletes = {selection_of_channel(state->record.channel), &state->log_index, req->slot,
-                                        .slots_count = 1};
+    const struct confirmable deletes = {selection_of_record(state->record.channel, state->record.trace),
+                                        &state->log_index, req->slot, .slots_count = 1};
     struct why why = {.err = OK};
     enum err err = confirmations_take(req, &deletes, &state->confirmations, &why);
     if (err != OK && state->is_certificate)

@@ -217,6 +217,7 @@ static void name_job(struct request *req, struct command *command)
     deletion->job = bytes_of_string(req->job);
     /* set after the hash, so that the id does not depend on the kind of token */
     command->flags = access_is_unlimited(req) ? 0 : COMMAND_LIMITED;
+    access_set_token_prefix(req, &deletion->selection);
 }
 
 static void begin_job(struct request *req, job_reader *read)

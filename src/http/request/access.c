@@ -148,17 +148,23 @@ enum err access_check_role(struct request *req, unsigned role, struct why *why)
     return check(req, role, why);
 }
 
-/* Whether the caller has one of the roles for all channels whose ids begin with prefix. type -1: of all types. */
-static bool covers(const struct request *req, unsigned roles, int type, struct bytes prefix)
+/* Returns a grant with one of the roles for all channels whose ids begin with prefix, or NULL. type -1: of all types. */
+static const struct token_grant *find_grant(const struct request *req, unsigned roles, int type, struct bytes prefix)
 {
     for (uint32_t i = 0; i < req->caller.grants_count; i++) {
         const struct token_grant *grant = &req->caller.grants[i];
         if ((grant->role & roles) == 0)
             continue;
         if (!grant->is_limited || (grant->type == type && bytes_has_prefix(prefix, grant->prefix)))
-            return true;
+            return grant;
     }
-    return req->http->access->path == NULL;
+    return NULL;
+}
+
+/* Whether the caller has such a grant, or needs none. */
+static bool covers(const struct request *req, unsigned roles, int type, struct bytes prefix)
+{
+    return find_grant(req, roles, type, prefix) != NULL || req->http->access->path == NULL;
 }
 
 enum err access_check_channel_role(struct request *req, unsigned role, struct why *why)
@@ -194,6 +200,15 @@ enum err access_check_selection(struct request *req, const struct selection *sel
     return why_set(why, ERR_FORBIDDEN,
                    "the token '%s' is limited to some channels: name their type, and a prefix or an id among them",
                    req->caller.name == NULL ? "" : req->caller.name);
+}
+
+void access_set_token_prefix(const struct request *req, struct selection *selection)
+{
+    struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
+    const struct token_grant *grant =
+        find_grant(req, req->route->access, type_filter_get(selection->channel_type), prefix);
+    if (grant != NULL && grant->is_limited && !bytes_is_equal(grant->prefix, selection->channel_id))
+        selection->token_prefix = grant->prefix;
 }
 
 void access_set_operator(const struct request *req, struct delete_origin *origin)

@@ -253,7 +253,7 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
                             .slot = slot,
                             .channel = head->channel,
                             .at = head->row.forgotten,
-                            .trace = {.number = head->row.number},
+                            .trace = {.number = head->row.number, .token_prefix = command->token_prefix},
                             .name_key = slot->state.forgotten == 0 ? command->name_key : slot->state.name_key};
     err = change_rows(&forget, head, command, &is_gone);
     if (err != OK) {

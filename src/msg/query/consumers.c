@@ -21,7 +21,7 @@ static enum err find_pending(struct msg *msg, const struct store_snapshot *snaps
         store_iter_delete_log(msg->store, snapshot, slot, NULL, position->confirmed + 1, UINT64_MAX);
     for (uint32_t seen = 1; *ret_ms == 0 && store_iter_next(iter); seen++) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        const struct selection channel = selection_of_channel(record->channel);
+        const struct selection channel = selection_of_record(record->channel, record->trace);
         if (seen == RECORDS_MAX || consumer_filter_meets(filter, &channel))
             *ret_ms = MAX(record->deleted_at_ms, MSG_LAG_UNKNOWN_MS);
     }

@@ -23,6 +23,7 @@ void delete_record_copy(struct arena *arena, uint32_t slot, const struct row_del
         .origin = row->origin,
         .trace = row->trace,
     };
+    ret->trace.token_prefix = arena_copy(arena, row->trace.token_prefix);
     fields_keep(arena, delete_origin_fields(&ret->origin));
 }
 

@@ -364,6 +364,8 @@ static void find_channels_done(struct group *group, struct task *task)
                                   .flags = task->stored.erases && is_last ? COMMAND_ERASE : 0,
                                   .forget = forgets->commands[i]};
         command.forget.origin = task->stored.origin;
+        if (command_may_keep_prefix(command.forget.channel, task->stored.selection.token_prefix))
+            command.forget.token_prefix = task->stored.selection.token_prefix;
         command.forget.name_key = group->node->world.random_u64(group->node->world.arg);
         if (!propose(group, &command))
             break;

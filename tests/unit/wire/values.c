@@ -304,6 +304,7 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         ret->forget.users = users;
         ret->forget.users_count = (uint32_t)rng_below(rng, ARRAY_LEN(users) + 1);
         ret->forget.has_more_users = gen_bool(rng);
+        ret->forget.token_prefix = bytes_of(ret->forget.channel.id.data, rng_below(rng, ret->forget.channel.id.len));
         break;
     }
     default:
@@ -642,6 +643,7 @@ bool same_command(const struct command *a, const struct command *b)
         return channel_is_equal(a->forget.channel, b->forget.channel) && a->forget.planned_at == b->forget.planned_at &&
                a->forget.name_key == b->forget.name_key && a->forget.users_count == b->forget.users_count &&
                a->forget.has_more_users == b->forget.has_more_users &&
+               bytes_is_equal(a->forget.token_prefix, b->forget.token_prefix) &&
                (a->forget.users_count == 0 || bytes_is_equal(a->forget.users[0], b->forget.users[0]));
     default:
         return channel_is_equal(a->set_retention.channel, b->set_retention.channel) &&
