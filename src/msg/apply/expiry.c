@@ -163,9 +163,20 @@ void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
         entry->result->has_set_rules = fits;
 }
 
-void drop_ttls_apply(struct msg *msg, const struct slot *slot, const struct entry *entry)
+enum err drop_ttls_load(struct msg *msg, struct slot *slot, const struct command_drop_ttls *drop, struct why *why)
+{
+    struct head *head;
+    enum err err = OK;
+    for (uint32_t i = 0; err == OK && i < drop->count; i++)
+        err = head_get(msg, slot, drop->rows[i].channel, &head, why);
+    return err;
+}
+
+enum err drop_ttls_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     const struct command_drop_ttls *drop = &entry->command->drop_ttls;
-    for (uint32_t i = 0; i < drop->count; i++)
+    enum err err = drop_ttls_load(msg, slot, drop, why);
+    for (uint32_t i = 0; err == OK && i < drop->count; i++)
         store_remove_ttl(msg->batch, slot->id, drop->rows[i].channel, drop->rows[i].expires_ms, drop->rows[i].seq);
+    return err;
 }

@@ -12,7 +12,10 @@
 MUST_USE enum err rules_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                              struct arena *arena, struct retention_rules *ret, struct why *why);
 void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry);
-void drop_ttls_apply(struct msg *msg, const struct slot *slot, const struct entry *entry);
+MUST_USE enum err drop_ttls_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
+/* Loads the heads of the command's channels, which tell whether one of them was forgotten meanwhile. */
+MUST_USE enum err drop_ttls_load(struct msg *msg, struct slot *slot, const struct command_drop_ttls *drop,
+                                 struct why *why);
 
 struct retention own_limits(const struct row_channel *row);
 struct retention limits_in_force(const struct slot *slot, const struct head *head);

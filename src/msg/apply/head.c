@@ -155,6 +155,13 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
     return OK;
 }
 
+bool head_is_known(const struct msg *msg, const struct slot *slot, struct channel channel)
+{
+    uint8_t space[HEAD_KEY_MAX];
+    const struct head *head = map_find(msg->heads, head_key(slot->id, channel, space));
+    return head != NULL && head->exists;
+}
+
 void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_t index)
 {
     if (head->exists) {

@@ -137,10 +137,51 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
         rules_apply(msg, slot, entry);
         return OK;
     case COMMAND_DROP_TTLS:
-        drop_ttls_apply(msg, slot, entry);
-        return OK;
+        return drop_ttls_apply(msg, slot, entry, why);
     }
     return why_set(why, ERR_WRONG_FORMAT, "unknown command kind %u", entry->command->kind);
+}
+
+/* Whether a command that was just applied names a channel that does not exist. The command has loaded the heads of its
+ * channels. Only a FORGET that changes rows evicts one, and then counts as true. */
+static bool names_absent_channel(const struct msg *msg, const struct slot *slot, const struct command *command)
+{
+    switch ((enum command_kind)command->kind) {
+    case COMMAND_DELETE:
+        return !head_is_known(msg, slot, command->delete_.channel);
+    case COMMAND_SET_RETENTION:
+        return !head_is_known(msg, slot, command->set_retention.channel);
+    case COMMAND_FORGET:
+        return !head_is_known(msg, slot, command->forget.channel);
+    case COMMAND_DROP_TTLS:
+        for (uint32_t i = 0; i < command->drop_ttls.count; i++)
+            if (!head_is_known(msg, slot, command->drop_ttls.rows[i].channel))
+                return true;
+        break;
+    case COMMAND_APPEND: /* these two request a purge themselves whenever they do not store a payload */
+    case COMMAND_EDIT:
+    case COMMAND_USER_DELETION: /* always requests a purge */
+    case COMMAND_CONSUMER:      /* these two have filters, which do not depend on the channels that exist */
+    case COMMAND_RULES:
+    case COMMAND_DEDUP_GENERATION:
+    case COMMAND_RAISE_FLOOR:
+    case COMMAND_CHECK:
+    case COMMAND_MEMBERS:
+        break;
+    }
+    return false;
+}
+
+/* Requests a purge if the entry has brought the name of a channel that does not exist into this node's files. The
+ * channel may have been forgotten, and then nothing else would remove its name. The name is in the Raft log. After
+ * DROP_TTLS it is also in the tables, as the key of a tombstone. */
+static void purge_absent_names(struct msg *msg, const struct slot *slot, const struct entry *entry)
+{
+    const struct command *command = entry->command;
+    if (names_absent_channel(msg, slot, command))
+        store_put_purge_marker(msg->batch, slot->id,
+                               command->kind == COMMAND_DROP_TTLS ? STORE_SLOT_REPLACED : STORE_SLOT_REMAINS,
+                               (struct row_purge_marker){entry->index, command->time_ms});
 }
 
 static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *entry, struct msg_result **ret_result,
@@ -153,8 +194,10 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
         entry->result->term = entry->term;
     }
     enum err err = run_command(msg, slot, entry, why);
-    if (err == OK)
+    if (err == OK) {
+        purge_absent_names(msg, slot, entry);
         err = finish_entry(msg, slot, entry->index, entry->term, why);
+    }
     if (err == OK && entry->command->kind == COMMAND_FORGET)
         err = msg_apply_flush(msg, why); /* later entries can see a FORGET only in the store */
     if (err != OK) {

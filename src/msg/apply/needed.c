@@ -69,11 +69,12 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
         return edit_check(reader, &slot, &command->edit, &(struct bytes){0}, why);
     case COMMAND_RAISE_FLOOR:
         return check_floor(reader, id, &command->raise_floor, why);
+    case COMMAND_DROP_TTLS:
+        return drop_ttls_load(reader, &slot, &command->drop_ttls, why);
     case COMMAND_DEDUP_GENERATION:
     case COMMAND_CHECK:
     case COMMAND_MEMBERS:
     case COMMAND_RULES:
-    case COMMAND_DROP_TTLS:
         break; /* these need no row of a channel */
     }
     return OK;

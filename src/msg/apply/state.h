@@ -177,6 +177,8 @@ void slot_forget(struct msg *msg, uint32_t id);
 /* head.c */
 MUST_USE enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, struct head **ret,
                            struct why *why);
+/* Whether the head of the channel is in the cache, and the channel exists. Reads no row. */
+bool head_is_known(const struct msg *msg, const struct slot *slot, struct channel channel);
 /* Records that the open batch changes rows of the channel. */
 void head_touch(struct msg *msg, struct head *head);
 bool head_is_changed(const struct msg *msg, const struct head *head);

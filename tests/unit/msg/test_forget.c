@@ -171,9 +171,45 @@ START_TEST(only_the_key_says_which_names_share_a_seq)
 }
 END_TEST
 
+static bool requests_purge(struct rig *rig, const struct command *command, enum store_slot_key kind)
+{
+    struct row_purge_marker marker;
+    uint32_t slot = rig_slot(channel_of(name));
+    msg_result_free(rig_apply(rig, slot, command));
+    rig_flush(rig);
+    ck_assert_int_eq(store_get_purge_marker(rig->store, slot, kind, &marker), OK);
+    return marker.log_index == rig->index[slot];
+}
+
+START_TEST(a_late_command_does_not_leave_the_name_in_the_files)
+{
+    struct rig rig = {0};
+    struct channel channel = channel_of(name);
+    const struct command_delete delete_ = {.channel = channel, .ranges = &(struct range){1, 3}, .ranges_count = 1};
+    const struct command late[] = {
+        {.kind = COMMAND_DELETE, .delete_ = delete_},
+        {.kind = COMMAND_DELETE, .flags = COMMAND_CLAMP, .delete_ = delete_},
+        {.kind = COMMAND_SET_RETENTION, .set_retention.channel = channel},
+        {.kind = COMMAND_FORGET, .forget = {.channel = channel, .planned_at = 1}},
+        {.kind = COMMAND_DROP_TTLS, .drop_ttls = {&(struct command_ttl){channel, 1000, 1}, 1}},
+    };
+    fill_and_delete(&rig, 2);
+    rig_flush(&rig);
+    for (size_t i = 0; i < ARRAY_LEN(late); i++) {
+        rig_reopen(&rig); /* empties the cache of heads */
+        ck_assert(!requests_purge(&rig, &late[i], STORE_SLOT_REMAINS));
+    }
+    ck_assert(apply(&rig, plan(&rig).commands));
+    for (size_t i = 0; i < ARRAY_LEN(late); i++)
+        ck_assert(requests_purge(&rig, &late[i],
+                                 late[i].kind == COMMAND_DROP_TTLS ? STORE_SLOT_REPLACED : STORE_SLOT_REMAINS));
+    rig_close(&rig);
+}
+END_TEST
+
 Suite *suite_forget(void)
 {
     return UNIT_SUITE("forget", 120, a_large_channel_is_forgotten_in_steps, a_send_after_the_plan_keeps_the_channel,
                       no_delta_reaches_back_before_a_forget, one_plan_has_many_channels,
-                      only_the_key_says_which_names_share_a_seq);
+                      only_the_key_says_which_names_share_a_seq, a_late_command_does_not_leave_the_name_in_the_files);
 }
