@@ -85,6 +85,17 @@ def test_a_repeated_delete_leaves_no_record(daemon):
           first["delete_ids"] + more["delete_ids"])
 
 
+def test_a_delete_without_a_read_answers_as_its_dry_run(daemon):
+    """Only the dry run reads the channel first. The state machine answers the other request."""
+    client = Client(daemon)
+    _, path = filled(client, "delete-unread")
+    client.post(f"{path}/deletes", {"seqs": [1, 2, 3, 7]}, expect=200)
+    for at, form, status in [(path, {"seqs": [7, 1, 2]}, 200), (path, {"seqs": [4, 21]}, 422),
+                             ("/v1/channels/2/delete-unread-absent", {"seqs": [1]}, 422)]:
+        dry, real = (client.post(f"{at}/deletes", {**form, "dry_run": one}, expect=status) for one in (True, False))
+        equal(*({**one.json, "dry_run": None, "request_id": None} for one in (dry, real)), form)
+
+
 def test_no_record_displaces_a_requested_delete(_daemon):
     with Daemon("--delete-log-max-records", "2", "--cluster-slot-count", "1") as daemon:
         client = Client(daemon)

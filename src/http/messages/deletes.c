@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The routes that delete messages in one channel: by range, seqs, age or number to keep, or all of them. The server
  * resolves the request against the channel's current state after a linearizable read, and writes explicit ranges to
- * the Raft log. Every replica therefore deletes the same messages. A dry run stops after the read. */
+ * the Raft log. Every replica therefore deletes the same messages. A dry run stops after the read. A short delete of
+ * given seqs needs no read (needs_read). */
 #include "base/ranges.h"
 #include "http/messages/delete_reply.h"
 #include "http/messages/deletes.h"
@@ -247,6 +248,18 @@ static void write_unfinished(struct request *req, const struct delete_state *sta
     reply_problem_end(req);
 }
 
+/* Replies that the channel's state forbids the delete. */
+static void write_refusal(struct request *req, enum err err, struct why *why, uint64_t last_seq)
+{
+    if (err == ERR_END_BEYOND_LAST)
+        why_set(why, err, "a range ends above the last seq, which is %llu: to end it there, set 'clamp'",
+                (unsigned long long)last_seq);
+    reply_problem_begin(req, err, why);
+    if (err == ERR_END_BEYOND_LAST || err == ERR_SEQ_MISMATCH)
+        jwrite_member_u64(&req->out, "last_seq", last_seq);
+    reply_problem_end(req);
+}
+
 static void delete_done(struct request *req)
 {
     const struct delete_state *state = req->state;
@@ -264,8 +277,19 @@ static void delete_done(struct request *req)
      * describes. */
     if (!result->deleted.logged)
         reply_set_applied(req, result->log_index);
-    write_result(req, state, &result->deleted, result->deleted.logged ? result->log_index : 0);
+    if (result->deleted.err != OK)
+        write_refusal(req, result->deleted.err, &(struct why){.err = OK}, result->deleted.last_seq);
+    else
+        write_result(req, state, &result->deleted, result->deleted.logged ? result->log_index : 0);
     msg_result_free(result);
+}
+
+static void send_ranges(struct request *req, struct delete_state *state, const struct range *ranges, uint32_t count)
+{
+    state->parts.flags = state->request.erase ? COMMAND_ERASE : 0;
+    state->parts.ranges = ranges;
+    state->parts.ranges_count = count;
+    delete_parts_send(req, &state->parts, delete_done);
 }
 
 /* Checks If-Match. Call this after the ranges were resolved, so that they cannot come from a newer state of the
@@ -288,24 +312,23 @@ static void delete_resolved(struct request *req)
     const struct msg_delete_result *preview = &answer.preview;
     if (err == OK && state->if_match.kind != ETAG_NONE)
         err = check_if_match(req, &state->if_match, &why);
-    if (err == OK && preview->err == ERR_END_BEYOND_LAST)
-        err =
-            why_set(&why, preview->err, "a range ends above the last seq, which is %llu: to end it there, set 'clamp'",
-                    (unsigned long long)preview->last_seq);
+    if (err == OK)
+        err = preview->err;
     reply_set_applied(req, answer.applied_index);
-    if (err != OK) {
-        reply_problem_begin(req, err, &why);
-        if (err == ERR_END_BEYOND_LAST || err == ERR_SEQ_MISMATCH)
-            jwrite_member_u64(&req->out, "last_seq", preview->last_seq);
-        reply_problem_end(req);
-    } else if (state->dry_run || preview->ranges_count == 0 || (preview->deleted_count == 0 && !state->request.erase)) {
+    if (err != OK)
+        write_refusal(req, err, &why, preview->last_seq);
+    else if (state->dry_run || preview->ranges_count == 0 || (preview->deleted_count == 0 && !state->request.erase))
         write_result(req, state, preview, 0);
-    } else {
-        state->parts.flags = state->request.erase ? COMMAND_ERASE : 0;
-        state->parts.ranges = preview->ranges;
-        state->parts.ranges_count = preview->ranges_count;
-        delete_parts_send(req, &state->parts, delete_done);
-    }
+    else
+        send_ranges(req, state, preview->ranges, preview->ranges_count);
+}
+
+/* Whether the channel must be read before the delete is proposed. If not, applying the command makes all decisions.
+ * `clamp` needs the read, because a reply with an unknown outcome lists ranges that must not cover later messages. */
+static bool needs_read(const struct delete_state *state)
+{
+    return delete_parts_is_long(&state->request) || state->dry_run || state->request.clamp ||
+           state->if_match.kind != ETAG_NONE;
 }
 
 static void start(struct request *req, struct delete_state *state, enum err err, struct why *why)
@@ -314,6 +337,11 @@ static void start(struct request *req, struct delete_state *state, enum err err,
         err = etag_read(req, &state->if_match, why);
     if (err != OK) {
         reply_problem(req, err, why);
+        return;
+    }
+    if (!needs_read(state)) {
+        state->parts.is_unchecked = true;
+        send_ranges(req, state, state->request.ranges, state->request.ranges_count);
         return;
     }
     state->request.channel = req->channel;

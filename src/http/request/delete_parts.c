@@ -47,6 +47,7 @@ static void part_done(struct request *req)
         add_log_index(req, parts, result->log_index);
         parts->origin.previous_index = result->log_index;
     }
+    parts->is_unchecked = false;
     forget_ranges(parts, deleted->end_seq);
     parts->deleted_count += deleted->deleted_count;
     parts->already_deleted += deleted->already_deleted;
@@ -70,8 +71,9 @@ static void send(struct request *req)
     uint32_t count = MIN(parts->left_count, HTTP_DELETED_AT_ONCE);
     struct command command = {
         .kind = COMMAND_DELETE,
-        /* COMMAND_CLAMP: if the channel was forgotten meanwhile, the command deletes nothing instead of failing */
-        .flags = parts->flags | COMMAND_CLAMP,
+        /* COMMAND_CLAMP: if the channel was forgotten after the ranges were checked, the command deletes nothing
+         * instead of failing */
+        .flags = parts->flags | (parts->is_unchecked ? 0 : COMMAND_CLAMP),
         .delete_ = {.channel = req->channel, .ranges = parts->left, .ranges_count = count, .origin = parts->origin}};
     parts->sent_ms = clock_mono_ms();
     if (!http_is_stopping(req->http)) /* each command gets the full request timeout */

@@ -13,6 +13,9 @@ struct delete_parts {
     uint32_t ranges_count;
     uint16_t flags;              /* enum command_flag */
     struct delete_origin origin; /* delete_parts_send adds the request id and the name of the caller's token */
+    /* The ranges were not compared with the channel's last seq, and fit into one command. If one ends above that seq,
+     * nothing is deleted, and the result has ERR_END_BEYOND_LAST. */
+    bool is_unchecked;
 
     /* delete_parts_send sets all the following fields. `left` has the ranges that are not known to be deleted yet. */
     struct range *left;

@@ -113,7 +113,7 @@ START_TEST(every_route_checks_roles)
                           one_each[role][0], status);
         }
     }
-    ck_assert_uint_eq(fake_node_commands(node), 0);
+    ck_assert_uint_eq(fake_node_commands(node), 1); /* the allowed delete of message 1, which does not exist */
     stop();
 }
 END_TEST

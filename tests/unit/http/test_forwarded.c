@@ -117,7 +117,7 @@ START_TEST(all_reading_routes)
         {"GET", "/v1/users/u/messages:export", NULL, NULL},
         {"DELETE", "/v1/users/u/messages?dry_run=1&channel_type=2", NULL, NULL},
         {"DELETE", MESSAGES "?start_seq=4&end_seq=5&dry_run=true", NULL, NULL},
-        {"DELETE", MESSAGES "?start_seq=4&end_seq=99", NULL, NULL}, /* after the last message */
+        {"DELETE", MESSAGES "?start_seq=4&end_seq=99&dry_run=true", NULL, NULL}, /* after the last message */
         {"POST", CHANNEL "/deletes", JSON, "{\"keep\":2,\"dry_run\":true}"},
         {"POST", CHANNEL "/deletes", JSON, "{\"before\":0,\"dry_run\":true}"},
         {"DELETE", CHANNEL "?dry_run=true", NULL, NULL},

@@ -144,8 +144,8 @@ START_TEST(a_delete_that_races_with_a_forget_succeeds)
 {
     start();
     ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
-    fake_node_forget_before_deletes(node);
-    ck_assert_int_eq(post("/v1/channels/2/room/deletes", "{\"seqs\":[1]}"), 200);
+    fake_node_forget_before_deletes(node); /* between the read and the command */
+    ck_assert_int_eq(post("/v1/channels/2/room/deletes", "{\"seqs\":[1],\"clamp\":true}"), 200);
     ck_assert(client_has(&client, "\"deleted_count\":0,") && client_has(&client, "\"last_seq\":0,"));
     stop();
 }

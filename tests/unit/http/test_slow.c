@@ -358,7 +358,7 @@ START_TEST(event_loops_do_not_wait_for_the_disk)
     work_beside("GET", "/metrics", "");
     work_beside("GET", "/v1/slots", "");
     work_beside("GET", "/v1/slots/3/local", "");
-    work_beside("POST", "/v1/channels/1/a/deletes", "{\"seqs\":[1]}");
+    work_beside("POST", "/v1/channels/1/a/deletes", "{\"seqs\":[1],\"dry_run\":true}");
     stop();
 }
 END_TEST
