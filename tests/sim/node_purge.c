@@ -208,7 +208,8 @@ bool has_purged_all(struct machine *machine, slot_id slot)
 }
 
 /* Deletes without `erase` are due only if the deadline ends while the simulator waits, or has ended. A stuck slot
- * cannot end its install, and neither can a node that is no longer a member. */
+ * cannot end its install. A node that is no longer a member can neither end an install nor repeat the removal of a
+ * replica that a crash has interrupted, because both need the leader. */
 bool has_late_purge(struct machine *machine, slot_id slot)
 {
     struct world *world = machine->world;
@@ -226,5 +227,5 @@ bool has_late_purge(struct machine *machine, slot_id slot)
     }
     if (view.state == REPLICA_REMOVED)
         memdisk_visit_leftovers(machine->disk, on_any, &left);
-    return left.purged != 0 || has_entries_of_removed(machine, slot);
+    return left.purged != 0 || (world_is_member(world, machine->id) && has_entries_of_removed(machine, slot));
 }
