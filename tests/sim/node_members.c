@@ -353,7 +353,7 @@ static enum step expect_voters(struct world *world, const struct words *words)
 }
 
 /* expect member N active|draining|leaving|removed|none|learner, expect voters SLOT 1,2,3
- * [learners=], expect holds N SLOT [no], expect left N SLOT [no], expect fenced N [no], expect settled */
+ * [learners=], expect holds N SLOT [no], expect left N SLOT [no], expect fenced N [no], expect settled, expect woken */
 enum step expect_member(struct world *world, const struct words *words, bool *ret_known)
 {
     const char *what = words->word[1];
@@ -362,6 +362,8 @@ enum step expect_member(struct world *world, const struct words *words, bool *re
     *ret_known = true;
     if (table != NULL && strcmp(what, "voters") == 0)
         return expect_voters(world, words);
+    if (strcmp(what, "woken") == 0)
+        return wait_woken(world);
     if (table != NULL && strcmp(what, "settled") == 0) {
         for (slot_id slot = 0; slot < world->slots; slot++) {
             struct raft_status status;

@@ -160,7 +160,7 @@ void check_space(struct machine *machine);        /* after a turn: I57, and a pl
 enum step wait_done(struct world *world);
 /* ---- node_waiters.c --------------------------------------------------------------------------- */
 void waiters_turn(struct machine *machine);
-enum step wait_woken(struct world *world); /* I64; no fault is left */
+enum step wait_woken(struct world *world); /* I64; waits a few seconds for it */
 /* ---- node_users.c ----------------------------------------------------------------------------- */
 enum step verb_erase_user(struct world *world, const struct words *words);
 enum step verb_unblock(struct world *world, const struct words *words);

@@ -43,7 +43,8 @@ enum {
     NODE_PARKINGS_MAX = 3,    /* after an entry was parked this often, the disk thread blocks to read its rows */
 
     /* subscriptions: a node that cannot read a slot asks the leader to report its changes (subscriptions.c) */
-    NODE_SUBSCRIBE_EVERY_MS = 1000, /* interval at which a subscription is renewed, in case a frame was lost */
+    NODE_SUBSCRIBE_EVERY_MS = 1000,     /* interval at which a subscription is renewed, in case a frame was lost */
+    NODE_SUBSCRIPTION_SILENT_MS = 2500, /* without an answer for this long, another replica is asked too */
     /* a subscription ends this long after its last renewal, or after the last reader has stopped waiting */
     NODE_SUBSCRIPTION_MS = 3000,
 

@@ -1,11 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Wakes readers that wait for a slot that this node cannot read. The node subscribes to the slot at its leader,
+/* Wakes readers that wait for a slot that this node does not follow: it cannot read the slot, or its replica has no
+ * leader. The node subscribes to the slot at its leader,
  * which then sends NOTIFICATION frames with the hashes of the channels that each applied entry changes.
  *
  * A subscription names the last log index that the subscriber has heard of, and is repeated every second. The
  * subscriber accepts only notifications that continue from this index. So after a lost frame, a restart, a new
  * leader or a moved slot, the next subscription asks for what is missing. If the leader no longer knows which
- * channels have changed, all readers of the slot are woken. */
+ * channels have changed, all readers of the slot are woken.
+ *
+ * A replica that follows the slot answers every subscription, even if nothing has changed. While no answer comes, the
+ * node also subscribes at the other replicas, one after the other. So it need not know why a node is silent. */
 #include "node/engine/subscriptions.h"
 
 #include <stdlib.h>
@@ -26,7 +30,10 @@ static_assert(FRAME_SLOTS * (NOTIFICATION_CHANGES_MAX + 2) * 20 <= WIRE_NOTIFICA
 /* This node's subscription to one slot. */
 struct subscription {
     atomic_uint_fast64_t wanted_until_ms;
-    node_id source; /* the node that sends the notifications; 0: not subscribed */
+    bool is_active;       /* readers wait, and this node does not follow the slot */
+    node_id source;       /* the node that should send the notifications; 0: none */
+    node_id backup;       /* another replica, asked until `source` answers; 0: none */
+    uint64_t answered_ms; /* when the last answer came, or the wait for one began */
     /* The loop changes these under the lock. `ring` has all changes of the entries in (after, heard]. */
     raft_index after, heard;
     struct wire_change *ring; /* owned; change n is at n % NOTIFICATION_CHANGES_MAX. NULL until the first change */
@@ -40,6 +47,7 @@ struct subscriber {
     struct sent {
         slot_id slot;
         raft_index index;
+        bool is_answered;
     } *slots; /* owned */
     uint32_t slots_count;
 };
@@ -86,6 +94,12 @@ static void send_notification(struct node *node, node_id to, struct wire_notific
     notification->slots_count = 0;
 }
 
+/* Whether this node's replica applies the slot's new entries. */
+static bool follows(const struct group *group)
+{
+    return replica_may(group, REPLICA_READ) && node_peer_is_up(group->node, group->leader);
+}
+
 /* ---- this node subscribes -------------------------------------------------------------------- */
 
 void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
@@ -102,16 +116,46 @@ void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
     }
 }
 
-/* Chooses the node to subscribe to for each slot. Returns whether any choice has changed. */
+/* Returns the next replica after slot->backup that is up and is not asked already, or 0. */
+static node_id next_backup(const struct group *group, const struct subscription *slot)
+{
+    node_id first = 0;
+    for (uint8_t i = 0; i < group->place.count; i++) {
+        node_id id = group->place.ids[i]; /* ascending */
+        if (id == group->node->options.id || id == slot->source || !node_peer_is_up(group->node, id))
+            continue;
+        if (id > slot->backup)
+            return id;
+        first = first == 0 ? id : first;
+    }
+    return first;
+}
+
+/* Chooses the nodes to subscribe to for each slot. Returns whether any choice has changed. */
 static bool choose_sources(struct node *node)
 {
     bool ret = false;
     for (uint32_t i = 0; i < node->groups_count; i++) {
+        const struct group *group = &node->groups[i];
         struct subscription *slot = &node->subscriptions->slots[i];
-        bool is_wanted = atomic_load(&slot->wanted_until_ms) > node->now_ms;
-        node_id source = is_wanted && !replica_may(&node->groups[i], REPLICA_READ) ? group_route(&node->groups[i]) : 0;
+        bool was_active = slot->is_active;
+        slot->is_active = atomic_load(&slot->wanted_until_ms) > node->now_ms && !follows(group);
+        node_id source = slot->is_active ? group_route(group) : 0;
         ret |= source != slot->source;
         slot->source = source;
+        if (!slot->is_active || !was_active) {
+            slot->backup = 0;
+            slot->answered_ms = node->now_ms;
+        } else if (node->now_ms - slot->answered_ms >= NODE_SUBSCRIPTION_SILENT_MS) {
+            slot->backup = next_backup(group, slot);
+            slot->answered_ms = node->now_ms;
+            ret = true;
+        }
+        if (slot->is_active && replica_may(group, REPLICA_READ) && slot->heard < group->applied) {
+            mutex_lock(&node->subscriptions->lock);
+            slot->after = slot->heard = group->applied; /* the replica has reported the changes up to here */
+            mutex_unlock(&node->subscriptions->lock);
+        }
     }
     return ret;
 }
@@ -124,7 +168,7 @@ static void subscribe(struct node *node)
         struct wire_notification notification = {.is_subscription = true, .slots = slots};
         for (slot_id i = 0; i < node->groups_count; i++) {
             const struct subscription *slot = &node->subscriptions->slots[i];
-            if (slot->source != 0 && slot->source == node->peers[p].member.id)
+            if (slot->source == node->peers[p].member.id || slot->backup == node->peers[p].member.id)
                 slots[notification.slots_count++] =
                     (struct wire_slot_notification){i, slot->heard, .through = slot->heard};
         }
@@ -141,11 +185,14 @@ static void add_change(struct subscription *slot, struct wire_change change)
     *oldest = change;
 }
 
-static void take_notification(struct node *node, const struct wire_slot_notification *notification)
+static void take_notification(struct node *node, node_id from, const struct wire_slot_notification *notification)
 {
     struct subscription *slot = &node->subscriptions->slots[notification->slot];
     raft_index before = slot->heard;
-    if (slot->source == 0 || notification->through <= before)
+    slot->answered_ms = node->now_ms;
+    if (from == slot->source)
+        slot->backup = 0;
+    if (!slot->is_active || notification->through <= before)
         return;
     if (notification->after > before) { /* a frame was lost */
         atomic_store(&node->subscriptions->is_due, true);
@@ -202,7 +249,7 @@ static void take_subscription(struct node *node, node_id from, const struct wire
     free(all->subscribers[at].slots);
     struct sent *slots = alloc_array(notification->slots_count, sizeof(*slots));
     for (uint32_t i = 0; i < notification->slots_count; i++)
-        slots[i] = (struct sent){notification->slots[i].slot, notification->slots[i].through};
+        slots[i] = (struct sent){notification->slots[i].slot, notification->slots[i].through, false};
     all->subscribers[at] =
         (struct subscriber){from, node->now_ms + NODE_SUBSCRIPTION_MS, slots, notification->slots_count};
 }
@@ -238,10 +285,14 @@ static void publish(struct node *node, struct subscriber *subscriber)
     struct wire_notification notification = {.slots = slots};
     for (struct sent *sent = subscriber->slots; sent < subscriber->slots + subscriber->slots_count; sent++) {
         struct group *group = node_group(node, sent->slot);
-        if (group->applied <= sent->index || !replica_may(group, REPLICA_READ))
-            continue;
-        slots[notification.slots_count++] = notification_after(group, sent->index);
-        sent->index = group->applied;
+        if (group->applied > sent->index && replica_may(group, REPLICA_READ)) {
+            slots[notification.slots_count++] = notification_after(group, sent->index);
+            sent->index = group->applied;
+        } else if (!sent->is_answered && follows(group)) {
+            slots[notification.slots_count++] =
+                (struct wire_slot_notification){sent->slot, sent->index, sent->index, .is_listed = true};
+        }
+        sent->is_answered = true;
         if (notification.slots_count == FRAME_SLOTS)
             send_notification(node, subscriber->id, &notification);
     }
@@ -262,7 +313,7 @@ enum err subscriptions_receive(struct node *node, node_id from, struct bytes bod
     if (notification.is_subscription)
         take_subscription(node, from, &notification);
     for (uint32_t i = 0; !notification.is_subscription && i < notification.slots_count; i++)
-        take_notification(node, &notification.slots[i]);
+        take_notification(node, from, &notification.slots[i]);
     return OK;
 }
 

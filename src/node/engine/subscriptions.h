@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Gets change notifications from other nodes for the slots that this node cannot read, so that its waiting readers
+/* Gets change notifications from other nodes for the slots that this node does not follow, so that its waiting readers
  * can be woken. Private to the module. Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_SUBSCRIPTIONS_H
 #define NODE_SUBSCRIPTIONS_H
