@@ -125,9 +125,6 @@ static void start_part(struct group *group, struct fan *fan, node_id to, bool is
 
 void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
 {
-    struct raft_status status;
-    raft_status(group->raft, &status);
-    const struct raft_config *config = &status.config;
     struct fan *fan = alloc_zero(sizeof(*fan));
     fan->call = call;
     fan->group = group;
@@ -135,20 +132,8 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
     fan->admin = alloc_zero(sizeof(*fan->admin));
     fan->left = 1;
     waiter_pend(group->node, call);
-    node_id seen[RAFT_MEMBERS_MAX * 4];
-    uint8_t count = 0;
-    const struct {
-        const node_id *ids;
-        uint8_t count;
-    } parts[] = {{config->voters, config->voters_count},
-                 {config->voters_old, config->voters_old_count},
-                 {config->learners, config->learners_count},
-                 {config->learners_next, config->learners_next_count}};
-    for (size_t p = 0; p < ARRAY_LEN(parts); p++) {
-        for (uint8_t i = 0; i < parts[p].count; i++)
-            if (count < RAFT_MEMBERS_MAX * 2 && !wire_ids_have(seen, count, parts[p].ids[i]))
-                seen[count++] = parts[p].ids[i];
-    }
+    node_id seen[GROUP_NODES_MAX];
+    uint8_t count = group_list_nodes(group, seen);
     fan->room = ARRAY_LEN(fan->admin->items) - count;
     for (uint32_t i = 0; i < count; i++)
         start_part(group, fan, seen[i], true);

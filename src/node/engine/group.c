@@ -5,6 +5,7 @@
 
 #include "base/alloc.h"
 #include "node/engine/engine.h"
+#include "wire/config.h"
 #include "node/engine/limits.h"
 
 void group_init(struct group *group, struct node *node, slot_id slot)
@@ -127,4 +128,25 @@ const struct raft_progress_status *group_find_progress(const struct raft_status 
         if (status->peers[i].peer == id)
             return &status->peers[i];
     return NULL;
+}
+
+uint8_t group_list_nodes(const struct group *group, node_id ret[GROUP_NODES_MAX])
+{
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    const struct raft_config *config = &status.config;
+    const struct {
+        const node_id *ids;
+        uint8_t count;
+    } parts[] = {{config->voters, config->voters_count},
+                 {config->voters_old, config->voters_old_count},
+                 {config->learners, config->learners_count},
+                 {config->learners_next, config->learners_next_count}};
+    uint8_t count = 0;
+    for (size_t p = 0; p < ARRAY_LEN(parts); p++) {
+        for (uint8_t i = 0; i < parts[p].count; i++)
+            if (count < GROUP_NODES_MAX && !wire_ids_have(ret, count, parts[p].ids[i]))
+                ret[count++] = parts[p].ids[i];
+    }
+    return count;
 }

@@ -146,4 +146,8 @@ void group_add_config_row(struct group *group, raft_index index);
 /* Returns the leader's replication progress for a member, or NULL if there is no such member. Points into status. */
 const struct raft_progress_status *group_find_progress(const struct raft_status *status, node_id id);
 
+enum { GROUP_NODES_MAX = 2 * RAFT_MEMBERS_MAX };
+/* Lists each node of the slot's Raft configuration once: voters, outgoing voters and learners. Returns their number. */
+uint8_t group_list_nodes(const struct group *group, node_id ret[GROUP_NODES_MAX]);
+
 #endif

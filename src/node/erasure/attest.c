@@ -14,12 +14,10 @@
 static struct certificate_replicas replicas_of(const struct group *group)
 {
     struct certificate_replicas replicas = {.count = 0};
-    struct raft_status status;
-    raft_status(group->raft, &status);
-    for (uint32_t i = 0; i < status.config.voters_count; i++)
-        certificate_add_replica(&replicas, status.config.voters[i]);
-    for (uint32_t i = 0; i < status.config.learners_count; i++)
-        certificate_add_replica(&replicas, status.config.learners[i]);
+    node_id ids[GROUP_NODES_MAX];
+    static_assert((int)GROUP_NODES_MAX <= (int)CERTIFICATE_REPLICAS_MAX, "all nodes fit");
+    for (uint8_t i = 0, count = group_list_nodes(group, ids); i < count; i++)
+        certificate_add_replica(&replicas, ids[i]);
     return replicas;
 }
 

@@ -429,6 +429,52 @@ START_TEST(a_former_replica_counts_for_deletes_until_it_has_purged)
 }
 END_TEST
 
+/* The issuer of a certificate names all nodes that it has asked, and the signatures must fit that list. */
+START_TEST(a_statement_names_the_outgoing_voters)
+{
+    struct rig rig = rig_of(NODES + 1);
+    struct certificate_slot slot = {.slot = 0};
+    struct arena arena;
+    arena_init(&arena);
+    world_run(rig.world, 5000);
+    (void)test_send(rig.world, rig.leader, "text");
+    step_everywhere(&rig, USER_DELETION_BEGIN, true);
+    world_run(rig.world, PURGE_MS);
+    rig.leader = world_elect(rig.world, 0);
+    struct node *node = world_node(rig.world, rig.leader);
+    struct group *group = &node->groups[0];
+    struct certificate_part part;
+    struct why why = {0};
+    ck_assert_int_eq(ask(&rig, rig.leader, &arena, &part, &why), OK);
+    node_id drained = group->place.ids[group->place.ids[0] == rig.leader];
+    change_members(&rig, (struct node_member_change){.what = NODE_MEMBER_DRAIN, .id = drained});
+    rig.world->machines[rig.leader].slow_ms = 20;
+    rig.world->weather.delay_ms = 20;
+    struct raft_status status = {0};
+    for (int i = 0; i < PURGE_MS && status.config.voters_old_count == 0; i++) {
+        world_run(rig.world, 1);
+        raft_status(group->raft, &status);
+    }
+    ck_assert_uint_eq(status.config.voters_old_count, NODES);
+
+    struct msg_delete_record record;
+    raft_index index = part.statement.slots[0].last_index;
+    struct node_admin_item item = {.purged = index, .purged_ms = part.statement.purged_ms};
+    ck_assert_int_eq(msg_get_delete(node->msg, 0, index, &arena, &record, NULL), OK);
+    purge_attest(group, index, &item);
+    for (node_id id = 1; id <= NODES + 1; id++)
+        certificate_add_replica(&slot.replicas, id);
+    part.statement.job = NULL;
+    part.statement.record = &record;
+    part.statement.slots = &slot;
+    part.statement.slots_count = 1;
+    certificate_sign(rig.key, &part.statement, part.signature);
+    ck_assert_mem_eq(item.attested.signature, part.signature, sizeof(part.signature));
+    arena_done(&arena);
+    rig_free(&rig);
+}
+END_TEST
+
 /* The purge of other slots becomes due while the removal of a replica waits for the disk. */
 START_TEST(a_replica_is_purged_after_its_rows_are_removed)
 {
@@ -593,6 +639,6 @@ Suite *suite_attest(void)
         a_job_gets_its_certificate_if_the_rows_never_stay_in_the_cache,
         a_node_does_not_sign_while_it_has_a_cancelled_copy, a_replica_is_purged_after_its_rows_are_removed,
         a_former_replica_counts_for_deletes_until_it_has_purged, a_cancelled_job_is_not_signed,
-        retries_and_refusals_neither_delay_nor_change_a_certificate, the_end_of_a_block_does_not_change_a_certificate,
-        the_time_of_a_purge_survives_later_ones_and_a_restart);
+        a_statement_names_the_outgoing_voters, retries_and_refusals_neither_delay_nor_change_a_certificate,
+        the_end_of_a_block_does_not_change_a_certificate, the_time_of_a_purge_survives_later_ones_and_a_restart);
 }
