@@ -48,16 +48,27 @@ static uint32_t count_recent(const struct node *node, const char *name)
     return ret;
 }
 
+/* Whether slots may still have been moving when the last operation began. The state of the operation before it does not
+ * tell: a cancelled one stays cancelled after its slots have moved back. */
+static bool has_interrupted(const struct node *node)
+{
+    const struct members *table = &node->membership->table;
+    if (table->earlier_count == 0 || table->earlier[table->earlier_count - 1].state == MEMBERS_OPERATION_DONE)
+        return false;
+    for (slot_id slot = 0; slot < node->groups_count; slot++)
+        if (node->membership->slots[slot].settled + 1 < table->operation.revision)
+            return true;
+    return false;
+}
+
 /* Returns the name of the node whose replacement must finish before `name` is replaced, or NULL. Normally nodes are
  * replaced one at a time. But the running replacement may have interrupted an earlier operation, and then both end
  * only when all slots are settled. The earlier one may be moving slots to `name`, and so cannot end until `name` is
- * replaced: waiting would deadlock. A cancelled operation counts too, because it may still be moving slots back. */
-static const char *find_other(const struct members *table, const char *name)
+ * replaced: waiting would deadlock. */
+static const char *find_other(const struct node *node, const char *name)
 {
-    const char *other = running_name(table);
-    bool has_interrupted =
-        table->earlier_count > 0 && table->earlier[table->earlier_count - 1].state != MEMBERS_OPERATION_DONE;
-    return other == NULL || strcmp(other, name) == 0 || has_interrupted ? NULL : other;
+    const char *other = running_name(&node->membership->table);
+    return other == NULL || strcmp(other, name) == 0 || has_interrupted(node) ? NULL : other;
 }
 
 /* Checks that every slot has a leader that is up. Only a leader shows that the slot's current configuration has a
@@ -84,7 +95,7 @@ static enum err plan(const struct node *node, const struct members_row *row, nod
                      struct why *why)
 {
     const struct members *table = &node->membership->table;
-    const char *other = find_other(table, row->name);
+    const char *other = find_other(node, row->name);
     if (row->state == MEMBERS_LEAVING)
         return why_set(why, ERR_CONFLICT, "it is being removed: add it again afterwards");
     if (!node->options.auto_replace) {
