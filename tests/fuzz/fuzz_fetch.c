@@ -84,7 +84,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct rig *rig = filled();
     bool is_delta = data[0] / 2 % 2 == 0;
     ck_assert_ok(msg_source_open(rig->msg, data[0] % 2, &source, why));
-    uint64_t base = is_delta ? source->state.floor.index : 0;
+    uint64_t base = is_delta ? source->first_base : 0;
     ck_assert_ok(msg_source_start(source, is_delta ? MSG_INSTALL_DELTA : MSG_INSTALL_FULL, base, why));
     take_over(bytes_of(data + 1, size - 1), source, &cursor);
     uint32_t chunks = 0, max_rows = 1 + data[0] / 4;
