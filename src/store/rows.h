@@ -72,6 +72,7 @@ struct row_channel {
     uint64_t first_deleted_end;   /* end of the deleted range that starts at seq 1; 0: there is none */
     struct range longest_deleted; /* the longest deleted range (the first, in a tie); start 0: there is none */
     struct forget_progress forgotten;
+    uint64_t empty_erases; /* erases by limited tokens that deleted nothing but got a record; in delete_version too */
 };
 
 /* A range of deleted seqs. Adjacent ranges are merged. */
