@@ -44,6 +44,7 @@ struct progress {
     uint64_t marker;         /* session (id) of the unfinished install that the peer reports; 0: none */
     uint64_t settled;        /* session of the last successful install */
     uint32_t failures;       /* number of failed installs since the last success */
+    bool has_reported_disk;  /* the peer has replied, so disk_free_mb is known */
     uint32_t disk_free_mb;
     uint32_t unfilled_beats; /* heartbeat replies since `unfilled` was set */
     struct raft_install install;

@@ -152,7 +152,8 @@ struct raft_progress_status {
     raft_index match, next, applied;
     uint32_t inflight_packets;
     uint64_t inflight_bytes;
-    uint32_t silent_ticks; /* since the last packet from the peer */
+    uint32_t silent_ticks;  /* since the last packet from the peer */
+    bool has_reported_disk; /* the peer has replied, so disk_free_mb is known */
     uint32_t disk_free_mb;
     /* How long the peer last took to get all entries that the leader had (a catch-up round, thesis 4.2.1).
      * UINT32_MAX: not measured yet. */

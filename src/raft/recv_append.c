@@ -242,6 +242,7 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
     hear_boot(raft, p, packet);
     p->active = true;
     p->heard_tick = raft->tick;
+    p->has_reported_disk = true;
     p->disk_free_mb = packet->disk_free_mb;
     if (packet->applied > p->applied)
         p->applied = packet->applied;

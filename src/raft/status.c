@@ -24,9 +24,9 @@ static int has_space(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
     const struct progress *p = voter == raft->self ? NULL : member_peer(raft, voter);
-    uint32_t free_mb = voter == raft->self ? raft->disk_free_mb : p == NULL ? 0 : p->disk_free_mb;
-    /* A free_mb of 0 means that the peer has not reported yet. Such a peer counts as having enough space. */
-    return free_mb != 0 && free_mb < raft->options.disk_low_mb ? -1 : 1;
+    if (voter != raft->self && (p == NULL || !p->has_reported_disk))
+        return 1; /* a peer has enough space until it reports otherwise */
+    return (p == NULL ? raft->disk_free_mb : p->disk_free_mb) < raft->options.disk_low_mb ? -1 : 1;
 }
 
 bool raft_is_disk_low(const struct raft *raft)
@@ -79,6 +79,7 @@ static void fill_peer(const struct raft *raft, const struct progress *p, struct 
                                          .inflight_packets = p->inflight_count,
                                          .inflight_bytes = p->inflight_bytes,
                                          .silent_ticks = silent < UINT32_MAX ? (uint32_t)silent : UINT32_MAX,
+                                         .has_reported_disk = p->has_reported_disk,
                                          .disk_free_mb = p->disk_free_mb,
                                          .round_ticks = p->round_ticks,
                                          .amnesia = p->amnesia || p->forgot,

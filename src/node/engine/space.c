@@ -27,10 +27,6 @@ enum {
     /* The share is the free space divided by this number. It is small because each entry is also written to a table,
      * and because the entries of the previous share may not be on the disk yet. */
     SHARES = 32,
-    /* Each member reports its spare_bytes to the leader, in MiB. These two values have special meanings, so a real
-     * size is reported as at least 2. */
-    FREE_MB_UNKNOWN = 0,
-    FREE_MB_EXHAUSTED = 1,
 };
 
 enum refusal {
@@ -134,10 +130,11 @@ static bool are_most_exhausted(const struct group *group)
     uint32_t exhausted = 0;
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
+        if (peer->learner || !peer->has_reported_disk)
+            continue;
         /* A full follower that has refused an append accepts no later entry, so it never exhausts its reserve. */
-        bool is_stuck = status.read_ready && peer->match < status.commit && peer->disk_free_mb != FREE_MB_UNKNOWN &&
-                        peer->disk_free_mb <= hard_mb;
-        exhausted += !peer->learner && (peer->disk_free_mb == FREE_MB_EXHAUSTED || is_stuck);
+        bool is_stuck = status.read_ready && peer->match < status.commit && peer->disk_free_mb <= hard_mb;
+        exhausted += peer->disk_free_mb == 0 || is_stuck;
     }
     return exhausted * 2 >= status.config.voters_count;
 }
@@ -224,7 +221,7 @@ void space_explain(const struct group *group, struct why *why)
         list_node(&nodes, status.self, space_free_mb(group->node));
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
-        if (!peer->learner && peer->disk_free_mb != FREE_MB_UNKNOWN && peer->disk_free_mb < low_mb)
+        if (!peer->learner && peer->has_reported_disk && peer->disk_free_mb < low_mb)
             list_node(&nodes, peer->peer, peer->disk_free_mb);
     }
     (void)why_set(why, ERR_DISK_FULL,
@@ -417,10 +414,11 @@ static void report(struct node *node, const struct space_measurement *measured, 
     }
 }
 
-static uint32_t reported_mb(const struct space_measurement *measured)
+/* Returns the space that the node can still use, for space_free_mb. */
+static uint32_t usable_mb(const struct space_measurement *measured)
 {
     uint64_t mb = MIN(measured->spare_bytes >> 20, (uint64_t)UINT32_MAX);
-    return measured->reserve >= RESERVE_EXHAUSTED ? FREE_MB_EXHAUSTED : MAX((uint32_t)mb, FREE_MB_EXHAUSTED + 1u);
+    return measured->reserve >= RESERVE_EXHAUSTED ? 0 : MAX((uint32_t)mb, 1u);
 }
 
 bool space_update(struct node *node, const struct space_measurement *measured)
@@ -428,7 +426,7 @@ bool space_update(struct node *node, const struct space_measurement *measured)
     struct space *space = node->space;
     bool had_share = space_has_share(node);
     enum space_level before = atomic_exchange_explicit(&space->level, measured->level, memory_order_relaxed);
-    atomic_store_explicit(&space->free_mb, reported_mb(measured), memory_order_relaxed);
+    atomic_store_explicit(&space->free_mb, usable_mb(measured), memory_order_relaxed);
     atomic_store_explicit(&space->table_bytes, measured->table_bytes, memory_order_relaxed);
     space->reserve = measured->reserve;
     space->share_bytes = measured->total_bytes == 0 ? UINT64_MAX : measured->free_bytes / SHARES;

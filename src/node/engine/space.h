@@ -49,8 +49,8 @@ void space_measure(struct node *node, struct space_measurement *ret);
 bool space_update(struct node *node, const struct space_measurement *measured);
 
 bool space_is_low(const struct node *node); /* whether the level is SPACE_LOW or worse. Thread: any */
-/* Returns spare_bytes in MiB as this node reports it to other members. That is at least 2, or 1 if the reserve is
- * exhausted. Thread: any */
+/* Returns the space that this node can still use, in MiB, as it reports it to other members. None is left once the
+ * reserve is exhausted. Until then it is spare_bytes, rounded up if that is less than 1 MiB. Thread: any */
 uint32_t space_free_mb(const struct node *node);
 uint64_t space_table_bytes(const struct node *node);       /* as last measured. Thread: any */
 uint32_t space_low_mb(const struct node_options *options); /* the soft limit in MiB, rounded up */

@@ -166,7 +166,7 @@ static void add_candidates(const struct group *group, const struct node_leader_p
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
         uint8_t node = find_node(plan, peer->peer);
-        if (node != BALANCE_NO_NODE && peer->disk_free_mb != 0 && peer->disk_free_mb < low_mb)
+        if (node != BALANCE_NO_NODE && peer->has_reported_disk && peer->disk_free_mb < low_mb)
             capacity[node] = 0;
         if (!status.transferring && !status.config_pending && peer->active && peer->may_lead &&
             peer->state == RAFT_REPLICATE && peer->match + LAG_MAX >= status.last.index) {
