@@ -303,7 +303,7 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
 void digest_second(struct node *node)
 {
     struct checks *checks = node->checks;
-    uint32_t most = MIN(node->groups_count, NODE_COMPACT_GROUPS);
+    uint32_t most = MIN(node->groups_count, NODE_DIGEST_GROUPS);
     struct wire_digest *digests = arena_alloc(&node->scratch, most * sizeof(*digests));
     uint32_t count = 0;
     for (uint32_t i = 0; i < most && !node->is_failed; i++) {

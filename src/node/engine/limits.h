@@ -94,6 +94,7 @@ enum {
     NODE_COMPACT_MIN_ENTRIES = 1024,    /* the log is compacted only if this many entries can be removed */
     NODE_COMPACT_MAX_ENTRIES = 200000,  /* most log entries that one compaction removes */
     NODE_COMPACT_GROUPS = 64,           /* slots per second that are considered for log compaction */
+    NODE_DIGEST_GROUPS = 64,            /* slots per second whose digests are compared */
     NODE_CONSUMERS_INTERVAL_MS = 10000, /* interval at which a leader measures the lag of consumers */
     NODE_COLLECT_INTERVAL_MS = 10000,   /* interval at which a leader looks for old delete records */
     NODE_COLLECT_MAX_RECORDS = 10000,   /* most delete records that one such search reads */
@@ -101,6 +102,9 @@ enum {
     NODE_PURGE_RETRY_MS = 500,          /* interval at which a purge checks whether old files are gone */
     NODE_PURGE_PAUSE_MS = 60000,        /* pause after a purge has failed */
     NODE_PURGE_DROPPED_MS = 60000,      /* the messages of a removed replica are purged after this time */
+    NODE_PURGE_UNDATED_MS = 60000,      /* deletes of unknown age are purged after this time */
+    NODE_PURGE_AHEAD_MS = 60000,        /* a delete whose time is further in the future has an unknown age */
+    NODE_PURGE_REREAD_SCANS = 64,       /* each slot rereads what it has to purge at least once in this many scans */
     /* Most key ranges that one purge lists, divided equally among its slots. For a slot that has more, all files with
      * keys of the slot are rewritten */
     NODE_PURGE_RANGES_MAX = 100000,

@@ -5,7 +5,7 @@
  * log. A *pass* removes them for all slots that are due (purge_due.c), each up to the index that the slot had applied
  * when the pass began. The pass rewrites the tables, shortens the Raft logs, replaces the log's files, and finally
  * stores up to which log index each slot is purged: the slot's *position* (purge_position.c). One pass runs at a time.
- * The array `states` lists its transitions. */
+ * STATE_ROWS lists its transitions. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -65,20 +65,31 @@ static void scan_and_plan(struct node *node), start_rewrite(struct node *node), 
 
 #define BIT(state) (1u << PASS_##state)
 
+/* clang-format off */
+#define STATE_ROWS(X) \
+    X(IDLE, scan_and_plan, BIT(PLANNED)) \
+    X(PLANNED, start_rewrite, BIT(REWRITING)) \
+    X(REWRITING, NULL, BIT(SHORTENING) | BIT(TABLES_KEPT) | BIT(IDLE)) \
+    X(TABLES_KEPT, retry_rewrite, BIT(REWRITING)) \
+    X(SHORTENING, shorten_logs, BIT(SHORTENED)) \
+    X(SHORTENED, renew_log, BIT(RENEWING)) \
+    X(RENEWING, check_log_files, BIT(RENEWING) | BIT(CLEAN)) \
+    X(CLEAN, start_save, BIT(SAVING)) \
+    X(SAVING, NULL, BIT(IDLE))
+/* clang-format on */
+
 static const struct {
     void (*tick)(struct node *node); /* NULL: another thread works, and rewrite_done or save_done leaves the state */
     unsigned next;                   /* the states that may follow */
 } states[PASS_STATES] = {
-    [PASS_IDLE] = {scan_and_plan, BIT(PLANNED)},
-    [PASS_PLANNED] = {start_rewrite, BIT(REWRITING)},
-    [PASS_REWRITING] = {NULL, BIT(SHORTENING) | BIT(TABLES_KEPT) | BIT(IDLE)},
-    [PASS_TABLES_KEPT] = {retry_rewrite, BIT(REWRITING)},
-    [PASS_SHORTENING] = {shorten_logs, BIT(SHORTENED)},
-    [PASS_SHORTENED] = {renew_log, BIT(RENEWING)},
-    [PASS_RENEWING] = {check_log_files, BIT(RENEWING) | BIT(CLEAN)},
-    [PASS_CLEAN] = {start_save, BIT(SAVING)},
-    [PASS_SAVING] = {NULL, BIT(IDLE)},
+#define X(state, tick, next) [PASS_##state] = {tick, next},
+    STATE_ROWS(X)
+#undef X
 };
+
+#define X(state, tick, next) | BIT(state)
+static_assert((0 STATE_ROWS(X)) == BIT(STATES) - 1, "every state needs a row");
+#undef X
 
 /* Moves the pass to its next state. blocked_by says what that state waits for: a static string, or NULL. */
 static void enter(struct node *node, enum pass_state next, const char *blocked_by)
@@ -116,7 +127,7 @@ static void scan_slots(struct node *node)
 {
     struct purge *purge = node->purge;
     uint64_t max_records = NODE_PURGE_COUNT_MAX;
-    for (uint32_t i = 0; i <= node->groups_count / NODE_COMPACT_GROUPS; i++) {
+    for (uint32_t i = 0; i <= node->groups_count / NODE_PURGE_REREAD_SCANS; i++) {
         purge_reread(&node->groups[purge->next_reread]);
         purge->next_reread = (purge->next_reread + 1) % node->groups_count;
     }

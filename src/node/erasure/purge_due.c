@@ -24,7 +24,7 @@ void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time
         due->known_ms = node->now_ms;
     if (due->since_ms == 0 || time_ms < due->since_ms)
         due->since_ms = MAX(time_ms, 1);
-    due->is_undated |= time_ms > node_time_ms(node) + NODE_PURGE_DROPPED_MS; /* a clock was wrong */
+    due->is_undated |= time_ms > node_time_ms(node) + NODE_PURGE_AHEAD_MS; /* a clock was wrong */
 }
 
 /* Updates slot->due from the delete log: the time of the oldest unpurged delete, and whether a purge is urgent. */
@@ -116,7 +116,7 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
 }
 
 /* Whether the slot should be purged now; the first comment of this file has the rules. The rows of a removed
- * replica, and deletes of unknown age, are due after NODE_PURGE_DROPPED_MS. This short delay lets one run of the
+ * replica, and deletes of unknown age, are due after a short delay, which lets one run of the
  * purge cover many slots. */
 bool purge_is_due(const struct node *node, const struct purge_slot *slot)
 {
@@ -128,7 +128,7 @@ bool purge_is_due(const struct node *node, const struct purge_slot *slot)
         return false;
     uint64_t known_for_ms = node->now_ms - due->known_ms; /* monotonic, so a wrong clock cannot delay the purge */
     return due->is_urgent || space_is_low(node) || due->since_ms < node_ago_ms(node, age_ms) ||
-           known_for_ms >= age_ms || (due->is_undated && known_for_ms >= NODE_PURGE_DROPPED_MS);
+           known_for_ms >= age_ms || (due->is_undated && known_for_ms >= NODE_PURGE_UNDATED_MS);
 }
 
 void purge_offer_overdue(const struct group *group, struct node_metrics *ret)

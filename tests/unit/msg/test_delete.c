@@ -22,7 +22,7 @@ static void assert_ranges(const struct range *got, uint32_t got_count, const cha
     ck_assert_str_eq(text, want);
 }
 
-/* Fails with LETHE_MUTANT=delete_no_fence. */
+/* Fails with LETHE_MUTANT=delete_no_range. */
 START_TEST(a_delete_is_listed_and_explained)
 {
     struct rig rig = {0};
