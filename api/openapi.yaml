@@ -3993,8 +3993,8 @@ components:
                 description: >-
                   What the node waits for: node_down, no_answer or installing; may_return, if its removal or replacement
                   is not done or was cancelled, so that it can get the slot back with what it has; former_replica, if it has given up
-                  the slot and not purged it yet; no_replica, if it gets the slot and has nothing of it yet; retry, if its Raft log has got a payload
-                  that was not stored, and may be the deleted one (the node then purges again); or, while it purges: snapshot, iterator, manifest,
+                  the slot and not purged it yet; no_replica, if it gets the slot and has nothing of it yet;
+                  or, while it purges: snapshot, iterator, manifest,
                   compaction, write_ahead_log, transfer, replica_behind, not_durably_applied, raft_log, disk, damaged_table or
                   error. An operator may have to act on node_down and the last three. Empty if the node waits for nothing.
                 type: array

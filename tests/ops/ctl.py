@@ -255,7 +255,7 @@ def test_user(cluster):
     check(code == 7 and "repeat this command" in err, f"{code} {out} {err}")
     job = re.search(r"lethectl job wait (user-\w+)", err)[1]
     retry(lambda: ctl(cluster, "user", "export", "ann/1")[:2] == (0, ""), 60, "no messages are left")
-    retry(lambda: f"waits for node {asked[0]} (node_down)" in ctl(cluster, "job", "wait", job, "--wait=1s")[2], 60,
+    retry(lambda: f"waits for node {asked[0]} (it is down)" in ctl(cluster, "job", "wait", job, "--wait=1s")[2], 60,
           "the job waits for the node")
     cluster.node(asked[0]).start().wait_ready()
     out = retry(lambda: good(cluster, *erase), 60, "the erasure continues")

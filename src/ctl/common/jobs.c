@@ -17,7 +17,44 @@ static bool is_over(const json_t *job)
     return strcmp(state, "queued") != 0 && strcmp(state, "running") != 0;
 }
 
-/* Appends the nodes that a delete job is waiting for, with their reasons: "; waits for node 3 (node_down)". Nodes
+/* The reasons for which a node has not finished a delete or a purge (`blocked_by` in the API), in plain words. */
+static const struct {
+    const char *reason, *words;
+} waits[] = {
+    {"(node_down)", "(it is down)"},
+    {"(no_answer)", "(it does not answer)"},
+    {"(running)", "(it is still deleting)"},
+    {"(installing)", "(it is receiving a copy of a slot)"},
+    {"(transfer)", "(it is sending a copy of a slot to another node)"},
+    {"(replica_behind)", "(it waits for another node to catch up)"},
+    {"(snapshot)", "(a backup, export or check still reads its old files)"},
+    {"(iterator)", "(a read still uses its old files)"},
+    {"(compaction)", "(it is rewriting its tables)"},
+    {"(manifest)", "(it is rewriting the list of its tables)"},
+    {"(write_ahead_log)", "(it is replacing its write-ahead log)"},
+    {"(not_durably_applied)", "(it is writing recent changes to its disk)"},
+    {"(raft_log)", "(it is rewriting its Raft log)"},
+    {"(disk)", "(its disk is too full for a purge: free some space)"},
+    {"(damaged_table)", "(it has a damaged table: see its alarms)"},
+    {"(error)", "(its purge has failed: see its log)"},
+};
+
+void ctl_explain_waits(const char *text, struct buf *out)
+{
+    while (*text != '\0') {
+        size_t i = 0;
+        while (i < ARRAY_LEN(waits) && strncmp(text, waits[i].reason, strlen(waits[i].reason)) != 0)
+            i++;
+        if (i < ARRAY_LEN(waits)) {
+            buf_append_string(out, waits[i].words);
+            text += strlen(waits[i].reason);
+        } else {
+            buf_put_u8(out, (uint8_t)*text++);
+        }
+    }
+}
+
+/* Appends the nodes that a delete job is waiting for, with their reasons: "; waits for node 3 (it is down)". Nodes
  * that report no reason are still applying the deletes, and are left out. */
 static void print_blockers(const json_t *job, struct buf *out)
 {
@@ -36,7 +73,7 @@ static void print_blockers(const json_t *job, struct buf *out)
             buf_done(&text);
         }
     }
-    buf_append_bytes(out, buf_bytes(&seen));
+    ctl_explain_waits(buf_string(&seen), out);
     buf_done(&seen);
 }
 
@@ -56,8 +93,10 @@ static void print_job(const json_t *job, bool has_bar, struct buf *out)
         buf_append_string(out, " left");
     }
     const char *detail = jtree_get_text(job, "detail", "");
-    if (detail[0] != '\0' && !is_over(job))
-        buf_printf(out, "; %s", detail);
+    if (detail[0] != '\0' && !is_over(job)) {
+        buf_append_string(out, "; ");
+        ctl_explain_waits(detail, out);
+    }
     print_blockers(job, out);
 }
 

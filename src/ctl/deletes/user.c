@@ -238,8 +238,12 @@ static int wait_for_certificate(struct ctl *ctl, const char *path, uint64_t unti
     client_line_set(&line, "purging", "the messages are deleted; the nodes remove them from their files");
     while (!is_late && client_call(ctl->client, &request, reply, NULL) == OK && reply->status == 409) {
         json_t *problem = NULL;
-        if (jtree_parse(buf_bytes(&reply->body), &problem, NULL) == OK)
-            client_line_set(&line, "waiting", jtree_get_text(problem, "detail", "waiting"));
+        struct buf text = BUF_INIT;
+        if (jtree_parse(buf_bytes(&reply->body), &problem, NULL) == OK) {
+            ctl_explain_waits(jtree_get_text(problem, "detail", "waiting"), &text);
+            client_line_set(&line, "waiting", buf_string(&text));
+        }
+        buf_done(&text);
         json_decref(problem);
         ctl_sleep_ms(ERASE_PAUSE_MS);
         is_late = until_ms != 0 && clock_mono_ms() >= until_ms;

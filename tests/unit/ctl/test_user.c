@@ -38,7 +38,7 @@ START_TEST(test_delete_waits_for_nodes)
                  {"GET /v1/jobs/" JOB " ", "{\"id\":\"" JOB "\",\"state\":\"done\",\"messages\":12}"}}};
     ck_assert_int_eq(PROBE(&probe, "messages", "delete", "--from-uid", "a/b", "--yes"), CTL_OK);
     ck_assert(!probe_sent(&probe, "dry_run"));
-    ck_assert_msg(probe_told(&probe, "delete_messages " JOB ": running 50 %; waits for node 3 (node_down)\n"), "%s",
+    ck_assert_msg(probe_told(&probe, "delete_messages " JOB ": running 50 %; waits for node 3 (it is down)\n"), "%s",
                   probe.err);
     ck_assert(probe_said(&probe, "deleted 12 messages of a/b on all nodes\n"));
     ck_assert(probe_said(&probe, "lethectl certificate get " JOB "\n"));
@@ -109,7 +109,8 @@ START_TEST(erase_continues_its_job)
                                    {"GET /v1/jobs/" JOB " ", "{\"state\":\"done\"}"},
                                    {"GET /v1/jobs/" JOB "/certificate?wait=", "{\"detail\":\"node 3 (disk)\"}", 409}}};
     ck_assert_int_eq(PROBE(&probe, ERASE, "--wait=1ms"), CTL_NOT_YET);
-    ck_assert(probe_sent(&probe, buf_string(&salt)) && probe_told(&probe, "node 3 (disk)") && !file_is_there(path));
+    ck_assert(probe_sent(&probe, buf_string(&salt)) && probe_told(&probe, "node 3 (its disk is too full") &&
+              !file_is_there(path));
 
     ck_assert_int_eq(file_read("tests/fuzz/corpus/certificate/valid_job", 1 << 20, &document, NULL), OK);
     ck_assert_int_eq(
