@@ -2,8 +2,6 @@
 /* Implements histogram.h, in which lethe-bench records latencies. */
 #include "bench/histogram.h"
 
-#include <string.h>
-
 /* Returns the index of the bucket for a value. Below 2^11 each value has its own bucket; above, there are 2^10
  * buckets for each power of two. */
 static uint32_t slot_of(uint64_t value)
@@ -24,11 +22,6 @@ static uint64_t highest_of(uint32_t slot)
     uint32_t shift = slot / HISTOGRAM_HALF - 1;
     uint64_t low = (uint64_t)(slot % HISTOGRAM_HALF + HISTOGRAM_HALF) << shift;
     return low + ((uint64_t)1 << shift) - 1;
-}
-
-void histogram_clear(struct histogram *histogram)
-{
-    memset(histogram, 0, sizeof(*histogram));
 }
 
 void histogram_add(struct histogram *histogram, uint64_t value)

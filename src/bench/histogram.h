@@ -13,12 +13,12 @@ enum {
     HISTOGRAM_SLOTS = (HISTOGRAM_SHIFTS + 1) * HISTOGRAM_HALF
 };
 
+/* All zero: empty. */
 struct histogram {
     uint64_t count, sum, min, max;
     uint64_t slots[HISTOGRAM_SLOTS];
 };
 
-void histogram_clear(struct histogram *histogram);
 void histogram_add(struct histogram *histogram, uint64_t value);
 void histogram_merge(struct histogram *into, const struct histogram *from);
 /* Returns the value that `percent` of all values do not exceed, rounded up to the end of its bucket; 0 if empty. */

@@ -27,7 +27,6 @@
       "Entries for whose rows all slots had to wait, because the rows did not stay in the cache.") \
     X(reads_ahead_total, "apply_reads_ahead_total", \
       "Messages and other commands whose rows were read from the disk by a read thread.") \
-    X(packets_sent_total, "packets_sent_total", "Packets sent to other nodes.") \
     X(packets_dropped_total, "packets_dropped_total", \
       "Packets not sent: a link was down, a queue was full, or log entries could not be read.") \
     X(elections_total, "elections_total", "Elections started by this node.") \

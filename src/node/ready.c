@@ -171,10 +171,8 @@ static uint32_t ready_fill_warm(struct group *group, raft_index from, raft_index
 static void ready_transmit(struct group *group, const struct raft_packet *packet, enum node_lane lane)
 {
     struct node *node = group->node;
-    if (node->world.send(node->world.arg, packet->to, lane, packet)) {
-        STAT_ADD(node, packets_sent_total, 1);
+    if (node->world.send(node->world.arg, packet->to, lane, packet))
         return;
-    }
     STAT_ADD(node, packets_dropped_total, 1);
     raft_unreachable(group->raft, packet->to);
 }

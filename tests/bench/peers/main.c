@@ -269,7 +269,7 @@ static bool run(struct bench *bench, struct peer *peers, uint64_t seconds, uint6
     bench->measure_us = bench->limit > 0 ? bench->start_us : bench->start_us + warmup * 1000000;
     bench->end_us = bench->measure_us + seconds * 1000000;
     bench->begun = bench->refused = counted = 0;
-    histogram_clear(&latencies);
+    memset(&latencies, 0, sizeof(latencies));
     for (unsigned i = 0; i < clients; i++) {
         if (peers[i].link == NULL) {
             open_peer(bench, &peers[i], i);

@@ -13,8 +13,7 @@ static int by_value(const void *a, const void *b)
 
 START_TEST(test_empty)
 {
-    struct histogram *h = alloc(sizeof(*h));
-    histogram_clear(h);
+    struct histogram *h = alloc_zero(sizeof(*h));
     ck_assert_uint_eq(histogram_percentile(h, 99), 0);
     ck_assert(histogram_mean(h) == 0);
     free(h);
@@ -23,8 +22,7 @@ END_TEST
 
 START_TEST(test_small_values_are_exact)
 {
-    struct histogram *h = alloc(sizeof(*h));
-    histogram_clear(h);
+    struct histogram *h = alloc_zero(sizeof(*h));
     for (uint64_t i = 1; i <= 1000; i++)
         histogram_add(h, i);
     ck_assert_uint_eq(histogram_percentile(h, 0), 1);
@@ -40,10 +38,9 @@ END_TEST
 START_TEST(test_large_values_are_close)
 {
     enum { COUNT = 20000 };
-    struct histogram *h = alloc(sizeof(*h));
+    struct histogram *h = alloc_zero(sizeof(*h));
     uint64_t *values = alloc_array(COUNT, sizeof(*values));
     struct rng rng = rng_of(5);
-    histogram_clear(h);
     for (size_t i = 0; i < COUNT; i++) {
         values[i] = rng_next(&rng) >> (24 + rng_below(&rng, 40));
         histogram_add(h, values[i]);
@@ -64,11 +61,8 @@ END_TEST
 
 START_TEST(test_merge)
 {
-    struct histogram *a = alloc(sizeof(*a)), *b = alloc(sizeof(*b)), *all = alloc(sizeof(*all));
+    struct histogram *a = alloc_zero(sizeof(*a)), *b = alloc_zero(sizeof(*b)), *all = alloc_zero(sizeof(*all));
     struct rng rng = rng_of(9);
-    histogram_clear(a);
-    histogram_clear(b);
-    histogram_clear(all);
     for (int i = 0; i < 5000; i++) {
         uint64_t value = rng_below(&rng, 1000000);
         histogram_add(i % 3 == 0 ? a : b, value);
@@ -84,8 +78,7 @@ END_TEST
 
 START_TEST(test_extremes_fit)
 {
-    struct histogram *h = alloc(sizeof(*h));
-    histogram_clear(h);
+    struct histogram *h = alloc_zero(sizeof(*h));
     histogram_add(h, 0);
     histogram_add(h, UINT64_MAX);
     histogram_add(h, (uint64_t)1 << 42);

@@ -661,7 +661,7 @@ END_TEST
 
 START_TEST(the_same_seed_gives_the_same_run)
 {
-    uint64_t figures[2][4];
+    uint64_t figures[2][3];
     for (int run = 0; run < 2; run++) {
         node_id leader;
         struct world *world = test_world(3, &leader);
@@ -670,15 +670,12 @@ START_TEST(the_same_seed_gives_the_same_run)
         world_crash(world, leader, 0);
         node_id next = world_elect(world, 0);
         (void)test_send(world, next, "y");
-        struct node_metrics metrics;
-        node_get_metrics(world_node(world, next), &metrics);
         figures[run][0] = leader * 10 + next;
-        figures[run][1] = world->now_us / 1000;
-        figures[run][2] = metrics.packets_sent_total;
-        figures[run][3] = test_state(world, next).digest.low;
+        figures[run][1] = world->now_us;
+        figures[run][2] = test_state(world, next).digest.low;
         world_free(world);
     }
-    for (int i = 0; i < 4; i++)
+    for (int i = 0; i < 3; i++)
         ck_assert_uint_eq(figures[0][i], figures[1][i]);
 }
 END_TEST
