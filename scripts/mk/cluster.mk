@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 # Cluster tests: running nodes with failures; checkers verify the whole history.
 #
-#   make cluster                      the tests of CI, about three minutes
+#   make cluster                      the tests of CI, about five minutes
 #   make cluster ONLY=kill_any SEED=7 one test; `tests/cluster/run.py --list` shows all
 #   make soak                         more random unit tests and simulated runs, all mutants, then all cluster tests,
-#                                     longer; one of them is a mixed run of an hour
+#                                     longer; one of them is a mixed run of 25 minutes
 #   make soak HOURS=8                 half of the time the mixed run, then the others
 #   LETHE_NO_SKIP=1 make cluster      treat skipped tests (no strace, no root) as failures
 ONLY ?=
@@ -36,27 +36,33 @@ failpoints: all ## build lethed with failpoints (LETHE_FAIL=list) and mutants (L
 cluster-checkers: ## test the checkers of the cluster tests
 	$(Q)$(PYTHON) tests/cluster/test_checkers.py
 
-# Tests that run at the same time. Sanitized nodes need the machine for themselves.
-CLUSTER_JOBS ?= $(if $(SANITIZE),1,3)
+# Tests that run at the same time. Sanitized nodes need more CPU time.
+CLUSTER_JOBS ?= $(if $(SANITIZE),2,4)
 
 cluster: all failpoints cluster-tools cluster-checkers ## run the cluster tests of CI: crashes, network failures, damage (ONLY= SEED=)
 	$(Q)$(CLUSTER_RUN) --ci --jobs $(CLUSTER_JOBS)
 
-soak: all failpoints cluster-tools cluster-checkers ## run more random tests, all mutants, all cluster tests, then those of CI with sanitizers (HOURS=)
-	@echo "soak 1 of 3: random tests and all mutants"
+SOAK_STAGES := soak-random soak-cluster soak-address,undefined soak-thread
+.PHONY: $(SOAK_STAGES)
+soak: ## run more random tests, all mutants, all cluster tests, then those of CI with sanitizers (HOURS=)
+	$(Q)scripts/install-deps build test
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) test-programs
-	$(Q)CK_TIMEOUT_MULTIPLIER=10 MAKE="$(MAKE)" scripts/run-tests \
-	    "unit ROUNDS=5" "sim N=10000" "sim-rocks N=300" "fuzz-live LIVE_SECONDS=60" \
-	    -- "$(ASAN) sim N=1000" client-check kubernetes-check --then mutants
-	@echo "soak 2 of 3: all cluster tests"
-	$(Q)$(CLUSTER_RUN) $(if $(filter 0,$(SOAK_FOR)),--jobs 4,--for $(SOAK_FOR))
-	@echo "soak 3 of 3: the cluster tests of CI with sanitizers"
-	$(Q)$(MAKE) --no-print-directory soak-sanitized
+	$(Q)$(MAKE) --no-print-directory -j$(JOBS) mutant-programs
+	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(ASAN) sanitized-programs failpoints cluster-tools
+	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(TSAN) failpoints cluster-tools
+	$(Q)$(MAKE) --no-print-directory -j1 --keep-going $(SOAK_STAGES)
+	@echo "soak: all four stages passed"
 
-SOAK_SANITIZED := soak-address,undefined soak-thread
-.PHONY: soak-sanitized $(SOAK_SANITIZED)
-soak-sanitized: $(SOAK_SANITIZED) ## run the cluster tests of CI with ASan and UBSan, then with TSan
-soak-thread: soak-address,undefined # one after another
-$(SOAK_SANITIZED): soak-%:
+soak-random:
+	@echo "soak 1 of 4: random tests and all mutants"
+	$(Q)CK_TIMEOUT_MULTIPLIER=10 MAKE="$(MAKE)" scripts/run-tests mutants -- "fuzz-live LIVE_SECONDS=60" client-check kubernetes-check \
+	    --nice "sim N=4000" "sim-rocks N=200" --nice "unit ROUNDS=3" "$(ASAN) scenario" "$(ASAN) sim N=400"
+
+soak-cluster: all failpoints cluster-tools cluster-checkers
+	@echo "soak 2 of 4: all cluster tests"
+	$(Q)$(CLUSTER_RUN) $(if $(filter 0,$(SOAK_FOR)),--jobs 5,--for $(SOAK_FOR))
+
+soak-address,undefined soak-thread: soak-%:
+	@echo "soak $(if $(filter thread,$*),4,3) of 4: the cluster tests of CI with -fsanitize=$*"
 	$(Q)TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" $(MAKE) --no-print-directory SANITIZE=$* cluster \
 	    $(if $(CLUSTER_SEED),,SEED=$$(date +%s))

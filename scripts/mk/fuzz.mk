@@ -56,7 +56,9 @@ LIVE_SECONDS ?= 20
 fuzz-live: $(BUILD)/bin/lethed ## send damaged requests and frames to running nodes (LIVE_SECONDS= for each, SEED=)
 	$(Q)$(RUN_SUITE).fuzz.live --seconds $(LIVE_SECONDS) --seed $(SEED)
 
-.PHONY: fuzz fuzz-merge fuzz-replay fuzz-seed
+.PHONY: fuzz fuzz-merge fuzz-programs fuzz-replay fuzz-seed
+fuzz-programs: $(FUZZ:%=$(BUILD)/fuzz/replay-%)
+
 ifeq ($(CLANG),)
 fuzz fuzz-merge:
 	@echo "SKIP $@: no clang; run scripts/install-deps fuzz"
@@ -83,7 +85,7 @@ ifeq ($(SANITIZE),)
 fuzz-replay: $(BUILD)/fuzz/seed ## run the fuzzers on their corpora only; needs no clang
 	$(Q)$(MAKE) --no-print-directory $(ASAN) fuzz-replay
 else
-fuzz-replay: $(FUZZ:%=$(BUILD)/fuzz/replay-%)
+fuzz-replay: fuzz-programs
 	$(Q)set -e; for name in $(FUZZ); do $(BUILD)/fuzz/replay-$$name tests/fuzz/corpus/$$name/*; done
 	@echo "$(words $(FUZZ)) passed, 0 failed"
 endif

@@ -22,7 +22,7 @@ check: ## two minutes: lint, unit, scenario, a short simulation
 
 # Built first, because several steps use it.
 .PHONY: test-programs sanitized-programs threaded-programs
-sanitized-programs: $(UNIT_MODULES:%=$(BUILD)/unit/%) $(addprefix $(BUILD)/sim/,scenario sim-core sim-node)
+sanitized-programs: $(UNIT_MODULES:%=$(BUILD)/unit/%) fuzz-programs $(addprefix $(BUILD)/sim/,scenario sim-core sim-node)
 threaded-programs: $(addprefix $(BUILD)/unit/,$(THREADED_MODULES) $(patsubst %/,%,$(dir $(THREADED_SUITES))))
 test-programs: all cluster-tools man $(UNIT_MODULES:%=$(BUILD)/unit/%) $(addprefix $(BUILD)/sim/,scenario sim-core sim-node)
 
@@ -31,7 +31,7 @@ test-programs: all cluster-tools man $(UNIT_MODULES:%=$(BUILD)/unit/%) $(addpref
 test: ## install the tools, and run the tests of CI; the last line is "N passed, N failed" (THEN= more targets)
 	$(Q)scripts/install-deps build test
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) test-programs
-	$(Q)$(MAKE) --no-print-directory -j$(JOBS) failpoints
+	$(Q)$(MAKE) --no-print-directory -j$(JOBS) mutant-programs
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(ASAN) sanitized-programs
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(TSAN) threaded-programs
 	$(Q)CK_TIMEOUT_MULTIPLIER=4 MAKE="$(MAKE)" scripts/run-tests \

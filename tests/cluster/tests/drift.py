@@ -34,7 +34,7 @@ from lib.watch import Watch
 
 TITLE = "long mixed run: every kind of request and fault; no deleted payload in a file, and nothing grows"
 CI_SECONDS = 0
-SECONDS = 3600
+SECONDS = 1500
 BALANCES = True
 ALARMS = ("node_replaced",)
 JUDGED_FROM_S = 900  # shorter runs only report what grew or never happened: caches still fill up

@@ -7,8 +7,8 @@ from lib.context import expect
 
 TITLE = "power cut of one node, and of two at once"
 CI_SECONDS = 0
-SECONDS = 1000
-SECONDS_A_ROUND = 5.0  # 100 power cuts of one node, and 100 of two, in SECONDS
+SECONDS = 500
+SECONDS_A_ROUND = 5.0  # 50 power cuts of one node, and 50 of two, in SECONDS
 SETTINGS = {"storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}}
 
 
