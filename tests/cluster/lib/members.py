@@ -63,6 +63,11 @@ def placement(node):
     return document if status == 200 else None
 
 
+def wait_placement(nodes):
+    """Returns the placement from the first node that answers. After a restart or an election, none may for a while."""
+    return wait_until(lambda: next(filter(None, map(placement, nodes)), None), PATIENCE, "a node returns the placement")
+
+
 def is_done(node):
     document = placement(node)
     return document is not None and document["done"] and \
@@ -122,8 +127,7 @@ def insist(context, cluster, method, path, body=None, timeout=PATIENCE):
 def wait_shares(cluster, replicas, timeout=PATIENCE):
     """Checks that each node has its share of the slots, and waits until each has its share of the leaders,
     within one. Leaders are balanced slowly."""
-    document = placement(next(node for node in cluster.nodes if node.is_running()))
-    expect(document is not None, "no node returns the placement")
+    document = wait_placement(cluster.nodes)
     slots = [item["slots_after"] for item in document["nodes"]]
     expect(len(slots) == len(cluster.nodes) and max(slots) - min(slots) <= 1 and
            sum(slots) == replicas * cluster.slot_count, f"slots of the nodes: {slots}")

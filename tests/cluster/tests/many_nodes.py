@@ -6,7 +6,7 @@ import http.client
 import time
 
 from lib.context import expect, seconds_until
-from lib.members import ask, insist, is_done, make_joiner, placement, wait_shares
+from lib.members import ask, insist, is_done, make_joiner, wait_placement, wait_shares
 
 TITLE = "five to seven nodes: changes of the members, with kills and partitions"
 CI_SECONDS = 0
@@ -67,7 +67,7 @@ class Life:
         self.request("POST", f"/v1/admin/nodes/{node.id}:drain", {})
         self.faults()
         self.wait_done("the drain")
-        document = next(d for d in map(placement, self.nodes()) if d)
+        document = wait_placement(self.nodes())
         slots = next(item for item in document["nodes"] if item["id"] == node.id)["slots_after"]
         expect(slots == 0, f"node {node.id} is drained, but still holds {slots} slots")
         self.request("POST", f"/v1/admin/nodes/{node.id}:undrain", {})
@@ -84,12 +84,12 @@ class Life:
         """Cancels a change in progress. Either the change is undone, or it had already ended."""
         node = self.random.choice(self.nodes())
         self.request("DELETE", f"/v1/admin/nodes/{node.id}")
-        revision = next(d for d in map(placement, self.nodes()) if d)["revision"]
+        revision = wait_placement(self.nodes())["revision"]
         time.sleep(self.random.uniform(0, 1.5))
         self.faults()
         cancelled = self.cancel(revision)
         self.wait_done("the cancelled change")
-        document = next(d for d in map(placement, self.nodes()) if d)
+        document = wait_placement(self.nodes())
         stays = any(item["id"] == node.id for item in document["nodes"])
         expect(stays == cancelled, f"node {node.id}: cancelled: {cancelled}, {document['nodes']}")
         if not stays:
