@@ -24,8 +24,8 @@ struct totals {
 /* The last edit of a message. It is stored in the message's row, and again in the index of edited messages. */
 struct row_edit {
     uint64_t log_index; /* 0: not edited since it was stored, even if it was imported with a higher version */
-    /* The message's current size and hash minus those before its first edit; modulo 2^64 and 2^128. struct totals
-     * counts only the latter. */
+    /* What edits have changed: the message's current size and hash minus its size and hash as first stored, modulo 2^64
+     * and 2^128. The running totals (row_message.totals) do not include this difference. */
     struct totals excess;
 };
 
@@ -49,8 +49,8 @@ struct forget_progress {
  * when its settings change. Sends do not write it. */
 struct row_channel {
     uint64_t log_index; /* of the last write of this row */
-    /* an import can raise it, so that the retention limit max_idle does not delete the channel meanwhile
-     * (msg/apply/append.c) */
+    /* When the channel was created. Importing old messages can move it to the time of the import, so that the retention
+     * limit max_idle does not delete the channel while the import runs (protect_import in msg/apply/append.c). */
     uint64_t created_ms;
     uint64_t last_seq, last_timestamp_ms; /* of the last message when this row was written */
     struct totals totals_at_last;         /* at last_seq */
@@ -72,7 +72,10 @@ struct row_channel {
     uint64_t first_deleted_end;   /* end of the deleted range that starts at seq 1; 0: there is none */
     struct range longest_deleted; /* the longest deleted range (the first, in a tie); start 0: there is none */
     struct forget_progress forgotten;
-    uint64_t empty_erases; /* erases by limited tokens that deleted nothing but got a record; in delete_version too */
+    /* Number of erases that were requested with a limited token and deleted no message, but still wrote a delete
+     * record. delete_version counts them too. Used to keep such a token from filling the delete log (needs_record in
+     * msg/apply/delete.c). */
+    uint64_t empty_erases;
 };
 
 /* A range of deleted seqs. Adjacent ranges are merged. */
@@ -125,7 +128,9 @@ struct row_user_deletion {
     uint64_t ended_index;   /* of the command that ended the job; 0: still running */
     uint8_t state;          /* enum user_deletion_state */
     struct bytes job;       /* the job's id, the same in all slots */
-    /* When the job ends, selection_withhold removes the names, except that of a user who is still blocked. */
+    /* Which messages the job deletes. When the job ends, the user id and channel id are removed from it
+     * (user_deletion_withhold), and so is the channel prefix if the job forgets channels. The user id stays while
+     * `blocks` is set. */
     struct selection selection;
     bool blocks;      /* new messages from the job's single user are refused */
     bool has_blocked; /* `blocks` was set when the job began; it may have been cleared since */
@@ -160,7 +165,9 @@ enum { PEER_NONCE_BYTES = 16 };
 /* The last start of another node that this node has seen. */
 struct row_peer {
     uint64_t incarnation, boot; /* of that node's data directory: its incarnation, and the highest start counter seen */
-    uint8_t nonce[PEER_NONCE_BYTES]; /* random for each start; reveals that a copy of the data directory was started */
+    /* Random bytes that the node chose at that start. If it later shows the same start counter with another nonce, a
+     * copy of its data directory has been started. */
+    uint8_t nonce[PEER_NONCE_BYTES];
 };
 
 /* Returns the id in the key of a message's dedup row: a hash of the three arguments. */

@@ -39,7 +39,7 @@ struct group {
     struct list dirty;     /* in node->dirty: the core may have an update */
     struct list touched;   /* in node->touched: changed since stats.c last copied it for other threads */
     struct list undurable; /* in node->undurable: durable_applied < applied */
-    /* In node->commits_due: followers get the commit index by commit_due_ms */
+    /* In node->commits_due: this leader must send the commit index to its followers at commit_due_ms at the latest */
     struct list commit_due;
     uint64_t commit_due_ms;
 
@@ -77,11 +77,12 @@ struct group {
     raft_index applying, applied, durable_applied;
     atomic_uint_fast64_t published_applied; /* a copy of `applied` for other threads */
 
-    /* Set by members/: the slot's voters by the member table, and its announced leader, for a node without a replica */
+    /* Set by members/. place: the voters that the member table assigns to the slot. reported_leader: the node that has
+     * announced that it leads the slot; a node without a replica uses it instead of `leader`. */
     struct members_place place;
     node_id reported_leader;
 
-    /* disk.c: what raft_may_lead last reported to the core: whether this node may lead, and its free disk space */
+    /* What disk.c last passed to raft_may_lead: whether this node may lead, and its free disk space */
     enum raft_may_lead may_lead;
     uint32_t free_mb;
     /* space.c: log index of the first entry that this follower has refused for lack of space; 0: none */
@@ -90,9 +91,11 @@ struct group {
 
     /* The state of the replica. Any thread may read these fields */
     _Atomic enum replica_state state; /* the state of the rows; changed by replica_enter */
-    /* The next fields do not describe the rows, and so are independent of `state`. */
+    /* The next five fields are not part of `state`: each can change while `state` stays the same. */
     atomic_bool has_amnesia; /* the log has lost acknowledged entries; copied from the Raft core */
-    atomic_bool holds;       /* this node holds a replica, by the member table and the Raft configuration */
+    /* This node holds a replica: it is in the slot's Raft configuration, the member table (if there is one yet) makes
+     * it a voter or learner of the slot, and the removal of the replica has not begun */
+    atomic_bool holds;
     _Atomic enum reliance reliance;
     /* Set from the discovery of wrong rows until their repair is durable, whatever the state. Keeps the alarm
      * `diverged` active */
@@ -103,7 +106,7 @@ struct group {
     /* What a leader knows about the whole slot */
     /* The replicas differ and no digest has a majority, so appends are refused. Any thread may read it */
     atomic_bool is_undecided;
-    bool is_uncopyable; /* damaged rows of the only copy prevent an install on other nodes */
+    bool is_uncopyable; /* this node has the only copy, and cannot send it to others because rows are damaged */
 
     struct group_calls *calls; /* owned by node->calls */
 };
