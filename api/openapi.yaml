@@ -3847,8 +3847,7 @@ components:
         delete_id:
           description: >-
             The id of the last record. null if nothing has changed: a delete of messages that are deleted already
-            leaves a record only with `erase`. For a token for some channels, that happens at most 16 times in a channel, and
-            once more for each other delete or edit. After that, an earlier erase has already requested the purge.
+            leaves a record only with `erase`.
           type:
           - string
           - 'null'

@@ -254,7 +254,6 @@ static void channel_fields(struct codec *codec, void *row)
     CODEC_NUMBERS(codec, &channel->first_deleted_end, &channel->longest_deleted.start, &channel->longest_deleted.end);
     struct forget_progress *forgotten = &channel->forgotten;
     CODEC_NUMBERS(codec, &forgotten->record_index, &forgotten->generation, &forgotten->id.low, &forgotten->id.high);
-    CODEC_NUMBERS(codec, &channel->empty_erases);
     codec_block(codec, &channel->skipped, SIZE_MAX);
     codec_rest(codec, &channel->retention);
 }

@@ -115,7 +115,6 @@ struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const str
     add_number(&run, row->forgotten.generation);
     add_number(&run, row->forgotten.id.low);
     add_number(&run, row->forgotten.id.high);
-    add_number(&run, row->empty_erases);
     return end(&run, KEY_CHANNEL);
 }
 

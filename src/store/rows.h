@@ -72,10 +72,6 @@ struct row_channel {
     uint64_t first_deleted_end;   /* end of the deleted range that starts at seq 1; 0: there is none */
     struct range longest_deleted; /* the longest deleted range (the first, in a tie); start 0: there is none */
     struct forget_progress forgotten;
-    /* Number of erases that were requested with a limited token and deleted no message, but still wrote a delete
-     * record. delete_version counts them too. Used to keep such a token from filling the delete log (needs_record in
-     * msg/apply/delete.c). */
-    uint64_t empty_erases;
 };
 
 /* A range of deleted seqs. Adjacent ranges are merged. */

@@ -64,10 +64,10 @@ static uint64_t get_number(const uint8_t *at, size_t len)
 
 static uint16_t flags_of_kind(uint8_t kind)
 {
-    return kind == COMMAND_APPEND   ? COMMAND_ATOMIC
-           : kind == COMMAND_DELETE ? COMMAND_CLAMP | COMMAND_PLANNED | COMMAND_ERASE | COMMAND_LIMITED
-           : kind == COMMAND_FORGET ? COMMAND_ERASE
-           : kind == COMMAND_EDIT   ? COMMAND_ERASE
+    return kind == COMMAND_APPEND                                      ? COMMAND_ATOMIC
+           : kind == COMMAND_DELETE                                    ? COMMAND_CLAMP | COMMAND_PLANNED | COMMAND_ERASE
+           : kind == COMMAND_FORGET                                    ? COMMAND_ERASE
+           : kind == COMMAND_EDIT                                      ? COMMAND_ERASE
            : kind == COMMAND_USER_DELETION || kind == COMMAND_CONSUMER ? COMMAND_LIMITED
                                                                        : 0;
 }

@@ -48,7 +48,7 @@ enum command_flag {
     COMMAND_CLAMP = 2,   /* DELETE: cut ranges at last_seq instead of refusing them */
     COMMAND_PLANNED = 4, /* DELETE: does nothing unless the channel still matches `planned_for` */
     COMMAND_ERASE = 8,   /* DELETE, FORGET, EDIT: every node purges its files of the messages now */
-    /* DELETE, USER_DELETION, CONSUMER: the client's access token is restricted to some channels, so the LIMITED_* limits below
+    /* USER_DELETION, CONSUMER: the client's access token is restricted to some channels, so the LIMITED_* limits below
      * apply */
     COMMAND_LIMITED = 16
 };
@@ -63,10 +63,6 @@ enum {
     LIMITED_KEPT_JOBS_MAX = 1000,
     LIMITED_JOBS_ELSEWHERE_FACTOR = 4
 };
-
-/* How many erases that delete nothing get a record in a channel if limited tokens send them. Each other delete or edit
- * in the channel allows one more. All replicas must use the same value. */
-enum { LIMITED_EMPTY_ERASES_MAX = 16 };
 
 /* The highest seq that an import may set. It is half of 2^53, the limit of exact integers in JavaScript, so that the
  * channel can still grow. */

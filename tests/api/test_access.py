@@ -465,20 +465,3 @@ def test_files_are_private(_daemon):
         found = [os.path.join(top, name) for top, _, names in os.walk(data) for name in names]
         check(any(name.endswith(".sst") for name in found) and any(name.endswith(".log") for name in found), found)
         equal([name for name in found if os.stat(name).st_mode & 0o077], [])
-
-
-def test_a_limited_token_gets_few_records_for_one_erase(_daemon):
-    with Guarded("--cluster-slot-count", "1") as it:
-        messages = "/v1/channels/2/room-1/messages"
-        it.ask("app", "POST", messages, {"payload": "hi"}, expect=201)
-        ids = [it.ask("part", "DELETE", f"{messages}/1?erase=true", expect=200).json["delete_id"] for _ in range(20)]
-        equal([one is not None for one in ids], [True] * 18 + [False] * 2)
-
-
-def test_a_limited_token_has_few_ended_jobs(_daemon):
-    with Guarded("--cluster-slot-count", "2") as it:
-        rooms = {"channel_type": 2, "channel_prefix": "room-"}
-        for _ in range(1000):
-            job = it.ask("part", "POST", "/v1/messages:delete", rooms, expect=202).headers["location"]
-            it.ask("part", "POST", f"{job}:cancel")  # it may have ended already
-        check("at most 1000 jobs" in it.ask("part", "POST", "/v1/messages:delete", rooms, expect=409).json["detail"], "why")

@@ -294,7 +294,7 @@ static void encode_row(struct buf *value, uint32_t kind, struct rng *rng, struct
         record_channel_encode(
             value, key,
             &(struct row_channel){
-                7, 1, 300, 2, totals, 4, 400, 1, 2, text, BYTES_NONE, 9, {250, 3}, 4, {1, 4}, {5, 6, {7, 8}}, 2});
+                7, 1, 300, 2, totals, 4, 400, 1, 2, text, BYTES_NONE, 9, {250, 3}, 4, {1, 4}, {5, 6, {7, 8}}});
         break;
     case 8:
         record_delete_record_encode(

@@ -99,7 +99,6 @@ void delete_parts_send(struct request *req, struct delete_parts *parts, request_
     memcpy(parts->left, parts->ranges, size);
     parts->origin.request_id = bytes_of_string(req->id);
     access_set_operator(req, &parts->origin);
-    parts->flags |= access_is_unlimited(req) ? 0 : COMMAND_LIMITED;
     req->delete_parts = parts;
     send(req);
 }

@@ -266,26 +266,12 @@ static bool is_outdated(const struct slot *slot, const struct head *head, const 
            now.max_idle_ms != planned->max_idle_ms;
 }
 
-/* Whether the command counts in row_channel.empty_erases if it gets a record. */
-static bool is_empty_erase(const struct command *command, const struct removal *removal)
-{
-    return (command->flags & COMMAND_LIMITED) != 0 && (command->flags & COMMAND_ERASE) != 0 &&
-           removal->deleted_count == 0 && command->delete_.origin.previous_index == 0;
-}
-
 /* Whether the delete needs a delete record. It does if it removes a message, and in two other cases:
  * - It is an erase. An erase causes a purge even of messages deleted before, and its certificate needs the record.
  * - It continues a request that was split into several commands. Each such record points to the previous one
- *   (previous_index), so that all can be found from the last.
- *
- * A limited token cannot fill the delete log with erases that delete nothing. Each other delete allows one more of
- * them, so the limit is only reached if the channel's latest record is an erase. That erase has already requested the
- * purge of all deleted messages. */
-static bool needs_record(const struct head *head, const struct command *command, const struct removal *removal)
+ *   (previous_index), so that all can be found from the last. */
+static bool needs_record(const struct command *command, const struct removal *removal)
 {
-    uint64_t others = head->row.delete_version - head->row.empty_erases;
-    if (is_empty_erase(command, removal))
-        return head->row.empty_erases < LIMITED_EMPTY_ERASES_MAX + others;
     return removal->deleted_count > 0 || (command->flags & COMMAND_ERASE) != 0 ||
            command->delete_.origin.previous_index != 0;
 }
@@ -339,7 +325,6 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
     for (uint32_t i = 0; i < removal->live_count; i++)
         store_remove_messages(msg->batch, slot->id, head->channel, removal->live[i].start, removal->live[i].end);
     head->row.delete_version++;
-    head->row.empty_erases += is_empty_erase(command, removal);
     head_put_row(msg, slot, head, entry->index);
     const struct row_delete_record record = {.log_index = entry->index,
                                              .deleted_at_ms = command->time_ms,
@@ -399,7 +384,7 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
             err = compute_changes(msg, head, &removal, why);
         if (err != OK)
             return err;
-        outcome = needs_record(head, command, &removal) ? DELETE_LOGGED : DELETE_REPEATED;
+        outcome = needs_record(command, &removal) ? DELETE_LOGGED : DELETE_REPEATED;
     }
     if (outcome == DELETE_LOGGED)
         write_changes(msg, slot, head, entry, &removal);

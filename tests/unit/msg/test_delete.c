@@ -99,42 +99,6 @@ START_TEST(repeating_a_delete_is_harmless)
 }
 END_TEST
 
-/* Erases one message of "room", and returns whether that has written a record. */
-static bool erase(struct rig *rig, uint64_t seq, uint16_t flags)
-{
-    const struct command command = {
-        .kind = COMMAND_DELETE,
-        .flags = COMMAND_ERASE | flags,
-        .delete_ = {.channel = channel_of("room"), .ranges = &(struct range){seq, seq}, .ranges_count = 1}};
-    struct msg_result *result = rig_apply(rig, rig_slot(channel_of("room")), &command);
-    bool ret = result->deleted.logged;
-    ck_assert_int_eq(result->deleted.err, OK);
-    msg_result_free(result);
-    return ret;
-}
-
-START_TEST(a_limited_token_cannot_fill_the_log_by_repeating_an_erase)
-{
-    struct rig rig = {0};
-    int records = 0;
-    rig_open_memory(&rig);
-    rig_fill(&rig, "room", 10);
-    rig_delete(&rig, "room", 1, 2);
-    for (int i = 0; i < 100; i++)
-        records += erase(&rig, 1 + i % 2, COMMAND_LIMITED);
-    ck_assert_int_eq(records, LIMITED_EMPTY_ERASES_MAX + 1);
-
-    rig_delete(&rig, "room", 3, 3); /* this message still needs a purge */
-    ck_assert(erase(&rig, 3, COMMAND_LIMITED));
-    ck_assert(!erase(&rig, 3, COMMAND_LIMITED));
-    ck_assert(erase(&rig, 4, COMMAND_LIMITED));
-    for (int i = 0; i < 100; i++)
-        ck_assert(erase(&rig, 1, 0));
-    rig_check(&rig, rig_slot(channel_of("room")));
-    rig_close(&rig);
-}
-END_TEST
-
 START_TEST(beyond_the_end_is_refused_or_cut)
 {
     struct rig rig = {0};
@@ -719,11 +683,10 @@ Suite *suite_delete(void)
 {
     return UNIT_SUITE(
         "delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete, repeating_a_delete_is_harmless,
-        a_limited_token_cannot_fill_the_log_by_repeating_an_erase, beyond_the_end_is_refused_or_cut,
-        several_ranges_are_one_delete, long_deletes_take_several_commands, a_wide_delete_writes_what_it_changes,
-        a_deleted_seq_names_its_delete, previews_resolve_every_form, the_delete_log_lists_and_filters,
-        skipped_seqs_are_not_deleted_messages, deletes_above_an_index_are_counted, retention_is_kept_in_the_row,
-        a_job_covers_its_collected_deletes, a_job_counts_its_collected_deletes, a_job_covers_the_deletes_of_others,
-        a_list_counts_the_deletes_of_a_cancelled_job, a_limited_token_has_few_jobs_and_consumers,
-        the_ended_jobs_of_a_limited_token_count_until_they_are_removed);
+        beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete, long_deletes_take_several_commands,
+        a_wide_delete_writes_what_it_changes, a_deleted_seq_names_its_delete, previews_resolve_every_form,
+        the_delete_log_lists_and_filters, skipped_seqs_are_not_deleted_messages, deletes_above_an_index_are_counted,
+        retention_is_kept_in_the_row, a_job_covers_its_collected_deletes, a_job_counts_its_collected_deletes,
+        a_job_covers_the_deletes_of_others, a_list_counts_the_deletes_of_a_cancelled_job,
+        a_limited_token_has_few_jobs_and_consumers, the_ended_jobs_of_a_limited_token_count_until_they_are_removed);
 }

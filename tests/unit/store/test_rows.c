@@ -68,8 +68,8 @@ START_TEST(a_channel_is_read_as_it_was_written)
 {
     struct fixture f;
     fixture_open(&f, _i);
-    struct row_channel row = {11, 12,       13, 14,       {15, {16, 17}},     18, 19, 22, 20, TEXT("ret"), TEXT("skip"),
-                              21, {23, 24}, 25, {26, 27}, {28, 29, {30, 31}}, 32};
+    struct row_channel row = {11, 12,          13,           14, {15, {16, 17}}, 18, 19,       22,
+                              20, TEXT("ret"), TEXT("skip"), 21, {23, 24},       25, {26, 27}, {28, 29, {30, 31}}};
     struct row_channel got;
     struct store_value value;
     store_value_init(&value);
@@ -85,7 +85,6 @@ START_TEST(a_channel_is_read_as_it_was_written)
     ck_assert_uint_eq(got.deleted_count, 18);
     ck_assert_uint_eq(got.deleted_bytes, 19);
     ck_assert_uint_eq(got.delete_version, 20);
-    ck_assert_uint_eq(got.empty_erases, 32);
     ck_assert_uint_eq(got.edited_count, 22);
     ck_assert(got.import_position.time_ms == 23 && got.import_position.count == 24);
     assert_bytes(got.retention, row.retention);
