@@ -2,6 +2,7 @@
 """All forms of deletes, their replies and their results."""
 import json
 import os
+import pathlib
 import re
 import subprocess
 import time
@@ -94,6 +95,15 @@ def test_a_delete_without_a_read_answers_as_its_dry_run(daemon):
                              ("/v1/channels/2/delete-unread-absent", {"seqs": [1]}, 422)]:
         dry, real = (client.post(f"{at}/deletes", {**form, "dry_run": one}, expect=status) for one in (True, False))
         equal(*({**one.json, "dry_run": None, "request_id": None} for one in (dry, real)), form)
+
+
+def test_a_refused_erase_writes_no_name(daemon):
+    """The channel may have been forgotten, and the request a late retry."""
+    client = Client(daemon)
+    client.post("/v1/channels/2/erased-long-ago/deletes", {"seqs": [1], "erase": True}, expect=422)
+    filled(client, "written-afterwards")
+    logs = b"".join(path.read_bytes() for path in pathlib.Path(daemon.data_dir, "log").glob("*.log"))
+    equal([b"erased-long-ago" in logs, b"written-afterwards" in logs], [False, True])
 
 
 def test_no_record_displaces_a_requested_delete(_daemon):

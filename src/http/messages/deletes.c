@@ -324,10 +324,11 @@ static void delete_resolved(struct request *req)
 }
 
 /* Whether the channel must be read before the delete is proposed. If not, applying the command makes all decisions.
- * `clamp` needs the read, because a reply with an unknown outcome lists ranges that must not cover later messages. */
+ * `clamp` needs the read, because a reply with an unknown outcome lists ranges that must not cover later messages.
+ * `erase` needs it so that a late retry does not write the name of a forgotten channel to the Raft log. */
 static bool needs_read(const struct delete_state *state)
 {
-    return delete_parts_is_long(&state->request) || state->dry_run || state->request.clamp ||
+    return delete_parts_is_long(&state->request) || state->dry_run || state->request.clamp || state->request.erase ||
            state->if_match.kind != ETAG_NONE;
 }
 
