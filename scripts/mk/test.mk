@@ -39,7 +39,7 @@ test: ## install the tools, and run the tests of CI; the last line is "N passed,
 	    -- alerts-check ui-check assistant-check clients-check guide-check demo-check \
 	    -- ops-check api-check proxy-check "fuzz-live LIVE_SECONDS=6" man-check formats-check install-check valgrind \
 	    --nice "$(ASAN) -j$(JOBS) unit ROUNDS=0.2" "$(ASAN) -j$(JOBS) fuzz-replay" \
-	    --nice lint "$(ASAN) scenario" "$(ASAN) sim N=50" "sim N=300" "sim-rocks N=20" mutants-quick \
+	    --nice lint scenario "$(ASAN) sim N=50" "sim N=300" "sim-rocks N=20" mutants-quick \
 	    --then $(THEN)
 
 unit-threads: threaded-programs

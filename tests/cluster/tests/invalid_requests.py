@@ -14,7 +14,11 @@ SLOW = {"cluster": {"catchup_bytes_per_second": "64KiB"}}
 
 
 def refuse(node, method, path, body, statuses, words):
-    status, document = ask(node, method, path, body)
+    def final_reply():
+        """A request gets 503 while the previous change is being written."""
+        reply = ask(node, method, path, body)
+        return reply if reply[1].get("code") != "config_pending" or reply[0] != 503 else None
+    status, document = wait_until(final_reply, 20, f"a reply to {method} {path}")
     text = document.get("detail", "")
     expect(status in statuses and all(word in text for word in words),
            f"{method} {path} {body}: {status} {document}, not {statuses} with {words}")
