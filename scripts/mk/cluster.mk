@@ -49,13 +49,15 @@ soak: ## run more random tests, all mutants, all cluster tests, then those of CI
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) test-programs
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) mutant-programs
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(ASAN) sanitized-programs failpoints cluster-tools
-	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(TSAN) failpoints cluster-tools
+	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(TSAN) threaded-programs failpoints cluster-tools
 	$(Q)$(MAKE) --no-print-directory -j1 --keep-going $(SOAK_STAGES)
 	@echo "soak: all four stages passed"
 
 soak-random:
 	@echo "soak 1 of 4: random tests and all mutants"
-	$(Q)CK_TIMEOUT_MULTIPLIER=10 MAKE="$(MAKE)" scripts/run-tests mutants -- "fuzz-live LIVE_SECONDS=60" client-check kubernetes-check \
+	$(Q)TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" CK_TIMEOUT_MULTIPLIER=10 MAKE="$(MAKE)" scripts/run-tests mutants \
+	    -- "fuzz-live LIVE_SECONDS=60" client-check kubernetes-check \
+	    "ops-check T=test_s3" "$(TSAN) unit T=http" \
 	    --nice "sim N=4000" "sim-rocks N=200" --nice "unit ROUNDS=3" "$(ASAN) scenario" "$(ASAN) sim N=400"
 
 soak-cluster: all failpoints cluster-tools cluster-checkers

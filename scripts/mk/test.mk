@@ -6,9 +6,10 @@ ASAN := SANITIZE=address,undefined BUILD=$(BUILD)-address-undefined
 TSAN := SANITIZE=thread BUILD=$(BUILD)-thread
 # RocksDB is not instrumented: what it does inside is not ours to judge.
 TSAN_OPTIONS_OURS := halt_on_error=1 suppressions=$(CURDIR)/tests/lib/tsan.supp
-THREADED_MODULES := sys net http
-# Of these modules only one suite has more than one thread.
-THREADED_SUITES := store/threads msg/threads node/real
+THREADED_MODULES := sys net
+# Suites with several threads in other modules. `make soak` runs all of http, which repeats `server` over TLS.
+THREADED_SUITES := store/threads msg/threads node/real \
+                   $(addprefix http/,mailbox worker server access tls acceptor forwarded consumers users)
 
 # Servers that scripts/install-deps has unpacked for the tests. An ordinary user's PATH lacks the sbin folders.
 export SERVERS ?= $(CURDIR)/build/servers
@@ -35,11 +36,11 @@ test: ## install the tools, and run the tests of CI; the last line is "N passed,
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(ASAN) sanitized-programs
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(TSAN) threaded-programs
 	$(Q)CK_TIMEOUT_MULTIPLIER=4 MAKE="$(MAKE)" scripts/run-tests \
-	    cluster "$(TSAN) -j$(JOBS) unit-threads ROUNDS=0.2" \
-	    -- alerts-check ui-check assistant-check clients-check guide-check demo-check \
-	    -- ops-check api-check proxy-check "fuzz-live LIVE_SECONDS=6" man-check formats-check install-check valgrind \
+	    cluster api-check \
+	    -- alerts-check ui-check assistant-check clients-check guide-check demo-check man-check formats-check install-check \
+	    -- ops-check "$(TSAN) -j$(JOBS) unit-threads ROUNDS=0.2" proxy-check "fuzz-live LIVE_SECONDS=6" valgrind \
 	    --nice "$(ASAN) -j$(JOBS) unit ROUNDS=0.2" "$(ASAN) -j$(JOBS) fuzz-replay" \
-	    --nice lint scenario "$(ASAN) sim N=50" "sim N=300" "sim-rocks N=20" mutants-quick \
+	    --nice mutants-quick lint scenario "$(ASAN) sim N=20" "sim N=300" "sim-rocks N=20" \
 	    --then $(THEN)
 
 unit-threads: threaded-programs

@@ -347,4 +347,6 @@ if __name__ == "__main__":
     os.environ.pop("LETHE_TOKEN", None)
     runner = Runner(sys.argv[1:]).run_all(tests_in(globals()), ScriptCluster)
     runner.run_all(tests_in(vars(ctl), "ctl."), steady_cluster)
+    if "test_s3" not in sys.argv:  # building the server takes a minute, so only `make soak` asks for this test
+        del offsite.test_s3
     sys.exit(runner.run_all(tests_in(vars(offsite), "offsite."), steady_cluster).finish())

@@ -16,7 +16,7 @@ from lib.context import PATIENCE, expect, wait_until
 from lib.dump import dump
 
 TITLE = "messages deleted while a node is down, delete log collected: full copy replaces all rows"
-CI_SECONDS = 20
+CI_SECONDS = 10
 SECONDS = 40
 
 

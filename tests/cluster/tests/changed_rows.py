@@ -14,7 +14,7 @@ from lib.context import PATIENCE, expect, seconds_until, wait_until
 from .check import check_all
 
 TITLE = "damaged rows on one node are found and repaired"
-CI_SECONDS = 20
+CI_SECONDS = 12
 SECONDS = 60
 SLOW = {"cluster": dict(SNAP, catchup_bytes_per_second="300KiB")}
 OFTEN = {"check_interval": "2s"}

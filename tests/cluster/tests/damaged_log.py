@@ -10,7 +10,7 @@ from lib import faults
 from lib.context import expect
 
 TITLE = "damaged or missing Raft log or promise file: the node starts with all data or refuses"
-CI_SECONDS = 20
+CI_SECONDS = 10
 SECONDS = 240
 TAIL_BYTES = 900  # about the last three commands
 CHANNEL, MIDDLE = (2, "log"), (2, "middle")

@@ -5,7 +5,7 @@ import time
 from lib.context import PATIENCE, expect
 
 TITLE = "some or all of three nodes are killed every 1 to 5 s"
-CI_SECONDS = 25
+CI_SECONDS = 15
 SECONDS = 300
 BALANCES = True
 

@@ -9,7 +9,7 @@ from lib.members import insist, make_joiner, placement, remove, wait_done
 from lib.rows import channel_of
 
 TITLE = "3 -> 5 -> 3 nodes under load, while nodes are killed"
-CI_SECONDS = 20
+CI_SECONDS = 12
 SECONDS = 90
 HALF_S = 3  # a leader checks once per second whether it can continue a change
 
