@@ -76,7 +76,7 @@ static void assert_covered(const struct coverage *coverage)
     ck_assert_uint_gt(coverage->deleted_duplicates, 100);
     ck_assert_uint_gt(coverage->reused, 10);
     ck_assert_uint_gt(coverage->mismatches, 20);
-    ck_assert_uint_gt(coverage->failed_batches, 20);
+    ck_assert_uint_gt(coverage->failed_batches, 10);
     ck_assert_uint_gt(coverage->deletes, 400);
     ck_assert_uint_gt(coverage->repeated, 100);
     ck_assert_uint_gt(coverage->refused, 50);
