@@ -104,6 +104,13 @@ def without_a_majority(cluster, copy):
     catch_up(copy, node)
 
 
+def status_of_feed(node, copy):
+    """Reads no body, because that of an accepted request never ends."""
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.port, timeout=30)) as connection:
+        connection.request("GET", copy.target())
+        return connection.getresponse().status
+
+
 def after_a_restore(context):
     old, copy = context.single(slot_count=2)[1], Copy()
     old.start().wait_ready(60)
@@ -125,14 +132,15 @@ def after_a_restore(context):
     expect(stored["state"] == "pending", f"after the restore: {stored}")
     new.ask("PUT", "/v1/consumers/search", {"cursor": stored["cursor"]}, timeout=50, expect=410)
     from_start = Copy()
-    new.ask("GET", copy.target(), expect=410)
+    expect(status_of_feed(new, copy) == 410, "the new cluster accepts a cursor of the old one")
     catch_up(from_start, new)
     expect([payload for _, payload in from_start.of((2, "known")).values()] == ["kept", "new"] and
            not from_start.of((2, "unknown")), f"after the restore: {from_start.messages}")
     wait_until(lambda: new.ask("PUT", "/v1/consumers/search", {"cursor": from_start.state["cursor"]},
                                timeout=50).json.get("state") == "confirmed", 60, "the consumer starts again")
     old.start().wait_ready(60)
-    wait_until(lambda: old.get(from_start.target())[0] == 410, 60, "the old cluster refuses the cursor of the new one")
+    wait_until(lambda: status_of_feed(old, from_start) == 410, 60, "the old cluster refuses the cursor of the new one",
+               ignore=OSError)
 
 
 def run(context):
