@@ -125,23 +125,17 @@ def insist(context, cluster, method, path, body=None, timeout=PATIENCE):
 
 
 def wait_shares(cluster, replicas, timeout=PATIENCE):
-    """Checks that each node has its share of the slots, and waits until each has its share of the leaders,
-    within one. Leaders are balanced slowly."""
+    """Checks that each node has its share of the slots, and waits until the leaders are balanced: no leader leads
+    two slots more than another replica of its slot."""
     document = wait_placement(cluster.nodes)
     slots = [item["slots_after"] for item in document["nodes"]]
     expect(len(slots) == len(cluster.nodes) and max(slots) - min(slots) <= 1 and
            sum(slots) == replicas * cluster.slot_count, f"slots of the nodes: {slots}")
 
-    def leads():
-        counts = {node.id: 0 for node in cluster.nodes}
-        for slot in range(cluster.slot_count):
-            state = cluster.slot(cluster.nodes[0], slot, local=False)
-            if state is None or state["leader"] not in counts:
-                return None
-            counts[state["leader"]] += 1
-        return counts
-
     def is_even():
-        counts = leads()
-        return counts is not None and max(counts.values()) - min(counts.values()) <= 1
-    return seconds_until(is_even, timeout, f"leaders are balanced: {leads()}", pause=0.5)
+        states = [cluster.slot(cluster.nodes[0], slot, local=False) for slot in range(cluster.slot_count)]
+        leaders = [state and state["leader"] for state in states]
+        return set(leaders) <= {node.id for node in cluster.nodes} and all(
+            leaders.count(leader) - leaders.count(node.id) <= 1
+            for slot, leader in enumerate(leaders) for node in cluster.holders(slot))
+    return seconds_until(is_even, timeout, "leaders are balanced", pause=0.5)

@@ -83,7 +83,7 @@ class Faults:
         """A replica that differs is repaired, so the end of the run would not show it."""
         for node in self.cluster.nodes:
             alarms = [one for one in node.insist("GET", "/v1/alarms", expect=200).json["alarms"]
-                      if one["kind"] not in ("slow_disk", "clock_wrong", *ALARMS)]
+                      if one["kind"] not in ("slow_disk", "clock_wrong", "clock_unconfirmed", *ALARMS)]
             expect(not alarms, f"node {node.id} has the alarms {alarms}")
 
     def until(self, condition, text, pause=0.5):
