@@ -280,6 +280,7 @@ struct setting {
     struct rig *rig;
     struct net_member members[RIG_NODES_MAX];
     unsigned count;
+    pthread_barrier_t *barrier; /* for set_members_together */
 };
 
 static void set_members(void *arg)
@@ -288,17 +289,39 @@ static void set_members(void *arg)
     net_set_members(setting->rig->net, setting->members, setting->count);
 }
 
+/* Holds the loop until all nodes have their members. Otherwise a node could connect to one that does not know it yet,
+ * and would have to connect again. */
+static void set_members_together(void *arg)
+{
+    struct setting *setting = arg;
+    set_members(setting);
+    pthread_barrier_wait(setting->barrier);
+}
+
+static void do_nothing(void *arg)
+{
+    (void)arg;
+}
+
 void rig_join(struct rig *rigs, unsigned count)
 {
+    struct setting settings[RIG_NODES_MAX];
+    pthread_barrier_t barrier;
+    ck_assert_int_eq(pthread_barrier_init(&barrier, NULL, count + 1), 0);
     for (unsigned i = 0; i < count; i++) {
-        struct setting setting = {.rig = &rigs[i], .count = count};
+        struct setting *setting = &settings[i];
+        *setting = (struct setting){.rig = &rigs[i], .count = count, .barrier = &barrier};
         for (unsigned k = 0; k < count; k++) {
-            setting.members[k].id = rigs[k].id;
-            memcpy(setting.members[k].name, rigs[k].name, NAME_SIZE);
-            snprintf(setting.members[k].address, NET_ADDRESS_MAX_BYTES, "%s", rigs[k].address);
+            setting->members[k].id = rigs[k].id;
+            memcpy(setting->members[k].name, rigs[k].name, NAME_SIZE);
+            snprintf(setting->members[k].address, NET_ADDRESS_MAX_BYTES, "%s", rigs[k].address);
         }
-        rig_do(&rigs[i], set_members, &setting);
+        net_post(rigs[i].loop, set_members_together, setting);
     }
+    pthread_barrier_wait(&barrier);
+    for (unsigned i = 0; i < count; i++) /* waits until each loop has left the barrier */
+        rig_do(&rigs[i], do_nothing, NULL);
+    pthread_barrier_destroy(&barrier);
 }
 
 void rig_member(struct rig *rig, node_id id, const char *address)
