@@ -3,8 +3,8 @@
 #
 #   make cluster                      the tests of CI, about five minutes
 #   make cluster ONLY=kill_any SEED=7 one test; `tests/cluster/run.py --list` shows all
-#   make soak                         more random unit tests and simulated runs, all mutants, then all cluster tests,
-#                                     longer; one of them is a mixed run of 25 minutes
+#   make soak                         all cluster tests, longer, with a mixed run of 25 minutes; then more random unit
+#                                     tests and simulated runs, and all mutants
 #   make soak HOURS=8                 half of the time the mixed run, then the others
 #   LETHE_NO_SKIP=1 make cluster      treat skipped tests (no strace, no root) as failures
 ONLY ?=
@@ -42,9 +42,9 @@ CLUSTER_JOBS ?= $(if $(SANITIZE),2,4)
 cluster: all failpoints cluster-tools cluster-checkers ## run the cluster tests of CI: crashes, network failures, damage (ONLY= SEED=)
 	$(Q)$(CLUSTER_RUN) --ci --jobs $(CLUSTER_JOBS)
 
-SOAK_STAGES := soak-random soak-cluster soak-address,undefined soak-thread
+SOAK_STAGES := soak-cluster soak-random soak-address,undefined soak-thread
 .PHONY: $(SOAK_STAGES)
-soak: ## run more random tests, all mutants, all cluster tests, then those of CI with sanitizers (HOURS=)
+soak: ## run all cluster tests, more random tests, all mutants, then the cluster tests of CI with sanitizers (HOURS=)
 	$(Q)scripts/install-deps build test
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) test-programs
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) mutant-programs
@@ -53,16 +53,16 @@ soak: ## run more random tests, all mutants, all cluster tests, then those of CI
 	$(Q)$(MAKE) --no-print-directory -j1 --keep-going $(SOAK_STAGES)
 	@echo "soak: all four stages passed"
 
+soak-cluster: all failpoints cluster-tools cluster-checkers
+	@echo "soak 1 of 4: all cluster tests"
+	$(Q)$(CLUSTER_RUN) $(if $(filter 0,$(SOAK_FOR)),--jobs 5,--for $(SOAK_FOR))
+
 soak-random:
-	@echo "soak 1 of 4: random tests and all mutants"
+	@echo "soak 2 of 4: random tests and all mutants"
 	$(Q)TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" CK_TIMEOUT_MULTIPLIER=10 MAKE="$(MAKE)" scripts/run-tests mutants \
 	    -- "fuzz-live LIVE_SECONDS=60" client-check kubernetes-check \
 	    "ops-check T=test_s3" "$(TSAN) unit T=http" \
 	    --nice "sim N=4000" "sim-rocks N=200" --nice "unit ROUNDS=3" "$(ASAN) scenario" "$(ASAN) sim N=400"
-
-soak-cluster: all failpoints cluster-tools cluster-checkers
-	@echo "soak 2 of 4: all cluster tests"
-	$(Q)$(CLUSTER_RUN) $(if $(filter 0,$(SOAK_FOR)),--jobs 5,--for $(SOAK_FOR))
 
 soak-address,undefined soak-thread: soak-%:
 	@echo "soak $(if $(filter thread,$*),4,3) of 4: the cluster tests of CI with -fsanitize=$*"
