@@ -7,6 +7,7 @@ import os
 import pwd
 import shutil
 import signal
+import statistics
 import subprocess
 import tempfile
 import time
@@ -156,17 +157,26 @@ def play(system, sizes):
         yield size, rows
 
 
-def measure(names, sizes_by_nodes):
-    """Returns the report. sizes_by_nodes: {number of nodes: sizes in messages}"""
+def measure(names, sizes_by_nodes, rounds):
+    """Returns the report, in which each system has a list of its rounds. sizes_by_nodes: {number of nodes: sizes in messages}"""
     runs = {}
-    for kind in (kind for kind in (Postgresql, Lethe) if kind.name in names):
+    for kind in [kind for kind in (Postgresql, Lethe) if kind.name in names] * rounds:
         for count, sizes in sizes_by_nodes.items():
             with kind() as system:
                 system.start(count)
                 for size, rows in play(system, sizes):
-                    runs.setdefault((count, size), {"nodes": count, "messages": size})[kind.name] = rows
+                    runs.setdefault((count, size), {"nodes": count, "messages": size}).setdefault(kind.name, []).append(rows)
                     print(f"{kind.name}, {count} node(s), {size:,} messages: {json.dumps(rows)}", flush=True)
-    return {"machine": machine(), "runs": list(runs.values())}
+    return {"machine": machine(), "rounds": rounds, "runs": list(runs.values())}
+
+
+def with_spread(values):
+    """The median, and the lowest and highest value if they differ."""
+    if not values:
+        return "–"
+    median = statistics.median(values)
+    middle, lowest, highest = (f"{value:,.{0 if median >= 100 else 1}f}" for value in (median, min(values), max(values)))
+    return middle + f" ({lowest} to {highest})" * (lowest != highest)
 
 
 def table(run, is_quiet):
@@ -180,9 +190,9 @@ def table(run, is_quiet):
     lines = ["", f"| {run['nodes']} node{'s' * (run['nodes'] > 1)}, {run['messages']:,} messages | Lethe | PostgreSQL | Lethe / PostgreSQL |",
              "|---|--:|--:|--:|"]
     for kind, key, title in rows:
-        own, other = (run[name][kind][key] if name in run else None for name in ("lethe", "postgresql"))
-        cells = ["–" if value is None else f"{value:,.{0 if value >= 100 else 1}f}" for value in (own, other)]
-        lines.append(f"| {title} | {' | '.join(cells)} | {f'{own / other:.2f} x' if own and other else '–'} |")
+        own, other = ([figures[kind][key] for figures in run.get(name, [])] for name in ("lethe", "postgresql"))
+        ratio = f"{statistics.median(own) / statistics.median(other):.2f} x" if own and other else "–"
+        lines.append(f"| {title} | {with_spread(own)} | {with_spread(other)} | {ratio} |")
     return lines
 
 
@@ -199,6 +209,7 @@ def page_lines(report):
              "they are averages from the empty store on, and include a last flush or checkpoint. The other rows lack work that a system",
              "defers for longer, such as removing deleted messages from its files. They include the pages that PostgreSQL writes to make",
              "room in its buffers, although batches changed them.", "",
+             f"The figures are medians of {report['rounds']} round(s), with the lowest and highest value in parentheses.", "",
              f"Machine: {report['machine']}. Command: `{report['command']}`. Versions: {report['versions']}."
              + ("" if report["is_quiet"] else " Other programs ran on the machine, so rates are left out.")]
     for run in report["runs"]:

@@ -3,7 +3,7 @@
 """bench-compare: compares Lethe with other systems for similar work on this machine.
 
     scripts/bench/compare.py [--install] [--only lethe,etcd,...] [--rounds N] [--seconds N] [--output FILE]
-    scripts/bench/compare.py --chat [--millions 4,16] [--cluster-millions 1] [--busy] [--only lethe] [--output FILE]
+    scripts/bench/compare.py --chat [--millions 4,16] [--cluster-millions 1] [--rounds N] [--busy] [--only lethe] [--output FILE]
     scripts/bench/compare.py --quick      measure only Lethe for two minutes, and compare with the stored results
 
 Starts three nodes of a system on loopback, with data in a temporary folder, runs the same load against it, and
@@ -390,11 +390,11 @@ def compare_chat(options):
         raise SystemExit("bench-compare: PostgreSQL is not installed (see --install)")
     sizes = {count: sorted(round(float(word) * 1e6) for word in text.split(","))
              for count, text in ((1, options.millions), (3, options.cluster_millions)) if text}
-    report = chat.measure(names, sizes)
+    report = chat.measure(names, sizes, options.rounds)
     programs = [lib.LETHED] + ([os.path.join(chat.postgresql_folder(), "postgres")] if "postgresql" in names else [])
     report.update(is_quiet=not options.busy, versions=", ".join(version_of([program, "--version"]) for program in programs),
                   command=f"scripts/bench/compare.py --chat --millions {options.millions} --cluster-millions {options.cluster_millions}"
-                  + " --busy" * options.busy)
+                  + f" --rounds {options.rounds}" + " --busy" * options.busy)
     for run in report["runs"]:
         print("\n".join(chat.table(run, report["is_quiet"])))
     save(options.output, {"chat": report})
