@@ -15,8 +15,8 @@ arm64-check: ## cross-build for arm64 in a new Debian 13, and run the unit tests
 	    export WERROR=1 CROSS_COMPILE=aarch64-linux-gnu- EMULATOR=qemu-aarch64 CK_TIMEOUT_MULTIPLIER=10 ROUNDS=0.05; \
 	    make -s -j$(JOBS) all; scripts/run-tests "unit -j$(JOBS)" demo-check'
 
-# What another version of RocksDB, libmicrohttpd or the compilers can break.
-LIBRARY_CLUSTER_TESTS := damaged_table,damaged_row,damaged_log,erasure,access
+# What another version of RocksDB, libmicrohttpd, SQLite or the compilers can break.
+LIBRARY_CLUSTER_TESTS := damaged_table,damaged_row,damaged_log,erasure,access,examples
 test-libraries:
 	$(Q)scripts/install-deps build test fuzz
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) all cluster-tools $(BUILD)/unit/store $(BUILD)/unit/http
