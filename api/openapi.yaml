@@ -989,7 +989,7 @@ paths:
           content:
             application/x-ndjson:
               schema:
-                $ref: '#/components/schemas/UserExportLine'
+                $ref: '#/components/schemas/SelectedExportLine'
         default:
           $ref: '#/components/responses/Error'
   /v1/messages:delete:
@@ -1051,174 +1051,7 @@ paths:
               schema:
                 $ref: '#/components/schemas/JobAccepted'
               example:
-                id: user-0123456789abcdef
-        default:
-          $ref: '#/components/responses/Error'
-  /v1/users/{from_uid}:
-    get:
-      operationId: getUser
-      tags:
-      - users
-      summary: >-
-        Returns how many messages a user (`from_uid`) has in all channels, and whether new ones are refused.
-      description: >-
-        The read is linearizable. It reads every message of the channels in which the user has written, so
-        it can take long.
-      parameters:
-      - $ref: '#/components/parameters/sender'
-      - $ref: '#/components/parameters/pretty'
-      responses:
-        '200':
-          description: The counts, which are 0 for an unknown user.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/User'
-              example:
-                from_uid: ann
-                messages: 12
-                channels: 3
-                bytes: 4567
-                blocked: false
-        default:
-          $ref: '#/components/responses/Error'
-  /v1/users/{from_uid}/messages:
-    delete:
-      operationId: deleteUserMessages
-      tags:
-      - users
-      summary: >-
-        Starts a job that deletes everything that a user has written, in all channels. Nodes that are down
-        delete it when they return.
-      description: >-
-        The job covers all messages that were stored before the request. After an error with status 503 or
-        504, repeat the request: the job may have begun in some slots, and deletes there.
-        A token for some channels gets 409 while 8 of its jobs run, or while the cluster keeps 1,000 of them.
-      parameters:
-      - $ref: '#/components/parameters/sender'
-      - $ref: '#/components/parameters/reason'
-      - $ref: '#/components/parameters/operator'
-      - name: dry_run
-        in: query
-        description: Counts what the request would delete, and deletes nothing.
-        schema:
-          type: boolean
-      - $ref: '#/components/parameters/erase'
-      - name: before
-        in: query
-        description: >-
-          Delete only messages from before this time: RFC 3339, milliseconds since 1970, or a duration before
-          now like -30d.
-        schema:
-          type: string
-      - name: channel_type
-        in: query
-        description: >-
-          Delete only in channels of this type.
-        schema:
-          type: integer
-          minimum: 0
-          maximum: 255
-      - name: channel_prefix
-        in: query
-        description: >-
-          Delete only in channels whose ids begin so.
-        schema:
-          type: string
-          maxLength: 255
-      - name: salt
-        in: query
-        description: >-
-          32 random hex digits in lower case. A repeated request with the same salt continues the same job, for example after
-          a 504. Use a new salt for each erasure. By default, the node makes one. With a salt, `before` must be an absolute time.
-        schema:
-          type: string
-          example: 00112233445566778899aabbccddeeff
-      - name: forget_channels
-        in: query
-        description: Also remove the user's channels that have no messages afterwards, with their names and their retention.
-        schema:
-          type: boolean
-      - name: block
-        in: query
-        description: >-
-          Also refuse new messages of the user, in all channels, with 403 `user_blocked`. `DELETE
-          /v1/users/{from_uid}/block` ends this, and so does cancelling the job.
-        schema:
-          type: boolean
-          default: false
-      - $ref: '#/components/parameters/pretty'
-      responses:
-        '200':
-          description: What the request would delete (`dry_run`). Nothing was deleted.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/UserDryRun'
-              example:
-                dry_run: true
-                messages: 12
-                channels: 3
-                bytes: 4567
-        '202':
-          description: The job has begun in all slots. `Location` is the path of the job.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-            Location:
-              $ref: '#/components/headers/Location'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/JobAccepted'
-              example:
-                id: user-0123456789abcdef
-        default:
-          $ref: '#/components/responses/Error'
-  /v1/users/{from_uid}/messages:export:
-    get:
-      operationId: exportUserMessages
-      tags:
-      - users
-      summary: >-
-        Exports everything that a user has written, one message per line. The last line has the totals.
-      description: >-
-        Messages of a channel are in order; the order of channels is not defined. An export without the last
-        line is incomplete: repeat the request with the `cursor` of the last line that arrived in full.
-        Messages that are deleted meanwhile are missing.
-      parameters:
-      - $ref: '#/components/parameters/sender'
-      - name: cursor
-        in: query
-        description: >-
-          Continue after the line with this `cursor`.
-        schema:
-          type: string
-      - $ref: '#/components/parameters/pretty'
-      responses:
-        '200':
-          description: The lines of the export.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/x-ndjson:
-              schema:
-                $ref: '#/components/schemas/UserExportLine'
+                id: delete-0123456789abcdef
         default:
           $ref: '#/components/responses/Error'
   /v1/users/{from_uid}/block:
@@ -4853,8 +4686,8 @@ components:
         id:
           type: string
           description: >-
-            `<node>-<start counter>-<number>`, `members-<revision>` for an operation on nodes, or `user-<hex digits>`
-            for the delete of a user's messages
+            `<node>-<start counter>-<number>`, `members-<revision>` for an operation on nodes, or `delete-<hex digits>`
+            for a delete job
         kind:
           type: string
           enum:
@@ -4882,7 +4715,7 @@ components:
           - 'null'
           format: int64
           description: >-
-            node that runs the job; null for operations on nodes and deletes of users' messages, which any node can
+            node that runs the job; null for operations on nodes and delete jobs, which any node can
             report
         member:
           type: integer
@@ -4907,14 +4740,14 @@ components:
         messages:
           type: integer
           format: int64
-          description: 'for the delete of a user''s messages: the number of messages deleted so far'
+          description: 'for a delete job: the number of messages deleted so far'
         deletes:
           type: integer
           format: int64
-          description: 'for the delete of a user''s messages: the number of its records in the delete log'
+          description: 'for a delete job: the number of its records in the delete log'
         operator:
           type: string
-          description: 'for the delete of a user''s messages: who asked for it'
+          description: 'for a delete job: who asked for it'
         reason:
           type: string
         before:
@@ -5048,7 +4881,7 @@ components:
                   type: string
                   description: >-
                     for a check: ok, diverged, or unchecked with the reason;
-                    for the delete of a user's messages: running (the slots that have ended are
+                    for a delete job: running (the slots that have ended are
                     not listed)
                 reason:
                   type:
@@ -5065,8 +4898,8 @@ components:
                       result:
                         type: string
                         description: >-
-                          for a check: ok, diverged, or unchecked with the reason; for the delete of a user's
-                          messages: applied, or pending while the slot waits for the node
+                          for a check: ok, diverged, or unchecked with the reason; for a delete job:
+                          applied, or pending while the slot waits for the node
                       reason:
                         type:
                         - string
@@ -6039,31 +5872,6 @@ components:
           last_seq:
             type: integer
             format: int64
-    User:
-      type: object
-      properties:
-        from_uid:
-          type: string
-        messages:
-          type: integer
-          format: int64
-        channels:
-          type: integer
-          format: int64
-          description: number of channels with these messages
-        bytes:
-          type: integer
-          format: int64
-          description: size of their payloads
-        blocked:
-          type: boolean
-          description: New messages of the user are refused.
-      required:
-      - from_uid
-      - messages
-      - channels
-      - bytes
-      - blocked
     Selector:
       type: object
       description: >-
@@ -6160,6 +5968,16 @@ components:
         operator:
           type: string
           maxLength: 256
+    UserBlock:
+      type: object
+      properties:
+        from_uid:
+          type: string
+        blocked:
+          type: boolean
+      required:
+      - from_uid
+      - blocked
     SelectedCounts:
       type: object
       properties:
@@ -6174,6 +5992,9 @@ components:
         bytes:
           type: integer
           format: int64
+        blocked:
+          type: boolean
+          description: whether new messages of the user are refused; only if the selector names one user, and the token is not limited
         example_channels:
           type: array
           description: up to 10 of the channels
@@ -6193,35 +6014,6 @@ components:
       - channels
       - bytes
       - example_channels
-    UserDryRun:
-      type: object
-      properties:
-        dry_run:
-          type: boolean
-        messages:
-          type: integer
-          format: int64
-        channels:
-          type: integer
-          format: int64
-        bytes:
-          type: integer
-          format: int64
-      required:
-      - dry_run
-      - messages
-      - channels
-      - bytes
-    UserBlock:
-      type: object
-      properties:
-        from_uid:
-          type: string
-        blocked:
-          type: boolean
-      required:
-      - from_uid
-      - blocked
     Blocks:
       type: object
       properties:
@@ -6236,8 +6028,8 @@ components:
             - from_uid
       required:
       - blocks
-    UserExportLine:
-      description: A line of the export of a user.
+    SelectedExportLine:
+      description: A line of the export of the messages that a selector matches.
       oneOf:
       - allOf:
         - $ref: '#/components/schemas/Message'

@@ -2,7 +2,7 @@
 /* lethed dump: prints the store of a stopped node as JSON lines, without changing it.
  *
  *   {"identity":{...}}                      cluster, node and format
- *   {"row":"message"|"channel"|"deleted"|"delete"|"dedup"|"user_channel"|"user_deletion", "slot":n, ...}   with --rows
+ *   {"row":"message"|"channel"|"deleted"|"delete"|"dedup"|"user_channel"|"delete_job", "slot":n, ...}   with --rows
  *   {"slot":n,"applied_index":..,"digest":"..","recomputed":"..","fits":true,...}   per slot in use
  *   {"slots":n,"fits":true}                 the last line
  *
@@ -223,15 +223,15 @@ static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why 
     return err != OK ? err : done;
 }
 
-static enum err dump_user_deletions(struct dump *dump, uint32_t slot, struct why *why)
+static enum err dump_delete_jobs(struct dump *dump, uint32_t slot, struct why *why)
 {
     static const char *const states[] = {"running", "done", "cancelled"};
-    struct store_iter *iter = store_iter_user_deletions(dump->store, NULL, slot);
+    struct store_iter *iter = store_iter_delete_jobs(dump->store, NULL, slot);
     struct buf *line = &dump->line;
     enum err err = OK;
     while (err == OK && store_iter_next(iter)) {
-        const struct row_user_deletion *row = store_iter_user_deletion(iter);
-        begin_row(line, "user_deletion", slot);
+        const struct row_delete_job *row = store_iter_delete_job(iter);
+        begin_row(line, "delete_job", slot);
         put_u64(line, "log_index", row->log_index);
         jwrite_member_bytes(line, "job", row->job);
         jwrite_member_bytes(line, "state", bytes_of_string(states[row->state]));
@@ -249,8 +249,7 @@ static enum err dump_user_deletions(struct dump *dump, uint32_t slot, struct why
 static enum err dump_rows(struct dump *dump, uint32_t slot, struct why *why)
 {
     static enum err (*const kinds[])(struct dump *, uint32_t, struct why *) = {
-        dump_channels, dump_messages,      dump_deleted,       dump_delete_log,
-        dump_dedup,    dump_user_channels, dump_user_deletions};
+        dump_channels, dump_messages, dump_deleted, dump_delete_log, dump_dedup, dump_user_channels, dump_delete_jobs};
     for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {
         enum err err = kinds[i](dump, slot, why);
         if (err != OK)

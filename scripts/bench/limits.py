@@ -301,7 +301,7 @@ def purge(report, scale, sizes=(3, 9)):
             for user, when in (("ann", "after sends"), ("bob", "after a purge")):
                 lib.wait_until(is_quiet, 900, "the compactions end", pause=0)
                 before, cpu_before = written_mb(), cluster.cpu_s()[0]
-                job = ask(node, f"/v1/users/{user}/messages?erase=1", method="DELETE", timeout=60)["id"]
+                job = ask(node, "/v1/messages:delete", {"from_uid": user, "erase": True}, timeout=60)["id"]
                 lib.retry(lambda job=job: ask(node, f"/v1/jobs/{job}/certificate", timeout=60), 900, "the certificate")
                 show(report, f"purge: five rooms in {gigabytes:g} GB, {when}", written_mb=round(written_mb() - before),
                      cpu_s=cluster.cpu_s()[0] - cpu_before)
@@ -323,7 +323,9 @@ def write_as(targets, user, messages, channels):
 def export(target, user):
     """Returns the seconds and the last line of an export."""
     began, last = time.monotonic(), b""
-    with urllib.request.urlopen(f"http://{target.address}/v1/users/{user}/messages:export", timeout=600) as reply:
+    request = urllib.request.Request(f"http://{target.address}/v1/messages:export", json.dumps({"from_uid": user}).encode(),
+                                     {"Content-Type": "application/json"})
+    with urllib.request.urlopen(request, timeout=600) as reply:
         for last in reply:
             pass
     return time.monotonic() - began, json.loads(last)
@@ -347,8 +349,8 @@ def users(report, scale):
         with beside(lambda: sends("-d", "3s"), 0) as during:
             time.sleep(1)
             began = time.monotonic()
-            job = ask(targets[0], "/v1/users/ann/messages", method="DELETE", timeout=60)["id"]
-            lib.wait_until(lambda: ask(targets[0], "/v1/users/ann", timeout=120)["messages"] == 0, 900,
+            job = ask(targets[0], "/v1/messages:delete", {"from_uid": "ann"}, timeout=60)["id"]
+            lib.wait_until(lambda: ask(targets[0], "/v1/messages:count", {"from_uid": "ann"}, timeout=120)["messages"] == 0, 900,
                            "no message is left", pause=0.2)
             took = time.monotonic() - began
         show(report, f"users: deletion of {messages:,} messages", seconds=took, state=ask(targets[0], f"/v1/jobs/{job}", timeout=60)["state"])
@@ -385,7 +387,7 @@ def blocks(report, scale):
         def begin(erases):
             user = f"u{next(numbers)}"
             ask(node, "/v1/channels/2/room/messages", {"payload": "hi", "from_uid": user}, timeout=60)
-            return ask(node, f"/v1/users/{user}/messages?block=1&erase={erases:d}", method="DELETE", timeout=60)["id"]
+            return ask(node, "/v1/messages:delete", {"from_uid": user, "block": True, "erase": erases}, timeout=60)["id"]
 
         def wait(job, erases=False):
             path = f"/v1/jobs/{job}" + "/certificate" * erases

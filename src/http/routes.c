@@ -102,12 +102,7 @@ const struct route routes[] = {
      .offers = {MEDIA_NDJSON}, .parameters = "cursor", .takes = TAKES_JSON, .members = SELECTOR},
     {"POST", "/v1/messages:delete", "delete_selected", selector_delete_run, ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON,
      .takes = TAKES_JSON, .members = SELECTOR " forget_channels block dry_run erase salt " DELETE_ORIGIN},
-    {"GET", "/v1/users/{from_uid}/messages:export", "export_user", user_export_run, ROLE_READ, .offers = {MEDIA_NDJSON},
-     .parameters = "cursor"},
-    {"DELETE", "/v1/users/{from_uid}/messages", "delete_user", user_delete_run, ROLE_DELETE | ACCESS_IN_BODY,
-     .offers = JSON, .parameters = DELETE_ORIGIN " dry_run erase before channel_type channel_prefix forget_channels block salt"},
     {"DELETE", "/v1/users/{from_uid}/block", "unblock_user", user_unblock_run, ROLE_DELETE, .offers = JSON},
-    {"GET", "/v1/users/{from_uid}", "user", user_run, ROLE_READ | ROLE_DELETE, .offers = JSON},
     {"GET", "/v1/blocks", "blocks", blocks_run, ROLE_READ | ROLE_DELETE, .offers = JSON},
 
     {"PUT", "/v1/retention/{rule}", "set_rule", rule_put_run, ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON,

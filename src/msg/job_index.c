@@ -50,12 +50,12 @@ static void unlock(struct job_index *index)
     assert(error == 0);
 }
 
-static uint64_t due_floor_of(const struct row_user_deletion *row)
+static uint64_t due_floor_of(const struct row_delete_job *row)
 {
-    return row->state == USER_DELETION_RUNNING ? 0 : row->blocks ? NEVER : row->changed_index;
+    return row->state == DELETE_JOB_RUNNING ? 0 : row->blocks ? NEVER : row->changed_index;
 }
 
-bool job_filter_has(struct job_filter filter, const struct row_user_deletion *row)
+bool job_filter_has(struct job_filter filter, const struct row_delete_job *row)
 {
     switch (filter.kind) {
     case JOBS_WITH_ID:
@@ -122,7 +122,7 @@ static void end_block(struct slot_jobs *jobs, struct bytes from_uid, const struc
 }
 
 /* Adds a row to the counts of its operator (change 1), or subtracts it (change -1). */
-static void count_row(struct slot_jobs *jobs, const struct row_user_deletion *row, int change)
+static void count_row(struct slot_jobs *jobs, const struct row_delete_job *row, int change)
 {
     struct bytes name = row->origin.operator_name;
     if (name.len == 0)
@@ -133,13 +133,13 @@ static void count_row(struct slot_jobs *jobs, const struct row_user_deletion *ro
         map_put(jobs->by_operator, name, counts);
     }
     counts->kept += change;
-    counts->running += row->state == USER_DELETION_RUNNING ? change : 0;
+    counts->running += row->state == DELETE_JOB_RUNNING ? change : 0;
     if (counts->kept == 0)
         free(map_remove(jobs->by_operator, name));
 }
 
-void job_index_put(struct job_index *index, uint32_t slot, const struct row_user_deletion *old,
-                   const struct row_user_deletion *row)
+void job_index_put(struct job_index *index, uint32_t slot, const struct row_delete_job *old,
+                   const struct row_delete_job *row)
 {
     struct slot_jobs *jobs = lock(index, slot);
     if (jobs->by_id == NULL) {
@@ -173,7 +173,7 @@ void job_index_put(struct job_index *index, uint32_t slot, const struct row_user
     unlock(index);
 }
 
-void job_index_remove(struct job_index *index, uint32_t slot, const struct row_user_deletion *row)
+void job_index_remove(struct job_index *index, uint32_t slot, const struct row_delete_job *row)
 {
     struct slot_jobs *jobs = lock(index, slot);
     struct job *job = map_remove(jobs->by_id, row->job);

@@ -24,7 +24,7 @@ struct job_filter {
     uint64_t floor;
 };
 
-bool job_filter_has(struct job_filter filter, const struct row_user_deletion *row);
+bool job_filter_has(struct job_filter filter, const struct row_delete_job *row);
 
 struct job_index *job_index_new(uint32_t slot_count);
 void job_index_free(struct job_index *index);
@@ -32,10 +32,10 @@ void job_index_free(struct job_index *index);
 void job_index_clear(struct job_index *index, uint32_t slot);
 void job_index_complete(struct job_index *index, uint32_t slot);
 /* Adds or updates a job. old: its previous row; NULL: the job is new. */
-void job_index_put(struct job_index *index, uint32_t slot, const struct row_user_deletion *old,
-                   const struct row_user_deletion *row);
+void job_index_put(struct job_index *index, uint32_t slot, const struct row_delete_job *old,
+                   const struct row_delete_job *row);
 /* Removes a job, which must not block. */
-void job_index_remove(struct job_index *index, uint32_t slot, const struct row_user_deletion *row);
+void job_index_remove(struct job_index *index, uint32_t slot, const struct row_delete_job *row);
 
 /* The jobs that one operator has begun. */
 struct job_counts {

@@ -9,7 +9,7 @@
  * Strings are in arena.
  * Errors: ERR_NOT_FOUND no job began there, or it has ended; ERR_CORRUPT, ERR_DISK_FAILED */
 MUST_USE enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index, bool counts_deletes,
-                                      struct arena *arena, struct msg_user_deletion *ret, struct why *why);
+                                      struct arena *arena, struct msg_delete_job *ret, struct why *why);
 
 /* Returns the highest log index, up to max_index, at which a job ended before before_ms; 0: none. Raising the floor of
  * requested deletes to this index removes the job. Jobs that block a user, or did so after their end, do not count.

@@ -136,11 +136,11 @@ MUST_USE enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes 
  */
 bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded);
 /* Finds the messages of a selection in one slot. If *ret has `more`, call it again with ret->next and ret->next_seq. */
-MUST_USE enum err msg_get_user(struct msg *msg, const struct msg_user_query *query, struct arena *arena,
-                               struct msg_user *ret, struct why *why);
+MUST_USE enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *query, struct arena *arena,
+                                   struct msg_selected *ret, struct why *why);
 /* Returns the delete job of a slot with the id `job`, or all its jobs if `job` is empty. */
-MUST_USE enum err msg_list_user_deletions(struct msg *msg, uint32_t slot, struct bytes job, struct arena *arena,
-                                          struct msg_user_deletions *ret, struct why *why);
+MUST_USE enum err msg_list_delete_jobs(struct msg *msg, uint32_t slot, struct bytes job, struct arena *arena,
+                                       struct msg_delete_jobs *ret, struct why *why);
 /* Returns the consumers, from slot 0. */
 MUST_USE enum err msg_list_consumers(struct msg *msg, struct arena *arena, struct consumers *ret, struct why *why);
 /* Finds, for each consumer of the query, the oldest delete in the slot that the consumer has not confirmed. */

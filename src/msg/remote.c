@@ -79,14 +79,14 @@ static void text_field(struct codec *codec, struct bytes *text)
     codec_block(codec, text, DELETE_TEXT_MAX_BYTES);
 }
 
-static void user_query_fields(struct codec *codec, struct msg_user_query *query)
+static void selection_query_fields(struct codec *codec, struct msg_selection_query *query)
 {
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
     fields_codec(codec, selection_fields(&query->selection));
     codec_check(codec, selection_check(&query->selection, NULL) == OK);
-    codec_u8(codec, &query->wants, MSG_USER_RANGES);
-    codec_u32(codec, &query->rows_max, MSG_USER_ROWS_MAX);
-    codec_u32(codec, &query->limit, MSG_USER_ROWS_MAX);
+    codec_u8(codec, &query->wants, MSG_SELECTED_RANGES);
+    codec_u32(codec, &query->rows_max, MSG_SELECTED_ROWS_MAX);
+    codec_u32(codec, &query->limit, MSG_SELECTED_ROWS_MAX);
     codec_u64(codec, &query->max_bytes, MSG_PAGE_MAX_BYTES);
     codec_channel(codec, &query->next, true);
     CODEC_NUMBERS(codec, &query->below_index, &query->next_seq);
@@ -190,10 +190,10 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
     case MSG_QUERY_CHANGES:
         changes_query_fields(codec, &query->changes);
         return true;
-    case MSG_QUERY_USER:
-        user_query_fields(codec, &query->user);
+    case MSG_QUERY_SELECTED:
+        selection_query_fields(codec, &query->selected);
         return true;
-    case MSG_QUERY_USER_DELETIONS:
+    case MSG_QUERY_DELETE_JOBS:
         codec_u32(codec, &query->slot, SLOTS_MAX - 1);
         CODEC_ARRAY(codec, query->names, query->names_count, 1, text_field);
         return true;
@@ -303,39 +303,39 @@ static void delete_result_fields(struct codec *codec, struct msg_delete_result *
                   &result->first_seq, &result->last_seq, &result->deleted_at_ms);
 }
 
-static void user_channel_fields(struct codec *codec, struct msg_user_channel *channel)
+static void selected_channel_fields(struct codec *codec, struct msg_selected_channel *channel)
 {
     uint32_t messages = channel->messages == NULL ? 0 : (uint32_t)channel->count;
     codec_channel(codec, &channel->channel, false);
     CODEC_NUMBERS(codec, &channel->count, &channel->bytes);
-    CODEC_ARRAY(codec, channel->messages, messages, MSG_USER_ROWS_MAX, found_message_fields);
+    CODEC_ARRAY(codec, channel->messages, messages, MSG_SELECTED_ROWS_MAX, found_message_fields);
     codec_check(codec, messages == 0 || messages == channel->count);
     if (codec_is_reading(codec) && messages == 0)
         channel->messages = NULL;
     codec_ranges(codec, &channel->ranges, &channel->ranges_count, DELETE_RANGES_MAX);
 }
 
-static void user_fields(struct codec *codec, struct msg_user *user)
+static void selected_fields(struct codec *codec, struct msg_selected *selected)
 {
-    CODEC_ARRAY(codec, user->channels, user->channels_count, MSG_USER_ROWS_MAX, user_channel_fields);
-    codec_bool(codec, &user->is_blocked);
-    codec_bool(codec, &user->more);
-    codec_channel(codec, &user->next, true);
-    codec_check(codec, !user->more || user->next.id.len > 0);
-    CODEC_NUMBERS(codec, &user->next_seq, &user->applied_index);
+    CODEC_ARRAY(codec, selected->channels, selected->channels_count, MSG_SELECTED_ROWS_MAX, selected_channel_fields);
+    codec_bool(codec, &selected->is_blocked);
+    codec_bool(codec, &selected->more);
+    codec_channel(codec, &selected->next, true);
+    codec_check(codec, !selected->more || selected->next.id.len > 0);
+    CODEC_NUMBERS(codec, &selected->next_seq, &selected->applied_index);
 }
 
-static void user_deletion_fields(struct codec *codec, struct msg_user_deletion *deletion)
+static void delete_job_fields(struct codec *codec, struct msg_delete_job *job)
 {
-    codec_u32(codec, &deletion->slot, SLOTS_MAX - 1);
-    codec_u8(codec, &deletion->state, USER_DELETION_STATES - 1);
-    codec_block(codec, &deletion->job, DELETE_TEXT_MAX_BYTES);
-    codec_bool(codec, &deletion->blocks);
-    codec_bool(codec, &deletion->erases);
-    fields_codec(codec, selection_fields(&deletion->selection));
-    fields_codec(codec, delete_origin_fields(&deletion->origin));
-    CODEC_NUMBERS(codec, &deletion->log_index, &deletion->began_ms, &deletion->ended_ms, &deletion->deletes,
-                  &deletion->messages, &deletion->last_index, &deletion->changed_index);
+    codec_u32(codec, &job->slot, SLOTS_MAX - 1);
+    codec_u8(codec, &job->state, DELETE_JOB_STATES - 1);
+    codec_block(codec, &job->job, DELETE_TEXT_MAX_BYTES);
+    codec_bool(codec, &job->blocks);
+    codec_bool(codec, &job->erases);
+    fields_codec(codec, selection_fields(&job->selection));
+    fields_codec(codec, delete_origin_fields(&job->origin));
+    CODEC_NUMBERS(codec, &job->log_index, &job->began_ms, &job->ended_ms, &job->deletes, &job->messages,
+                  &job->last_index, &job->changed_index);
 }
 
 static void lag_fields(struct codec *codec, uint64_t *since_ms)
@@ -433,13 +433,12 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         changes_fields(codec, &answer->changes);
         codec_check(codec, answer->err != OK || answer->changes.count > 0);
         return;
-    case MSG_QUERY_USER:
-        user_fields(codec, &answer->user);
+    case MSG_QUERY_SELECTED:
+        selected_fields(codec, &answer->selected);
         return;
-    case MSG_QUERY_USER_DELETIONS:
-        CODEC_ARRAY(codec, answer->user_deletions.items, answer->user_deletions.count, UINT32_MAX,
-                    user_deletion_fields);
-        CODEC_NUMBERS(codec, &answer->user_deletions.applied_index);
+    case MSG_QUERY_DELETE_JOBS:
+        CODEC_ARRAY(codec, answer->delete_jobs.items, answer->delete_jobs.count, UINT32_MAX, delete_job_fields);
+        CODEC_NUMBERS(codec, &answer->delete_jobs.applied_index);
         return;
     case MSG_QUERY_LAGS:
         CODEC_ARRAY(codec, answer->lags.since_ms, answer->lags.count, CONSUMERS_MAX, lag_fields);
@@ -499,7 +498,7 @@ static void result_fields(struct codec *codec, struct msg_result *result)
     delete_result_fields(codec, &result->deleted);
     if (result->kind == COMMAND_CONSUMER)
         CODEC_ENUM(codec, result->consumer_outcome, CONSUMER_OUTCOMES);
-    if (result->kind == COMMAND_USER_DELETION)
+    if (result->kind == COMMAND_DELETE_JOB)
         CODEC_ENUM(codec, result->job_outcome, JOB_OUTCOMES);
     if (result->kind == COMMAND_EDIT) {
         codec_err(codec, &result->edited.err);

@@ -17,7 +17,7 @@
 #include "base/why.h"
 #include "msg/changes.h"
 #include "msg/feed.h"
-#include "msg/user_types.h"
+#include "msg/selection_types.h"
 
 /* ---- results of commands ------------------------------------------------------------------- */
 struct msg_append_result {
@@ -73,7 +73,7 @@ struct msg_result {
     enum err members_err;                   /* MEMBERS: OK, or CONFLICT if the command expected another revision */
     uint64_t members_revision;              /* MEMBERS: the current revision */
     enum consumer_outcome consumer_outcome; /* CONSUMER */
-    enum job_outcome job_outcome;           /* USER_DELETION */
+    enum job_outcome job_outcome;           /* DELETE_JOB */
     bool has_set_rules;                     /* RULES: false if the command's revision was not accepted */
     struct arena arena;                     /* owned */
 };
@@ -242,23 +242,23 @@ struct msg_rules {
 /* ---- queries as values, for msg_ask and msg/remote.h ------------------------------------------- */
 /* The comment of each kind names the fields of struct msg_query that it uses. */
 enum msg_query_kind {
-    MSG_QUERY_PAGE = 1,       /* page */
-    MSG_QUERY_MESSAGE,        /* channel, number: the seq */
-    MSG_QUERY_SEQS,           /* channel, seqs, number; fills answer.page */
-    MSG_QUERY_CLIENT_MSG_NO,  /* channel, names, from_uid, number; fills answer.page */
-    MSG_QUERY_CHANNEL,        /* channel */
-    MSG_QUERY_CHANNELS,       /* channels */
-    MSG_QUERY_DELETES,        /* deletes */
-    MSG_QUERY_DELETE,         /* slot, number: the log index */
-    MSG_QUERY_PREVIEW,        /* preview */
-    MSG_QUERY_USER,           /* user */
-    MSG_QUERY_USER_DELETIONS, /* slot, names[0]: the id of a job; no names: all */
-    MSG_QUERY_CHANGES,        /* changes */
-    MSG_QUERY_FEED,           /* feed */
-    MSG_QUERY_CONSUMERS,      /* of slot 0 */
-    MSG_QUERY_RULES,          /* slot, rules */
-    MSG_QUERY_LAGS,           /* slot, lags */
-    MSG_QUERY_KINDS           /* one more than the last */
+    MSG_QUERY_PAGE = 1,      /* page */
+    MSG_QUERY_MESSAGE,       /* channel, number: the seq */
+    MSG_QUERY_SEQS,          /* channel, seqs, number; fills answer.page */
+    MSG_QUERY_CLIENT_MSG_NO, /* channel, names, from_uid, number; fills answer.page */
+    MSG_QUERY_CHANNEL,       /* channel */
+    MSG_QUERY_CHANNELS,      /* channels */
+    MSG_QUERY_DELETES,       /* deletes */
+    MSG_QUERY_DELETE,        /* slot, number: the log index */
+    MSG_QUERY_PREVIEW,       /* preview */
+    MSG_QUERY_SELECTED,      /* user */
+    MSG_QUERY_DELETE_JOBS,   /* slot, names[0]: the id of a job; no names: all */
+    MSG_QUERY_CHANGES,       /* changes */
+    MSG_QUERY_FEED,          /* feed */
+    MSG_QUERY_CONSUMERS,     /* of slot 0 */
+    MSG_QUERY_RULES,         /* slot, rules */
+    MSG_QUERY_LAGS,          /* slot, lags */
+    MSG_QUERY_KINDS          /* one more than the last */
 };
 
 enum {
@@ -281,7 +281,7 @@ struct msg_query {
         struct msg_channels_query channels;
         struct msg_deletes_query deletes;
         struct msg_delete_request preview;
-        struct msg_user_query user;
+        struct msg_selection_query selected;
         struct msg_changes_query changes;
         struct feed_query feed;
         struct msg_rules_query rules;
@@ -301,10 +301,10 @@ struct msg_answer {
     struct msg_deletes deletes;
     struct msg_delete_record record;
     struct msg_delete_result preview;
-    struct msg_user user;
+    struct msg_selected selected;
     struct msg_changes changes;
     struct feed_batch feed;
-    struct msg_user_deletions user_deletions;
+    struct msg_delete_jobs delete_jobs;
     struct consumers consumers;
     struct msg_lags lags;
     struct msg_rules rules;

@@ -97,8 +97,8 @@ static void applied_run(struct node *node, const struct disk_run *run, struct di
                 raft_log_save_commit(group); /* so that after a restart the delete is applied even without a leader */
                 purge_deleted(group, &entry->result->deleted);
             }
-            if (entry->result->kind == COMMAND_USER_DELETION)
-                user_deletion_changed(group, entry->index, entry->payload);
+            if (entry->result->kind == COMMAND_DELETE_JOB)
+                delete_job_changed(group, entry->index, entry->payload);
         }
         struct node_call *call = waiter_first_command(group);
         while (call != NULL && call->priv.index <= entry->index) {

@@ -60,7 +60,7 @@ static enum err job_apply_entry(struct node *node, slot_id slot, struct disk_ent
      * waits for it: applied_run (delivered.c) schedules the purge from it, and keeps track of the delete jobs. */
     uint8_t kind = command_kind_of(payload);
     bool is_wanted = entry->is_wanted || kind == COMMAND_DELETE || kind == COMMAND_EDIT || kind == COMMAND_FORGET ||
-                     kind == COMMAND_USER_DELETION;
+                     kind == COMMAND_DELETE_JOB;
     enum err err =
         msg_apply(node->msg, slot, entry->index, entry->term, payload, is_wanted ? &entry->result : NULL, why);
     if (msg_has_passed_damage(node->msg))

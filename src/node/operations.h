@@ -89,7 +89,7 @@ enum node_job_ask {
     NODE_JOB_ASK_GET,     /* text: id of the job. Decode the answer with node_job_answer_decode */
     NODE_JOB_ASK_CANCEL,  /* text and answer as for GET */
     NODE_JOB_ASK_COMPACT, /* text: a column family, "": all. Answer: id of the new job */
-    /* text: id of a job that deletes a user's messages. Decode the answer with node_attested_decode. Also
+    /* text: id of a delete job. Decode the answer with node_attested_decode. Also
      * ERR_CONFLICT: the node cannot sign yet that it has purged them; why.text has the reason */
     NODE_JOB_ASK_ATTEST,
     NODE_JOB_ASKS

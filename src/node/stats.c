@@ -212,7 +212,7 @@ static void publish_gauges(struct node *node, struct node_metrics *ret)
     upkeep_get_overdue(node, ret);
     for (uint32_t i = 0; i < node->groups_count; i++)
         if (node->groups[i].role == RAFT_LEADER)
-            user_deletions_get_overdue(&node->groups[i], ret);
+            delete_jobs_get_overdue(&node->groups[i], ret);
     checks_get_overdue(node, ret);
     members_get_overdue(node, ret);
     jobs_get_overdue(node->job_table, node->now_ms, ret);

@@ -28,7 +28,7 @@ static void node_second(struct node *node)
     peers_second(node);
     disk_want_upkeep(node);
     upkeep_second(node);
-    user_deletions_second(node);
+    delete_jobs_second(node);
     checks_second(node);
     members_second(node);
     outage_second(node);
@@ -98,7 +98,7 @@ void node_turn(struct node *node)
     calls_expire(node);
     catchup_run(node);
     expiry_turn(node);
-    user_deletions_turn(node);
+    delete_jobs_turn(node);
     ready_report_commits(node);
     ready_run(node);
     if (node->is_failed)

@@ -313,18 +313,18 @@ void store_remove_user_channel(struct store_batch *batch, uint32_t slot, struct 
     store_batch_remove(batch, STORE_USERS, &key);
 }
 
-void store_put_user_deletion(struct store_batch *batch, uint32_t slot, const struct row_user_deletion *row)
+void store_put_delete_job(struct store_batch *batch, uint32_t slot, const struct row_delete_job *row)
 {
     struct store_key key;
-    key_user_deletion(&key, slot, row->log_index);
-    record_user_deletion_encode(&batch->value, key_bytes(&key), row);
+    key_delete_job(&key, slot, row->log_index);
+    record_delete_job_encode(&batch->value, key_bytes(&key), row);
     store_batch_put(batch, STORE_USERS, &key);
 }
 
-void store_remove_user_deletion(struct store_batch *batch, uint32_t slot, uint64_t log_index)
+void store_remove_delete_job(struct store_batch *batch, uint32_t slot, uint64_t log_index)
 {
     struct store_key key;
-    key_user_deletion(&key, slot, log_index);
+    key_delete_job(&key, slot, log_index);
     store_batch_remove(batch, STORE_USERS, &key);
 }
 

@@ -23,7 +23,7 @@ enum kind {
     KIND_EDITS,
     KIND_DEDUP,
     KIND_USER_CHANNELS,
-    KIND_USER_DELETIONS
+    KIND_DELETE_JOBS
 };
 
 struct store_iter {
@@ -58,7 +58,7 @@ struct store_iter {
         struct row_delete_record delete_record;
         struct row_dedup dedup;
         struct row_user_channel user_channel;
-        struct row_user_deletion user_deletion;
+        struct row_delete_job delete_job;
     } row;
     struct buf raw, extra; /* owned; memory for the current row, if it is a log entry or a delete record */
 
@@ -282,11 +282,11 @@ struct store_iter *store_iter_user_channels(struct store *store, const struct st
     return start(iter, snapshot, STORE_USERS);
 }
 
-struct store_iter *store_iter_user_deletions(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
+struct store_iter *store_iter_delete_jobs(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
 {
-    struct store_iter *iter = iter_new(store, KIND_USER_DELETIONS);
-    key_user_deletion(&iter->lower, slot, 0);
-    key_user_deletion(&iter->upper, slot, UINT64_MAX);
+    struct store_iter *iter = iter_new(store, KIND_DELETE_JOBS);
+    key_delete_job(&iter->lower, slot, 0);
+    key_delete_job(&iter->upper, slot, UINT64_MAX);
     key_step(&iter->upper);
     return start(iter, snapshot, STORE_USERS);
 }
@@ -463,9 +463,9 @@ static enum err decode(struct store_iter *iter)
         err = record_user_channel_decode(key, value, &iter->row.user_channel);
         parsed = key_user_channel_parse(key, &iter->from_uid, &iter->channel);
         break;
-    case KIND_USER_DELETIONS:
-        err = record_user_deletion_decode(key, value, &iter->row.user_deletion);
-        iter->seq = iter->row.user_deletion.log_index;
+    case KIND_DELETE_JOBS:
+        err = record_delete_job_decode(key, value, &iter->row.delete_job);
+        iter->seq = iter->row.delete_job.log_index;
         break;
     }
     return err == OK && !parsed ? ERR_CORRUPT : err;
@@ -531,7 +531,7 @@ void store_iter_skip_damaged(struct store_iter *iter)
 
 void store_iter_newest_first(struct store_iter *iter)
 {
-    assert(iter->kind == KIND_USER_DELETIONS && !iter->is_started);
+    assert(iter->kind == KIND_DELETE_JOBS && !iter->is_started);
     iter->descending = true;
 }
 
@@ -624,10 +624,10 @@ const struct row_user_channel *store_iter_user_channel_row(struct store_iter *it
     return &iter->row.user_channel;
 }
 
-const struct row_user_deletion *store_iter_user_deletion(struct store_iter *iter)
+const struct row_delete_job *store_iter_delete_job(struct store_iter *iter)
 {
-    assert(iter->kind == KIND_USER_DELETIONS);
-    return &iter->row.user_deletion;
+    assert(iter->kind == KIND_DELETE_JOBS);
+    return &iter->row.delete_job;
 }
 
 enum err store_iter_done(struct store_iter *iter)

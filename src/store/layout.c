@@ -11,7 +11,7 @@
  * `delete_log` and `users`. */
 enum { SLOTS_CONFIG = 1, SLOTS_VALUE = 2, SLOTS_APPLIED = KEY_APPLIED_FIRST };
 enum { DELETE_LOG_RECORD = 1, DELETE_LOG_INDEX = 2, DELETE_LOG_EDIT = 3, DELETE_LOG_TTL = 4, DELETE_LOG_BLOCK = 5 };
-enum { USERS_DELETION = 1, USERS_CHANNEL = 2 };
+enum { USERS_JOB = 1, USERS_CHANNEL = 2 };
 
 static void add_u8(struct store_key *key, uint8_t value)
 {
@@ -291,17 +291,17 @@ bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel 
     return reader_is_done(&reader);
 }
 
-void key_user_deletion(struct store_key *ret, uint32_t slot, uint64_t log_index)
+void key_delete_job(struct store_key *ret, uint32_t slot, uint64_t log_index)
 {
     ret->len = 0;
     add_be16(ret, slot);
-    add_u8(ret, USERS_DELETION);
+    add_u8(ret, USERS_JOB);
     add_be64(ret, log_index);
 }
 
-bool key_user_deletion_parse(struct bytes key, uint64_t *ret_log_index)
+bool key_delete_job_parse(struct bytes key, uint64_t *ret_log_index)
 {
-    return key.len > 2 && key.data[2] == USERS_DELETION && parse_last_be64(key, 2 + 1 + 8, ret_log_index);
+    return key.len > 2 && key.data[2] == USERS_JOB && parse_last_be64(key, 2 + 1 + 8, ret_log_index);
 }
 
 void key_user(struct store_key *ret, uint32_t slot, struct bytes from_uid)

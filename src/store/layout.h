@@ -75,8 +75,8 @@ void key_dedup_generation(struct store_key *ret, uint32_t slot, uint64_t generat
 bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel *ret_channel, struct hash128 *ret_id);
 
 /* Keys of STORE_USERS. */
-void key_user_deletion(struct store_key *ret, uint32_t slot, uint64_t log_index);
-bool key_user_deletion_parse(struct bytes key, uint64_t *ret_log_index);
+void key_delete_job(struct store_key *ret, uint32_t slot, uint64_t log_index);
+bool key_delete_job_parse(struct bytes key, uint64_t *ret_log_index);
 void key_user_channel(struct store_key *ret, uint32_t slot, struct bytes from_uid, struct channel channel);
 /* Prefix of the keys that list the user's channels. If from_uid is empty, the prefix for all users. */
 void key_user(struct store_key *ret, uint32_t slot, struct bytes from_uid);

@@ -54,7 +54,7 @@ static enum err decode_record(struct bytes key, struct bytes value, struct buf *
 static enum err decode_user(struct bytes key, struct bytes value, struct store_row *ret)
 {
     ret->slot = key.len < 2 ? 0 : (uint32_t)key.data[0] << 8 | key.data[1];
-    return key_user_deletion_parse(key, &ret->number) ? record_user_deletion_decode(key, value, &ret->user_deletion)
+    return key_delete_job_parse(key, &ret->number) ? record_delete_job_decode(key, value, &ret->delete_job)
            : key_user_channel_parse(key, &ret->from_uid, &ret->channel)
                ? record_user_channel_decode(key, value, &ret->user_channel)
                : ERR_CORRUPT;
@@ -136,7 +136,7 @@ static void make_key(const struct store_row *row, struct store_key *ret)
         break;
     case STORE_USERS:
         if (row->from_uid.len == 0)
-            key_user_deletion(ret, row->slot, row->number);
+            key_delete_job(ret, row->slot, row->number);
         else
             key_user_channel(ret, row->slot, row->from_uid, row->channel);
         break;
@@ -175,7 +175,7 @@ void store_row_encode(const struct store_row *row, struct buf *key, struct buf *
         break;
     case STORE_USERS:
         if (row->from_uid.len == 0)
-            record_user_deletion_encode(value, bytes, &row->user_deletion);
+            record_delete_job_encode(value, bytes, &row->delete_job);
         else
             record_user_channel_encode(value, bytes, &row->user_channel);
         break;

@@ -32,9 +32,9 @@ struct store_row {
         struct row_deleted deleted;
         struct row_delete_record record;
         struct row_dedup dedup;
-        struct row_user_channel user_channel;   /* STORE_USERS with from_uid */
-        struct row_user_deletion user_deletion; /* STORE_USERS without from_uid: a job, whose log index is `number` */
-        struct bytes small;                     /* STORE_SLOTS */
+        struct row_user_channel user_channel; /* STORE_USERS with from_uid */
+        struct row_delete_job delete_job;     /* STORE_USERS without from_uid: a job, whose log index is `number` */
+        struct bytes small;                   /* STORE_SLOTS */
     };
 };
 

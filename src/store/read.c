@@ -207,13 +207,13 @@ enum err store_get_user_channel(struct store *store, const struct store_snapshot
     return err;
 }
 
-enum err store_get_user_deletion(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                                 uint64_t log_index, struct store_value *value, struct row_user_deletion *ret)
+enum err store_get_delete_job(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                              uint64_t log_index, struct store_value *value, struct row_delete_job *ret)
 {
     struct store_key key;
-    key_user_deletion(&key, slot, log_index);
+    key_delete_job(&key, slot, log_index);
     enum err err = get(store, snapshot, STORE_USERS, &key, &value->raw);
-    return err == OK ? record_user_deletion_decode(key_bytes(&key), buf_bytes(&value->raw), ret) : err;
+    return err == OK ? record_delete_job_decode(key_bytes(&key), buf_bytes(&value->raw), ret) : err;
 }
 
 /* Finds the row of the channel with the highest seq in its key that is at most `seq`. Copies its value to raw and its

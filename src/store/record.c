@@ -392,11 +392,11 @@ enum err record_user_channel_decode(struct bytes key, struct bytes value, struct
     return decode(STORE_USERS, key, value, user_channel_fields, ret);
 }
 
-static void user_deletion_fields(struct codec *codec, void *row)
+static void delete_job_fields(struct codec *codec, void *row)
 {
-    struct row_user_deletion *deletion = row;
+    struct row_delete_job *deletion = row;
     CODEC_NUMBERS(codec, &deletion->changed_index, &deletion->ended_index);
-    codec_u8(codec, &deletion->state, USER_DELETION_STATES - 1);
+    codec_u8(codec, &deletion->state, DELETE_JOB_STATES - 1);
     codec_block(codec, &deletion->job, SIZE_MAX);
     codec_bool(codec, &deletion->blocks);
     codec_bool(codec, &deletion->has_blocked);
@@ -407,17 +407,17 @@ static void user_deletion_fields(struct codec *codec, void *row)
                   &deletion->last_index);
 }
 
-void record_user_deletion_encode(struct buf *value, struct bytes key, const struct row_user_deletion *row)
+void record_delete_job_encode(struct buf *value, struct bytes key, const struct row_delete_job *row)
 {
-    encode(value, STORE_USERS, key, user_deletion_fields, row);
+    encode(value, STORE_USERS, key, delete_job_fields, row);
 }
 
-enum err record_user_deletion_decode(struct bytes key, struct bytes value, struct row_user_deletion *ret)
+enum err record_delete_job_decode(struct bytes key, struct bytes value, struct row_delete_job *ret)
 {
-    struct row_user_deletion row = {0};
-    enum err err = decode(STORE_USERS, key, value, user_deletion_fields, &row);
+    struct row_delete_job row = {0};
+    enum err err = decode(STORE_USERS, key, value, delete_job_fields, &row);
     if (err != OK)
         return err;
     *ret = row;
-    return key_user_deletion_parse(key, &ret->log_index) ? OK : ERR_CORRUPT;
+    return key_delete_job_parse(key, &ret->log_index) ? OK : ERR_CORRUPT;
 }

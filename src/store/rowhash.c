@@ -18,7 +18,7 @@
 #define KEY_DELETE_RECORD 0x4c65746865446c52ull
 #define KEY_DEDUP 0x4c65746865447570ull
 #define KEY_USER_CHANNEL 0x4c65746865557343ull
-#define KEY_USER_DELETION 0x4c65746865557344ull
+#define KEY_DELETE_JOB 0x4c65746865557344ull
 
 /* The bytes to be hashed for one row. */
 struct run {
@@ -210,7 +210,7 @@ struct hash128 row_user_channel_hash(uint32_t slot, struct channel channel, stru
     return end(&run, KEY_USER_CHANNEL);
 }
 
-struct hash128 row_user_deletion_hash(uint32_t slot, const struct row_user_deletion *row)
+struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *row)
 {
     struct run run;
     begin(&run, slot, (struct channel){0});
@@ -227,5 +227,5 @@ struct hash128 row_user_deletion_hash(uint32_t slot, const struct row_user_delet
     add_number(&run, row->deletes);
     add_number(&run, row->messages);
     add_number(&run, row->last_index);
-    return end(&run, KEY_USER_DELETION);
+    return end(&run, KEY_DELETE_JOB);
 }

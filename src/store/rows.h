@@ -11,7 +11,7 @@
 #include "base/message.h"
 #include "base/ranges.h"
 #include "base/selection.h"
-#include "base/user_deletion.h"
+#include "base/delete_job.h"
 
 /* Totals of all messages of a channel up to a seq, including deleted ones. Each message row stores them, so the totals
  * of a range of seqs are the difference of two rows. They count each message as it was first stored, so an edit does
@@ -118,14 +118,14 @@ struct row_user_channel {
 
 /* One slot's record of a job that deletes the messages matching a selection. The job covers the messages of all log
  * entries before log_index. */
-struct row_user_deletion {
+struct row_delete_job {
     uint64_t log_index;     /* of the command that began the job */
     uint64_t changed_index; /* of the last write of this row */
     uint64_t ended_index;   /* of the command that ended the job; 0: still running */
-    uint8_t state;          /* enum user_deletion_state */
+    uint8_t state;          /* enum delete_job_state */
     struct bytes job;       /* the job's id, the same in all slots */
     /* Which messages the job deletes. When the job ends, the user id and channel id are removed from it
-     * (user_deletion_withhold), and so is the channel prefix if the job forgets channels. The user id stays while
+     * (delete_job_withhold), and so is the channel prefix if the job forgets channels. The user id stays while
      * `blocks` is set. */
     struct selection selection;
     bool blocks;      /* new messages from the job's single user are refused */
@@ -134,7 +134,7 @@ struct row_user_deletion {
     struct delete_origin origin;
     uint64_t began_ms, ended_ms;
     /* Number of deletes, number of deleted messages, and log index of the last delete. While the job runs they can
-     * lag behind the delete log; see user_deletion_counted. */
+     * lag behind the delete log; see delete_job_counted. */
     uint64_t deletes, messages, last_index;
 };
 
@@ -182,6 +182,6 @@ struct hash128 row_dedup_hash(uint32_t slot, uint64_t generation, struct channel
                               const struct row_dedup *row);
 struct hash128 row_user_channel_hash(uint32_t slot, struct channel channel, struct bytes from_uid,
                                      const struct row_user_channel *row);
-struct hash128 row_user_deletion_hash(uint32_t slot, const struct row_user_deletion *row);
+struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *row);
 
 #endif

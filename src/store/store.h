@@ -229,8 +229,8 @@ void store_remove_dedup_generation(struct store_batch *batch, uint32_t slot, uin
 void store_put_user_channel(struct store_batch *batch, uint32_t slot, struct bytes from_uid, struct channel channel,
                             const struct row_user_channel *row);
 void store_remove_user_channel(struct store_batch *batch, uint32_t slot, struct bytes from_uid, struct channel channel);
-void store_put_user_deletion(struct store_batch *batch, uint32_t slot, const struct row_user_deletion *row);
-void store_remove_user_deletion(struct store_batch *batch, uint32_t slot, uint64_t log_index);
+void store_put_delete_job(struct store_batch *batch, uint32_t slot, const struct row_delete_job *row);
+void store_remove_delete_job(struct store_batch *batch, uint32_t slot, uint64_t log_index);
 /* Removes the applied state of a slot before a full install: messages, channels, deleted ranges, delete log, dedup
  * rows, users, and the slot values in store_replicated_keys (raw.h). It keeps the Raft log, the configurations, the
  * other slot values and the applied position. The caller sets the position in the same batch. */
@@ -295,8 +295,8 @@ MUST_USE enum err store_get_dedup(struct store *store, const struct store_snapsh
                                   struct row_dedup *ret);
 MUST_USE enum err store_get_user_channel(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                          struct bytes from_uid, struct channel channel, struct row_user_channel *ret);
-MUST_USE enum err store_get_user_deletion(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                                          uint64_t log_index, struct store_value *value, struct row_user_deletion *ret);
+MUST_USE enum err store_get_delete_job(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                       uint64_t log_index, struct store_value *value, struct row_delete_job *ret);
 /* Finds the log index of the first delete record that deletes `seq`. Records of edits do not count. `deleted_range` is
  * the deleted range that contains `seq`. */
 MUST_USE enum err store_find_delete_of(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -350,8 +350,8 @@ struct store_iter *store_iter_dedup(struct store *store, const struct store_snap
  * its id is empty. An empty from_uid selects all users; `after` must then be empty too. */
 struct store_iter *store_iter_user_channels(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                             struct bytes from_uid, struct channel after);
-/* The slot's deletion jobs, oldest first. */
-struct store_iter *store_iter_user_deletions(struct store *store, const struct store_snapshot *snapshot, uint32_t slot);
+/* The slot's delete jobs, oldest first. */
+struct store_iter *store_iter_delete_jobs(struct store *store, const struct store_snapshot *snapshot, uint32_t slot);
 void store_iter_newest_first(struct store_iter *iter); /* reverses the order of the jobs; call before store_iter_next */
 
 bool store_iter_next(struct store_iter *iter);
@@ -376,7 +376,7 @@ const struct raftlog_entry *store_iter_entry(struct store_iter *iter);
 struct bytes store_iter_config(struct store_iter *iter, uint64_t *ret_term);
 const struct row_dedup *store_iter_dedup_row(struct store_iter *iter, uint64_t *ret_generation, struct hash128 *ret_id);
 const struct row_user_channel *store_iter_user_channel_row(struct store_iter *iter, struct bytes *ret_from_uid);
-const struct row_user_deletion *store_iter_user_deletion(struct store_iter *iter);
+const struct row_delete_job *store_iter_delete_job(struct store_iter *iter);
 /* Frees the iterator. NULL is allowed.
  * Errors: ERR_CORRUPT, ERR_DISK_FAILED, ERR_WOULD_WAIT  the iterator has not returned all rows */
 MUST_USE enum err store_iter_done(struct store_iter *iter);

@@ -64,12 +64,12 @@ static uint64_t get_number(const uint8_t *at, size_t len)
 
 static uint16_t flags_of_kind(uint8_t kind)
 {
-    return kind == COMMAND_APPEND                                      ? COMMAND_ATOMIC
-           : kind == COMMAND_DELETE                                    ? COMMAND_CLAMP | COMMAND_PLANNED | COMMAND_ERASE
-           : kind == COMMAND_FORGET                                    ? COMMAND_ERASE
-           : kind == COMMAND_EDIT                                      ? COMMAND_ERASE
-           : kind == COMMAND_USER_DELETION || kind == COMMAND_CONSUMER ? COMMAND_LIMITED
-                                                                       : 0;
+    return kind == COMMAND_APPEND                                   ? COMMAND_ATOMIC
+           : kind == COMMAND_DELETE                                 ? COMMAND_CLAMP | COMMAND_PLANNED | COMMAND_ERASE
+           : kind == COMMAND_FORGET                                 ? COMMAND_ERASE
+           : kind == COMMAND_EDIT                                   ? COMMAND_ERASE
+           : kind == COMMAND_DELETE_JOB || kind == COMMAND_CONSUMER ? COMMAND_LIMITED
+                                                                    : 0;
 }
 
 FIELDS_INLINE struct fields original_fields(const struct command_original *original)
@@ -177,14 +177,14 @@ static enum err check_members(const struct command_members *command, struct why 
     return err == OK ? OK : ERR_BAD_PARAMETER;
 }
 
-static enum err check_user_deletion(const struct command_user_deletion *deletion, struct why *why)
+static enum err check_delete_job(const struct command_delete_job *deletion, struct why *why)
 {
-    bool is_unblock = deletion->step == USER_DELETION_UNBLOCK;
-    if (deletion->step < USER_DELETION_BEGIN || deletion->step > USER_DELETION_STEP_LAST)
-        return why_set(why, ERR_BAD_PARAMETER, "unknown step %u of a user deletion", deletion->step);
+    bool is_unblock = deletion->step == DELETE_JOB_UNBLOCK;
+    if (deletion->step < DELETE_JOB_BEGIN || deletion->step > DELETE_JOB_STEP_LAST)
+        return why_set(why, ERR_BAD_PARAMETER, "unknown step %u of a delete job", deletion->step);
     if ((deletion->job.len == 0) != is_unblock || deletion->job.len > DELETE_TEXT_MAX_BYTES)
         return why_set(why, ERR_BAD_PARAMETER, "the id of a job has %zu bytes", deletion->job.len);
-    if ((is_unblock || (deletion->step == USER_DELETION_BEGIN && deletion->blocks)) &&
+    if ((is_unblock || (deletion->step == DELETE_JOB_BEGIN && deletion->blocks)) &&
         selection_count_users(&deletion->selection) != 1)
         return why_set(why, ERR_BAD_PARAMETER, "'block' needs exactly one user in 'from_uid'");
     enum err err = selection_check(&deletion->selection, why);
@@ -232,8 +232,8 @@ static enum err check_form(const struct command *command, struct why *why)
         return channel_check(command->set_retention.channel, why);
     case COMMAND_MEMBERS:
         return check_members(&command->members, why);
-    case COMMAND_USER_DELETION:
-        return check_user_deletion(&command->user_deletion, why);
+    case COMMAND_DELETE_JOB:
+        return check_delete_job(&command->delete_job, why);
     case COMMAND_FORGET:
         return check_forget(&command->forget, why);
     case COMMAND_CONSUMER:
@@ -305,9 +305,9 @@ static void delete_fields(struct codec *codec, struct command_delete *delete_, b
                       &limits->max_bytes, &limits->max_idle_ms, &limits->last_seq);
 }
 
-static void user_deletion_fields(struct codec *codec, struct command_user_deletion *deletion)
+static void delete_job_fields(struct codec *codec, struct command_delete_job *deletion)
 {
-    codec_u8(codec, &deletion->step, USER_DELETION_STEP_LAST);
+    codec_u8(codec, &deletion->step, DELETE_JOB_STEP_LAST);
     codec_block(codec, &deletion->job, DELETE_TEXT_MAX_BYTES);
     codec_bool(codec, &deletion->blocks);
     codec_bool(codec, &deletion->erases);
@@ -385,8 +385,8 @@ static void body_fields(struct codec *codec, struct command *command)
         CODEC_NUMBERS(codec, &command->members.expected_revision);
         codec_block(codec, &command->members.table, MEMBERS_MAX_BYTES);
         break;
-    case COMMAND_USER_DELETION:
-        user_deletion_fields(codec, &command->user_deletion);
+    case COMMAND_DELETE_JOB:
+        delete_job_fields(codec, &command->delete_job);
         break;
     case COMMAND_FORGET:
         forget_fields(codec, &command->forget);

@@ -33,13 +33,13 @@ enum command_kind {
     COMMAND_RAISE_FLOOR = 4,      /* removes delete records up to an index */
     COMMAND_CHECK = 5,            /* every replica computes the digest of its rows at this index */
     COMMAND_SET_RETENTION = 6,
-    COMMAND_MEMBERS = 7,       /* replaces the member table (members.h); only in slot 0 */
-    COMMAND_USER_DELETION = 8, /* begins, ends or cancels a job that deletes selected messages */
-    COMMAND_FORGET = 9,        /* removes a channel that has no messages, and its name */
-    COMMAND_CONSUMER = 10,     /* creates a consumer, moves its cursor, or removes it */
-    COMMAND_EDIT = 11,         /* replaces the payload of a message */
-    COMMAND_RULES = 12,        /* replaces the retention rules */
-    COMMAND_DROP_TTLS = 13,    /* removes rows of deleted messages from the index of ttls */
+    COMMAND_MEMBERS = 7,    /* replaces the member table (members.h); only in slot 0 */
+    COMMAND_DELETE_JOB = 8, /* begins, ends or cancels a job that deletes selected messages */
+    COMMAND_FORGET = 9,     /* removes a channel that has no messages, and its name */
+    COMMAND_CONSUMER = 10,  /* creates a consumer, moves its cursor, or removes it */
+    COMMAND_EDIT = 11,      /* replaces the payload of a message */
+    COMMAND_RULES = 12,     /* replaces the retention rules */
+    COMMAND_DROP_TTLS = 13, /* removes rows of deleted messages from the index of ttls */
     COMMAND_KIND_LAST = COMMAND_DROP_TTLS
 };
 
@@ -48,7 +48,7 @@ enum command_flag {
     COMMAND_CLAMP = 2,   /* DELETE: cut ranges at last_seq instead of refusing them */
     COMMAND_PLANNED = 4, /* DELETE: does nothing unless the channel still matches `planned_for` */
     COMMAND_ERASE = 8,   /* DELETE, FORGET, EDIT: every node purges its files of the messages now */
-    /* USER_DELETION, CONSUMER: the client's access token is restricted to some channels, so the LIMITED_* limits below
+    /* DELETE_JOB, CONSUMER: the client's access token is restricted to some channels, so the LIMITED_* limits below
      * apply */
     COMMAND_LIMITED = 16
 };
@@ -144,21 +144,21 @@ struct command_members {
     struct bytes table;         /* members_encode; becomes revision expected_revision + 1 */
 };
 
-enum user_deletion_step {
-    USER_DELETION_BEGIN = 1, /* starts the job, for the messages of all earlier entries of the slot */
-    USER_DELETION_END,       /* no selected message is left on any replica */
-    USER_DELETION_CANCEL,    /* stops the job; also lifts its block on the user, even if the job is done */
-    USER_DELETION_UNBLOCK,   /* lifts all blocks on the user in from_uid */
-    USER_DELETION_STEP_LAST = USER_DELETION_UNBLOCK
+enum delete_job_step {
+    DELETE_JOB_BEGIN = 1, /* starts the job, for the messages of all earlier entries of the slot */
+    DELETE_JOB_END,       /* no selected message is left on any replica */
+    DELETE_JOB_CANCEL,    /* stops the job; also lifts its block on the user, even if the job is done */
+    DELETE_JOB_UNBLOCK,   /* lifts all blocks on the user in from_uid */
+    DELETE_JOB_STEP_LAST = DELETE_JOB_UNBLOCK
 };
 
-struct command_user_deletion {
-    uint8_t step;                           /* enum user_deletion_step */
+struct command_delete_job {
+    uint8_t step;                           /* enum delete_job_step */
     struct bytes job;                       /* the job's id, the same in all slots; empty for UNBLOCK */
     struct selection selection;             /* for BEGIN; UNBLOCK uses only from_uid */
     struct delete_origin origin;            /* BEGIN */
-    bool blocks, erases;                    /* BEGIN: as in struct row_user_deletion (store/rows.h) */
-    uint64_t deletes, messages, last_index; /* END: as in struct row_user_deletion */
+    bool blocks, erases;                    /* BEGIN: as in struct row_delete_job (store/rows.h) */
+    uint64_t deletes, messages, last_index; /* END: as in struct row_delete_job */
 };
 
 enum { FORGET_USERS_MAX = 1000 };
@@ -241,7 +241,7 @@ struct command {
         struct command_edit edit;
         struct command_rules rules;
         struct command_drop_ttls drop_ttls;
-        struct command_user_deletion user_deletion;
+        struct command_delete_job delete_job;
     };
 };
 

@@ -38,9 +38,9 @@ CASES = [
     # guessed routes
     ("GET", "/v1/channels/a/messages", None, None, 400, "bad_channel", "/v1/channels/{channel_type}/{channel_id}"),
     ("POST", "/v1/channels/a/messages", None, None, 405, "method_not_allowed", "/v1/channels/{channel_type}/{channel_id}"),
-    ("DELETE", "/v1/users/ann", None, None, 405, "method_not_allowed", "DELETE /v1/users/{from_uid}/messages"),
-    ("GET", "/v1/users/ann/messages", None, None, 405, "method_not_allowed", "messages:export"),
-    ("PUT", "/v1/users/ann/block", None, None, 405, "method_not_allowed", "'block=1', it also blocks the user"),
+    ("DELETE", "/v1/users/ann", None, None, 404, "not_found", "/v1/messages:delete"),
+    ("GET", "/v1/users/ann/messages", None, None, 404, "not_found", "messages:export"),
+    ("PUT", "/v1/users/ann/block", None, None, 405, "method_not_allowed", "also blocks the user"),
     # invalid JSON
     ("POST", MESSAGES, "", None, 400, "bad_json", "empty"),
     ("POST", MESSAGES, "{", None, 400, "bad_json", "line 1"),

@@ -67,7 +67,7 @@ def test_certificate_of_a_job(daemon):
     items = [{"channel_type": 2, "channel_id": f"job-{room}", "payload": "", "from_uid": name}
              for room in range(20) for name in ("certified", "bob")]
     equal(client.post("/v1/messages:batch", {"messages": items}, expect=200).json["failed"], 0)
-    begun = client.delete("/v1/users/certified/messages?erase=1&reason=r&operator=o", expect=202)
+    begun = client.post("/v1/messages:delete", {"from_uid": "certified", "erase": True, "reason": "r", "operator": "o"}, expect=202)
     job, salt = begun.headers["location"], begun.json["salt"]
     reply = client.get(f"{job}/certificate?wait=45s")
     found = reply.json
@@ -76,7 +76,7 @@ def test_certificate_of_a_job(daemon):
     equal(len(found["members"][0]["member"]["slots"].split()), found["job"]["slots"])
     check(b"certified" not in reply.body and salt.encode() not in reply.body + client.get(job).body, reply.body)
     equal(found["job"]["names_hash"], hashlib.sha256(f"{salt}\nfrom_uid=certified\n".encode()).hexdigest())
-    client.get("/v1/jobs/user-0123456789abcdef/certificate", expect=404)
+    client.get("/v1/jobs/delete-0123456789abcdef/certificate", expect=404)
     client.get("/v1/jobs/1-2-3/certificate", expect=404)
 
 
@@ -89,14 +89,12 @@ def test_a_request_with_the_same_salt_continues_its_job(daemon):
     job = client.get(f"/v1/jobs/{first['id']}?wait_for=purged&wait=45s", expect=200).json
     equal((job["state"], job["messages"], job["purged_everywhere"]), ("done", 1, True))
     equal(client.post("/v1/messages:delete", body, expect=202).json, first)
-    equal(client.delete(f"/v1/users/salted/messages?erase=1&salt={body['salt']}", expect=202).json, first)
     later = client.post("/v1/messages:delete", {**body, "erase": False}, expect=202).json["id"]
     check(later != first["id"], "another request continues the job")
     equal(client.get(f"/v1/jobs/{later}?wait_for=purged&wait=300ms", expect=200).json["purged_everywhere"], False)
     for salt in ("", "ab", "G" * 32, 7):
         client.post("/v1/messages:delete", {**body, "salt": salt}, expect=400)
-    for reply in (client.post("/v1/messages:delete", {**body, "before": "-30d"}, expect=400),
-                  client.delete(f"/v1/users/salted/messages?before=-1s&salt={body['salt']}", expect=400)):
-        check("absolute time" in reply.json["detail"], reply.body)
+    reply = client.post("/v1/messages:delete", {**body, "before": "-30d"}, expect=400)
+    check("absolute time" in reply.json["detail"], reply.body)
     fixed = {**body, "erase": False, "before": "2020-01-01T00:00:00Z"}
     equal(client.post("/v1/messages:delete", fixed, expect=202).json, client.post("/v1/messages:delete", fixed, expect=202).json)

@@ -146,7 +146,7 @@ def test_a_consumer_confirms_a_job(_daemon):
         client.send((2, "room-1"), from_uid="ann")
         put(client, "search")
         put(client, "groups", channel_type=3)
-        job = client.delete("/v1/users/ann/messages?channel_type=2&erase=1", expect=202).headers["location"]
+        job = client.post("/v1/messages:delete", {"from_uid": "ann", "channel_type": 2, "erase": True}, expect=202).headers["location"]
         wait_until(lambda: client.get(job, expect=200).json["state"] == "done", 60, "the end of the job")
         equal(states(client.get(f"{job}?wait_for=confirmed&wait=120ms", expect=200).json), ({"search": "pending"}, False))
         equal(certified(client, job), {"search": "pending"})

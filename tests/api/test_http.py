@@ -100,7 +100,7 @@ def test_pretty(daemon):
 def test_request_ids(daemon):
     client = Client(daemon)
     equal(client.get("/version", {"X-Request-Id": "abc.DEF_1-2"}).headers["x-request-id"], "abc.DEF_1-2")
-    for bad in ["", " ", "a b", "x" * 65, "ä", "a/b", "user-0123456789abcdef"]:
+    for bad in ["", " ", "a b", "x" * 65, "ä", "a/b", "delete-0123456789abcdef"]:
         got = client.get("/version", {"X-Request-Id": bad.encode()}).headers["x-request-id"]
         check(got != bad and 1 <= len(got) <= 64, got)
     ids = {client.get("/version").headers["x-request-id"] for _ in range(50)}

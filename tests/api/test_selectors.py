@@ -109,15 +109,15 @@ def test_token_for_a_prefix(_daemon):
                 {"channel_type": 2, "channel_id": "other"}]):
             it.ask("part", "POST", route, selector, expect=403)
         it.ask("part", "POST", ROUTES[2], {**inside, "block": True}, expect=403)
-        it.ask("part", "DELETE", "/v1/users/ann/messages?channel_type=2&channel_prefix=room-&block=1", expect=403)
         it.ask("part", "DELETE", "/v1/users/ann/block", expect=403)
         it.ask("twin", "POST", ROUTES[1], inside, expect=403)
         for target in ["/v1/channels?channel_type=2", "/v1/channels?channel_prefix=room-", "/v1/channels?channel_type=2&channel_prefix=r", "/v1/deletes",
                        "/v1/deletes?channel_type=2&channel_prefix=r", "/v1/deletes?channel_type=2&channel_id=other",
-                       "/v1/jobs", "/v1/jobs/1-1-1", "/v1/jobs/members-1", "/v1/users/ann"]:
+                       "/v1/jobs/1-1-1", "/v1/jobs/members-1", "/v1/blocks"]:
             it.ask("part", "GET", target, expect=403)
 
-        equal(it.ask("part", "POST", ROUTES[0], inside, expect=200).json["messages"], 3)
+        counted = it.ask("part", "POST", ROUTES[0], inside, expect=200).json
+        equal((counted["messages"], "blocked" in counted), (3, False))
         equal(len(it.ask("part", "POST", ROUTES[1], inside, expect=200).body.splitlines()), 4)
         own = it.ask("part", "POST", ROUTES[2], {**inside, "erase": True}, expect=202).headers["location"]
         other = it.ask("gdpr", "POST", ROUTES[2], {"from_uid": "bob", "erase": True, "operator": "part"},

@@ -29,15 +29,18 @@ def write(client, name, channels=3, messages=4, kind=2, prefix="users"):
 
 
 def figures(client, name):
-    found = client.get(user(name), expect=200).json
-    equal(found.pop("from_uid"), name)
-    return tuple(found.values())
+    found = client.post("/v1/messages:count", {"from_uid": name}, expect=200).json
+    return found["messages"], found["channels"], found["bytes"], found["blocked"]
 
 
-def begin(client, name, query=""):
-    reply = client.delete(f"{user(name)}/messages{query}", expect=202)
+def begin(client, name, **more):
+    reply = client.post("/v1/messages:delete", {"from_uid": name, **more}, expect=202)
     equal(reply.headers["location"], f"/v1/jobs/{reply.json['id']}")
     return reply.headers["location"]
+
+
+def export(client, name, query="", expect=200):
+    return client.post("/v1/messages:export" + query, {"from_uid": name}, expect=expect)
 
 
 def wait_for(client, job, state="done"):
@@ -49,7 +52,7 @@ def wait_for(client, job, state="done"):
 def test_a_delete_can_forget_channels(daemon):
     client = Client(daemon)
     client.send((2, "diary-of-zoe"), from_uid="zoe")
-    equal(wait_for(client, begin(client, "zoe", "?forget_channels=1"))["kind"], "delete_messages")
+    equal(wait_for(client, begin(client, "zoe", forget_channels=True))["kind"], "delete_messages")
     check(b"diary-of-zoe" not in client.get("/v1/channels?limit=10000", expect=200).body)
 
 
@@ -58,7 +61,7 @@ def test_counts_and_deletes(daemon):
     for name in NAMES:
         rooms = write(client, name)
         equal(figures(client, name), (12, 3, 12, False), name)
-        found = wait_for(client, begin(client, name, "?reason=gdpr&operator=me"))
+        found = wait_for(client, begin(client, name, reason="gdpr", operator="me"))
         equal((found["messages"], found["deletes"], found["progress"], found["from_uid"], found["reason"]),
               (12, 3, 1, None, "gdpr"), name)
         equal(figures(client, name), (0, 0, 0, False), name)
@@ -76,18 +79,18 @@ def test_filters(daemon):
     between = int(time.time() * 1000) + 1
     time.sleep(0.01)
     write(client, "eve", prefix="home", kind=4, messages=1)
-    for query, wanted in [("", (31, 10)), ("&channel_type=3", (4, 1)), ("&channel_prefix=home", (19, 7)),
-                          ("&channel_prefix=home&channel_type=2", (12, 3)), ("&channel_type=5", (0, 0)),
-                          (f"&before={between}", (28, 7)), ("&before=-1h", (0, 0)), ("&before=1970-01-01T00:00:00Z", (0, 0)),
-                          (f"&before={int(time.time() + 3600) * 1000}", (31, 10))]:
-        dry = client.delete(f"{user('eve')}/messages?dry_run=1{query}", expect=200).json
-        equal((dry["dry_run"], dry["messages"], dry["channels"]), (True, *wanted), query)
+    for more, wanted in [({}, (31, 10)), ({"channel_type": 3}, (4, 1)), ({"channel_prefix": "home"}, (19, 7)),
+                         ({"channel_prefix": "home", "channel_type": 2}, (12, 3)), ({"channel_type": 5}, (0, 0)),
+                         ({"before": between}, (28, 7)), ({"before": "-1h"}, (0, 0)), ({"before": "1970-01-01T00:00:00Z"}, (0, 0)),
+                         ({"before": int(time.time() + 3600) * 1000}, (31, 10))]:
+        dry = client.post("/v1/messages:delete", {"from_uid": "eve", "dry_run": True, **more}, expect=200).json
+        equal((dry["dry_run"], dry["messages"], dry["channels"]), (True, *wanted), more)
     equal(figures(client, "eve")[:2], (31, 10), "after dry runs")
-    found = wait_for(client, begin(client, "eve", "?channel_type=2&channel_prefix=work"))
+    found = wait_for(client, begin(client, "eve", channel_type=2, channel_prefix="work"))
     equal((found["messages"], found["channel_type"], found["channel_prefix"]), (12, 2, "work"))
-    found = wait_for(client, begin(client, "eve", f"?before={between}"))
+    found = wait_for(client, begin(client, "eve", before=between))
     equal((found["messages"], found["before"]), (16, between))
-    equal(wait_for(client, begin(client, "eve", "?before=-1h"))["messages"], 0)
+    equal(wait_for(client, begin(client, "eve", before="-1h"))["messages"], 0)
     equal(figures(client, "eve")[:2], (3, 3), "after deletes")
 
 
@@ -95,7 +98,7 @@ def test_export(daemon):
     client = Client(daemon)
     rooms = write(client, "kim", channels=8, messages=30)
     client.send(rooms[0], {"a": [1]}, payload_encoding="json", from_uid="kim")
-    lines = client.get(f"{user('kim')}/messages:export", expect=200).lines
+    lines = export(client, "kim").lines
     equal(lines.pop(), {"done": True, "messages": 241, "channels": 8})
     found = {}
     for line in lines:
@@ -103,11 +106,11 @@ def test_export(daemon):
         found.setdefault((line["channel_type"], line["channel_id"]), []).append(line["message_seq"])
     equal(found, {room: list(range(1, 60, 2)) + [61] * (room == rooms[0]) for room in rooms})
     for at in (0, 100, 239, 240):  # the export can continue after any line
-        rest = client.get(f"{user('kim')}/messages:export?cursor={lines[at]['cursor']}", expect=200).lines
+        rest = export(client, "kim", f"?cursor={lines[at]['cursor']}").lines
         equal(rest[:-1], lines[at + 1:], at)
         equal(rest[-1], {"done": True, "messages": 241, "channels": 8}, at)
-    client.get(f"{user('bob')}/messages:export?cursor={lines[0]['cursor']}", expect=400)
-    equal(client.get(f"{user('nobody')}/messages:export", expect=200).lines, [{"done": True, "messages": 0, "channels": 0}])
+    export(client, "bob", f"?cursor={lines[0]['cursor']}", expect=400)
+    equal(export(client, "nobody").lines, [{"done": True, "messages": 0, "channels": 0}])
 
 
 def test_large_export(daemon):
@@ -119,7 +122,7 @@ def test_large_export(daemon):
     client.fill(room, 5000)
     client.send(room, from_uid="lee")
     equal(figures(client, "lee"), (31, 1, 600002, False))
-    lines = client.get(f"{user('lee')}/messages:export", expect=200).lines
+    lines = export(client, "lee").lines
     equal([line["message_seq"] for line in lines[:-1]], [*range(5001, 5031), 10031])
     equal(lines[-1], {"done": True, "messages": 31, "channels": 1})
     equal(wait_for(client, begin(client, "lee"))["messages"], 31)
@@ -128,7 +131,7 @@ def test_large_export(daemon):
 def test_block(daemon):
     client, room = Client(daemon), (2, "users-block")
     client.send(room, from_uid="mallory")
-    job = begin(client, "mallory", "?block=1")
+    job = begin(client, "mallory", block=True)
     refused = client.post("/v1/channels/2/users-block/messages", {"payload": "hi", "from_uid": "mallory"}, expect=403)
     equal(refused.json["code"], "user_blocked")
     # A request that fails anyway does not tell who is blocked.
@@ -171,7 +174,7 @@ def test_wukong_senders(daemon):
         client.post("/message/send", {**channel, "from_uid": "wim", "payload": "aGk="}, expect=200)
     client.post("/message/send", {"channel_id": "wim", "channel_type": 1, "from_uid": "zoe", "payload": "aGk="}, expect=200)
     equal(figures(client, "wim")[:2], (2, 2))
-    equal(wait_for(client, begin(client, "wim", "?block=1"))["messages"], 2)
+    equal(wait_for(client, begin(client, "wim", block=True))["messages"], 2)
     left = client.post("/channel/messagesync", {"login_uid": "zoe", "channel_id": "wim", "channel_type": 1, "limit": 10},
                        expect=200).json["messages"]
     equal([message["from_uid"] for message in left], ["zoe"])
@@ -181,21 +184,14 @@ def test_wukong_senders(daemon):
 
 def test_bad_requests(daemon):
     client = Client(daemon)
-    for method, target, words in [
-            ("GET", "/v1/users/", "0 bytes"), ("GET", "/v1/users/" + "x" * 256, "256 bytes"), ("GET", "/v1/users/%ff", "UTF-8"),
-            ("DELETE", "/v1/users/a%0ab/messages", "control characters"), ("DELETE", "/v1/users//block", "0 bytes"),
-            ("DELETE", "/v1/users/ann/messages?before=17600000000000", "future"),
-            ("DELETE", "/v1/users/ann/messages?before=yesterday", "RFC 3339"),
-            ("DELETE", "/v1/users/ann/messages?channel_type=two", "channel_type"),
-            ("DELETE", "/v1/users/ann/messages?channel_prefix=" + "x" * 256, "channel_prefix"),
-            ("DELETE", "/v1/users/ann/messages?channel_prefix=", "is empty"),
-            ("DELETE", "/v1/users/ann/messages?block=maybe", "block"), ("DELETE", "/v1/users/ann/messages?prefix=a", "prefix"),
-            ("GET", "/v1/users/ann/messages:export?cursor=AAAA", "cursor")]:
-        refused = client.ask(method, target, expect=400)
+    for name, words in [("x" * 256, "256 bytes"), ("%ff", "UTF-8"), ("a%0ab", "control characters")]:
+        refused = client.delete(f"/v1/users/{name}/block", expect=400)
         check(words in refused.json["detail"], words, refused)
-    client.get("/v1/users/ann/messages", expect=405)
-    client.get("/v1/jobs/user-0123456789abcdef", expect=404)
-    client.post("/v1/jobs/user-0123456789abcdef:cancel", {}, expect=404)
+    for more, words in [({"before": 17600000000000}, "future"), ({"before": "yesterday"}, "RFC 3339"), ({"prefix": "a"}, "prefix")]:
+        refused = client.post("/v1/messages:delete", {"from_uid": "ann", **more}, expect=400)
+        check(words in refused.json["detail"], words, refused)
+    client.get("/v1/jobs/delete-0123456789abcdef", expect=404)
+    client.post("/v1/jobs/delete-0123456789abcdef:cancel", {}, expect=404)
 
 
 def test_cancel(_daemon):
@@ -204,10 +200,10 @@ def test_cancel(_daemon):
         first, _, third = cluster.nodes
         client = Client(first)
         write(client, "ann", channels=40)
-        done = begin(client, "bob", "?channel_type=9")
+        done = begin(client, "bob", channel_type=9)
         third.stop(30)
         retry(lambda: figures(client, "ann"), 60, "all slots have a leader")
-        job = begin(client, "ann", "?block=1")
+        job = begin(client, "ann", block=True)
         running = retry(lambda: client.get(job, expect=200), 60, "the job is shown").json
         equal((running["state"], running["from_uid"], running["cancellable"]), ("running", "ann", True))
         equal(len(running["items"]) + running["items_left_out"], running["items_count"])
@@ -232,21 +228,19 @@ def test_tokens_and_logs(_daemon):
         it.tokens["gdpr"] = make_token("gdpr", "delete", it.file)
         it.daemon.reload("reloaded the tokens")
         it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "hi", "from_uid": "Winston"}, expect=201)
-        path = "/v1/users/Winston"
-        for who, method, target, status in [
-                ("app", "GET", path, 200), ("part", "GET", path, 403), (None, "GET", path, 401),
-                ("part", "GET", path + "/messages:export", 403), ("app", "GET", path + "/messages:export", 200),
-                ("part", "DELETE", path + "/messages", 403), ("app", "DELETE", path + "/messages", 403),
-                ("app", "DELETE", path + "/block", 403)]:
-            it.ask(who, method, target, expect=status)
-        job = it.ask("gdpr", "DELETE", path + "/messages?reason=Winston", expect=202).json["id"]
+        winston = {"from_uid": "Winston"}
+        for who, verb, status in [("app", "count", 200), ("part", "count", 403), (None, "count", 401), ("part", "export", 403),
+                                  ("app", "export", 200), ("part", "delete", 403), ("app", "delete", 403)]:
+            it.ask(who, "POST", "/v1/messages:" + verb, winston, expect=status)
+        it.ask("app", "DELETE", "/v1/users/Winston/block", expect=403)
+        job = it.ask("gdpr", "POST", "/v1/messages:delete", {**winston, "reason": "Winston"}, expect=202).json["id"]
         wait_until(lambda: it.ask("gdpr", "GET", "/v1/jobs/" + job, expect=200).json["state"] == "done", 60, "the job ends")
         deletes = it.ask("app", "GET", "/v1/deletes", expect=200).json["deletes"]
         equal([one["operator"] for one in deletes], ["gdpr"])
-        users = "path=/v1/users/{from_uid}/messages"
-        logged(it.daemon, "audit", f"operator=part method=DELETE {users} status=403",
-               f"operator=app method=DELETE {users} status=403", "/block status=403",
-               f"operator=gdpr method=DELETE {users} job={job} status=202 result=ok")
+        users = "path=/v1/messages:delete"
+        logged(it.daemon, "audit", f"operator=part method=POST {users} status=403",
+               f"operator=app method=POST {users} status=403", "/block status=403",
+               f"operator=gdpr method=POST {users} job={job} status=202 result=ok")
         check("Winston" not in it.daemon.log_text(), "the log has the name")
 
 
@@ -255,7 +249,7 @@ def test_a_job_expires_as_a_whole(_daemon):
     with Daemon("--storage-ballast-bytes", "0", "--delete-log-retention-days", "0") as daemon:
         client, room = Client(daemon), (2, "room")
         client.send(room)
-        job = wait_job(client, "/v1/jobs/" + client.delete(user("ann") + "/messages", expect=202).json["id"])
+        job = wait_job(client, begin(client, "ann"))
         equal(job["state"], "done")
         client.delete("/v1/channels/2/room", expect=200)
 
@@ -270,7 +264,7 @@ def test_a_job_expires_as_a_whole(_daemon):
 
 def test_the_access_log_has_no_user_of_a_request_without_a_route(_daemon):
     with Daemon("--log-access=true") as daemon:
-        daemon.ask("DELETE", "/v1/users/Winston", expect=405)
+        daemon.ask("PUT", "/v1/users/Winston/block", expect=405)
         daemon.ask("DELETE", "/v1/users/Winston/message", expect=404)
         wait_until(lambda: "status=404" in daemon.log_text() and "status=405" in daemon.log_text(), 60, "both are logged")
         check("Winston" not in daemon.log_text(), "the log has the name")

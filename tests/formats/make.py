@@ -110,7 +110,7 @@ class Story:
         self.ask("PUT", f"/v1/retention/{tag}", {"channel_type": 3, "channel_prefix": tag, "max_messages": 9, "max_idle": "36500d"})
         job = self.job("/v1/messages:delete", {"from_uid": f"{tag}-bob", "block": True, "forget_channels": True,
                                                "operator": "dpo", "reason": "asked"})
-        self.paths += [f"/v1/users/{tag}-bob", "/v1/jobs/" + job["id"]]
+        self.paths += ["/v1/jobs/" + job["id"]]
         consumer, wanted = f"/v1/consumers/{tag}", {"channel_type": 2, "channel_prefix": tag}
         feed = Feed(self.node, self.ask("PUT", consumer, wanted)["cursor"], urlencode(wanted) + "&")
         self.ask("PUT", consumer, {**wanted, "cursor": feed.state["cursor"]})
@@ -135,7 +135,7 @@ class Story:
     def questions(self):
         paths = [f"/v1/channels/2/{name}{more}" for name in self.channels for more in ("", "/messages", "/deletes")]
         paths += [f"/v1/channels/2/{name}/retention" for name in self.channels if name.endswith("limited")]
-        paths += ["/v1/channels", "/v1/retention", "/v1/consumers", "/v1/blocks", "/v1/users/ann", *self.paths]
+        paths += ["/v1/channels", "/v1/retention", "/v1/consumers", "/v1/blocks", *self.paths]
         return [["GET", path, None] for path in paths] + [["FEED", "", None]]
 
     def certificate(self, name, out):

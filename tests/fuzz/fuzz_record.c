@@ -118,12 +118,12 @@ static enum err probe_user_channel(struct bytes key, struct bytes value, struct 
     return err;
 }
 
-static enum err probe_user_deletion(struct bytes key, struct bytes value, struct buf *ret)
+static enum err probe_delete_job(struct bytes key, struct bytes value, struct buf *ret)
 {
-    struct row_user_deletion row;
-    enum err err = record_user_deletion_decode(key, value, &row);
+    struct row_delete_job row;
+    enum err err = record_delete_job_decode(key, value, &row);
     if (err == OK)
-        record_user_deletion_encode(ret, key, &row);
+        record_delete_job_encode(ret, key, &row);
     return err;
 }
 
@@ -134,7 +134,7 @@ static const struct {
     {STORE_DEFAULT, probe_identity}, {STORE_DEFAULT, probe_boot},       {STORE_DEFAULT, probe_peer},
     {STORE_SLOTS, probe_applied},    {STORE_SLOTS, probe_config},       {STORE_MESSAGES, probe_message},
     {STORE_CHANNELS, probe_channel}, {STORE_DELETED, probe_deleted},    {STORE_DELETE_LOG, probe_delete_record},
-    {STORE_DEDUP, probe_dedup},      {STORE_USERS, probe_user_channel}, {STORE_USERS, probe_user_deletion},
+    {STORE_DEDUP, probe_dedup},      {STORE_USERS, probe_user_channel}, {STORE_USERS, probe_delete_job},
 };
 
 static void key_of(struct store_key *ret, unsigned kind)
@@ -142,8 +142,8 @@ static void key_of(struct store_key *ret, unsigned kind)
     struct channel channel = {2, bytes_of_string("room")};
     if (kinds[kind].probe == probe_delete_record)
         key_delete_record(ret, 3, 7);
-    else if (kinds[kind].probe == probe_user_deletion)
-        key_user_deletion(ret, 3, 7);
+    else if (kinds[kind].probe == probe_delete_job)
+        key_delete_job(ret, 3, 7);
     else
         key_channel_seq(ret, 3, channel, 7);
 }

@@ -307,8 +307,8 @@ static void encode_row(struct buf *value, uint32_t kind, struct rng *rng, struct
         record_user_channel_encode(value, key, &(struct row_user_channel){7, 3});
         break;
     case 11:
-        record_user_deletion_encode(
-            value, key, &(struct row_user_deletion){.changed_index = 9, .job = text, .selection.from_uid = text});
+        record_delete_job_encode(value, key,
+                                 &(struct row_delete_job){.changed_index = 9, .job = text, .selection.from_uid = text});
         break;
     default:
         encode_small_row(value, kind, rng, key);

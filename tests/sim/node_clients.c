@@ -561,10 +561,10 @@ enum step clients_forget(struct clients *clients, struct machine *machine, const
 }
 
 enum step clients_user(struct clients *clients, struct machine *machine, const struct words *words, slot_id slot,
-                       const struct command_user_deletion *step)
+                       const struct command_delete_job *step)
 {
     return clients_command(clients, machine, words, slot,
-                           &(struct command){.kind = COMMAND_USER_DELETION, .user_deletion = *step});
+                           &(struct command){.kind = COMMAND_DELETE_JOB, .delete_job = *step});
 }
 
 enum step clients_command(struct clients *clients, struct machine *machine, const struct words *words, slot_id slot,

@@ -66,7 +66,7 @@ enum step clients_member(struct clients *clients, struct machine *machine, const
                          const struct words *words);
 /* Sends a step of a job that deletes the messages of a user to one slot. */
 enum step clients_user(struct clients *clients, struct machine *machine, const struct words *words, slot_id slot,
-                       const struct command_user_deletion *step);
+                       const struct command_delete_job *step);
 /* Sends a command whose result the model does not compare. */
 enum step clients_command(struct clients *clients, struct machine *machine, const struct words *words, slot_id slot,
                           const struct command *command);

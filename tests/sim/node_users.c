@@ -14,8 +14,7 @@
 #include "node_expect.h"
 #include "node_witness.h"
 
-static enum step in_all_slots(struct world *world, const struct words *words,
-                              const struct command_user_deletion *command)
+static enum step in_all_slots(struct world *world, const struct words *words, const struct command_delete_job *command)
 {
     struct machine *machine = NULL;
     uint64_t id = 0;
@@ -53,14 +52,14 @@ static uint64_t newest_ms(const struct world *world)
 enum step verb_erase_user(struct world *world, const struct words *words)
 {
     char id[32];
-    (void)snprintf(id, sizeof(id), "user-%u", world->sim->clients->count);
+    (void)snprintf(id, sizeof(id), "delete-%u", world->sim->clients->count);
     const char *users = words->words_count > 2 ? words->word[2] : "ann";
-    struct command command = {.kind = COMMAND_USER_DELETION,
-                              .user_deletion = {.step = USER_DELETION_BEGIN,
-                                                .job = bytes_of_string(id),
-                                                .blocks = words_number(words, "block", 0) != 0,
-                                                .erases = words_number(words, "erase", 0) != 0}};
-    command.user_deletion.selection = (struct selection){
+    struct command command = {.kind = COMMAND_DELETE_JOB,
+                              .delete_job = {.step = DELETE_JOB_BEGIN,
+                                             .job = bytes_of_string(id),
+                                             .blocks = words_number(words, "block", 0) != 0,
+                                             .erases = words_number(words, "erase", 0) != 0}};
+    command.delete_job.selection = (struct selection){
         .from_uid = bytes_of_string(strcmp(users, "all") == 0       ? ""
                                     : strcmp(users, "ann+bob") == 0 ? "ann\nbob"
                                                                     : users),
@@ -72,14 +71,14 @@ enum step verb_erase_user(struct world *world, const struct words *words)
         .before_ms = words_option(words, "age") == NULL
                          ? 0
                          : MAX(newest_ms(world), words_number(words, "age", 0) + 1) - words_number(words, "age", 0)};
-    return command_check(&command, NULL) == OK ? in_all_slots(world, words, &command.user_deletion) : STEP_UNKNOWN;
+    return command_check(&command, NULL) == OK ? in_all_slots(world, words, &command.delete_job) : STEP_UNKNOWN;
 }
 
 enum step verb_unblock(struct world *world, const struct words *words)
 {
-    const struct command_user_deletion command = {.step = USER_DELETION_UNBLOCK,
-                                                  .selection.from_uid =
-                                                      bytes_of_string(words->words_count > 2 ? words->word[2] : "ann")};
+    const struct command_delete_job command = {.step = DELETE_JOB_UNBLOCK,
+                                               .selection.from_uid =
+                                                   bytes_of_string(words->words_count > 2 ? words->word[2] : "ann")};
     return in_all_slots(world, words, &command);
 }
 
@@ -102,7 +101,7 @@ bool witness_is_blocked(const struct witness *witness, slot_id slot, struct byte
     return false;
 }
 
-static void begin(struct witness *witness, slot_id slot, uint64_t index, const struct command_user_deletion *command)
+static void begin(struct witness *witness, slot_id slot, uint64_t index, const struct command_delete_job *command)
 {
     struct witness_slot *at = &witness->slots[slot];
     if (witness_job(witness, slot, command->job) != NULL)
@@ -152,25 +151,24 @@ static void check_gone(struct witness *witness, slot_id slot, const struct witne
     }
 }
 
-void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index,
-                       const struct command_user_deletion *command)
+void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index, const struct command_delete_job *command)
 {
     struct witness_slot *at = &witness->slots[slot];
     struct witness_job *job = witness_job(witness, slot, command->job);
-    switch ((enum user_deletion_step)command->step) {
-    case USER_DELETION_BEGIN:
+    switch ((enum delete_job_step)command->step) {
+    case DELETE_JOB_BEGIN:
         begin(witness, slot, index, command);
         break;
-    case USER_DELETION_END:
+    case DELETE_JOB_END:
         if (job != NULL && !job->has_ended) {
             check_gone(witness, slot, job);
             job->has_ended = true;
             tally_add(&witness->world->sim->events, "USER_DELETED", 1);
         }
         break;
-    case USER_DELETION_CANCEL:
+    case DELETE_JOB_CANCEL:
         break;
-    case USER_DELETION_UNBLOCK:
+    case DELETE_JOB_UNBLOCK:
         for (size_t i = 0; i < at->jobs_count; i++)
             at->jobs[i].blocks &= !bytes_is_equal(at->jobs[i].user, command->selection.from_uid);
         break;

@@ -429,8 +429,8 @@ static void apply_command(struct witness *witness, slot_id slot, uint64_t index,
         add_record(&witness->slots[slot], index, 0, false);
     else if (command->kind == COMMAND_SET_RETENTION)
         apply_limits(witness, slot, index, command);
-    else if (command->kind == COMMAND_USER_DELETION)
-        witness_apply_job(witness, slot, index, &command->user_deletion);
+    else if (command->kind == COMMAND_DELETE_JOB)
+        witness_apply_job(witness, slot, index, &command->delete_job);
     else if (command->kind == COMMAND_CONSUMER)
         witness_apply_consumer(witness, slot, index, &command->consumer);
     else if (command->kind == COMMAND_RULES)

@@ -132,7 +132,7 @@ void witness_page(struct witness *witness, node_id node, slot_id slot, struct ch
 bool witness_job_covers(const struct witness_job *job, struct channel channel, const struct witness_message *message);
 struct witness_job *witness_job(struct witness *witness, slot_id slot, struct bytes id);
 void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index,
-                       const struct command_user_deletion *command); /* I49 */
+                       const struct command_delete_job *command); /* I49 */
 bool witness_is_blocked(const struct witness *witness, slot_id slot, struct bytes user);
 /* node_forget.c: the last seq that a node shows at this index. channel may be NULL. */
 uint64_t witness_last_seq(const struct witness_channel *channel, uint64_t index);

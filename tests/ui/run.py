@@ -334,7 +334,7 @@ def test_user_job(nodes, browser):
     for number in range(5):
         call(nodes, "POST", f"/v1/channels/2/team-{number}/messages", {"payload": "hi", "from_uid": "zoe-smith"})
     kill_third(nodes)
-    job = call(nodes, "DELETE", "/v1/users/zoe-smith/messages?reason=forget&operator=carol")["id"]
+    job = call(nodes, "POST", "/v1/messages:delete", {"from_uid": "zoe-smith", "reason": "forget", "operator": "carol"})["id"]
     browser.go(nodes.node(1), "/ui/#jobs")
     shows(browser, "#jobs", "5 messages deleted; waits for node 3 (node down)")
     shows(browser, "#jobs", job, "running")

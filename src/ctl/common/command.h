@@ -193,8 +193,6 @@ MUST_USE enum err ctl_parse_channel(const char *text, struct ctl_channel *ret_ch
 MUST_USE enum err ctl_parse_range(const char *text, uint64_t *ret_start, uint64_t *ret_end, struct why *why);
 /* Appends "/v1/channels/2/room%2F1" and suffix. */
 void ctl_channel_path(const struct ctl_channel *channel, const char *suffix, struct buf *path);
-/* Appends "/v1/users/NAME" and suffix, where NAME is the first argument of the command. */
-void ctl_user_path(const struct ctl *ctl, const char *suffix, struct buf *path);
 /* Builds a JSON selector from the flags --from-uid, --channel-type and so on. The caller frees it. Validation is
  * left to the server. Prints errors. */
 int ctl_selector(const struct ctl *ctl, json_t **ret_selector);

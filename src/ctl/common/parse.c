@@ -71,13 +71,6 @@ void ctl_channel_path(const struct ctl_channel *channel, const char *suffix, str
     buf_append_string(path, suffix);
 }
 
-void ctl_user_path(const struct ctl *ctl, const char *suffix, struct buf *path)
-{
-    buf_append_string(path, "/v1/users/");
-    client_url_append_encoded(path, bytes_of_string(ctl->words[0]));
-    buf_append_string(path, suffix);
-}
-
 bool ctl_is_yes(const char *line)
 {
     static const char *const words[] = {"y", "yes"};

@@ -20,7 +20,7 @@ int ctl_run_certificate_get(struct ctl *ctl)
     struct buf path = BUF_INIT;
     struct client_reply reply;
     client_reply_init(&reply);
-    /* The id of a delete begins with a digit ("3-7"); that of a job does not ("user-0123456789abcdef"). */
+    /* The id of a delete begins with a digit ("3-7"); that of a job does not ("delete-0123456789abcdef"). */
     bool is_delete = ctl->words[0][0] >= '0' && ctl->words[0][0] <= '9';
     buf_append_string(&path, is_delete ? "/v1/deletes/" : "/v1/jobs/");
     client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));

@@ -312,8 +312,14 @@ static int set_block(const struct drill *drill, bool blocks)
 {
     struct buf path = BUF_INIT;
     json_t *reply = NULL;
-    buf_printf(&path, "/v1/users/%s/%s", drill->blocked_user, blocks ? "messages?block=true" : "block");
-    int code = ctl_send(drill->ctl, CLIENT_DELETE, buf_string(&path), NULL, NULL, &reply);
+    int code;
+    if (blocks) {
+        json_t *body = JTREE_OBJECT({"from_uid", jtree_text(drill->blocked_user)}, {"block", json_true()});
+        code = ctl_send(drill->ctl, CLIENT_POST, "/v1/messages:delete", body, NULL, &reply);
+    } else {
+        buf_printf(&path, "/v1/users/%s/block", drill->blocked_user);
+        code = ctl_send(drill->ctl, CLIENT_DELETE, buf_string(&path), NULL, NULL, &reply);
+    }
     json_decref(reply);
     buf_done(&path);
     return code;

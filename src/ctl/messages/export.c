@@ -237,19 +237,19 @@ int ctl_run_export(struct ctl *ctl)
 
 /* The state of an export that the server streams: one message per line, and the totals at the end. If the connection
  * breaks, the export resumes after the last complete line, at any server. */
-struct user_export {
+struct selected_export {
     struct export export;
     struct buf rest, cursor; /* rest: an incomplete line. cursor: where to resume, from the last message written */
-    struct buf selector;     /* the selector as JSON; empty for `user export` */
+    struct buf selector;     /* the selector as JSON */
     uint64_t total;
     bool is_begun, is_done;
     int code;
 };
 
 /* Writes a message of the stream, without the member `cursor`, which is only for resuming. */
-static int write_user_message(struct user_export *user, const struct jvalue *message)
+static int write_streamed(struct selected_export *stream, const struct jvalue *message)
 {
-    struct buf *line = &user->export.line;
+    struct buf *line = &stream->export.line;
     buf_clear(line);
     buf_append_string(line, "{");
     JSON_EACH (member, message) {
@@ -261,10 +261,10 @@ static int write_user_message(struct user_export *user, const struct jvalue *mes
         buf_append_bytes(line, member->raw);
     }
     buf_append_string(line, "}");
-    return write_line(&user->export);
+    return write_line(&stream->export);
 }
 
-static int take_line(struct user_export *user, struct bytes line)
+static int take_line(struct selected_export *stream, struct bytes line)
 {
     struct jvalue *root = NULL;
     struct why why = {0};
@@ -273,14 +273,14 @@ static int take_line(struct user_export *user, struct bytes line)
         return ctl_fail(CTL_REFUSED, "a line of the export is %s", why.text);
     const char *cursor = client_json_text(root, "cursor", NULL);
     if (client_json_bool(root, "done", false)) {
-        user->is_done = true;
-        user->total = client_json_u64(root, "messages", 0);
+        stream->is_done = true;
+        stream->total = client_json_u64(root, "messages", 0);
     } else if (cursor == NULL) {
         code = ctl_fail(CTL_REFUSED, "a line of the export has no cursor");
     } else {
-        code = write_user_message(user, root);
-        buf_clear(&user->cursor);
-        buf_append_string(&user->cursor, cursor);
+        code = write_streamed(stream, root);
+        buf_clear(&stream->cursor);
+        buf_append_string(&stream->cursor, cursor);
     }
     client_json_free(root);
     return code;
@@ -288,49 +288,45 @@ static int take_line(struct user_export *user, struct bytes line)
 
 static bool on_data(struct bytes data, void *arg)
 {
-    struct user_export *user = arg;
-    user->is_begun = true;
-    while (data.len > 0 && user->code == CTL_OK) {
+    struct selected_export *stream = arg;
+    stream->is_begun = true;
+    while (data.len > 0 && stream->code == CTL_OK) {
         const uint8_t *end = memchr(data.data, '\n', data.len);
         size_t len = end != NULL ? (size_t)(end - data.data) : data.len;
         size_t used = len + (end != NULL);
-        buf_append(&user->rest, data.data, len);
+        buf_append(&stream->rest, data.data, len);
         data = bytes_of(data.data + used, data.len - used);
         if (end == NULL)
             break;
-        user->code = take_line(user, buf_bytes(&user->rest));
-        buf_clear(&user->rest);
+        stream->code = take_line(stream, buf_bytes(&stream->rest));
+        buf_clear(&stream->rest);
     }
-    client_progress_set(&user->export.progress, user->export.messages);
-    return user->code == CTL_OK;
+    client_progress_set(&stream->export.progress, stream->export.messages);
+    return stream->code == CTL_OK;
 }
 
-/* Reads the stream until it ends or breaks, and puts the reason into *problem. Returns false, and sets user->code,
+/* Reads the stream until it ends or breaks, and puts the reason into *problem. Returns false, and sets stream->code,
  * if the export cannot be resumed. */
-static bool read_stream(struct user_export *user, struct buf *problem)
+static bool read_stream(struct selected_export *stream, struct buf *problem)
 {
-    struct export *export = &user->export;
+    struct export *export = &stream->export;
     struct client_reply reply;
     struct why why = {.text = "the reply ended early"};
     client_reply_init(&reply);
     buf_clear(&export->path);
-    bool has_selector = user->selector.len > 0;
-    if (has_selector)
-        buf_append_string(&export->path, "/v1/messages:export");
-    else
-        ctl_user_path(export->ctl, "/messages:export", &export->path);
-    if (user->cursor.len > 0)
-        client_url_append_query(&export->path, "cursor", buf_string(&user->cursor));
-    const struct client_request request = {.method = has_selector ? CLIENT_POST : CLIENT_GET,
+    buf_append_string(&export->path, "/v1/messages:export");
+    if (stream->cursor.len > 0)
+        client_url_append_query(&export->path, "cursor", buf_string(&stream->cursor));
+    const struct client_request request = {.method = CLIENT_POST,
                                            .path = buf_string(&export->path),
-                                           .content_type = has_selector ? "application/json" : NULL,
-                                           .body = buf_bytes(&user->selector),
+                                           .content_type = "application/json",
+                                           .body = buf_bytes(&stream->selector),
                                            .accept = "application/x-ndjson",
                                            .may_repeat = true,
                                            .timeout_ms = CLIENT_NO_LIMIT,
                                            .on_data = on_data,
-                                           .arg = user};
-    buf_clear(&user->rest);
+                                           .arg = stream};
+    buf_clear(&stream->rest);
     buf_clear(problem);
     enum err err = client_call(export->ctl->client, &request, &reply, &why);
     bool is_refused = err == OK && reply.status >= 400;
@@ -338,60 +334,58 @@ static bool read_stream(struct user_export *user, struct buf *problem)
         client_print_problem(reply.status, buf_bytes(&reply.body), problem);
     else
         buf_append_string(problem, why.text);
-    if (user->code == CTL_OK && !user->is_done && is_refused && reply.status != 503 && reply.status != 429)
-        user->code = ctl_fail(ctl_code_of_status(reply.status), "%s", buf_string(problem));
+    if (stream->code == CTL_OK && !stream->is_done && is_refused && reply.status != 503 && reply.status != 429)
+        stream->code = ctl_fail(ctl_code_of_status(reply.status), "%s", buf_string(problem));
     client_reply_done(&reply);
-    return user->code == CTL_OK;
+    return stream->code == CTL_OK;
 }
 
 /* Runs the export, and resumes it whenever the stream breaks. Gives up if no new message has arrived for --timeout. */
-static int export_user(struct user_export *user)
+static int run_stream(struct selected_export *stream)
 {
-    struct export *export = &user->export;
+    struct export *export = &stream->export;
     struct buf problem = BUF_INIT;
     uint64_t heard_ms = clock_mono_ms();
     for (;;) {
         uint64_t before = export->messages;
-        if (!read_stream(user, &problem) || user->is_done)
+        if (!read_stream(stream, &problem) || stream->is_done)
             break;
         uint64_t now_ms = clock_mono_ms();
         if (export->messages > before)
             heard_ms = now_ms;
-        if (!user->is_begun || now_ms - heard_ms > export->ctl->flags.timeout_ms) {
-            user->code = ctl_fail(CTL_UNREACHABLE, "%s", buf_string(&problem));
+        if (!stream->is_begun || now_ms - heard_ms > export->ctl->flags.timeout_ms) {
+            stream->code = ctl_fail(CTL_UNREACHABLE, "%s", buf_string(&problem));
             break;
         }
         ctl_sleep_ms(RETRY_MS);
     }
     buf_done(&problem);
-    if (user->code == CTL_OK && user->total != export->messages)
-        user->code = ctl_fail(CTL_REFUSED, "the server has sent %s, not %llu",
-                              client_plural(user->total, "message").text, (unsigned long long)export->messages);
-    return user->code;
+    if (stream->code == CTL_OK && stream->total != export->messages)
+        stream->code = ctl_fail(CTL_REFUSED, "the server has sent %s, not %llu",
+                                client_plural(stream->total, "message").text, (unsigned long long)export->messages);
+    return stream->code;
 }
 
-/* Exports the messages that match selector, and frees it. If selector is NULL, exports those of the user named on
- * the command line. */
+/* Exports the messages that match selector, and frees it. */
 static int export_selected(struct ctl *ctl, json_t *selector)
 {
-    struct user_export user = {.code = CTL_OK};
-    if (selector != NULL)
-        jtree_append_take(&user.selector, selector);
-    int code = open_out(&user.export, ctl);
+    struct selected_export stream = {.code = CTL_OK};
+    jtree_append_take(&stream.selector, selector);
+    int code = open_out(&stream.export, ctl);
     if (code == CTL_OK)
-        code = export_user(&user);
-    code = close_out(&user.export, code);
-    if (code != CTL_OK && user.is_begun)
-        ctl_fail(code, "the export is incomplete: it has %s", client_plural(user.export.messages, "message").text);
-    buf_done(&user.rest);
-    buf_done(&user.cursor);
-    buf_done(&user.selector);
+        code = run_stream(&stream);
+    code = close_out(&stream.export, code);
+    if (code != CTL_OK && stream.is_begun)
+        ctl_fail(code, "the export is incomplete: it has %s", client_plural(stream.export.messages, "message").text);
+    buf_done(&stream.rest);
+    buf_done(&stream.cursor);
+    buf_done(&stream.selector);
     return code;
 }
 
 int ctl_run_user_export(struct ctl *ctl)
 {
-    return export_selected(ctl, NULL);
+    return export_selected(ctl, JTREE_OBJECT({"from_uid", jtree_text(ctl->words[0])}));
 }
 
 int ctl_run_messages_export(struct ctl *ctl)

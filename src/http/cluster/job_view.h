@@ -45,7 +45,7 @@ typedef void job_handler(struct request *req, uint64_t number);
 typedef void job_lister(struct request *req, struct job_list *list);
 
 job_handler node_jobs_show, node_jobs_cancel, node_operations_show, node_operations_cancel;
-job_handler user_jobs_show, user_jobs_cancel;
-job_lister node_jobs_list, node_operations_list, user_jobs_list;
+job_handler delete_jobs_show, delete_jobs_cancel;
+job_lister node_jobs_list, node_operations_list, delete_jobs_list;
 
 #endif

@@ -8,7 +8,7 @@
 #include "http/cluster/handlers.h"
 #include "http/cluster/job_view.h"
 #include "http/cluster/node_operations.h"
-#include "http/cluster/user_jobs.h"
+#include "http/cluster/delete_jobs.h"
 #include "http/request/access.h"
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
@@ -24,7 +24,7 @@ struct provider {
  * listing those waits until the request's timeout if slot 0 has no leader. */
 enum { USERS, OPERATIONS, NODE, PROVIDERS };
 static const struct provider providers[PROVIDERS] = {
-    [USERS] = {false, user_jobs_show, user_jobs_cancel, user_jobs_list},
+    [USERS] = {false, delete_jobs_show, delete_jobs_cancel, delete_jobs_list},
     [OPERATIONS] = {true, node_operations_show, node_operations_cancel, node_operations_list},
     [NODE] = {true, node_jobs_show, node_jobs_cancel, node_jobs_list}};
 
@@ -36,12 +36,12 @@ static struct bytes after_prefix(struct bytes id, const char *prefix)
     return has_prefix ? bytes_of(id.data + len, id.len - len) : BYTES_NONE;
 }
 
-/* Returns the provider for "user-<hex digits>", "members-<revision>" or "<node>-<start>-<number>". Any other id goes
+/* Returns the provider for "delete-<hex digits>", "members-<revision>" or "<node>-<start>-<number>". Any other id goes
  * to the NODE provider, which reports that there is no such job. */
 static const struct provider *parse_id(struct bytes id, uint64_t *ret_number)
 {
-    struct bytes hex = after_prefix(id, USER_JOBS_PREFIX);
-    bool is_of_user = hex.len == USER_JOBS_DIGITS;
+    struct bytes hex = after_prefix(id, DELETE_JOBS_PREFIX);
+    bool is_of_user = hex.len == DELETE_JOBS_DIGITS;
     for (size_t i = 0; is_of_user && i < hex.len; i++)
         is_of_user = memchr("0123456789abcdef", hex.data[i], 16) != NULL;
     *ret_number = node_job_owner(id);

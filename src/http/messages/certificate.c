@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "certificate/certificate.h"
-#include "http/cluster/user_jobs.h"
+#include "http/cluster/delete_jobs.h"
 #include "http/messages/handlers.h"
 #include "http/request/reply.h"
 #include "sys/clock.h"
@@ -147,7 +147,7 @@ void certificate_reply(struct request *req, const struct msg_delete_record *reco
     reply_parts(req, parts, members->items_count, cluster, confirmations);
 }
 
-/* ---- jobs that delete the messages of a user --------------------------------------------------- */
+/* ---- delete jobs ------------------------------------------------------------------------------- */
 
 struct job_certificate {
     struct node_cluster cluster;
@@ -158,7 +158,7 @@ static void refuse_job(struct request *req, const struct buf *missing, bool is_u
 {
     struct why why;
     if (is_unknown)
-        why_set(&why, ERR_NOT_FOUND, "no job that deletes the messages of a user has this id, or it has expired");
+        why_set(&why, ERR_NOT_FOUND, "no job that deletes messages has this id, or it has expired");
     else
         why_set(&why, ERR_CONFLICT, "not all nodes can sign the certificate: %s", buf_string((struct buf *)missing));
     if (is_unknown || strstr(why.text, "(cancelled)") != NULL)
@@ -185,7 +185,7 @@ static void job_answered(struct request *req)
         refused += call->err == ERR_CONFLICT;
         if (call->err != OK)
             buf_printf(&missing, "%snode %u (%s)", missing.len == 0 ? "" : ", ", (unsigned)call->job.node,
-                       user_jobs_why_unsigned(req, call));
+                       delete_jobs_why_unsigned(req, call));
     }
     if (missing.len == 0 && count > 0)
         reply_parts(req, parts, count, &state->cluster, state->confirmations);
@@ -200,12 +200,12 @@ static void ask_for_job(struct request *req, const struct confirmations *confirm
     struct node_cluster *cluster = &state->cluster;
     state->confirmations = confirmations;
     node_get_cluster(http_node(req->http), cluster);
-    user_jobs_ask_nodes(req, cluster, job_answered);
+    delete_jobs_ask_nodes(req, cluster, job_answered);
 }
 
 void job_certificate_run(struct request *req)
 {
     req->queries_count = 0; /* drop the queries of an earlier attempt (try_again) */
     if (certificate_read_wait(req))
-        user_jobs_read_confirmations(req, ask_for_job);
+        delete_jobs_read_confirmations(req, ask_for_job);
 }

@@ -25,9 +25,11 @@ request_handler delete_status_run, delete_certificate_run, channel_deletes_run, 
 request_handler job_certificate_run;
 /* channels.c */
 request_handler channel_run, channels_run;
-/* users.c, user_export.c */
-request_handler user_run, user_delete_run, user_unblock_run, blocks_run, user_export_run;
+/* selected.c, selected_export.c */
 request_handler selector_count_run, selector_delete_run, selector_export_run;
+/* blocks.c */
+request_handler blocks_run, user_unblock_run;
+/* consumers.c */
 request_handler consumers_run, consumer_get_run, consumer_put_run, consumer_delete_run;
 
 #endif

@@ -23,23 +23,6 @@ static enum err finish(struct request *req, struct selection *ret, struct why *w
     return err == OK ? access_check_selection(req, ret, why) : err;
 }
 
-enum err selector_of_user(struct request *req, struct selection *ret, struct why *why)
-{
-    struct bytes text;
-    uint64_t type = 0;
-    ret->from_uid = req->name;
-    enum err err = query_number(&req->query, "channel_type", 0, UINT8_MAX, &type, why);
-    if (query_has(&req->query, "channel_type"))
-        ret->channel_type = type_filter_of((int)type);
-    if (err == OK)
-        err = query_text(&req->query, "channel_prefix", CHANNEL_ID_MAX_BYTES, &ret->channel_prefix, why);
-    if (err == OK && query_find(&req->query, "channel_prefix", &text) && text.len == 0)
-        err = why_set(why, ERR_BAD_PARAMETER, "'channel_prefix' is empty: leave it out to select all channels");
-    if (err == OK && query_find(&req->query, "before", &text))
-        err = read_before(req, text, ret, why);
-    return err == OK ? finish(req, ret, why) : err;
-}
-
 static enum err read_users(struct request *req, const struct jvalue *one, const struct jvalue *list,
                            struct selection *ret, struct why *why)
 {

@@ -6,12 +6,9 @@
 #include "base/selection.h"
 #include "http/request/json_fields.h"
 
-/* Both functions also check that the caller's token allows all channels that can match. *ret must be zeroed; its
- * strings are borrowed from the request. Errors: ERR_BAD_PARAMETER, ERR_BAD_CHANNEL, ERR_FORBIDDEN */
-
-/* Reads a selector from {from_uid} in the path and the filters in the query. */
-MUST_USE enum err selector_of_user(struct request *req, struct selection *ret, struct why *why);
-/* Parses the body into *ret_body, and reads a selector from its members. Also has the errors of json_fields_parse. */
+/* Parses the body into *ret_body, and reads a selector from its members. Checks that the caller's token allows all
+ * channels that can match. *ret must be zeroed; its strings are borrowed from the request.
+ * Errors: ERR_BAD_PARAMETER, ERR_BAD_CHANNEL, ERR_FORBIDDEN, and those of json_fields_parse */
 MUST_USE enum err selector_of_body(struct request *req, const struct jvalue **ret_body, struct selection *ret,
                                    struct why *why);
 

@@ -85,6 +85,6 @@ enum {
 /* Largest sequence number, and largest integer in requests and replies. */
 #define HTTP_MAX_INTEGER ((uint64_t)INT64_MAX)
 
-#define USER_JOBS_PREFIX "user-" /* followed by 16 hex digits: the id of a job that deletes by user or selector */
+#define DELETE_JOBS_PREFIX "delete-" /* followed by 16 hex digits: the id of a job that deletes by a selector */
 
 #endif

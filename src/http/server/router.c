@@ -193,8 +193,8 @@ void request_set_id(struct request *req)
     const char *id = req->headers.request_id;
     /* Each delete record stores a request id. A job stores its job id there, and the certificate of erasure counts
      * the records with that id. So a client's id that looks like a job id is replaced: it could falsify the count. */
-    size_t prefix_len = strlen(USER_JOBS_PREFIX);
-    bool is_of_job = id != NULL && strlen(id) == prefix_len + 16 && strncmp(id, USER_JOBS_PREFIX, prefix_len) == 0;
+    size_t prefix_len = strlen(DELETE_JOBS_PREFIX);
+    bool is_of_job = id != NULL && strlen(id) == prefix_len + 16 && strncmp(id, DELETE_JOBS_PREFIX, prefix_len) == 0;
     if (id != NULL && origin_is_id(bytes_of_string(id)) && !is_of_job) {
         memcpy(req->id, id, strlen(id) + 1);
         return;
@@ -214,8 +214,8 @@ static const char *route_hint(const struct path *path)
     if (path->count < 3 || !bytes_is_equal(path->segments[0], bytes_of_string("v1")))
         return "";
     if (bytes_is_equal(path->segments[1], bytes_of_string("users")))
-        return "; GET /v1/users/{from_uid}/messages:export reads the messages of a user, and "
-               "DELETE /v1/users/{from_uid}/messages deletes them; with 'block=1', it also blocks the user";
+        return "; to count, export or delete the messages of a user, POST {\"from_uid\":NAME} to /v1/messages:count, "
+               "/v1/messages:export or /v1/messages:delete; a delete with \"block\":true also blocks the user";
     return path->count <= 4 && bytes_is_equal(path->segments[1], bytes_of_string("channels")) ? CHANNEL_HINT : "";
 }
 

@@ -727,12 +727,12 @@ async function drawChannel() {
 }
 
 // ---- audit, jobs --------------------------------------------------------------------------------------------
-// Groups delete records into rows. A job that deletes by user or selector makes at least one delete per channel, with
+// Groups delete records into rows. A job that deletes by a selector makes at least one delete per channel, with
 // the job id as the request id; these become one row.
 function rowsOf(deletes) {
   const rows = new Map();
   for (const record of deletes) {
-    const key = /^user-[0-9a-f]{16}$/.test(record.request_id) ? record.request_id : record.delete_id;
+    const key = /^delete-[0-9a-f]{16}$/.test(record.request_id) ? record.request_id : record.delete_id;
     rows.set(key, [...(rows.get(key) || []), record]);
   }
   return [...rows.values()];

@@ -125,8 +125,8 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
         return retention_apply(msg, slot, entry, why);
     case COMMAND_MEMBERS:
         return members_apply(msg, slot, entry, why);
-    case COMMAND_USER_DELETION:
-        return user_deletion_apply(msg, slot, entry, why);
+    case COMMAND_DELETE_JOB:
+        return delete_job_apply(msg, slot, entry, why);
     case COMMAND_FORGET:
         return forget_apply(msg, slot, entry, why);
     case COMMAND_CONSUMER:
@@ -160,8 +160,8 @@ static bool names_absent_channel(const struct msg *msg, const struct slot *slot,
         break;
     case COMMAND_APPEND: /* these two request a purge themselves whenever they do not store a payload */
     case COMMAND_EDIT:
-    case COMMAND_USER_DELETION: /* always requests a purge */
-    case COMMAND_CONSUMER:      /* these two have filters, which do not depend on the channels that exist */
+    case COMMAND_DELETE_JOB: /* always requests a purge */
+    case COMMAND_CONSUMER:   /* these two have filters, which do not depend on the channels that exist */
     case COMMAND_RULES:
     case COMMAND_DEDUP_GENERATION:
     case COMMAND_RAISE_FLOOR:

@@ -6,17 +6,16 @@
 #include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 
-/* Reads the rows that a USER_DELETION command needs: those of its jobs, and for END the user rows that it removes. */
-static enum err check_job(struct msg *reader, uint32_t slot, const struct command_user_deletion *command,
-                          struct why *why)
+/* Reads the rows that a DELETE_JOB command needs: those of its jobs, and for END the user rows that it removes. */
+static enum err check_job(struct msg *reader, uint32_t slot, const struct command_delete_job *command, struct why *why)
 {
-    struct user_deletions jobs;
-    if (command->step == USER_DELETION_BEGIN)
+    struct job_rows jobs;
+    if (command->step == DELETE_JOB_BEGIN)
         return OK;
     enum err err =
-        user_deletions_find(reader, reader->snapshot, slot, user_deletion_filter(command), &reader->arena, &jobs, why);
-    for (uint32_t i = 0; err == OK && command->step == USER_DELETION_END && i < jobs.count; i++) {
-        if (jobs.rows[i].state != USER_DELETION_RUNNING)
+        delete_jobs_find(reader, reader->snapshot, slot, delete_job_filter(command), &reader->arena, &jobs, why);
+    for (uint32_t i = 0; err == OK && command->step == DELETE_JOB_END && i < jobs.count; i++) {
+        if (jobs.rows[i].state != DELETE_JOB_RUNNING)
             continue;
         struct store_batch *batch = store_batch_new(reader->store); /* this batch is never written */
         err = user_channels_remove(reader->store, batch, slot, &jobs.rows[i], &(struct hash128){0}, why);
@@ -44,7 +43,7 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
     if (err != OK)
         return why_set(why, err, "cannot read the delete log of slot %u", slot);
     struct job_filter due = {.kind = JOBS_DUE, .floor = floor.requested};
-    return user_deletions_find(reader, reader->snapshot, slot, due, &reader->arena, &(struct user_deletions){0}, why);
+    return delete_jobs_find(reader, reader->snapshot, slot, due, &reader->arena, &(struct job_rows){0}, why);
 }
 
 static enum err check_command(struct msg *reader, uint32_t id, const struct command *command, struct why *why)
@@ -59,8 +58,8 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
         return delete_check(reader, &slot, command, why);
     case COMMAND_SET_RETENTION:
         return head_get(reader, &slot, command->set_retention.channel, &head, why);
-    case COMMAND_USER_DELETION:
-        return check_job(reader, id, &command->user_deletion, why);
+    case COMMAND_DELETE_JOB:
+        return check_job(reader, id, &command->delete_job, why);
     case COMMAND_FORGET:
         return forget_check(reader, &slot, command, why);
     case COMMAND_CONSUMER:
@@ -145,15 +144,15 @@ static enum err read_message(struct msg *reader, struct slot *slot, const struct
 /* Reads the rows that slot_open needs after slot_read_state. */
 static enum err read_slot(struct msg *reader, uint32_t slot, struct why *why)
 {
-    struct user_deletions jobs;
+    struct job_rows jobs;
     enum err err = store_get_applied(reader->store, reader->snapshot, slot, &(struct row_applied){0});
     if (err != OK)
         return why_set(why, err, "cannot read the applied index of slot %u", slot);
     err = rules_read(reader->store, reader->snapshot, slot, &reader->arena, &(struct retention_rules){0}, why);
-    /* This filter matches no job. But if the job index does not cover the slot yet, user_deletions_find reads all jobs,
+    /* This filter matches no job. But if the job index does not cover the slot yet, delete_jobs_find reads all jobs,
      * as slot_open will. */
     const struct job_filter none = {.kind = JOBS_WITH_ID};
-    return err == OK ? user_deletions_find(reader, reader->snapshot, slot, none, &reader->arena, &jobs, why) : err;
+    return err == OK ? delete_jobs_find(reader, reader->snapshot, slot, none, &reader->arena, &jobs, why) : err;
 }
 
 enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, const struct msg_missing *missing,

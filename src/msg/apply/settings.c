@@ -59,11 +59,11 @@ struct range floor_part(struct floor old, struct floor raised, int part)
 static enum err remove_records(struct msg *msg, struct slot *slot, struct floor floor, uint64_t index,
                                uint64_t *ret_removed, struct why *why)
 {
-    struct user_deletions jobs;
+    struct job_rows jobs;
     struct job_filter due = {.kind = JOBS_DUE, .floor = floor.requested};
     enum err err = msg_apply_flush(msg, why); /* records may be in the open batch */
     if (err == OK)
-        err = user_deletions_find(msg, NULL, slot->id, due, &msg->arena, &jobs, why);
+        err = delete_jobs_find(msg, NULL, slot->id, due, &msg->arena, &jobs, why);
     if (err != OK)
         return err;
     struct hash128 gone = {0};
@@ -80,15 +80,15 @@ static enum err remove_records(struct msg *msg, struct slot *slot, struct floor 
             gone = hash128_add(gone, row_delete_record_hash(slot->id, record));
             store_remove_delete_record(msg->batch, slot->id, record);
             if (delete_is_requested(&record->origin))
-                user_deletions_count(msg, slot, &jobs, record, counted);
+                delete_jobs_count(msg, slot, &jobs, record, counted);
             floor.kept_count -= part == 0;
             ++*ret_removed;
         }
         err = store_iter_done(iter);
     }
     if (err == OK) {
-        gone = hash128_add(gone, user_deletions_collect(msg->batch, slot->id, floor.requested, &jobs, msg->jobs));
-        user_deletions_put_counts(msg, slot, &jobs, counted, index);
+        gone = hash128_add(gone, delete_jobs_collect(msg->batch, slot->id, floor.requested, &jobs, msg->jobs));
+        delete_jobs_put_counts(msg, slot, &jobs, counted, index);
     }
     map_free(counted, NULL);
     if (err != OK) {

@@ -238,57 +238,56 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
 
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
-void user_deletion_keep(struct arena *arena, struct row_user_deletion *row)
+void delete_job_keep(struct arena *arena, struct row_delete_job *row)
 {
     row->job = arena_copy(arena, row->job);
     fields_keep(arena, delete_origin_fields(&row->origin));
     fields_keep(arena, selection_fields(&row->selection));
 }
 
-enum err user_deletion_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                            uint64_t log_index, struct arena *arena, struct row_user_deletion *ret, struct why *why)
+enum err delete_job_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot, uint64_t log_index,
+                         struct arena *arena, struct row_delete_job *ret, struct why *why)
 {
     struct store_value value;
     store_value_init(&value);
-    enum err err = store_get_user_deletion(store, snapshot, slot, log_index, &value, ret);
+    enum err err = store_get_delete_job(store, snapshot, slot, log_index, &value, ret);
     if (err == OK)
-        user_deletion_keep(arena, ret);
+        delete_job_keep(arena, ret);
     store_value_done(&value);
-    return err == OK ? OK : why_set(why, err, "cannot read a user deletion of slot %u", slot);
+    return err == OK ? OK : why_set(why, err, "cannot read a delete job of slot %u", slot);
 }
 
-enum err user_deletions_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                             struct arena *arena, struct user_deletions *ret, struct why *why)
+enum err delete_jobs_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                          struct arena *arena, struct job_rows *ret, struct why *why)
 {
     uint32_t capacity = 0;
-    *ret = (struct user_deletions){0};
-    struct store_iter *iter = store_iter_user_deletions(store, snapshot, slot);
+    *ret = (struct job_rows){0};
+    struct store_iter *iter = store_iter_delete_jobs(store, snapshot, slot);
     while (store_iter_next(iter)) {
         if (ret->count == capacity)
             ret->rows = arena_grow(arena, ret->rows, ret->count, &capacity, sizeof(*ret->rows));
-        struct row_user_deletion *row = &ret->rows[ret->count++];
-        *row = *store_iter_user_deletion(iter);
-        user_deletion_keep(arena, row);
+        struct row_delete_job *row = &ret->rows[ret->count++];
+        *row = *store_iter_delete_job(iter);
+        delete_job_keep(arena, row);
     }
     enum err err = store_iter_done(iter);
-    return err == OK ? OK : why_set(why, err, "cannot read the user deletions of slot %u", slot);
+    return err == OK ? OK : why_set(why, err, "cannot read the delete jobs of slot %u", slot);
 }
 
-enum err user_deletions_find(const struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
-                             struct job_filter filter, struct arena *arena, struct user_deletions *ret, struct why *why)
+enum err delete_jobs_find(const struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
+                          struct job_filter filter, struct arena *arena, struct job_rows *ret, struct why *why)
 {
     uint32_t count;
     const uint64_t *indexes = job_index_select(msg->jobs, slot, filter, arena, &count);
-    struct user_deletions all = {arena_alloc(arena, count * sizeof(*all.rows) + 1), 0};
-    enum err err = indexes == NULL ? user_deletions_read(msg->store, snapshot, slot, arena, &all, why) : OK;
+    struct job_rows all = {arena_alloc(arena, count * sizeof(*all.rows) + 1), 0};
+    enum err err = indexes == NULL ? delete_jobs_read(msg->store, snapshot, slot, arena, &all, why) : OK;
     for (uint32_t i = 0; err == OK && i < count; i++) {
-        err = user_deletion_read(msg->store, snapshot, slot, indexes[i], arena, &all.rows[all.count], why);
+        err = delete_job_read(msg->store, snapshot, slot, indexes[i], arena, &all.rows[all.count], why);
         all.count += err == OK;
         if (err == ERR_NOT_FOUND) /* the index can be ahead of a snapshot */
-            err =
-                snapshot != NULL ? OK : why_set(why, ERR_CORRUPT, "slot %u has lost the row of a user deletion", slot);
+            err = snapshot != NULL ? OK : why_set(why, ERR_CORRUPT, "slot %u has lost the row of a delete job", slot);
     }
-    *ret = (struct user_deletions){all.rows, 0};
+    *ret = (struct job_rows){all.rows, 0};
     for (uint32_t i = 0; i < all.count; i++)
         if (job_filter_has(filter, &all.rows[i]))
             ret->rows[ret->count++] = all.rows[i];
@@ -320,14 +319,14 @@ static void release_name(struct map *names, struct bytes name, uint64_t log_inde
 }
 
 /* Adds a running job to slot->subjects. Call it in the order in which the jobs began. */
-static void enter_subjects(struct slot *slot, const struct row_user_deletion *row)
+static void enter_subjects(struct slot *slot, const struct row_delete_job *row)
 {
     for (struct bytes users = row->selection.from_uid, name; selection_next_user(&users, &name);)
         enter_name(&slot->subjects, name, row->log_index);
 }
 
 /* Removes a job from slot->subjects. `row` must still have the names of the users. */
-static void release_subjects(struct slot *slot, const struct row_user_deletion *row)
+static void release_subjects(struct slot *slot, const struct row_delete_job *row)
 {
     for (struct bytes users = row->selection.from_uid, name; selection_next_user(&users, &name);)
         release_name(slot->subjects, name, row->log_index);
@@ -336,21 +335,21 @@ static void release_subjects(struct slot *slot, const struct row_user_deletion *
 enum err users_load(struct msg *msg, struct slot *slot, struct why *why)
 {
     slot->jobs = msg->jobs;
-    struct store_iter *iter = store_iter_user_deletions(msg->store, NULL, slot->id);
+    struct store_iter *iter = store_iter_delete_jobs(msg->store, NULL, slot->id);
     while (store_iter_next(iter)) {
-        const struct row_user_deletion *row = store_iter_user_deletion(iter);
+        const struct row_delete_job *row = store_iter_delete_job(iter);
         job_index_put(msg->jobs, slot->id, NULL, row);
-        if (row->state == USER_DELETION_RUNNING)
+        if (row->state == DELETE_JOB_RUNNING)
             enter_subjects(slot, row);
     }
     enum err err = store_iter_done(iter);
     if (err == OK)
         job_index_complete(msg->jobs, slot->id);
-    return err == OK ? OK : why_set(why, err, "cannot read the user deletions of slot %u", slot->id);
+    return err == OK ? OK : why_set(why, err, "cannot read the delete jobs of slot %u", slot->id);
 }
 
 enum err user_channels_remove(struct store *store, struct store_batch *batch, uint32_t slot,
-                              const struct row_user_deletion *row, struct hash128 *ret_gone, struct why *why)
+                              const struct row_delete_job *row, struct hash128 *ret_gone, struct why *why)
 {
     *ret_gone = (struct hash128){0};
     if (row->selection.before_ms != 0)
@@ -374,13 +373,13 @@ enum err user_channels_remove(struct store *store, struct store_batch *batch, ui
 }
 
 /* Writes a job's row to the open batch, and updates the digest and the job index. old: NULL for a new job. */
-static void put_changed(struct msg *msg, struct slot *slot, const struct row_user_deletion *old,
-                        const struct row_user_deletion *row)
+static void put_changed(struct msg *msg, struct slot *slot, const struct row_delete_job *old,
+                        const struct row_delete_job *row)
 {
     if (old != NULL)
-        slot_sub(slot, row_user_deletion_hash(slot->id, old));
-    slot_add(slot, row_user_deletion_hash(slot->id, row));
-    store_put_user_deletion(msg->batch, slot->id, row);
+        slot_sub(slot, row_delete_job_hash(slot->id, old));
+    slot_add(slot, row_delete_job_hash(slot->id, row));
+    store_put_delete_job(msg->batch, slot->id, row);
     job_index_put(msg->jobs, slot->id, old, row);
 }
 
@@ -389,7 +388,7 @@ static enum job_outcome check_limits(struct msg *msg, const struct slot *slot, c
 {
     if ((command->flags & COMMAND_LIMITED) == 0)
         return JOB_ACCEPTED;
-    struct job_counts own = job_index_count(msg->jobs, slot->id, command->user_deletion.origin.operator_name);
+    struct job_counts own = job_index_count(msg->jobs, slot->id, command->delete_job.origin.operator_name);
     int factor = slot->id == 0 ? 1 : LIMITED_JOBS_ELSEWHERE_FACTOR;
     return own.kept >= factor * LIMITED_KEPT_JOBS_MAX         ? JOB_TOO_MANY_KEPT
            : own.running >= factor * LIMITED_RUNNING_JOBS_MAX ? JOB_TOO_MANY_RUNNING
@@ -398,7 +397,7 @@ static enum job_outcome check_limits(struct msg *msg, const struct slot *slot, c
 
 static void begin(struct msg *msg, struct slot *slot, const struct entry *entry)
 {
-    const struct command_user_deletion *command = &entry->command->user_deletion;
+    const struct command_delete_job *command = &entry->command->delete_job;
     if (job_index_find(msg->jobs, slot->id, command->job) != 0)
         return; /* a repeated command */
     enum job_outcome outcome = check_limits(msg, slot, entry->command);
@@ -406,20 +405,20 @@ static void begin(struct msg *msg, struct slot *slot, const struct entry *entry)
         entry->result->job_outcome = outcome;
     if (outcome != JOB_ACCEPTED)
         return;
-    struct row_user_deletion row = {.log_index = entry->index,
-                                    .changed_index = entry->index,
-                                    .job = command->job,
-                                    .selection = command->selection,
-                                    .blocks = command->blocks,
-                                    .has_blocked = command->blocks,
-                                    .erases = command->erases,
-                                    .origin = command->origin,
-                                    .began_ms = entry->command->time_ms};
+    struct row_delete_job row = {.log_index = entry->index,
+                                 .changed_index = entry->index,
+                                 .job = command->job,
+                                 .selection = command->selection,
+                                 .blocks = command->blocks,
+                                 .has_blocked = command->blocks,
+                                 .erases = command->erases,
+                                 .origin = command->origin,
+                                 .began_ms = entry->command->time_ms};
     put_changed(msg, slot, NULL, &row);
     enter_subjects(slot, &row);
 }
 
-void user_deletion_withhold(struct row_user_deletion *row)
+void delete_job_withhold(struct row_delete_job *row)
 {
     struct bytes from_uid = row->selection.from_uid;
     selection_withhold(&row->selection);
@@ -429,24 +428,24 @@ void user_deletion_withhold(struct row_user_deletion *row)
 
 /* The state of a job after each command but BEGIN. A job ends once, and then keeps its state: an END can be repeated,
  * and a CANCEL can arrive after the job has finished in this slot. */
-static const uint8_t next_states[USER_DELETION_STATES][USER_DELETION_UNBLOCK + 1] = {
-    [USER_DELETION_RUNNING] = {[USER_DELETION_END] = USER_DELETION_DONE,
-                               [USER_DELETION_CANCEL] = USER_DELETION_CANCELLED,
-                               [USER_DELETION_UNBLOCK] = USER_DELETION_RUNNING},
-    [USER_DELETION_DONE] = {[USER_DELETION_END] = USER_DELETION_DONE,
-                            [USER_DELETION_CANCEL] = USER_DELETION_DONE,
-                            [USER_DELETION_UNBLOCK] = USER_DELETION_DONE},
-    [USER_DELETION_CANCELLED] = {[USER_DELETION_END] = USER_DELETION_CANCELLED,
-                                 [USER_DELETION_CANCEL] = USER_DELETION_CANCELLED,
-                                 [USER_DELETION_UNBLOCK] = USER_DELETION_CANCELLED},
+static const uint8_t next_states[DELETE_JOB_STATES][DELETE_JOB_UNBLOCK + 1] = {
+    [DELETE_JOB_RUNNING] = {[DELETE_JOB_END] = DELETE_JOB_DONE,
+                            [DELETE_JOB_CANCEL] = DELETE_JOB_CANCELLED,
+                            [DELETE_JOB_UNBLOCK] = DELETE_JOB_RUNNING},
+    [DELETE_JOB_DONE] = {[DELETE_JOB_END] = DELETE_JOB_DONE,
+                         [DELETE_JOB_CANCEL] = DELETE_JOB_DONE,
+                         [DELETE_JOB_UNBLOCK] = DELETE_JOB_DONE},
+    [DELETE_JOB_CANCELLED] = {[DELETE_JOB_END] = DELETE_JOB_CANCELLED,
+                              [DELETE_JOB_CANCEL] = DELETE_JOB_CANCELLED,
+                              [DELETE_JOB_UNBLOCK] = DELETE_JOB_CANCELLED},
 };
 
 /* Ends a job. `row` already has its final state, and still has its names. */
-static enum err end(struct msg *msg, struct slot *slot, const struct entry *entry, struct row_user_deletion *row,
+static enum err end(struct msg *msg, struct slot *slot, const struct entry *entry, struct row_delete_job *row,
                     struct why *why)
 {
-    const struct command_user_deletion *command = &entry->command->user_deletion;
-    if (row->state == USER_DELETION_DONE) {
+    const struct command_delete_job *command = &entry->command->delete_job;
+    if (row->state == DELETE_JOB_DONE) {
         struct hash128 gone;
         enum err err = user_channels_remove(msg->store, msg->batch, slot->id, row, &gone, why);
         if (err != OK) {
@@ -470,47 +469,47 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
 
 /* Applies END, CANCEL or UNBLOCK to one job. The last two lift its block in every state. */
 static enum err change_job(struct msg *msg, struct slot *slot, const struct entry *entry,
-                           const struct row_user_deletion *old, struct why *why)
+                           const struct row_delete_job *old, struct why *why)
 {
-    uint8_t step = entry->command->user_deletion.step;
-    struct row_user_deletion row = *old;
+    uint8_t step = entry->command->delete_job.step;
+    struct row_delete_job row = *old;
     row.state = next_states[old->state][step];
-    row.blocks = old->blocks && step == USER_DELETION_END;
+    row.blocks = old->blocks && step == DELETE_JOB_END;
     if (row.state == old->state && row.blocks == old->blocks)
         return OK;
     enum err err = row.state == old->state ? OK : end(msg, slot, entry, &row, why);
     if (err != OK)
         return err;
     row.changed_index = entry->index;
-    if (row.state != USER_DELETION_RUNNING)
-        user_deletion_withhold(&row);
+    if (row.state != DELETE_JOB_RUNNING)
+        delete_job_withhold(&row);
     put_changed(msg, slot, old, &row);
     return OK;
 }
 
-struct job_filter user_deletion_filter(const struct command_user_deletion *command)
+struct job_filter delete_job_filter(const struct command_delete_job *command)
 {
-    return command->step == USER_DELETION_UNBLOCK
+    return command->step == DELETE_JOB_UNBLOCK
                ? (struct job_filter){.kind = JOBS_BLOCKING, .name = command->selection.from_uid}
                : (struct job_filter){.kind = JOBS_WITH_ID, .name = command->job};
 }
 
 static enum err change(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
-    const struct command_user_deletion *command = &entry->command->user_deletion;
-    struct user_deletions jobs;
-    enum err err = user_deletions_find(msg, NULL, slot->id, user_deletion_filter(command), &msg->arena, &jobs, why);
+    const struct command_delete_job *command = &entry->command->delete_job;
+    struct job_rows jobs;
+    enum err err = delete_jobs_find(msg, NULL, slot->id, delete_job_filter(command), &msg->arena, &jobs, why);
     for (uint32_t i = 0; err == OK && i < jobs.count; i++)
         err = change_job(msg, slot, entry, &jobs.rows[i], why);
     return err;
 }
 
-enum err user_deletion_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
+enum err delete_job_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     enum err err = msg_apply_flush(msg, why); /* the rows to read may be in the open batch */
     if (err != OK)
         return err;
-    if (entry->command->user_deletion.step == USER_DELETION_BEGIN)
+    if (entry->command->delete_job.step == DELETE_JOB_BEGIN)
         begin(msg, slot, entry);
     else
         err = change(msg, slot, entry, why);
@@ -524,15 +523,15 @@ enum err user_deletion_apply(struct msg *msg, struct slot *slot, const struct en
     return err;
 }
 
-struct hash128 user_deletions_collect(struct store_batch *batch, uint32_t slot, uint64_t floor,
-                                      const struct user_deletions *jobs, struct job_index *index)
+struct hash128 delete_jobs_collect(struct store_batch *batch, uint32_t slot, uint64_t floor,
+                                   const struct job_rows *jobs, struct job_index *index)
 {
     struct hash128 gone = {0};
     for (uint32_t i = 0; i < jobs->count; i++) {
-        const struct row_user_deletion *row = &jobs->rows[i];
-        if (row->state != USER_DELETION_RUNNING && !row->blocks && row->changed_index <= floor) {
-            gone = hash128_add(gone, row_user_deletion_hash(slot, row));
-            store_remove_user_deletion(batch, slot, row->log_index);
+        const struct row_delete_job *row = &jobs->rows[i];
+        if (row->state != DELETE_JOB_RUNNING && !row->blocks && row->changed_index <= floor) {
+            gone = hash128_add(gone, row_delete_job_hash(slot, row));
+            store_remove_delete_job(batch, slot, row->log_index);
             if (index != NULL)
                 job_index_remove(index, slot, row);
         }
@@ -542,20 +541,20 @@ struct hash128 user_deletions_collect(struct store_batch *batch, uint32_t slot, 
 
 static int compare_log_index(const void *log_index, const void *row)
 {
-    uint64_t one = *(const uint64_t *)log_index, other = ((const struct row_user_deletion *)row)->log_index;
+    uint64_t one = *(const uint64_t *)log_index, other = ((const struct row_delete_job *)row)->log_index;
     return one < other ? -1 : one > other;
 }
 
-void user_deletions_count(struct msg *msg, const struct slot *slot, const struct user_deletions *jobs,
-                          const struct row_delete_record *record, struct map *counted)
+void delete_jobs_count(struct msg *msg, const struct slot *slot, const struct job_rows *jobs,
+                       const struct row_delete_record *record, struct map *counted)
 {
     uint64_t log_index = job_index_find(msg->jobs, slot->id, record->origin.request_id);
-    const struct row_user_deletion *old =
+    const struct row_delete_job *old =
         log_index == 0 ? NULL : bsearch(&log_index, jobs->rows, jobs->count, sizeof(*old), compare_log_index);
-    if (old == NULL || old->state != USER_DELETION_RUNNING || record->trace.is_last ||
-        record->log_index <= user_deletion_counted(old->log_index, old->last_index))
+    if (old == NULL || old->state != DELETE_JOB_RUNNING || record->trace.is_last ||
+        record->log_index <= delete_job_counted(old->log_index, old->last_index))
         return;
-    struct row_user_deletion *row = map_find_u64(counted, old->log_index);
+    struct row_delete_job *row = map_find_u64(counted, old->log_index);
     if (row == NULL) {
         row = arena_alloc(&msg->arena, sizeof(*row));
         *row = *old;
@@ -566,11 +565,11 @@ void user_deletions_count(struct msg *msg, const struct slot *slot, const struct
     row->last_index = record->log_index;
 }
 
-void user_deletions_put_counts(struct msg *msg, struct slot *slot, const struct user_deletions *jobs,
-                               const struct map *counted, uint64_t index)
+void delete_jobs_put_counts(struct msg *msg, struct slot *slot, const struct job_rows *jobs, const struct map *counted,
+                            uint64_t index)
 {
     for (uint32_t i = 0; i < jobs->count; i++) {
-        struct row_user_deletion *row = map_find_u64(counted, jobs->rows[i].log_index);
+        struct row_delete_job *row = map_find_u64(counted, jobs->rows[i].log_index);
         if (row != NULL) {
             row->changed_index = index;
             put_changed(msg, slot, &jobs->rows[i], row);

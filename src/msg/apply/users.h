@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Private header of src/msg: the index of users, and the delete jobs (users.c). The index has one "user row" for each
- * pair of a user and a channel in which that user has written. A delete job ("user deletion" in identifiers) deletes
- * the messages that match a selector.
+ * pair of a user and a channel in which that user has written. A delete job deletes the messages
+ * that match a selector.
  * Thread: as state.h. */
 #ifndef MSG_USERS_H
 #define MSG_USERS_H
@@ -22,52 +22,51 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
                 uint64_t index);
 bool user_is_blocked(const struct slot *slot, struct bytes from_uid);
 MUST_USE enum err users_load(struct msg *msg, struct slot *slot, struct why *why);
-MUST_USE enum err user_deletion_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
+MUST_USE enum err delete_job_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the row of the job that began at log_index into arena. Errors: also ERR_NOT_FOUND */
-MUST_USE enum err user_deletion_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                                     uint64_t log_index, struct arena *arena, struct row_user_deletion *ret,
-                                     struct why *why);
-void user_deletion_keep(struct arena *arena, struct row_user_deletion *row); /* copies its strings to arena */
+MUST_USE enum err delete_job_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                  uint64_t log_index, struct arena *arena, struct row_delete_job *ret, struct why *why);
+void delete_job_keep(struct arena *arena, struct row_delete_job *row); /* copies its strings to arena */
 /* Clears the user and channel names in *row, which is of an ended job. The name of a blocked user stays. */
-void user_deletion_withhold(struct row_user_deletion *row);
-struct user_deletions {
-    struct row_user_deletion *rows; /* in the order in which they began */
+void delete_job_withhold(struct row_delete_job *row);
+struct job_rows {
+    struct row_delete_job *rows; /* in the order in which they began */
     uint32_t count;
 };
 /* Reads all jobs of a slot. */
-MUST_USE enum err user_deletions_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                                      struct arena *arena, struct user_deletions *ret, struct why *why);
+MUST_USE enum err delete_jobs_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                   struct arena *arena, struct job_rows *ret, struct why *why);
 /* Reads the rows of the jobs that match filter. If the job index (job_index.h) covers the slot, no other row is read.
  * Thread: any, with a snapshot */
-MUST_USE enum err user_deletions_find(const struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
-                                      struct job_filter filter, struct arena *arena, struct user_deletions *ret,
-                                      struct why *why);
+MUST_USE enum err delete_jobs_find(const struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
+                                   struct job_filter filter, struct arena *arena, struct job_rows *ret,
+                                   struct why *why);
 /* Returns a filter for the jobs that the command changes. */
-struct job_filter user_deletion_filter(const struct command_user_deletion *command);
+struct job_filter delete_job_filter(const struct command_delete_job *command);
 /*
  * Removes the user rows of the job's users, for the selected channels in which they have written nothing since the job
  * began. *ret_gone: the sum of the hashes of the removed rows.
  */
 MUST_USE enum err user_channels_remove(struct store *store, struct store_batch *batch, uint32_t slot,
-                                       const struct row_user_deletion *row, struct hash128 *ret_gone, struct why *why);
+                                       const struct row_delete_job *row, struct hash128 *ret_gone, struct why *why);
 /* Removes the jobs that have ended, block no user, and whose row last changed at log index `floor` or earlier. Also
  * removes them from index (may be NULL). Returns the sum of the hashes of the removed rows. */
-struct hash128 user_deletions_collect(struct store_batch *batch, uint32_t slot, uint64_t floor,
-                                      const struct user_deletions *jobs, struct job_index *index);
+struct hash128 delete_jobs_collect(struct store_batch *batch, uint32_t slot, uint64_t floor,
+                                   const struct job_rows *jobs, struct job_index *index);
 
 /* Returns the log index up to which the counts in the row of a running job include the job's deletes. Later deletes
  * must be counted from the delete log. The arguments are the fields of that row. */
-static inline uint64_t user_deletion_counted(uint64_t log_index, uint64_t last_index)
+static inline uint64_t delete_job_counted(uint64_t log_index, uint64_t last_index)
 {
     return last_index != 0 ? last_index : log_index;
 }
 /*
  * Adds a delete record that is about to be removed to the counts of its job, if the job is running. `jobs` must contain
- * all running jobs. `counted` collects the changed rows, and user_deletions_put_counts writes them.
+ * all running jobs. `counted` collects the changed rows, and delete_jobs_put_counts writes them.
  */
-void user_deletions_count(struct msg *msg, const struct slot *slot, const struct user_deletions *jobs,
-                          const struct row_delete_record *record, struct map *counted);
-void user_deletions_put_counts(struct msg *msg, struct slot *slot, const struct user_deletions *jobs,
-                               const struct map *counted, uint64_t index);
+void delete_jobs_count(struct msg *msg, const struct slot *slot, const struct job_rows *jobs,
+                       const struct row_delete_record *record, struct map *counted);
+void delete_jobs_put_counts(struct msg *msg, struct slot *slot, const struct job_rows *jobs, const struct map *counted,
+                            uint64_t index);
 
 #endif

@@ -59,12 +59,12 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++)
         err = collect(sink, floor, floor_part(old, floor, part), why);
     struct arena arena;
-    struct user_deletions jobs;
+    struct job_rows jobs;
     arena_init(&arena);
     if (err == OK)
-        err = user_deletions_read(sink->store, NULL, sink->slot, &arena, &jobs, why);
+        err = delete_jobs_read(sink->store, NULL, sink->slot, &arena, &jobs, why);
     if (err == OK) {
-        sink_sub(sink, user_deletions_collect(sink->batch, sink->slot, floor.requested, &jobs, NULL));
+        sink_sub(sink, delete_jobs_collect(sink->batch, sink->slot, floor.requested, &jobs, NULL));
         sink->run.state.floor = floor;
     }
     arena_done(&arena);
@@ -378,14 +378,14 @@ static enum err merge_message(struct msg_sink *sink, const struct store_row *row
 /* ---- users --------------------------------------------------------------------------------------------- */
 struct hash128 user_row_hash(const struct store_row *row)
 {
-    return row->from_uid.len == 0 ? row_user_deletion_hash(row->slot, &row->user_deletion)
+    return row->from_uid.len == 0 ? row_delete_job_hash(row->slot, &row->delete_job)
                                   : row_user_channel_hash(row->slot, row->channel, row->from_uid, &row->user_channel);
 }
 
 /* For a job that has ended on the source: removes the rows of the job's users from the index of users, as the source
  * has done. It needs `own`, the receiver's row of the still running job, because the received row no longer has the
  * names of the users. */
-static enum err remove_user_channels(struct msg_sink *sink, const struct row_user_deletion *own, struct why *why)
+static enum err remove_user_channels(struct msg_sink *sink, const struct row_delete_job *own, struct why *why)
 {
     struct hash128 gone;
     enum err err = sink_write(sink, why); /* user_channels_remove does not see the open batch */
@@ -398,22 +398,22 @@ static enum err remove_user_channels(struct msg_sink *sink, const struct row_use
     return err;
 }
 
-static enum err merge_user_deletion(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
-                                    struct why *why)
+static enum err merge_delete_job(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
+                                 struct why *why)
 {
-    struct row_user_deletion own;
-    enum err err = store_get_user_deletion(sink->store, NULL, sink->slot, row->number, &sink->value, &own);
-    if (err == OK && own.changed_index >= row->user_deletion.changed_index)
+    struct row_delete_job own;
+    enum err err = store_get_delete_job(sink->store, NULL, sink->slot, row->number, &sink->value, &own);
+    if (err == OK && own.changed_index >= row->delete_job.changed_index)
         return OK;
     if (err != OK && err != ERR_NOT_FOUND)
-        return sink_fault(sink, err, "user deletions", why);
-    if (err == OK && own.state == USER_DELETION_RUNNING && row->user_deletion.state == USER_DELETION_DONE) {
+        return sink_fault(sink, err, "delete jobs", why);
+    if (err == OK && own.state == DELETE_JOB_RUNNING && row->delete_job.state == DELETE_JOB_DONE) {
         err = remove_user_channels(sink, &own, why);
         if (err != OK)
             return err;
     }
     if (err == OK)
-        sink_sub(sink, row_user_deletion_hash(sink->slot, &own));
+        sink_sub(sink, row_delete_job_hash(sink->slot, &own));
     sink_add(sink, user_row_hash(row));
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
     return OK;
@@ -451,8 +451,7 @@ enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const st
     case STORE_DEDUP:
         return merge_dedup(sink, row, raw, why);
     case STORE_USERS:
-        return row->from_uid.len == 0 ? merge_user_deletion(sink, row, raw, why)
-                                      : merge_user_channel(sink, row, raw, why);
+        return row->from_uid.len == 0 ? merge_delete_job(sink, row, raw, why) : merge_user_channel(sink, row, raw, why);
     case STORE_DEFAULT:
     case STORE_FAMILIES:
     default:

@@ -34,14 +34,14 @@ static enum err find_first_base(struct msg_source *source, struct why *why)
      * A delta needs the delete records since the base, and cannot express a FORGET, because no row names the channel.
      */
     source->first_base = MAX(source->state.floor.index, source->state.forgotten);
-    struct store_iter *iter = store_iter_user_deletions(source->store, source->snapshot, source->slot);
+    struct store_iter *iter = store_iter_delete_jobs(source->store, source->snapshot, source->slot);
     while (store_iter_next(iter)) {
-        const struct row_user_deletion *row = store_iter_user_deletion(iter);
-        if (row->state == USER_DELETION_DONE && row->log_index > source->first_base)
+        const struct row_delete_job *row = store_iter_delete_job(iter);
+        if (row->state == DELETE_JOB_DONE && row->log_index > source->first_base)
             source->first_base = row->log_index;
     }
     enum err err = store_iter_done(iter);
-    return err == OK ? OK : source_fault(source, err, "user deletions", why);
+    return err == OK ? OK : source_fault(source, err, "delete jobs", why);
 }
 
 enum err msg_source_open(struct msg *msg, uint32_t slot, struct msg_source **ret, struct why *why)

@@ -339,7 +339,7 @@ static uint64_t changed_index(enum store_family family, const struct store_row *
 {
     return family == STORE_DEDUP   ? row->dedup.log_index
            : row->from_uid.len > 0 ? row->user_channel.log_index
-                                   : row->user_deletion.changed_index;
+                                   : row->delete_job.changed_index;
 }
 
 /* Adds the rows of `range` after the cursor that were written after the base. *ret_more: it has stopped early, so that

@@ -465,9 +465,9 @@ static enum err check_dedup(struct check *check, const struct slot_state *state,
 
 static enum err check_users(struct check *check, struct why *why)
 {
-    struct store_iter *iter = store_iter_user_deletions(check->store, check->snapshot, check->slot);
+    struct store_iter *iter = store_iter_delete_jobs(check->store, check->snapshot, check->slot);
     while (store_iter_next(iter))
-        add_hash(check, row_user_deletion_hash(check->slot, store_iter_user_deletion(iter)));
+        add_hash(check, row_delete_job_hash(check->slot, store_iter_delete_job(iter)));
     enum err err = store_iter_done(iter);
     iter = store_iter_user_channels(check->store, check->snapshot, check->slot, BYTES_NONE, (struct channel){0});
     while (err == OK && store_iter_next(iter)) {

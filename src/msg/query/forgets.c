@@ -79,11 +79,11 @@ static enum err find_channels(struct planner *planner, struct msg_forgets *ret, 
 static enum err find_channels_of_users(struct planner *planner, struct msg_forgets *ret, struct why *why)
 {
     struct view *view = &planner->view;
-    const struct msg_user_query query = {.slot = view->slot,
-                                         .selection = planner->query->selection,
-                                         .rows_max = planner->channels_max,
-                                         .next = planner->query->after};
-    struct msg_user listed;
+    const struct msg_selection_query query = {.slot = view->slot,
+                                              .selection = planner->query->selection,
+                                              .rows_max = planner->channels_max,
+                                              .next = planner->query->after};
+    struct msg_selected listed;
     enum err err = view_list_selected(view, &query, planner->arena, &listed);
     if (err != OK)
         return why_set(why, err, "cannot read the users of slot %u", view->slot);

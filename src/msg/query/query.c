@@ -61,14 +61,14 @@ static enum err ask(struct msg *msg, const struct msg_query *query, struct arena
         return msg_get_delete(msg, query->slot, query->number, arena, &ret->record, why);
     case MSG_QUERY_PREVIEW:
         return msg_preview_delete(msg, &query->preview, arena, &ret->preview, &ret->applied_index, why);
-    case MSG_QUERY_USER:
-        err = msg_get_user(msg, &query->user, arena, &ret->user, why);
-        ret->applied_index = ret->user.applied_index;
+    case MSG_QUERY_SELECTED:
+        err = msg_get_selected(msg, &query->selected, arena, &ret->selected, why);
+        ret->applied_index = ret->selected.applied_index;
         return err;
-    case MSG_QUERY_USER_DELETIONS:
-        err = msg_list_user_deletions(msg, query->slot, query->names_count == 0 ? BYTES_NONE : query->names[0], arena,
-                                      &ret->user_deletions, why);
-        ret->applied_index = ret->user_deletions.applied_index;
+    case MSG_QUERY_DELETE_JOBS:
+        err = msg_list_delete_jobs(msg, query->slot, query->names_count == 0 ? BYTES_NONE : query->names[0], arena,
+                                   &ret->delete_jobs, why);
+        ret->applied_index = ret->delete_jobs.applied_index;
         return err;
     case MSG_QUERY_CONSUMERS:
         return msg_list_consumers(msg, arena, &ret->consumers, why);

@@ -72,8 +72,8 @@ void reverse_messages(struct msg_message *items, uint32_t count);
 /* Describes a failed read in why. Returns err. */
 enum err view_fault(const struct view *view, enum err err, const char *what, uint64_t seq, struct why *why);
 
-/* Lists the channels after query->next in which msg_get_user would search, including those without messages. */
-MUST_USE enum err view_list_selected(const struct view *view, const struct msg_user_query *query, struct arena *arena,
-                                     struct msg_user *ret);
+/* Lists the channels after query->next in which msg_get_selected would search, including those without messages. */
+MUST_USE enum err view_list_selected(const struct view *view, const struct msg_selection_query *query,
+                                     struct arena *arena, struct msg_selected *ret);
 
 #endif

@@ -21,7 +21,7 @@ enum { JOB_BEGINS_WITHIN_MS = 60000 };
 
 struct job {
     struct job *next;
-    struct row_user_deletion row; /* from one slot; if possible, one that still has the whole selection */
+    struct row_delete_job row; /* from one slot; if possible, one that still has the whole selection */
     /* is_cancelled: the job is cancelled in at least one slot. blocks: it still blocks its user in every slot that has
      * it. */
     bool is_cancelled, blocks;
@@ -44,12 +44,12 @@ struct spread {
 };
 
 /* Returns whether the row has the whole selection. An ended job loses all names except that of a blocked user. */
-static bool has_selection(const struct row_user_deletion *row)
+static bool has_selection(const struct row_delete_job *row)
 {
     return (row->selection.withheld & ~(row->blocks ? SELECTION_FROM_UID : 0)) == 0;
 }
 
-static void note_job(struct spread *spread, const struct row_user_deletion *row)
+static void note_job(struct spread *spread, const struct row_delete_job *row)
 {
     struct job *job = map_find(spread->by_id, row->job);
     bool is_new = job == NULL;
@@ -61,9 +61,9 @@ static void note_job(struct spread *spread, const struct row_user_deletion *row)
     }
     if (is_new || (has_selection(row) && !has_selection(&job->row))) {
         job->row = *row;
-        user_deletion_keep(&spread->arena, &job->row);
+        delete_job_keep(&spread->arena, &job->row);
     }
-    job->is_cancelled |= row->state == USER_DELETION_CANCELLED;
+    job->is_cancelled |= row->state == DELETE_JOB_CANCELLED;
     job->blocks &= row->blocks;
 }
 
@@ -71,14 +71,14 @@ static enum err note_slot(struct spread *spread, uint32_t slot, struct arena *sc
 {
     struct slot_state state;
     struct retention_rules rules;
-    struct user_deletions jobs;
+    struct job_rows jobs;
     enum err err = slot_read_state(spread->store, NULL, slot, &state, why);
     if (err == OK)
         err = rules_read(spread->store, NULL, slot, scratch, &rules, why);
     if (err == OK && rules.revision > spread->rules.revision)
         err = rules_read(spread->store, NULL, slot, &spread->arena, &spread->rules, why);
     if (err == OK)
-        err = user_deletions_read(spread->store, NULL, slot, scratch, &jobs, why);
+        err = delete_jobs_read(spread->store, NULL, slot, scratch, &jobs, why);
     if (err != OK)
         return err;
     spread->result.seq_base = MAX(spread->result.seq_base, state.seq_base);
@@ -87,30 +87,30 @@ static enum err note_slot(struct spread *spread, uint32_t slot, struct arena *sc
     return OK;
 }
 
-static void put_job(struct spread *spread, const struct row_user_deletion *old, struct row_user_deletion row)
+static void put_job(struct spread *spread, const struct row_delete_job *old, struct row_delete_job row)
 {
     struct hash128 *digest = &spread->applied.digest;
     row.changed_index = ++spread->applied.index;
     if (old == NULL)
         row.log_index = row.changed_index;
     else
-        *digest = hash128_sub(*digest, row_user_deletion_hash(spread->slot, old));
-    if (row.state != USER_DELETION_RUNNING) {
+        *digest = hash128_sub(*digest, row_delete_job_hash(spread->slot, old));
+    if (row.state != DELETE_JOB_RUNNING) {
         row.ended_index = row.ended_index != 0 ? row.ended_index : row.changed_index;
         row.ended_ms = row.ended_ms != 0 ? row.ended_ms : spread->now_ms;
-        user_deletion_withhold(&row);
+        delete_job_withhold(&row);
     }
-    *digest = hash128_add(*digest, row_user_deletion_hash(spread->slot, &row));
-    store_put_user_deletion(spread->batch, spread->slot, &row);
+    *digest = hash128_add(*digest, row_delete_job_hash(spread->slot, &row));
+    store_put_delete_job(spread->batch, spread->slot, &row);
 }
 
 /* Applies to this slot's row of a job the changes that other slots have: its cancellation, or the end of its block. */
-static void update_job(struct spread *spread, const struct job *job, const struct row_user_deletion *old)
+static void update_job(struct spread *spread, const struct job *job, const struct row_delete_job *old)
 {
-    struct row_user_deletion row = *old;
+    struct row_delete_job row = *old;
     row.blocks = job->blocks;
-    if (job->is_cancelled && row.state == USER_DELETION_RUNNING)
-        row.state = USER_DELETION_CANCELLED;
+    if (job->is_cancelled && row.state == DELETE_JOB_RUNNING)
+        row.state = DELETE_JOB_CANCELLED;
     if (row.blocks != old->blocks || row.state != old->state)
         put_job(spread, old, row);
 }
@@ -122,14 +122,14 @@ static void update_job(struct spread *spread, const struct job *job, const struc
 static void begin_job(struct spread *spread, struct job *job)
 {
     bool runs = has_selection(&job->row) && !job->is_cancelled;
-    struct row_user_deletion row = {.state = runs ? USER_DELETION_RUNNING : USER_DELETION_CANCELLED,
-                                    .job = job->row.job,
-                                    .selection = job->row.selection,
-                                    .blocks = job->blocks,
-                                    .has_blocked = job->row.has_blocked,
-                                    .erases = job->row.erases,
-                                    .origin = job->row.origin,
-                                    .began_ms = job->row.began_ms};
+    struct row_delete_job row = {.state = runs ? DELETE_JOB_RUNNING : DELETE_JOB_CANCELLED,
+                                 .job = job->row.job,
+                                 .selection = job->row.selection,
+                                 .blocks = job->blocks,
+                                 .has_blocked = job->row.has_blocked,
+                                 .erases = job->row.erases,
+                                 .origin = job->row.origin,
+                                 .began_ms = job->row.began_ms};
     if (runs)
         row.selection.withheld = 0;
     put_job(spread, NULL, row);
@@ -169,11 +169,11 @@ static enum err put_values(struct spread *spread, struct why *why)
 
 static enum err update_slot(struct spread *spread, uint64_t known_ms, struct arena *scratch, struct why *why)
 {
-    struct user_deletions jobs;
+    struct job_rows jobs;
     enum err err = store_get_applied(spread->store, NULL, spread->slot, &spread->applied);
     if (err != OK)
         return why_set(why, err, "cannot read the applied index of slot %u", spread->slot);
-    err = user_deletions_read(spread->store, NULL, spread->slot, scratch, &jobs, why);
+    err = delete_jobs_read(spread->store, NULL, spread->slot, scratch, &jobs, why);
     if (err == OK)
         err = put_values(spread, why);
     if (err != OK)

@@ -53,7 +53,7 @@ static uint32_t query_slot(const struct node *node, const struct msg_query *quer
     case MSG_QUERY_DELETES:
         return query->deletes.slot;
     case MSG_QUERY_DELETE:
-    case MSG_QUERY_USER_DELETIONS:
+    case MSG_QUERY_DELETE_JOBS:
     case MSG_QUERY_LAGS:
     case MSG_QUERY_RULES:
         return query->slot;
@@ -63,8 +63,8 @@ static uint32_t query_slot(const struct node *node, const struct msg_query *quer
         return query->feed.slot;
     case MSG_QUERY_CHANGES:
         return query->changes.slot;
-    case MSG_QUERY_USER:
-        return query->user.slot;
+    case MSG_QUERY_SELECTED:
+        return query->selected.slot;
     case MSG_QUERY_PREVIEW:
         return slot_of(node, query->preview.channel);
     case MSG_QUERY_MESSAGE:

@@ -72,7 +72,7 @@ struct node {
     struct membership *membership; /* members/ */
     struct upkeep *upkeep;         /* upkeep/ */
     struct purge *purge;           /* erasure/, like the next field */
-    struct user_deletions_work *user_deletions;
+    struct delete_jobs_work *delete_jobs;
     struct subscriptions *subscriptions; /* engine/subscriptions.c */
     struct jobs *job_table;              /* jobs/. Any thread may use this field and the next two */
     struct compaction *compaction;

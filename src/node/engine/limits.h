@@ -110,9 +110,9 @@ enum {
     NODE_PURGE_RANGES_MAX = 100000,
     /* delete records read per second after the node starts, to count those not yet purged */
     NODE_PURGE_COUNT_MAX = 5000,
-    NODE_USER_FORGETS = 500,  /* most channels that a deletion job forgets in one step */
-    NODE_USER_DELETES = 1000, /* most messages that a deletion job deletes in one step */
-    NODE_USER_ROWS = 20000    /* most rows that a deletion job reads in one step to find those messages */
+    NODE_JOB_STEP_FORGETS = 500,  /* most channels that a delete job forgets in one step */
+    NODE_JOB_STEP_DELETES = 1000, /* most messages that a delete job deletes in one step */
+    NODE_JOB_STEP_ROWS = 20000    /* most rows that a delete job reads in one step to find those messages */
 };
 
 #endif

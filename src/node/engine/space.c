@@ -154,11 +154,11 @@ bool space_refuses(const struct group *group, struct bytes encoded)
     uint8_t kind = command_kind_of(encoded);
     if (space_is_exhausted_for(group, kind))
         return true;
-    if ((kind != COMMAND_CONSUMER && kind != COMMAND_USER_DELETION) ||
+    if ((kind != COMMAND_CONSUMER && kind != COMMAND_DELETE_JOB) ||
         command_decode(encoded, &node->scratch, &command, NULL) != OK)
         return command_stores(kind);
-    if (kind == COMMAND_USER_DELETION)
-        return command.user_deletion.step == USER_DELETION_BEGIN && refuses(node, NO_REQUESTS);
+    if (kind == COMMAND_DELETE_JOB)
+        return command.delete_job.step == DELETE_JOB_BEGIN && refuses(node, NO_REQUESTS);
     /* CONSUMER_REMOVE is accepted. It cannot fill the disk, because repeating it needs a CONSUMER_CREATE, which is
      * refused. */
     return command.consumer.action == CONSUMER_CREATE ||

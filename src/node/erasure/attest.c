@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Produces this node's part of a certificate of erasure: a signed statement that the node's files no longer contain
- * the messages of one delete, or of one deletion job. src/certificate defines the statement. */
+ * the messages of one delete, or of one delete job. src/certificate defines the statement. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -85,7 +85,7 @@ struct job_view {
 };
 
 /* Adds the job's totals in one slot to the statement. The first slot also supplies the description of the job. */
-static void add_slot(struct job_view *view, const struct group *group, const struct row_user_deletion *row)
+static void add_slot(struct job_view *view, const struct group *group, const struct row_delete_job *row)
 {
     struct certificate_statement *statement = &view->statement;
     if (statement->slots_count == 0) {
@@ -110,11 +110,11 @@ static void add_slot(struct job_view *view, const struct group *group, const str
 
 /* Adds the slot to the statement if the job is done and purged there, and returns NULL. Otherwise returns the reason
  * why this node cannot sign yet. */
-static const char *try_add_slot(struct job_view *view, struct group *group, const struct row_user_deletion *row)
+static const char *try_add_slot(struct job_view *view, struct group *group, const struct row_delete_job *row)
 {
-    if (row->state == USER_DELETION_RUNNING)
+    if (row->state == DELETE_JOB_RUNNING)
         return "running";
-    if (row->state == USER_DELETION_CANCELLED)
+    if (row->state == DELETE_JOB_CANCELLED)
         return "cancelled";
     uint64_t purged_ms = purge_get_time(group, row->ended_index);
     if (purged_ms == 0)
@@ -137,11 +137,11 @@ static enum err collect_slot(struct job_view *view, struct group *group, struct 
         *ret_reason = "installing";
         return OK;
     }
-    struct store_iter *iter = store_iter_user_deletions(view->node->store, NULL, group->slot);
+    struct store_iter *iter = store_iter_delete_jobs(view->node->store, NULL, group->slot);
     /* Search from the newest job: most certificates are for recent jobs, and the search blocks the node loop. */
     store_iter_newest_first(iter);
     while (!is_known && store_iter_next(iter)) {
-        const struct row_user_deletion *row = store_iter_user_deletion(iter);
+        const struct row_delete_job *row = store_iter_delete_job(iter);
         is_known = bytes_is_equal(row->job, job);
         if (is_known)
             *ret_reason = try_add_slot(view, group, row);
@@ -160,7 +160,7 @@ static enum err collect_slots(struct job_view *view, struct bytes job, struct wh
         if (err == ERR_CORRUPT)
             damage_found(node, i);
         else if (err != OK)
-            node_fail(node, err, "cannot read the jobs that delete messages of users");
+            node_fail(node, err, "cannot read the delete jobs");
         if (err != OK)
             return why_set(why, err, "cannot read slot %u", i);
     }
@@ -198,12 +198,12 @@ void purge_read_for_job(struct node *node, slot_id slot, uint64_t job_hash)
     for (uint32_t i = 0; i < node->groups_count && !store_would_have_waited(); i++) {
         if (!atomic_load(&node->groups[i].holds))
             continue;
-        struct store_iter *iter = store_iter_user_deletions(node->store, NULL, i);
+        struct store_iter *iter = store_iter_delete_jobs(node->store, NULL, i);
         store_iter_newest_first(iter);
         raft_index end = 0;
         while (end == 0 && store_iter_next(iter))
-            if (purge_hash_job(store_iter_user_deletion(iter)->job) == job_hash)
-                end = MAX(store_iter_user_deletion(iter)->ended_index, 1);
+            if (purge_hash_job(store_iter_delete_job(iter)->job) == job_hash)
+                end = MAX(store_iter_delete_job(iter)->ended_index, 1);
         enum err err = store_iter_done(iter); /* purge_attest_job repeats the read, and reports errors */
         if (err == OK)
             err = store_find_purge_time(node->store, i, end, &(struct row_purge_marker){0});

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Erases messages, and proves it:
  *
- *   user_deletion.c  deletes the messages that a selector matches
+ *   delete_job.c  deletes the messages that a selector matches
  *   purge.c          removes the bytes of deleted messages from all files. purge_due.c decides when, purge_keys.c finds
  *                    their keys, purge_position.c stores how far each slot is purged, and purge_counts.c counts the
  *                    pending deletes for the metrics
@@ -74,16 +74,16 @@ void purge_add_keys(struct store *store, struct msg *msg, const struct purge_par
                     struct store_purge *files);
 
 /* ---- jobs that delete the messages of a selector ---------------------------------------------- */
-struct user_deletions_work *user_deletions_new(uint32_t slots);
-void user_deletions_free(struct user_deletions_work *work, uint32_t slots); /* no background work may be open */
+struct delete_jobs_work *delete_jobs_new(uint32_t slots);
+void delete_jobs_free(struct delete_jobs_work *work, uint32_t slots); /* no background work may be open */
 /* Call it once a second: makes the next turn check all slots for work. */
-void user_deletions_second(struct node *node);
+void delete_jobs_second(struct node *node);
 /* Reports the running jobs of a slot that this node leads to *ret, which keeps the most overdue one. */
-void user_deletions_get_overdue(const struct group *group, struct node_metrics *ret);
+void delete_jobs_get_overdue(const struct group *group, struct node_metrics *ret);
 /* Call it in each turn: starts the next search, and proposes the end of finished jobs. */
-void user_deletions_turn(struct node *node);
-/* Call it when a USER_DELETION command, which begins or ends a job, was applied at `index`. encoded is the command,
+void delete_jobs_turn(struct node *node);
+/* Call it when a DELETE_JOB command, which begins or ends a job, was applied at `index`. encoded is the command,
  * or NULL if it is no longer in memory; the slot's jobs are then read from the store. */
-void user_deletion_changed(struct group *group, raft_index index, const struct blob *encoded);
+void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded);
 
 #endif

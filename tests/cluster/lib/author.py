@@ -404,7 +404,7 @@ class Author(Caller):
             self.fill(ledger, 2, self.name)  # so that the room is not forgotten
         written = {one: [seq for seq, entry in one.entries.items() if entry.known["from_uid"] == user]
                    for one in self.ledgers}
-        exported = self.export("GET", f"/v1/users/{user}/messages:export")
+        exported = self.export("POST", "/v1/messages:export", {"from_uid": user})
         for ledger, seqs in written.items():
             ledger.check([one for one in exported if one["channel_id"] == ledger.channel[1]], "the export of a user", seqs)
         self.do_sync()

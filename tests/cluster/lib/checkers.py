@@ -321,7 +321,7 @@ class Checker:
         sent = {r["args"]["reason"] for r in self.records if r["op"] == "delete"}
         for reason, traces in self.deletes.items():
             # A job that deletes what a user wrote sends its own deletes. The test users checks them.
-            if reason not in sent and not traces[0][2]["request_id"].startswith("user-"):
+            if reason not in sent and not traces[0][2]["request_id"].startswith("delete-"):
                 self.found("C7", f"{traces[0][1]} in {traces[0][0]} was never sent")
 
     def check_numbers(self):

@@ -93,7 +93,7 @@ def check_erased(context, nodes, job):
 def check_name_goes_with_block(context, nodes):
     """The job for another user makes the nodes purge all slots."""
     ask(nodes[0], "DELETE", f"/v1/users/{ANN}/block", statuses=(200, 204))
-    certify(context, nodes, ask(nodes[0], "DELETE", "/v1/users/nobody/messages?erase=1").json)
+    certify(context, nodes, ask(nodes[0], "POST", "/v1/messages:delete", {"from_uid": "nobody", "erase": True}).json)
     for node in nodes:
         found = search(node, {"her name": [ANN.encode()], **WANTED})
         expect(not found, f"node {node.id} has {found}")

@@ -19,8 +19,8 @@ def send(node, channel, user, payload="x", status=201):
         {"payload": payload, "from_uid": user, "client_msg_no": "no"}, status)
 
 
-def erase(node, user, more=""):
-    _, job = ask(node, "DELETE", f"/v1/users/{user}/messages?erase=1{more}", None, 202)
+def erase(node, user, **more):
+    _, job = ask(node, "POST", "/v1/messages:delete", {"from_uid": user, "erase": True, **more}, 202)
     expect(wait_job(node, "/v1/jobs/" + job["id"])["state"] == "done", f"the job for {user}")
     return job["id"]
 
@@ -55,7 +55,7 @@ def run(context):
     ask(node, "DELETE", "/v1/channels/2/b/messages?start_seq=1&end_seq=1", None, 200)
     send(node, "dora@eve", "dora")
     ask(node, "DELETE", "/v1/channels/2/dora@eve", None, 200)
-    erase(node, "pardoned", "&block=1")
+    erase(node, "pardoned", block=True)
     limit(node, "lifted", 5)
     limit(node, "z-changed", 5)
     backup = back_up(context, [node])
@@ -67,7 +67,7 @@ def run(context):
     forget(node, {"channel_type": 2, "channel_id": "forgotten"})
     job = erase(node, ann)
     erase(node, bob)
-    erase(node, "blocked", "&block=1")
+    erase(node, "blocked", block=True)
     expect(node.get("/v1/users/pardoned/block", method="DELETE")[0] < 300, "the block did not end")
     expect(node.get("/v1/channels/2/lifted/retention", method="DELETE")[0] < 300, "the limit did not end")
     limit(node, "z-changed", 7)

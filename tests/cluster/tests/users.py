@@ -47,13 +47,9 @@ class Sender(threading.Thread):
             self.client.close()
 
 
-def path_of(user):
-    return "/v1/users/" + user.replace(" ", "%20")
-
-
-def ask(node, path, method="GET"):
-    status, _, body = node.get(path, method=method)
-    return status, json.loads(body)
+def ask(node, path, body=None):
+    reply = node.ask("GET" if body is None else "POST", path, body)
+    return reply.status, reply.json
 
 
 def forget(behind, user):
@@ -62,7 +58,7 @@ def forget(behind, user):
 
     def done():
         found["sent"] = now()
-        status, found["reply"] = ask(behind.staying[0], path_of(user) + "/messages?reason=asked", "DELETE")
+        status, found["reply"] = ask(behind.staying[0], "/v1/messages:delete", {"from_uid": user, "reason": "asked"})
         found["answered"] = now()
         return status == 202
     wait_until(done, PATIENCE, f"the deletion of {user} begins: {found}", pause=0.1)
@@ -143,7 +139,7 @@ def check_rows(context, dumped, user, job):
     """Checks the rows of a stopped node. Returns how many messages the job has deleted."""
     name, sent, replied = job
     rows = {kind: [row for kinds in dumped.rows.values() for row in kinds.get(kind, [])]
-            for kind in ("message", "dedup", "user_channel", "channel", "deleted", "delete", "user_deletion")}
+            for kind in ("message", "dedup", "user_channel", "channel", "deleted", "delete", "delete_job")}
     where = f"node {dumped.node}"
     stored = {(channel_of(row), row["seq"]) for row in rows["message"] if row["from_uid"] == user}
     acknowledged = written(context, user)

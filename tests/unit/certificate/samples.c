@@ -50,7 +50,7 @@ void sample_be_job(struct sample *sample)
                                                     {1, {2, {1, 3}}, 0, 0, 0, 6, 1750000000098, 1750000003001},
                                                     {2, {2, {2, 3}}, 1, 14, 889, 890, 1750000000099, 1750000003002}};
     static const int held[SAMPLE_MEMBERS][SAMPLE_SLOTS] = {{0, 1}, {0, 2}, {1, 2}};
-    sample->job = (struct certificate_job){.id = bytes_of_string("user-0123456789abcdef"),
+    sample->job = (struct certificate_job){.id = bytes_of_string("delete-0123456789abcdef"),
                                            .origin.operator_name = sample->record.origin.operator_name,
                                            .origin.reason = sample->record.origin.reason,
                                            .selection.withheld = SELECTION_FROM_UID,

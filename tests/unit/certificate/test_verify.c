@@ -217,7 +217,7 @@ START_TEST(no_changed_certificate_of_a_job_is_accepted)
     sample_write(&sample, &of_delete);
     sample_be_job(&sample);
     sample_write(&sample, &first);
-    sample.job.id = bytes_of_string("user-fedcba9876543210");
+    sample.job.id = bytes_of_string("delete-fedcba9876543210");
     sample.slots[1][1].messages++;
     sample.slots[2][1].messages++;
     sample_write(&sample, &second);

@@ -8,17 +8,17 @@
 #include <string.h>
 
 #define COUNTS "\"messages\":12,\"channels\":3,\"bytes\":4567"
-#define JOB "user-0123456789abcdef"
+#define JOB "delete-0123456789abcdef"
 #define BEGUN {"POST /v1/messages:delete ", "{\"id\":\"" JOB "\"}", 202, 0, "Location: /v1/jobs/" JOB "\r\n"}
 
 START_TEST(test_show_and_unblock)
 {
-    struct probe probe = {.rows = {{"GET /v1/users/a%2Fb ", "{\"from_uid\":\"a/b\"," COUNTS ",\"blocked\":true}"},
+    struct probe probe = {.rows = {{"POST /v1/messages:count ", "{" COUNTS ",\"blocked\":true}"},
                                    {"DELETE /v1/users/a%2Fb/block ", "{\"from_uid\":\"a/b\",\"blocked\":false}"}}};
     ck_assert_int_eq(PROBE(&probe, "user", "show", "a/b"), CTL_OK);
     ck_assert_str_eq(probe.out, "12 messages of a/b in 3 channels, 4.5 KiB; new messages are refused\n");
     ck_assert_int_eq(PROBE(&probe, "user", "show", "a/b", "-o", "ndjson"), CTL_OK);
-    ck_assert_str_eq(probe.out, "{\"from_uid\":\"a/b\"," COUNTS ",\"blocked\":true}\n");
+    ck_assert_str_eq(probe.out, "{" COUNTS ",\"blocked\":true}\n");
     ck_assert_int_eq(PROBE(&probe, "user", "unblock", "a/b"), CTL_OK);
     ck_assert_str_eq(probe.out, "messages of a/b are accepted\n");
 }
@@ -139,7 +139,7 @@ END_TEST
     "{\"message_seq\":1,\"payload\":\"" text "\",\"channel_id\":\"c\",\"cursor\":\"" cursor "\"}"                      \
     "\n"
 #define WRITTEN(text) "{\"message_seq\":1,\"payload\":\"" text "\",\"channel_id\":\"c\"}\n"
-#define EXPORT "GET /v1/users/ann/messages:export"
+#define EXPORT "POST /v1/messages:export"
 #define TOTALS(count) "{\"done\":true,\"messages\":" count ",\"channels\":1}\n"
 
 /* After a reply that ends early, in a line or between two, the export continues after the last complete line. */

@@ -36,7 +36,7 @@ struct fake_record {
 };
 
 struct fake_job {
-    struct msg_user_deletion part; /* of one slot */
+    struct msg_delete_job part; /* of one slot */
     struct fake_job *next;
 };
 
@@ -50,8 +50,8 @@ struct node {
     struct map *channels;
     struct fake_channel *newest_channel;
     struct arena arena;
-    struct fake_record *records; /* newest first */
-    struct fake_job *user_jobs;  /* likewise */
+    struct fake_record *records;  /* newest first */
+    struct fake_job *delete_jobs; /* likewise */
     uint64_t log_index, commands, refused_early;
     uint64_t started; /* calls */
     uint64_t listed;  /* channels */
@@ -247,38 +247,38 @@ static void delete_(struct node *node, struct command_delete *command, uint16_t 
 }
 
 /* The job deletes nothing: it stays as it is until it is cancelled. */
-static void user_deletion(struct node *node, const struct command_user_deletion *command, uint32_t slot)
+static void delete_job(struct node *node, const struct command_delete_job *command, uint32_t slot)
 {
-    for (struct fake_job *at = node->user_jobs; at != NULL; at = at->next) {
-        struct msg_user_deletion *part = &at->part;
-        if (command->step == USER_DELETION_CANCEL && part->slot == slot && bytes_is_equal(part->job, command->job)) {
+    for (struct fake_job *at = node->delete_jobs; at != NULL; at = at->next) {
+        struct msg_delete_job *part = &at->part;
+        if (command->step == DELETE_JOB_CANCEL && part->slot == slot && bytes_is_equal(part->job, command->job)) {
             part->state = 2;
             part->ended_ms = clock_wall_ms();
             selection_withhold(&part->selection);
             part->blocks = false;
-        } else if (command->step == USER_DELETION_UNBLOCK && part->slot == slot &&
+        } else if (command->step == DELETE_JOB_UNBLOCK && part->slot == slot &&
                    bytes_is_equal(part->selection.from_uid, command->selection.from_uid)) {
             part->blocks = false;
         }
     }
-    if (command->step != USER_DELETION_BEGIN)
+    if (command->step != DELETE_JOB_BEGIN)
         return;
     struct fake_job *job = arena_zero(&node->arena, sizeof(*job));
-    job->part = (struct msg_user_deletion){
-        .slot = slot,
-        .log_index = node->log_index,
-        .job = arena_copy(&node->arena, command->job),
-        .selection.from_uid = arena_copy(&node->arena, command->selection.from_uid),
-        .blocks = command->blocks,
-        .erases = command->erases,
-        .origin.operator_name = arena_copy(&node->arena, command->origin.operator_name),
-        .origin.reason = arena_copy(&node->arena, command->origin.reason),
-        .selection.before_ms = command->selection.before_ms,
-        .selection.channel_type = command->selection.channel_type,
-        .selection.channel_prefix = arena_copy(&node->arena, command->selection.channel_prefix),
-        .began_ms = clock_wall_ms()};
-    job->next = node->user_jobs;
-    node->user_jobs = job;
+    job->part =
+        (struct msg_delete_job){.slot = slot,
+                                .log_index = node->log_index,
+                                .job = arena_copy(&node->arena, command->job),
+                                .selection.from_uid = arena_copy(&node->arena, command->selection.from_uid),
+                                .blocks = command->blocks,
+                                .erases = command->erases,
+                                .origin.operator_name = arena_copy(&node->arena, command->origin.operator_name),
+                                .origin.reason = arena_copy(&node->arena, command->origin.reason),
+                                .selection.before_ms = command->selection.before_ms,
+                                .selection.channel_type = command->selection.channel_type,
+                                .selection.channel_prefix = arena_copy(&node->arena, command->selection.channel_prefix),
+                                .began_ms = clock_wall_ms()};
+    job->next = node->delete_jobs;
+    node->delete_jobs = job;
 }
 
 static void apply(struct node *node, struct node_call *call)
@@ -303,8 +303,8 @@ static void apply(struct node *node, struct node_call *call)
         assert(result->appends_count == count);
     } else if (command.kind == COMMAND_DELETE) {
         delete_(node, &command.delete_, command.flags, call->slot, result);
-    } else if (command.kind == COMMAND_USER_DELETION) {
-        user_deletion(node, &command.user_deletion, call->slot);
+    } else if (command.kind == COMMAND_DELETE_JOB) {
+        delete_job(node, &command.delete_job, call->slot);
     }
     result->has_set_rules = command.kind == COMMAND_RULES;
     call->result = result;
@@ -1236,20 +1236,20 @@ static struct fake_channel *channel_from(struct node *node, uint32_t slot, struc
 }
 
 /* An answer has at most two messages, so that every test continues after answers. */
-static enum err get_user(struct node *node, const struct msg_user_query *query, struct arena *arena,
-                         struct msg_user *ret)
+static enum err get_user(struct node *node, const struct msg_selection_query *query, struct arena *arena,
+                         struct msg_selected *ret)
 {
     enum { ANSWER_MESSAGES = 2 };
     struct channel name = query->next;
     uint64_t seq = query->next.id.len == 0 ? 1 : query->next_seq;
-    struct msg_user_channel *found = arena_zero(arena, ANSWER_MESSAGES * sizeof(*found));
+    struct msg_selected_channel *found = arena_zero(arena, ANSWER_MESSAGES * sizeof(*found));
     uint32_t count = 0;
     memset(ret, 0, sizeof(*ret));
     mutex_lock(&node->lock);
     struct fake_channel *channel;
     while (!ret->more && (channel = channel_from(node, query->slot, name)) != NULL) {
         struct msg_message *messages = arena_alloc(arena, ANSWER_MESSAGES * sizeof(*messages));
-        struct msg_user_channel one = {.messages = messages};
+        struct msg_selected_channel one = {.messages = messages};
         one.channel = (struct channel){channel->name.type, arena_copy(arena, channel->name.id)};
         bool is_selected = type_filter_matches(query->selection.channel_type, channel->name.type) &&
                            bytes_has_prefix(channel->name.id, query->selection.channel_prefix);
@@ -1272,7 +1272,7 @@ static enum err get_user(struct node *node, const struct msg_user_query *query, 
         name = (struct channel){one.channel.type, bytes_of(after, one.channel.id.len + 1)};
         seq = 1;
     }
-    for (struct fake_job *at = node->user_jobs; at != NULL; at = at->next)
+    for (struct fake_job *at = node->delete_jobs; at != NULL; at = at->next)
         ret->is_blocked |= at->part.slot == query->slot && at->part.blocks &&
                            bytes_is_equal(at->part.selection.from_uid, query->selection.from_uid);
     mutex_unlock(&node->lock);
@@ -1280,16 +1280,16 @@ static enum err get_user(struct node *node, const struct msg_user_query *query, 
     return OK;
 }
 
-static enum err list_user_deletions(struct node *node, const struct msg_query *query, struct arena *arena,
-                                    struct msg_user_deletions *ret)
+static enum err list_delete_jobs(struct node *node, const struct msg_query *query, struct arena *arena,
+                                 struct msg_delete_jobs *ret)
 {
     uint32_t count = 0;
     mutex_lock(&node->lock);
-    for (struct fake_job *at = node->user_jobs; at != NULL; at = at->next)
+    for (struct fake_job *at = node->delete_jobs; at != NULL; at = at->next)
         count++;
-    struct msg_user_deletion *items = arena_alloc(arena, (count + 1) * sizeof(*items));
-    *ret = (struct msg_user_deletions){.items = items};
-    for (struct fake_job *at = node->user_jobs; at != NULL; at = at->next)
+    struct msg_delete_job *items = arena_alloc(arena, (count + 1) * sizeof(*items));
+    *ret = (struct msg_delete_jobs){.items = items};
+    for (struct fake_job *at = node->delete_jobs; at != NULL; at = at->next)
         if (at->part.slot == query->slot && (query->names_count == 0 || bytes_is_equal(at->part.job, query->names[0])))
             items[ret->count++] = at->part;
     mutex_unlock(&node->lock);
@@ -1320,10 +1320,10 @@ static enum err ask(struct node *node, const struct msg_query *query, struct are
         return get_delete(node, query->slot, query->number, arena, &ret->record, why);
     case MSG_QUERY_PREVIEW:
         return preview_delete(node, &query->preview, arena, &ret->preview, &ret->applied_index, why);
-    case MSG_QUERY_USER:
-        return get_user(node, &query->user, arena, &ret->user);
-    case MSG_QUERY_USER_DELETIONS:
-        return list_user_deletions(node, query, arena, &ret->user_deletions);
+    case MSG_QUERY_SELECTED:
+        return get_user(node, &query->selected, arena, &ret->selected);
+    case MSG_QUERY_DELETE_JOBS:
+        return list_delete_jobs(node, query, arena, &ret->delete_jobs);
     case MSG_QUERY_CHANGES:
         ret->changes.applied_index = atomic_load(&node->published_applied);
         return fake_changes(ask, node, &query->changes, arena, &ret->changes, why);

@@ -84,7 +84,7 @@ static void target_of(const struct route *route, char *ret_target, size_t size)
             len += (size_t)snprintf(ret_target + len, size - len, "%c", *at);
             continue;
         }
-        const char *name = strncmp(at, "{job_id}", 8) == 0      ? "user-0123456789abcdef"
+        const char *name = strncmp(at, "{job_id}", 8) == 0      ? "delete-0123456789abcdef"
                            : strncmp(at, "{from_uid}", 10) == 0 ? "%01"
                                                                 : "1";
         len += (size_t)snprintf(ret_target + len, size - len, "%s", name);
@@ -133,7 +133,7 @@ END_TEST
 /* Whoever may delete messages sees the jobs that delete those of a user, and no others. */
 START_TEST(jobs_have_their_roles)
 {
-    static const char *const ids[] = {"user-0123456789abcdef", "1-7-1", "members-3", "user-0123"};
+    static const char *const ids[] = {"delete-0123456789abcdef", "1-7-1", "members-3", "delete-0123"};
     start(one_each, ARRAY_LEN(one_each));
     for (size_t i = 0; i < ARRAY_LEN(ids); i++) {
         char job[64], cancel[80];

@@ -113,9 +113,9 @@ START_TEST(all_reading_routes)
         {"GET", "/v1/deletes?limit=1", "Accept: text/csv\r\n", NULL},
         {"GET", MESSAGES ":export", NULL, NULL},
         {"GET", MESSAGES ":export?start_seq=3&end_seq=7", NULL, NULL},
-        {"GET", "/v1/users/u", NULL, NULL},
-        {"GET", "/v1/users/u/messages:export", NULL, NULL},
-        {"DELETE", "/v1/users/u/messages?dry_run=1&channel_type=2", NULL, NULL},
+        {"POST", "/v1/messages:count", JSON, "{\"from_uid\":\"u\"}"},
+        {"POST", "/v1/messages:export", JSON, "{\"from_uid\":\"u\"}"},
+        {"POST", "/v1/messages:delete", JSON, "{\"from_uid\":\"u\",\"channel_type\":2,\"dry_run\":true}"},
         {"DELETE", MESSAGES "?start_seq=4&end_seq=5&dry_run=true", NULL, NULL},
         {"DELETE", MESSAGES "?start_seq=4&end_seq=99&dry_run=true", NULL, NULL}, /* after the last message */
         {"POST", CHANNEL "/deletes", JSON, "{\"keep\":2,\"dry_run\":true}"},

@@ -45,10 +45,8 @@ START_TEST(finds_paths)
                 {"/v1/admin/nodes/3", "/v1/admin/nodes/{node_id}"},
                 {"/v1/jobs/4:cancel", "/v1/jobs/{job_id}:cancel"},
                 {"/v1/jobs/4", "/v1/jobs/{job_id}"},
-                {"/v1/users/a%2Fb", "/v1/users/{from_uid}"},
-                {"/v1/users//messages", "/v1/users/{from_uid}/messages"},
-                {"/v1/users/messages/messages:export", "/v1/users/{from_uid}/messages:export"},
-                {"/v1/users/ann/block", "/v1/users/{from_uid}/block"},
+                {"/v1/users/a%2Fb/block", "/v1/users/{from_uid}/block"},
+                {"/v1/users/ann", NULL},
                 {"/v1/users", NULL},
                 {"/V1/channels", NULL},
                 {"/ui/", "/ui/"}};

@@ -339,7 +339,7 @@ START_TEST(long_work)
     (void)snprintf(large, sizeof(large), "%-*s", HTTP_LONG_BODY_BYTES + 1, sync);
     work_beside("POST", "/channel/messagesync", large);
     work_beside("GET", "/v1/channels/1/a/messages?limit=1000", "");
-    work_beside("GET", "/v1/users/u/messages:export", "");
+    work_beside("POST", "/v1/messages:export", "{\"from_uid\":\"u\"}");
     work_beside("DELETE", "/v1/channels/1/a", "");
     stop();
 }
@@ -599,7 +599,8 @@ END_TEST
 START_TEST(slow_reads_of_the_server_do_not_end_an_export)
 {
     enum { TIMEOUT_MS = 300 };
-    static const char request[] = "GET /v1/users/ann/messages:export HTTP/1.1\r\nHost: x\r\n\r\n";
+    static const char request[] = "POST /v1/messages:export HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
+                                  "Content-Length: 18\r\n\r\n{\"from_uid\":\"ann\"}";
     struct client client;
     unit_clock_stop();
     start(TIMEOUT_MS, 10);

@@ -22,6 +22,15 @@ static int ask(const char *method, const char *target)
     return client_ask(&client, method, target, NULL, NULL);
 }
 
+/* Sends a selector for Ann to /v1/messages:VERB. `more` has further members, each with a comma before it. */
+static int ask_ann(const char *verb, const char *more)
+{
+    char target[256], body[256];
+    snprintf(target, sizeof(target), "/v1/messages:%s", verb);
+    snprintf(body, sizeof(body), "{\"from_uid\":\"" UID "\"%s}", more);
+    return client_ask(&client, "POST", target, JSON, body);
+}
+
 /* Ann has one message in room0 (type 1), two in room1 (type 2), and so on up to room4 (type 5). */
 static void start(void)
 {
@@ -53,32 +62,27 @@ static void stop(void)
 START_TEST(counts)
 {
     static const struct {
-        const char *target, *reply;
+        const char *members, *reply;
     } rows[] = {
-        {"?dry_run=1", "\"messages\":15,\"channels\":5,\"bytes\":30}"},
-        {"?dry_run=1&channel_type=3", "\"messages\":3,\"channels\":1,\"bytes\":6}"},
-        {"?dry_run=1&channel_type=3&channel_prefix=room1", "\"messages\":0,\"channels\":0,"},
-        {"?dry_run=1&channel_prefix=room4", "\"messages\":5,\"channels\":1,"},
-        {"?dry_run=1&before=-0s", "\"messages\":15,"},
+        {"", "\"messages\":15,\"channels\":5,\"bytes\":30,"},
+        {",\"channel_type\":3", "\"messages\":3,\"channels\":1,\"bytes\":6,"},
+        {",\"channel_type\":3,\"channel_prefix\":\"room1\"", "\"messages\":0,\"channels\":0,"},
+        {",\"channel_prefix\":\"room4\"", "\"messages\":5,\"channels\":1,"},
+        {",\"before\":\"-0s\"", "\"messages\":15,"},
         /* These times are 0, which would select all messages. */
-        {"?dry_run=1&before=1970-01-01T00:00:00Z", "\"messages\":0,"},
-        {"?dry_run=1&before=0", "\"messages\":0,"},
+        {",\"before\":\"1970-01-01T00:00:00Z\"", "\"messages\":0,"},
+        {",\"before\":0", "\"messages\":0,"},
     };
     start();
     uint64_t sent_ms = clock_wall_ms();
     while (clock_wall_ms() <= sent_ms) /* `before` excludes the messages of this millisecond */
         continue;
-    ck_assert_int_eq(ask("GET", ANN), 200);
-    ck_assert_str_eq(client.body, "{\"from_uid\":\"" UID "\",\"messages\":15,\"channels\":5,"
-                                  "\"bytes\":30,\"blocked\":false}\n");
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        char target[128];
-        snprintf(target, sizeof(target), "%s/messages%s", ANN, rows[i].target);
-        ck_assert_int_eq(ask("DELETE", target), 200);
-        ck_assert_msg(client_has(&client, rows[i].reply), "%s: %s", target, client.body);
+        ck_assert_int_eq(ask_ann("count", rows[i].members), 200);
+        ck_assert_msg(client_has(&client, rows[i].reply), "%s: %s", rows[i].members, client.body);
     }
     fake_node_fail_slot(node, 7, ERR_NO_LEADER);
-    ck_assert_int_eq(ask("GET", ANN), 503);
+    ck_assert_int_eq(ask_ann("count", ""), 503);
     ck_assert(client_has(&client, "\"slot\":7"));
     stop();
 }
@@ -87,31 +91,21 @@ END_TEST
 START_TEST(refuses_bad_requests)
 {
     static const struct {
-        const char *method, *target, *detail;
+        const char *members, *detail;
     } rows[] = {
-        {"GET", "/v1/users/", "has 0 bytes"},
-        {"GET", "/v1/users/a%00", "control characters"},
-        {"GET", "/v1/users/%ff", "must be UTF-8"},
-        {"DELETE", "/v1/users//messages", "has 0 bytes"},
-        {"DELETE", ANN "/messages?before=soon", "'before'"},
-        {"DELETE", ANN "/messages?channel_type=256", "from 0 to 255"},
-        {"DELETE", ANN "/messages?channel_type=", "'channel_type'"},
-        {"DELETE", ANN "/messages?block=yes", "'block'"},
-        {"DELETE", ANN "/messages?dryrun=1", "did you mean 'dry_run'"},
-        {"DELETE", ANN "/messages?reason=%01", "'reason'"},
-        {"GET", ANN "/messages:export?cursor=x", "'cursor'"},
+        {",\"before\":\"soon\"", "'before'"},    {",\"channel_type\":256", "from 0 to 255"},
+        {",\"block\":\"yes\"", "'block'"},       {",\"dryrun\":true", "did you mean 'dry_run'"},
+        {",\"reason\":\"\\u0001\"", "'reason'"},
     };
     start();
     uint64_t before = fake_node_commands(node);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        ck_assert_msg(ask(rows[i].method, rows[i].target) == 400, "%s: %s", rows[i].target, client.reply);
-        ck_assert_msg(client_has(&client, rows[i].detail), "%s: %s", rows[i].target, client.body);
+        ck_assert_msg(ask_ann("delete", rows[i].members) == 400, "%s: %s", rows[i].members, client.reply);
+        ck_assert_msg(client_has(&client, rows[i].detail), "%s: %s", rows[i].members, client.body);
     }
-    char target[300] = "/v1/users/";
-    memset(target + strlen(target), 'x', 256);
-    ck_assert_int_eq(ask("GET", target), 400);
-    target[strlen(target) - 1] = '\0';
-    ck_assert_int_eq(ask("GET", target), 200);
+    ck_assert_int_eq(ask_ann("export?cursor=x", ""), 400);
+    ck_assert_int_eq(ask("DELETE", "/v1/users/a%00/block"), 400);
+    ck_assert_int_eq(ask("DELETE", "/v1/users/%ff/block"), 400);
     ck_assert_uint_eq(fake_node_commands(node), before);
     stop();
 }
@@ -120,9 +114,9 @@ END_TEST
 /* Copies the id of the job, and writes the path of the job. */
 static void take_job(char job[64])
 {
-    const char *id = strstr(client.body, "\"id\":\"user-");
+    const char *id = strstr(client.body, "\"id\":\"delete-");
     ck_assert_msg(id != NULL, "%s", client.reply);
-    snprintf(job, 64, "/v1/jobs/%.21s", id + 6);
+    snprintf(job, 64, "/v1/jobs/%.23s", id + 6);
 }
 
 START_TEST(begins_a_job_in_all_slots)
@@ -130,7 +124,7 @@ START_TEST(begins_a_job_in_all_slots)
     char job[64], cancel[80], text[96];
     start();
     uint64_t before = fake_node_commands(node);
-    ck_assert_int_eq(ask("DELETE", ANN "/messages?reason=gdpr&block=1&channel_prefix=r"), 202);
+    ck_assert_int_eq(ask_ann("delete", ",\"reason\":\"gdpr\",\"block\":true,\"channel_prefix\":\"r\""), 202);
     take_job(job);
     snprintf(text, sizeof(text), "Location: %s\r\n", job);
     ck_assert(client_has(&client, text));
@@ -141,11 +135,11 @@ START_TEST(begins_a_job_in_all_slots)
     ck_assert(client_has(&client, "\"channel_prefix\":\"r\",\"operator\":\"\",\"reason\":\"gdpr\","));
     ck_assert(client_has(&client, "\"progress\":0.0,") && client_has(&client, "\"items_count\":16,"));
     ck_assert(client_has(&client, "\"items_left_out\":0,\"items\":[{\"slot\":0,"));
-    ck_assert_int_eq(ask("GET", ANN), 200);
+    ck_assert_int_eq(ask_ann("count", ""), 200);
     ck_assert(client_has(&client, "\"blocked\":true"));
     ck_assert_int_eq(ask("DELETE", ANN "/block"), 200);
     ck_assert_str_eq(client.body, "{\"from_uid\":\"" UID "\",\"blocked\":false}\n");
-    ck_assert_int_eq(ask("GET", ANN), 200);
+    ck_assert_int_eq(ask_ann("count", ""), 200);
     ck_assert(client_has(&client, "\"blocked\":false"));
     snprintf(cancel, sizeof(cancel), "%s:cancel", job);
     ck_assert_int_eq(ask("POST", cancel), 200);
@@ -170,7 +164,7 @@ START_TEST(a_job_that_waits_names_the_nodes)
     char job[64];
     start();
     fake_node_set_follower(node, 1);
-    ck_assert_int_eq(ask("DELETE", ANN "/messages"), 202);
+    ck_assert_int_eq(ask_ann("delete", ""), 202);
     take_job(job);
     ck_assert_int_eq(ask("GET", job), 200);
     ck_assert_int_eq(count_of("{\"node\":1,\"result\":\"applied\",\"reason\":null}"), FAKE_SLOTS);
@@ -184,10 +178,10 @@ START_TEST(slots_without_a_leader)
     char job[64];
     start();
     fake_node_fail(node, NODE_CALL_COMMAND, ERR_NO_LEADER, 0); /* nothing was done */
-    ck_assert_int_eq(ask("DELETE", ANN "/messages"), 503);
+    ck_assert_int_eq(ask_ann("delete", ""), 503);
     fake_node_fail(node, NODE_CALL_COMMAND, OK, 0);
     fake_node_fail_slot(node, 7, ERR_NO_LEADER);
-    ck_assert_int_eq(ask("DELETE", ANN "/messages"), 504);
+    ck_assert_int_eq(ask_ann("delete", ""), 504);
     ck_assert(client_has(&client, "done in 15 of 16 slots, but not in slot 7: repeat"));
     ck_assert_int_eq(ask("DELETE", ANN "/block"), 504);
     /* The job of the failed request is in the list. It may also run in the slot that cannot be read. */
@@ -196,12 +190,12 @@ START_TEST(slots_without_a_leader)
     take_job(job);
     ck_assert_int_eq(ask("GET", job), 200);
     ck_assert(client_has(&client, "1 slot cannot be read, namely slot 7: told to fail"));
-    ck_assert_int_eq(ask("GET", "/v1/jobs/user-0123456789abcdef"), 503);
+    ck_assert_int_eq(ask("GET", "/v1/jobs/delete-0123456789abcdef"), 503);
     fake_node_fail_slot(node, 7, OK);
     ck_assert_int_eq(ask("GET", job), 200);
     ck_assert(client_has(&client, "no record of the job in 1 of 16 slots"));
     ck_assert(!client_has(&client, "\"state\":\"done\""));
-    ck_assert_int_eq(ask("GET", "/v1/jobs/user-0123456789abcdef"), 404);
+    ck_assert_int_eq(ask("GET", "/v1/jobs/delete-0123456789abcdef"), 404);
     stop();
 }
 END_TEST
@@ -212,18 +206,18 @@ START_TEST(exports_can_be_resumed)
     char cursor[160] = "", target[256];
     start();
     for (int left = 15; left >= 0; left--) {
-        snprintf(target, sizeof(target), "%s/messages:export%s%s", ANN, left == 15 ? "" : "?cursor=", cursor);
-        ck_assert_int_eq(ask("GET", target), 200);
+        snprintf(target, sizeof(target), "export%s%s", left == 15 ? "" : "?cursor=", cursor);
+        ck_assert_int_eq(ask_ann(target, ""), 200);
         ck_assert_int_eq(count_of("{\"message_seq\":"), left);
         ck_assert(client_has(&client, "\n{\"done\":true,\"messages\":15,\"channels\":5}\n"));
         const char *first = strstr(client.body, "\"cursor\":\"");
         if (left > 0)
             snprintf(cursor, sizeof(cursor), "%.*s", (int)strcspn(first + 10, "\""), first + 10);
     }
-    snprintf(target, sizeof(target), "/v1/users/bob/messages:export?cursor=%s", cursor);
-    ck_assert_int_eq(ask("GET", target), 400);
+    snprintf(target, sizeof(target), "export?cursor=%s", cursor);
+    ck_assert_int_eq(ask_ann(target, ",\"channel_type\":1"), 400); /* another selector */
     fake_node_fail_slot(node, 7, ERR_NO_LEADER);
-    ck_assert_int_eq(ask("GET", ANN "/messages:export"), 503);
+    ck_assert_int_eq(ask_ann("export", ""), 503);
     stop();
 }
 END_TEST
@@ -232,7 +226,7 @@ START_TEST(a_slow_node_is_not_called_down)
 {
     char job[64], target[96];
     start();
-    ck_assert_int_eq(ask("DELETE", ANN "/messages"), 202);
+    ck_assert_int_eq(ask_ann("delete", ""), 202);
     take_job(job);
     snprintf(target, sizeof(target), "%s/certificate", job);
     fake_node_fail(node, NODE_CALL_JOB, ERR_BUSY, 0);

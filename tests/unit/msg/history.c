@@ -176,21 +176,21 @@ static void random_job(struct history *history, const struct model *model, uint3
 {
     struct rng *rng = &history->rng;
     const struct model_job *job = running_job(&model->slots[slot]);
-    struct command_user_deletion *step = &ret->user_deletion;
-    ret->kind = COMMAND_USER_DELETION;
+    struct command_delete_job *step = &ret->delete_job;
+    ret->kind = COMMAND_DELETE_JOB;
     if (rng_below(rng, 6) == 0) {
-        step->step = USER_DELETION_UNBLOCK;
+        step->step = DELETE_JOB_UNBLOCK;
         step->selection.from_uid = text_of(history, "u%lu", rng_below(rng, 3));
         return;
     }
     if (model->slots[slot].jobs_count > 0 && rng_below(rng, 10) == 0) { /* it may have ended */
         size_t any = rng_below(rng, model->slots[slot].jobs_count);
-        step->step = USER_DELETION_CANCEL;
+        step->step = DELETE_JOB_CANCEL;
         step->job = arena_copy(&history->arena, bytes_of_string(model->slots[slot].jobs[any].name));
         return;
     }
     if (job == NULL || rng_below(rng, 20) == 0) {
-        step->step = USER_DELETION_BEGIN;
+        step->step = DELETE_JOB_BEGIN;
         step->job = text_of(history, "job-%lu", rng_next(rng) >> 20);
         step->selection.from_uid = text_of(history, "u%lu", rng_below(rng, 3));
         step->blocks = rng_below(rng, 6) == 0;
@@ -202,7 +202,7 @@ static void random_job(struct history *history, const struct model *model, uint3
     uint64_t seq;
     const struct model_channel *channel = find_covered(model, slot, job, &seq);
     if (channel == NULL || rng_below(rng, 100) == 0) {
-        step->step = channel == NULL ? USER_DELETION_END : USER_DELETION_CANCEL;
+        step->step = channel == NULL ? DELETE_JOB_END : DELETE_JOB_CANCEL;
         step->job = arena_copy(&history->arena, bytes_of_string(job->name));
         return;
     }

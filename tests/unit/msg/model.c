@@ -363,7 +363,7 @@ bool model_is_blocked(const struct model_slot *slot, struct bytes user)
 }
 
 static void begin_job(struct model *model, struct model_slot *slot, uint64_t index,
-                      const struct command_user_deletion *command)
+                      const struct command_delete_job *command)
 {
     if (slot->jobs_count == slot->jobs_capacity) {
         slot->jobs_capacity = slot->jobs_capacity * 2 + 16;
@@ -380,26 +380,26 @@ static void begin_job(struct model *model, struct model_slot *slot, uint64_t ind
     memcpy(job->name, command->job.data, command->job.len);
 }
 
-static void apply_user_deletion(struct model *model, struct model_slot *slot, uint64_t index,
-                                const struct command_user_deletion *command)
+static void apply_delete_job(struct model *model, struct model_slot *slot, uint64_t index,
+                             const struct command_delete_job *command)
 {
-    if (command->step == USER_DELETION_BEGIN) {
+    if (command->step == DELETE_JOB_BEGIN) {
         begin_job(model, slot, index, command);
         return;
     }
     for (size_t i = 0; i < slot->jobs_count; i++) {
         struct model_job *job = &slot->jobs[i];
-        if (command->step == USER_DELETION_UNBLOCK) {
+        if (command->step == DELETE_JOB_UNBLOCK) {
             bool changes = job->blocks && bytes_is_equal(job->user, command->selection.from_uid);
             job->blocks = job->blocks && !changes;
             job->changed_index = changes ? index : job->changed_index;
         } else if (!bytes_is_equal(bytes_of_string(job->name), command->job)) {
             continue;
-        } else if (job->state != 0 && job->blocks && command->step == USER_DELETION_CANCEL) {
+        } else if (job->state != 0 && job->blocks && command->step == DELETE_JOB_CANCEL) {
             job->blocks = false;
             job->changed_index = index;
         } else if (job->state == 0) {
-            bool is_done = command->step == USER_DELETION_END;
+            bool is_done = command->step == DELETE_JOB_END;
             job->state = is_done ? 1 : 2;
             job->blocks = job->blocks && is_done;
             job->changed_index = index;
@@ -448,8 +448,8 @@ void model_apply(struct model *model, uint32_t slot, uint64_t index, const struc
     case COMMAND_SET_RETENTION:
         apply_retention(model, command);
         break;
-    case COMMAND_USER_DELETION:
-        apply_user_deletion(model, &model->slots[slot], index, &command->user_deletion);
+    case COMMAND_DELETE_JOB:
+        apply_delete_job(model, &model->slots[slot], index, &command->delete_job);
         break;
     case COMMAND_RULES:
     case COMMAND_DROP_TTLS:

@@ -44,7 +44,7 @@ struct model_job {
     struct bytes user, prefix; /* in the model's arena */
     uint64_t fence, before_ms, changed_index;
     bool blocks;
-    uint8_t state; /* as in struct msg_user_deletion */
+    uint8_t state; /* as in struct msg_delete_job */
 };
 
 struct model_slot {

@@ -270,7 +270,7 @@ static void compare_list(const struct model *model, struct rig *rig, uint32_t sl
     ck_assert_uint_eq(state.floor, model->slots[slot].floor);
 }
 
-static bool is_in(const struct msg_user_channel *part, uint64_t seq)
+static bool is_in(const struct msg_selected_channel *part, uint64_t seq)
 {
     for (uint32_t i = 0; i < part->ranges_count; i++)
         if (part->ranges[i].start <= seq && seq <= part->ranges[i].end)
@@ -289,13 +289,13 @@ static void compare_user(const struct model *model, struct rig *rig, uint32_t sl
                 !channel->messages[i].deleted && bytes_is_equal(channel->messages[i].from_uid, bytes_of_string(user));
         }
     }
-    struct msg_user_query query = {
-        .slot = slot, .selection.from_uid = bytes_of_string(user), .rows_max = 7, .wants = MSG_USER_RANGES};
-    struct msg_user found = {.more = true};
+    struct msg_selection_query query = {
+        .slot = slot, .selection.from_uid = bytes_of_string(user), .rows_max = 7, .wants = MSG_SELECTED_RANGES};
+    struct msg_selected found = {.more = true};
     while (found.more) {
-        ck_assert_ok(msg_get_user(rig->msg, &query, &rig->arena, &found, why));
+        ck_assert_ok(msg_get_selected(rig->msg, &query, &rig->arena, &found, why));
         for (uint32_t i = 0; i < found.channels_count; i++) {
-            const struct msg_user_channel *part = &found.channels[i];
+            const struct msg_selected_channel *part = &found.channels[i];
             got += part->count;
             for (uint32_t c = 0; c < MODEL_CHANNELS; c++) {
                 const struct model_channel *channel = &model->channels[c];
@@ -312,16 +312,16 @@ static void compare_user(const struct model *model, struct rig *rig, uint32_t sl
         query.next_seq = found.next_seq;
     }
     ck_assert_uint_eq(got, expected);
-    query.wants = MSG_USER_COUNTS;
-    ck_assert_ok(msg_get_user(rig->msg, &query, &rig->arena, &found, why));
+    query.wants = MSG_SELECTED_COUNTS;
+    ck_assert_ok(msg_get_selected(rig->msg, &query, &rig->arena, &found, why));
     ck_assert_int_eq(found.is_blocked, model_is_blocked(&model->slots[slot], query.selection.from_uid));
 }
 
 static void compare_jobs(const struct model *model, struct rig *rig, uint32_t slot)
 {
     const struct model_slot *want = &model->slots[slot];
-    struct msg_user_deletions got;
-    ck_assert_ok(msg_list_user_deletions(rig->msg, slot, BYTES_NONE, &rig->arena, &got, why));
+    struct msg_delete_jobs got;
+    ck_assert_ok(msg_list_delete_jobs(rig->msg, slot, BYTES_NONE, &rig->arena, &got, why));
     ck_assert_uint_eq(got.count, want->jobs_count);
     for (uint32_t i = 0; i < got.count; i++) {
         const struct model_job *job = &want->jobs[i];

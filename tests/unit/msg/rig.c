@@ -343,10 +343,10 @@ static void dump_users(struct rig *rig, uint32_t slot, struct buf *ret)
                    row->first_seq);
     }
     ck_assert_int_eq(store_iter_done(iter), OK);
-    iter = store_iter_user_deletions(rig->store, NULL, slot);
+    iter = store_iter_delete_jobs(rig->store, NULL, slot);
     while (store_iter_next(iter)) {
-        buf_printf(ret, "user deletion %" PRIu64, store_iter_seq(iter));
-        dump_hash(ret, "row", row_user_deletion_hash(slot, store_iter_user_deletion(iter)));
+        buf_printf(ret, "delete job %" PRIu64, store_iter_seq(iter));
+        dump_hash(ret, "row", row_delete_job_hash(slot, store_iter_delete_job(iter)));
         buf_append_string(ret, "\n");
     }
     ck_assert_int_eq(store_iter_done(iter), OK);

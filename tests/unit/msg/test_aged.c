@@ -103,8 +103,8 @@ static void ask_everything(uint64_t deleted_seq)
     ask("a first sync", (struct msg_query){MSG_QUERY_CHANGES, .changes = changes}, OK);
     reader = (struct msg_reader){room, {1, .index = rig.index[slot]}, .is_by_index = true};
     ask("a scan of a feed", (struct msg_query){MSG_QUERY_CHANGES, .changes = changes}, OK);
-    struct msg_user_query user = {.slot = slot, .wants = MSG_USER_MESSAGES, .limit = 10};
-    ask("the messages of a selection", (struct msg_query){MSG_QUERY_USER, .user = user}, OK);
+    struct msg_selection_query user = {.slot = slot, .wants = MSG_SELECTED_MESSAGES, .limit = 10};
+    ask("the messages of a selection", (struct msg_query){MSG_QUERY_SELECTED, .selected = user}, OK);
 }
 
 START_TEST(no_read_or_write_passes_the_deleted_rows)
@@ -240,13 +240,13 @@ static void run_cheaply(const char *what, uint32_t slot, struct command command)
     assert_cheap(what);
 }
 
-static void step_job(uint32_t slot, enum user_deletion_step step, struct bytes user)
+static void step_job(uint32_t slot, enum delete_job_step step, struct bytes user)
 {
-    struct command command = {.kind = COMMAND_USER_DELETION};
-    command.user_deletion.step = (uint8_t)step;
-    command.user_deletion.job = step == USER_DELETION_UNBLOCK ? BYTES_NONE : user;
-    command.user_deletion.selection.from_uid = step == USER_DELETION_END ? BYTES_NONE : user;
-    command.user_deletion.blocks = step == USER_DELETION_BEGIN;
+    struct command command = {.kind = COMMAND_DELETE_JOB};
+    command.delete_job.step = (uint8_t)step;
+    command.delete_job.job = step == DELETE_JOB_UNBLOCK ? BYTES_NONE : user;
+    command.delete_job.selection.from_uid = step == DELETE_JOB_END ? BYTES_NONE : user;
+    command.delete_job.blocks = step == DELETE_JOB_BEGIN;
     run_cheaply("a step of a job", slot, command);
 }
 
@@ -261,19 +261,19 @@ START_TEST(a_job_reads_no_other_job)
     for (uint32_t i = 0; i < BLOCKED; i++) {
         snprintf(name, sizeof(name), "u%u", i);
         user = bytes_of_string(name);
-        step_job(slot, USER_DELETION_BEGIN, user);
-        step_job(slot, USER_DELETION_END, user);
+        step_job(slot, DELETE_JOB_BEGIN, user);
+        step_job(slot, DELETE_JOB_END, user);
     }
-    ask("a job", (struct msg_query){MSG_QUERY_USER_DELETIONS, .slot = slot, .names = &user, .names_count = 1}, OK);
-    struct msg_user found;
-    const struct msg_user_query query = {.slot = slot, .selection.from_uid = user};
-    ck_assert_ok(msg_get_user(rig.msg, &query, &rig.arena, &found, why));
+    ask("a job", (struct msg_query){MSG_QUERY_DELETE_JOBS, .slot = slot, .names = &user, .names_count = 1}, OK);
+    struct msg_selected found;
+    const struct msg_selection_query query = {.slot = slot, .selection.from_uid = user};
+    ck_assert_ok(msg_get_selected(rig.msg, &query, &rig.arena, &found, why));
     ck_assert(found.is_blocked);
     assert_cheap("a user");
-    step_job(slot, USER_DELETION_UNBLOCK, user);
+    step_job(slot, DELETE_JOB_UNBLOCK, user);
     run_cheaply("the floor", slot, (struct command){.kind = COMMAND_RAISE_FLOOR, .raise_floor.floor = rig.index[slot]});
-    struct msg_user_deletions jobs;
-    ck_assert_ok(msg_list_user_deletions(rig.msg, slot, BYTES_NONE, &rig.arena, &jobs, why));
+    struct msg_delete_jobs jobs;
+    ck_assert_ok(msg_list_delete_jobs(rig.msg, slot, BYTES_NONE, &rig.arena, &jobs, why));
     ck_assert_uint_eq(jobs.count, BLOCKED - 1);
     finish();
 }

@@ -231,11 +231,11 @@ END_TEST
 
 static void block(struct rig *rig, uint32_t slot, const char *user)
 {
-    const struct command command = {.kind = COMMAND_USER_DELETION,
-                                    .user_deletion = {.step = USER_DELETION_BEGIN,
-                                                      .job = bytes_of_string(user),
-                                                      .selection.from_uid = bytes_of_string(user),
-                                                      .blocks = true}};
+    const struct command command = {.kind = COMMAND_DELETE_JOB,
+                                    .delete_job = {.step = DELETE_JOB_BEGIN,
+                                                   .job = bytes_of_string(user),
+                                                   .selection.from_uid = bytes_of_string(user),
+                                                   .blocks = true}};
     msg_result_free(rig_apply(rig, slot, &command));
 }
 

@@ -504,12 +504,12 @@ END_TEST
 START_TEST(a_job_covers_its_collected_deletes)
 {
     struct rig rig = {0};
-    struct msg_user_deletion job;
+    struct msg_delete_job job;
     uint32_t slot = rig_slot(channel_of("room"));
-    const struct command begin = {.kind = COMMAND_USER_DELETION,
-                                  .user_deletion = {.step = USER_DELETION_BEGIN,
-                                                    .job = bytes_of_string("job"),
-                                                    .selection.from_uid = bytes_of_string("ann")}};
+    const struct command begin = {.kind = COMMAND_DELETE_JOB,
+                                  .delete_job = {.step = DELETE_JOB_BEGIN,
+                                                 .job = bytes_of_string("job"),
+                                                 .selection.from_uid = bytes_of_string("ann")}};
     rig_open_memory(&rig);
     uint64_t began = rig_append(&rig, "room", message_from("first", "ann", "1")).log_index + 1;
     msg_result_free(rig_apply(&rig, slot, &begin));
@@ -526,12 +526,12 @@ END_TEST
 START_TEST(a_job_covers_the_deletes_of_others)
 {
     struct rig rig = {0};
-    struct msg_user_deletion job;
+    struct msg_delete_job job;
     uint32_t slot = rig_slot(channel_of("room"));
-    const struct command begin = {.kind = COMMAND_USER_DELETION,
-                                  .user_deletion = {.step = USER_DELETION_BEGIN,
-                                                    .job = bytes_of_string("job"),
-                                                    .selection.from_uid = bytes_of_string("ann")}};
+    const struct command begin = {.kind = COMMAND_DELETE_JOB,
+                                  .delete_job = {.step = DELETE_JOB_BEGIN,
+                                                 .job = bytes_of_string("job"),
+                                                 .selection.from_uid = bytes_of_string("ann")}};
     rig_open_memory(&rig);
     uint64_t began = rig_append(&rig, "room", message_from("first", "ann", "1")).log_index + 1;
     msg_result_free(rig_apply(&rig, slot, &begin));
@@ -547,12 +547,12 @@ END_TEST
 START_TEST(a_job_counts_its_collected_deletes)
 {
     struct rig rig = {0};
-    struct msg_user_deletion job;
+    struct msg_delete_job job;
     uint32_t slot = rig_slot(channel_of("room"));
-    const struct command begin = {.kind = COMMAND_USER_DELETION,
-                                  .user_deletion = {.step = USER_DELETION_BEGIN,
-                                                    .job = bytes_of_string("job"),
-                                                    .selection.from_uid = bytes_of_string("ann")}};
+    const struct command begin = {.kind = COMMAND_DELETE_JOB,
+                                  .delete_job = {.step = DELETE_JOB_BEGIN,
+                                                 .job = bytes_of_string("job"),
+                                                 .selection.from_uid = bytes_of_string("ann")}};
     rig_open_memory(&rig);
     for (int i = 0; i < 6; i++)
         (void)rig_append(&rig, "room", message_from("text", "ann", ""));
@@ -564,7 +564,7 @@ START_TEST(a_job_counts_its_collected_deletes)
                                         .delete_ = {.channel = channel_of("room"),
                                                     .ranges = &range,
                                                     .ranges_count = 1,
-                                                    .origin.request_id = begin.user_deletion.job}};
+                                                    .origin.request_id = begin.delete_job.job}};
         msg_result_free(rig_apply(&rig, slot, &delete_));
     }
     for (uint64_t floor = began + 2; floor <= began + 3; floor++) {
@@ -581,31 +581,31 @@ END_TEST
 START_TEST(a_list_counts_the_deletes_of_a_cancelled_job)
 {
     struct rig rig = {0};
-    struct msg_user_deletions listed;
+    struct msg_delete_jobs listed;
     uint32_t slot = rig_slot(channel_of("room"));
-    struct command job = {.kind = COMMAND_USER_DELETION,
-                          .user_deletion = {.step = USER_DELETION_BEGIN,
-                                            .job = bytes_of_string("job"),
-                                            .selection.from_uid = bytes_of_string("ann")}};
+    struct command job = {.kind = COMMAND_DELETE_JOB,
+                          .delete_job = {.step = DELETE_JOB_BEGIN,
+                                         .job = bytes_of_string("job"),
+                                         .selection.from_uid = bytes_of_string("ann")}};
     rig_open_memory(&rig);
     for (int i = 0; i < 90; i++)
         (void)rig_append(&rig, "room", message_from("text", "ann", ""));
     msg_result_free(rig_apply(&rig, slot, &job));
-    job.user_deletion = (struct command_user_deletion){.step = USER_DELETION_CANCEL, .job = job.user_deletion.job};
+    job.delete_job = (struct command_delete_job){.step = DELETE_JOB_CANCEL, .job = job.delete_job.job};
     for (uint64_t seq = 1; seq <= 90; seq += 2) {
         const struct command delete_ = {.kind = COMMAND_DELETE,
                                         .delete_ = {.channel = channel_of("room"),
                                                     .ranges = &(struct range){seq, seq},
                                                     .ranges_count = 1,
-                                                    .origin.request_id = job.user_deletion.job}};
+                                                    .origin.request_id = job.delete_job.job}};
         if (seq == 89)
             msg_result_free(rig_apply(&rig, slot, &job));
         (void)rig_delete(&rig, "room", seq + 1, seq + 1);
         msg_result_free(rig_apply(&rig, slot, &delete_));
     }
     rig_flush(&rig);
-    ck_assert_ok(msg_list_user_deletions(rig.msg, slot, BYTES_NONE, &rig.arena, &listed, why));
-    ck_assert_uint_eq(listed.items[0].state, USER_DELETION_CANCELLED);
+    ck_assert_ok(msg_list_delete_jobs(rig.msg, slot, BYTES_NONE, &rig.arena, &listed, why));
+    ck_assert_uint_eq(listed.items[0].state, DELETE_JOB_CANCELLED);
     ck_assert_uint_eq(listed.items[0].messages, 45);
     rig_close(&rig);
 }
@@ -622,10 +622,10 @@ static bool own(struct rig *rig, uint32_t slot, uint8_t kind, const char *token,
         command.consumer = (struct command_consumer){.stated = {.name = name, .owner = owner},
                                                      .action = ends ? CONSUMER_REMOVE : CONSUMER_CREATE};
     else if (ends)
-        command.user_deletion = (struct command_user_deletion){.step = USER_DELETION_END, .job = name};
+        command.delete_job = (struct command_delete_job){.step = DELETE_JOB_END, .job = name};
     else
-        command.user_deletion = (struct command_user_deletion){
-            .step = USER_DELETION_BEGIN, .job = name, .selection.from_uid = name, .origin.operator_name = owner};
+        command.delete_job = (struct command_delete_job){
+            .step = DELETE_JOB_BEGIN, .job = name, .selection.from_uid = name, .origin.operator_name = owner};
     struct msg_result *result = rig_apply(rig, slot, &command);
     ck_assert(result->consumer_outcome == CONSUMER_ACCEPTED || result->consumer_outcome == CONSUMER_TOO_MANY);
     bool ret = result->consumer_outcome == CONSUMER_ACCEPTED && result->job_outcome == JOB_ACCEPTED;
@@ -653,15 +653,15 @@ static void assert_token_limit(uint32_t slot, uint8_t kind, int most)
 START_TEST(a_limited_token_has_few_jobs_and_consumers)
 {
     assert_token_limit(0, COMMAND_CONSUMER, LIMITED_CONSUMERS_MAX);
-    assert_token_limit(0, COMMAND_USER_DELETION, LIMITED_RUNNING_JOBS_MAX);
-    assert_token_limit(1, COMMAND_USER_DELETION, LIMITED_JOBS_ELSEWHERE_FACTOR * LIMITED_RUNNING_JOBS_MAX);
+    assert_token_limit(0, COMMAND_DELETE_JOB, LIMITED_RUNNING_JOBS_MAX);
+    assert_token_limit(1, COMMAND_DELETE_JOB, LIMITED_JOBS_ELSEWHERE_FACTOR * LIMITED_RUNNING_JOBS_MAX);
 }
 END_TEST
 
 START_TEST(the_ended_jobs_of_a_limited_token_count_until_they_are_removed)
 {
     struct rig rig = {0};
-    const uint8_t kind = COMMAND_USER_DELETION;
+    const uint8_t kind = COMMAND_DELETE_JOB;
     rig_open_memory(&rig);
     for (int i = 0; i < LIMITED_KEPT_JOBS_MAX; i++)
         ck_assert(own(&rig, 0, kind, "guest", COMMAND_LIMITED, i, false) && own(&rig, 0, kind, "guest", 0, i, true));

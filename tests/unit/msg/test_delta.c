@@ -23,14 +23,14 @@ static uint64_t floor_of(struct rig *rig, uint32_t slot)
     return state.floor;
 }
 
-/* The lowest base of a delta: the floor of the delete log, or the beginning of the last user deletion that is done. */
+/* The lowest base of a delta: the floor of the delete log, or the beginning of the last delete job that is done. */
 static uint64_t first_base_of(struct rig *rig, uint32_t slot)
 {
     uint64_t first = floor_of(rig, slot);
-    struct msg_user_deletions jobs;
-    ck_assert_ok(msg_list_user_deletions(rig->msg, slot, BYTES_NONE, &rig->arena, &jobs, why));
+    struct msg_delete_jobs jobs;
+    ck_assert_ok(msg_list_delete_jobs(rig->msg, slot, BYTES_NONE, &rig->arena, &jobs, why));
     for (uint32_t i = 0; i < jobs.count; i++) {
-        const struct msg_user_deletion *job = &jobs.items[i];
+        const struct msg_delete_job *job = &jobs.items[i];
         first = job->state == 1 && job->log_index > first ? job->log_index : first;
     }
     return first;

@@ -95,7 +95,7 @@ static void step(struct run *run)
     struct msg_result *result = rig_apply(&run->rig, slot, &command);
     model_apply(&run->model, slot, run->rig.index[slot], &command, result);
     count(&run->coverage, result);
-    run->coverage.jobs_done += command.kind == COMMAND_USER_DELETION && command.user_deletion.step == USER_DELETION_END;
+    run->coverage.jobs_done += command.kind == COMMAND_DELETE_JOB && command.delete_job.step == DELETE_JOB_END;
     msg_result_free(result);
     struct rng *rng = &run->history.rng;
     if (rng_below(rng, 10) == 0)

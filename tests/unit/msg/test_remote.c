@@ -74,20 +74,20 @@ static const struct msg_query queries[] = {
                  .keep = 12,
                  .before_ms = 13,
                  .clamp = true}},
-    {.kind = MSG_QUERY_USER,
-     .user = {.slot = 5,
-              .selection.from_uid = {(const uint8_t *)"who", 3},
-              .wants = MSG_USER_RANGES,
-              .rows_max = 6,
-              .limit = 5,
-              .max_bytes = 7,
-              .selection.before_ms = 8,
-              .below_index = MANY,
-              .selection.channel_type.encoded = 256,
-              .selection.channel_prefix = {(const uint8_t *)"ro", 2},
-              .next = {.type = 9, .id = {(const uint8_t *)"room", 4}},
-              .next_seq = 9}},
-    {.kind = MSG_QUERY_USER_DELETIONS, .slot = 17, .names = names, .names_count = 1},
+    {.kind = MSG_QUERY_SELECTED,
+     .selected = {.slot = 5,
+                  .selection.from_uid = {(const uint8_t *)"who", 3},
+                  .wants = MSG_SELECTED_RANGES,
+                  .rows_max = 6,
+                  .limit = 5,
+                  .max_bytes = 7,
+                  .selection.before_ms = 8,
+                  .below_index = MANY,
+                  .selection.channel_type.encoded = 256,
+                  .selection.channel_prefix = {(const uint8_t *)"ro", 2},
+                  .next = {.type = 9, .id = {(const uint8_t *)"room", 4}},
+                  .next_seq = 9}},
+    {.kind = MSG_QUERY_DELETE_JOBS, .slot = 17, .names = names, .names_count = 1},
     {.kind = MSG_QUERY_CHANGES,
      .changes = {.slot = 3,
                  .readers = readers,
@@ -174,19 +174,19 @@ static void same_lists(const struct msg_query *got, const struct msg_query *want
         SAME(changes.wants_records);
         SAME(changes.max_bytes);
         SAME(changes.through_index);
-    } else if (want->kind == MSG_QUERY_USER) {
-        SAME(user.slot);
-        SAME_BYTES(user.selection.from_uid);
-        SAME(user.wants);
-        SAME(user.rows_max);
-        SAME(user.limit);
-        SAME(user.max_bytes);
-        SAME(user.selection.before_ms);
-        SAME(user.below_index);
-        SAME(user.selection.channel_type.encoded);
-        SAME_BYTES(user.selection.channel_prefix);
-        SAME_CHANNEL(user.next);
-        SAME(user.next_seq);
+    } else if (want->kind == MSG_QUERY_SELECTED) {
+        SAME(selected.slot);
+        SAME_BYTES(selected.selection.from_uid);
+        SAME(selected.wants);
+        SAME(selected.rows_max);
+        SAME(selected.limit);
+        SAME(selected.max_bytes);
+        SAME(selected.selection.before_ms);
+        SAME(selected.below_index);
+        SAME(selected.selection.channel_type.encoded);
+        SAME_BYTES(selected.selection.channel_prefix);
+        SAME_CHANNEL(selected.next);
+        SAME(selected.next_seq);
     }
 }
 
@@ -268,7 +268,7 @@ static const struct msg_delete_record records[] = {
      .origin.reason = {(const uint8_t *)"why", 3},
      .origin.request_id = {(const uint8_t *)"id", 2}},
 };
-static const struct msg_user_channel user_channels[] = {
+static const struct msg_selected_channel user_channels[] = {
     {.channel = {.type = 9, .id = {(const uint8_t *)"room", 4}}, .count = 2, .bytes = 3, .messages = messages},
     {.channel = {.type = 1, .id = {(const uint8_t *)"other", 5}},
      .count = MANY,
@@ -276,7 +276,7 @@ static const struct msg_user_channel user_channels[] = {
      .ranges = ranges,
      .ranges_count = 3},
 };
-static const struct msg_user_deletion user_deletions[] = {
+static const struct msg_delete_job delete_jobs[] = {
     {.slot = 1,
      .log_index = 2,
      .state = 2,
@@ -323,14 +323,14 @@ static const struct msg_answer whole = {
                 .first_seq = 5,
                 .last_seq = 6,
                 .deleted_at_ms = 7},
-    .user = {.channels = user_channels,
-             .channels_count = 2,
-             .is_blocked = true,
-             .more = true,
-             .next = {.type = 1, .id = {(const uint8_t *)"other", 5}},
-             .next_seq = 9,
-             .applied_index = 21},
-    .user_deletions = {.items = user_deletions, .count = 2, .applied_index = 21},
+    .selected = {.channels = user_channels,
+                 .channels_count = 2,
+                 .is_blocked = true,
+                 .more = true,
+                 .next = {.type = 1, .id = {(const uint8_t *)"other", 5}},
+                 .next_seq = 9,
+                 .applied_index = 21},
+    .delete_jobs = {.items = delete_jobs, .count = 2, .applied_index = 21},
 };
 
 static void same_message(const struct msg_message *got, const struct msg_message *want)
@@ -407,7 +407,7 @@ static void same_preview(const struct msg_delete_result *got, const struct msg_d
     SAME(deleted_at_ms);
 }
 
-static void same_user(const struct msg_user *got, const struct msg_user *want)
+static void same_user(const struct msg_selected *got, const struct msg_selected *want)
 {
     SAME(channels_count);
     SAME(is_blocked);
@@ -416,7 +416,7 @@ static void same_user(const struct msg_user *got, const struct msg_user *want)
     SAME(next_seq);
     SAME(applied_index);
     for (uint32_t i = 0; i < want->channels_count; i++) {
-        const struct msg_user_channel *channel = &got->channels[i], *other = &want->channels[i];
+        const struct msg_selected_channel *channel = &got->channels[i], *other = &want->channels[i];
         ck_assert(channel_is_equal(channel->channel, other->channel));
         SAME(channels[i].count);
         SAME(channels[i].bytes);
@@ -427,7 +427,7 @@ static void same_user(const struct msg_user *got, const struct msg_user *want)
     }
 }
 
-static void same_user_deletion(const struct msg_user_deletion *got, const struct msg_user_deletion *want)
+static void same_delete_job(const struct msg_delete_job *got, const struct msg_delete_job *want)
 {
     SAME(slot);
     SAME(log_index);
@@ -498,13 +498,13 @@ static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struc
         SAME_CHANNEL(feed.events[0].channel);
         SAME(feed.events[0].deleted_at_ms);
         SAME(feed.needs_scan);
-    } else if (kind == MSG_QUERY_USER) {
-        same_user(&got->user, &want->user);
-    } else if (kind == MSG_QUERY_USER_DELETIONS) {
-        SAME(user_deletions.count);
-        SAME(user_deletions.applied_index);
-        for (uint32_t i = 0; i < want->user_deletions.count; i++)
-            same_user_deletion(&got->user_deletions.items[i], &want->user_deletions.items[i]);
+    } else if (kind == MSG_QUERY_SELECTED) {
+        same_user(&got->selected, &want->selected);
+    } else if (kind == MSG_QUERY_DELETE_JOBS) {
+        SAME(delete_jobs.count);
+        SAME(delete_jobs.applied_index);
+        for (uint32_t i = 0; i < want->delete_jobs.count; i++)
+            same_delete_job(&got->delete_jobs.items[i], &want->delete_jobs.items[i]);
     } else if (kind == MSG_QUERY_RULES) {
         SAME(rules.rules.revision);
         SAME(rules.messages);
@@ -654,7 +654,7 @@ START_TEST(outcomes_are_sent_as_themselves)
     for (int i = 0; i <= CONSUMER_OUTCOMES + JOB_OUTCOMES + 1; i++) {
         struct msg_result want = {.kind = COMMAND_CONSUMER, .consumer_outcome = i};
         if (i > CONSUMER_OUTCOMES)
-            want = (struct msg_result){.kind = COMMAND_USER_DELETION, .job_outcome = i - CONSUMER_OUTCOMES - 1};
+            want = (struct msg_result){.kind = COMMAND_DELETE_JOB, .job_outcome = i - CONSUMER_OUTCOMES - 1};
         struct buf buf = BUF_INIT;
         msg_encode_result(&buf, &want);
         struct msg_result *got = msg_decode_result(buf_bytes(&buf));

@@ -17,8 +17,8 @@ Suite *suite_query(void);
 Suite *suite_tune(void);
 Suite *suite_attest(void);
 Suite *suite_real(void);
-Suite *suite_user_deletion(void);
+Suite *suite_delete_job(void);
 
 UNIT_MAIN(suite_tail, suite_single, suite_limits, suite_three, suite_catchup, suite_check, suite_handover,
           suite_retention, suite_place, suite_member, suite_time, suite_space, suite_query, suite_tune, suite_attest,
-          suite_real, suite_user_deletion)
+          suite_real, suite_delete_job)

@@ -24,7 +24,7 @@ struct rig {
 
 static struct rig rig_of(uint32_t nodes)
 {
-    struct rig rig = {.folder = unit_temp_dir(), .job = "user-1"};
+    struct rig rig = {.folder = unit_temp_dir(), .job = "delete-1"};
     char path[4096];
     struct world_options options;
     snprintf(path, sizeof(path), "%s/key", rig.folder);
@@ -56,18 +56,18 @@ static void rig_free(struct rig *rig)
 }
 
 /* Begins the job in a slot, or cancels it. */
-static void step_in(struct rig *rig, slot_id slot, enum user_deletion_step step, bool erases)
+static void step_in(struct rig *rig, slot_id slot, enum delete_job_step step, bool erases)
 {
-    struct command command = {.kind = COMMAND_USER_DELETION,
-                              .user_deletion = {.step = (uint8_t)step, .job = bytes_of_string(rig->job)}};
-    if (step == USER_DELETION_BEGIN) {
-        command.user_deletion.selection.from_uid = bytes_of_string("u1");
-        command.user_deletion.origin.reason = bytes_of_string("request 17");
-        command.user_deletion.erases = erases;
-        command.user_deletion.blocks = rig->blocks;
-    } else if (step == USER_DELETION_UNBLOCK) {
-        command.user_deletion.job = BYTES_NONE;
-        command.user_deletion.selection.from_uid = bytes_of_string("u1");
+    struct command command = {.kind = COMMAND_DELETE_JOB,
+                              .delete_job = {.step = (uint8_t)step, .job = bytes_of_string(rig->job)}};
+    if (step == DELETE_JOB_BEGIN) {
+        command.delete_job.selection.from_uid = bytes_of_string("u1");
+        command.delete_job.origin.reason = bytes_of_string("request 17");
+        command.delete_job.erases = erases;
+        command.delete_job.blocks = rig->blocks;
+    } else if (step == DELETE_JOB_UNBLOCK) {
+        command.delete_job.job = BYTES_NONE;
+        command.delete_job.selection.from_uid = bytes_of_string("u1");
     }
     struct test_call call;
     ck_assert_int_eq(test_call_command(rig->world, rig->leader, &call, slot, command_encode(&command), 9000), OK);
@@ -76,7 +76,7 @@ static void step_in(struct rig *rig, slot_id slot, enum user_deletion_step step,
     test_call_done(&call);
 }
 
-static void step_everywhere(struct rig *rig, enum user_deletion_step step, bool erases)
+static void step_everywhere(struct rig *rig, enum delete_job_step step, bool erases)
 {
     for (slot_id slot = 0; slot < SLOTS; slot++)
         step_in(rig, slot, step, erases);
@@ -139,12 +139,12 @@ START_TEST(nodes_sign_a_job_when_it_has_ended_in_all_slots)
     node_id down = rig.leader % NODES + 1;
     expect_refusal(&rig, rig.leader, ERR_NOT_FOUND, NULL);
     ck_assert_uint_eq(test_send(rig.world, rig.leader, "text"), 1);
-    step_in(&rig, 0, USER_DELETION_BEGIN, true);
+    step_in(&rig, 0, DELETE_JOB_BEGIN, true);
     world_run(rig.world, PURGE_MS);
     expect_refusal(&rig, down, ERR_CONFLICT, "3 slots do not know the job");
     world_crash(rig.world, down, MEMDISK_KEEP_ALL);
     world_run(rig.world, 5000);
-    step_everywhere(&rig, USER_DELETION_BEGIN, true); /* repeated in slot 0 */
+    step_everywhere(&rig, DELETE_JOB_BEGIN, true); /* repeated in slot 0 */
     world_run(rig.world, PURGE_MS);
     expect_refusal(&rig, rig.leader, ERR_CONFLICT, "running");
     test_start(rig.world, down);
@@ -177,7 +177,7 @@ static struct rig rig_with_erased_message(void)
 {
     struct rig rig = rig_new();
     send_named(&rig, false);
-    step_everywhere(&rig, USER_DELETION_BEGIN, true);
+    step_everywhere(&rig, DELETE_JOB_BEGIN, true);
     world_run(rig.world, PURGE_MS);
     rig.leader = world_elect(rig.world, 0);
     return rig;
@@ -209,7 +209,7 @@ static unsigned count_reads_of_loop(struct rig *rig)
 {
     struct node *node = world_node(rig->world, rig->leader);
     struct bytes job = bytes_of_string(rig->job);
-    step_everywhere(rig, USER_DELETION_BEGIN, true);
+    step_everywhere(rig, DELETE_JOB_BEGIN, true);
     world_run(rig->world, 20000);
     struct buf out = BUF_INIT;
     struct why why = {0};
@@ -235,10 +235,10 @@ START_TEST(ended_jobs_cost_the_loop_nothing)
     unsigned before = count_reads_of_loop(&rig);
     rig.job = name;
     for (int i = 0; i < JOBS; i++) {
-        snprintf(name, sizeof(name), "user-old-%d", i);
-        step_everywhere(&rig, USER_DELETION_BEGIN, false);
+        snprintf(name, sizeof(name), "delete-old-%d", i);
+        step_everywhere(&rig, DELETE_JOB_BEGIN, false);
     }
-    rig.job = "user-2";
+    rig.job = "delete-2";
     ck_assert_uint_lt(count_reads_of_loop(&rig), before + JOBS);
     rig_free(&rig);
 }
@@ -349,7 +349,7 @@ static struct rig rig_with_cancelled_copy(node_id *ret_receiver)
         world_run(rig.world, 20);
     world_run(rig.world, 100);
     change_members(&rig, (struct node_member_change){.what = NODE_MEMBER_CANCEL, .id = 1, .revision = revision});
-    step_everywhere(&rig, USER_DELETION_BEGIN, true);
+    step_everywhere(&rig, DELETE_JOB_BEGIN, true);
     world_run(rig.world, 8000);
     ck_assert(node->groups[0].state == REPLICA_INSTALLING && node->groups[0].applied == 0);
     *ret_receiver = receiver;
@@ -438,7 +438,7 @@ START_TEST(a_statement_names_the_outgoing_voters)
     arena_init(&arena);
     world_run(rig.world, 5000);
     (void)test_send(rig.world, rig.leader, "text");
-    step_everywhere(&rig, USER_DELETION_BEGIN, true);
+    step_everywhere(&rig, DELETE_JOB_BEGIN, true);
     world_run(rig.world, PURGE_MS);
     rig.leader = world_elect(rig.world, 0);
     struct node *node = world_node(rig.world, rig.leader);
@@ -487,7 +487,7 @@ START_TEST(a_replica_is_purged_after_its_rows_are_removed)
     struct group *group = &machine->node->groups[0];
     (void)test_send(rig.world, rig.leader, "text");
     for (slot_id slot = 1; slot < SLOTS; slot++)
-        step_in(&rig, slot, USER_DELETION_BEGIN, false);
+        step_in(&rig, slot, DELETE_JOB_BEGIN, false);
     world_run(rig.world, 10000);
     machine->slow_ms = 20;
     change_members(&rig, (struct node_member_change){.what = NODE_MEMBER_DRAIN, .id = id});
@@ -529,7 +529,7 @@ START_TEST(retries_and_refusals_neither_delay_nor_change_a_certificate)
     struct arena arena;
     arena_init(&arena);
     send_named(&rig, false);
-    step_everywhere(&rig, USER_DELETION_BEGIN, true);
+    step_everywhere(&rig, DELETE_JOB_BEGIN, true);
     for (slot_id i = 0; i < 50; i++) {
         send_refused(&rig, i % SLOTS);
         world_run(rig.world, 200);
@@ -555,11 +555,11 @@ START_TEST(the_end_of_a_block_does_not_change_a_certificate)
     struct arena arena;
     arena_init(&arena);
     rig.blocks = true;
-    step_everywhere(&rig, USER_DELETION_BEGIN, true);
+    step_everywhere(&rig, DELETE_JOB_BEGIN, true);
     world_run(rig.world, PURGE_MS);
     ck_assert_int_eq(certify(&rig, &arena, &first), OK);
     ck_assert(first.parts[0].statement.job->has_blocked);
-    step_everywhere(&rig, USER_DELETION_UNBLOCK, false);
+    step_everywhere(&rig, DELETE_JOB_UNBLOCK, false);
     expect_same_times(&rig, &first, &arena);
     arena_done(&arena);
     rig_free(&rig);
@@ -573,7 +573,7 @@ START_TEST(nodes_sign_a_job_when_they_have_purged_all_slots)
     struct certificate found;
     struct arena arena;
     arena_init(&arena);
-    step_everywhere(&rig, USER_DELETION_BEGIN, false);
+    step_everywhere(&rig, DELETE_JOB_BEGIN, false);
     world_run(rig.world, PURGE_MS);
     expect_refusal(&rig, 1, ERR_CONFLICT, "not purged yet");
     struct node_options options = rig.world->options.node;
@@ -593,8 +593,8 @@ START_TEST(a_cancelled_job_is_not_signed)
     node_id down = rig.leader % NODES + 1;
     world_crash(rig.world, down, MEMDISK_KEEP_ALL);
     world_run(rig.world, 5000);
-    step_everywhere(&rig, USER_DELETION_BEGIN, true);
-    step_everywhere(&rig, USER_DELETION_CANCEL, true);
+    step_everywhere(&rig, DELETE_JOB_BEGIN, true);
+    step_everywhere(&rig, DELETE_JOB_CANCEL, true);
     world_run(rig.world, PURGE_MS);
     expect_refusal(&rig, rig.leader, ERR_CONFLICT, "cancelled");
     rig_free(&rig);
@@ -607,14 +607,14 @@ START_TEST(the_time_of_a_purge_survives_later_ones_and_a_restart)
     struct certificate first, second;
     struct arena arena;
     arena_init(&arena);
-    step_everywhere(&rig, USER_DELETION_BEGIN, true);
+    step_everywhere(&rig, DELETE_JOB_BEGIN, true);
     world_run(rig.world, PURGE_MS);
     ck_assert_int_eq(certify(&rig, &arena, &first), OK);
     char name[32];
     rig.job = name;
     for (int i = 0; i < 100; i++) {
-        snprintf(name, sizeof(name), "user-later-%d", i);
-        step_everywhere(&rig, USER_DELETION_BEGIN, true);
+        snprintf(name, sizeof(name), "delete-later-%d", i);
+        step_everywhere(&rig, DELETE_JOB_BEGIN, true);
         world_run(rig.world, 5000);
     }
     ck_assert_int_eq(certify(&rig, &arena, &second), OK);
@@ -623,7 +623,7 @@ START_TEST(the_time_of_a_purge_survives_later_ones_and_a_restart)
     world_crash(rig.world, restarted, MEMDISK_KEEP_ALL);
     test_start(rig.world, restarted);
     world_run(rig.world, PURGE_MS);
-    rig.job = "user-1";
+    rig.job = "delete-1";
     expect_same_times(&rig, &first, &arena);
     arena_done(&arena);
     rig_free(&rig);

@@ -95,10 +95,10 @@ static enum err consumer_err(struct world *world, const char *name, uint64_t sin
 
 static enum err job_err(struct world *world, const char *id)
 {
-    const struct command command = {.kind = COMMAND_USER_DELETION,
-                                    .user_deletion = {.step = USER_DELETION_BEGIN,
-                                                      .job = bytes_of_string(id),
-                                                      .selection.channel_prefix = bytes_of_string("c")}};
+    const struct command command = {.kind = COMMAND_DELETE_JOB,
+                                    .delete_job = {.step = DELETE_JOB_BEGIN,
+                                                   .job = bytes_of_string(id),
+                                                   .selection.channel_prefix = bytes_of_string("c")}};
     return command_err(world, 1, command_encode(&command));
 }
 

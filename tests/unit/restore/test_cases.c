@@ -212,19 +212,19 @@ END_TEST
 /* Slot 0 has ended the job and removed its record, while the job waits in another slot. */
 START_TEST(an_old_job_does_not_begin_again)
 {
-    struct command job = {COMMAND_USER_DELETION, .user_deletion = {USER_DELETION_BEGIN, bytes_of_string("job"),
-                                                                   .selection.from_uid = bytes_of_string("ann")}};
+    struct command job = {COMMAND_DELETE_JOB, .delete_job = {DELETE_JOB_BEGIN, bytes_of_string("job"),
+                                                             .selection.from_uid = bytes_of_string("ann")}};
     begin();
     for (uint32_t slot = 0; slot < SLOTS; slot++)
         (void)past_apply(past, slot, job);
-    job.user_deletion.step = USER_DELETION_END;
+    job.delete_job.step = DELETE_JOB_END;
     (void)past_apply(past, 0, job);
     past->time_ms += 3600 * 1000;
     (void)past_apply(past, 0, (struct command){COMMAND_RAISE_FLOOR, .raise_floor.floor = past->logs[0].last.index});
     send_some(1);
     sources[0] = past_snapshot(past, false);
     ck_assert_int_eq(restore(1), OK);
-    struct store_iter *iter = store_iter_user_deletions(result.store, NULL, 0);
+    struct store_iter *iter = store_iter_delete_jobs(result.store, NULL, 0);
     ck_assert(!store_iter_next(iter));
     ck_assert_int_eq(store_iter_done(iter), OK);
     end();

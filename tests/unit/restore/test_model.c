@@ -46,10 +46,10 @@ static struct bytes user_of(struct run *run, uint64_t number)
     return past_text(run->past, "user-%u.", (unsigned)number);
 }
 
-static struct msg_user_deletions jobs_of(struct run *run, const struct state *state, uint32_t slot, struct bytes id)
+static struct msg_delete_jobs jobs_of(struct run *run, const struct state *state, uint32_t slot, struct bytes id)
 {
-    struct msg_user_deletions ret;
-    ck_assert_ok(msg_list_user_deletions(state->msg, slot, id, &run->arena, &ret, why));
+    struct msg_delete_jobs ret;
+    ck_assert_ok(msg_list_delete_jobs(state->msg, slot, id, &run->arena, &ret, why));
     return ret;
 }
 
@@ -190,9 +190,9 @@ static void draw_upkeep(struct run *run, uint32_t c)
 
 static struct command new_broadcast(struct run *run)
 {
-    struct msg_user_deletions jobs = jobs_of(run, &run->past->now, 0, BYTES_NONE);
-    struct command ret = {COMMAND_USER_DELETION, .user_deletion.step = USER_DELETION_BEGIN};
-    struct command_user_deletion *job = &ret.user_deletion;
+    struct msg_delete_jobs jobs = jobs_of(run, &run->past->now, 0, BYTES_NONE);
+    struct command ret = {COMMAND_DELETE_JOB, .delete_job.step = DELETE_JOB_BEGIN};
+    struct command_delete_job *job = &ret.delete_job;
     job->selection.from_uid = user_of(run, rng_below(&run->rng, USERS));
     if (one_in(run, 4)) {
         struct retention_rule *rule = arena_alloc(&run->past->arena, sizeof(*rule));
@@ -200,10 +200,10 @@ static struct command new_broadcast(struct run *run)
         uint64_t revision = rules_of(run, &run->past->now, 0).revision + 1;
         return (struct command){COMMAND_RULES, .rules = {{revision, .items = rule, .count = 1}, .is_copy = true}};
     } else if (one_in(run, 3)) {
-        job->step = USER_DELETION_UNBLOCK;
+        job->step = DELETE_JOB_UNBLOCK;
     } else if (one_in(run, 4) && jobs.count > 0) {
-        *job = (struct command_user_deletion){USER_DELETION_CANCEL,
-                                              .job = arena_copy(&run->past->arena, jobs.items[jobs.count - 1].job)};
+        *job = (struct command_delete_job){DELETE_JOB_CANCEL,
+                                           .job = arena_copy(&run->past->arena, jobs.items[jobs.count - 1].job)};
     } else {
         job->job = past_text(run->past, "job %u", run->serial++);
         job->blocks = one_in(run, 2);
@@ -225,9 +225,9 @@ static void draw_broadcast(struct run *run, uint32_t c)
 static void draw_job(struct run *run, uint32_t c)
 {
     uint32_t slot = slot_of(run->channels[c]);
-    struct msg_user_deletions jobs = jobs_of(run, &run->past->now, slot, BYTES_NONE);
-    const struct msg_user_deletion *job = jobs.items;
-    while (job < jobs.items + jobs.count && job->state != USER_DELETION_RUNNING)
+    struct msg_delete_jobs jobs = jobs_of(run, &run->past->now, slot, BYTES_NONE);
+    const struct msg_delete_job *job = jobs.items;
+    while (job < jobs.items + jobs.count && job->state != DELETE_JOB_RUNNING)
         job++;
     if (job == jobs.items + jobs.count)
         return;
@@ -239,7 +239,7 @@ static void draw_job(struct run *run, uint32_t c)
                 delete_range(run, *channel, (struct range){one->seq, one->seq}, job->job);
     }
     (void)past_apply(run->past, slot,
-                     (struct command){COMMAND_USER_DELETION, .user_deletion = {USER_DELETION_END, .job = job->job}});
+                     (struct command){COMMAND_DELETE_JOB, .delete_job = {DELETE_JOB_END, .job = job->job}});
 }
 
 static void draw_election(struct run *run, uint32_t c)
@@ -431,24 +431,24 @@ static void check_job(struct run *run, const struct expected *want, struct bytes
 {
     bool blocks = true, is_cancelled = false, runs = false;
     for (uint32_t slot = 0; slot < SLOTS; slot++) {
-        struct msg_user_deletions known = jobs_of(run, &want->decider, slot, id);
+        struct msg_delete_jobs known = jobs_of(run, &want->decider, slot, id);
         if (!want->has_source[slot] || known.count == 0)
             continue;
         blocks &= known.items[0].blocks;
-        is_cancelled |= known.items[0].state == USER_DELETION_CANCELLED;
-        runs |= known.items[0].state == USER_DELETION_RUNNING;
+        is_cancelled |= known.items[0].state == DELETE_JOB_CANCELLED;
+        runs |= known.items[0].state == DELETE_JOB_RUNNING;
     }
     for (uint32_t slot = 0; slot < SLOTS; slot++) {
-        struct msg_user_deletions known = jobs_of(run, &want->decider, slot, id),
-                                  got = jobs_of(run, &want->result, slot, id);
-        bool was_done = want->has_source[slot] && known.count == 1 && known.items[0].state == USER_DELETION_DONE;
+        struct msg_delete_jobs known = jobs_of(run, &want->decider, slot, id),
+                               got = jobs_of(run, &want->result, slot, id);
+        bool was_done = want->has_source[slot] && known.count == 1 && known.items[0].state == DELETE_JOB_DONE;
         if (got.count == 0 && known.count == 0 && run->past->logs[slot].base.index > 0)
             continue; /* the job can be of the earlier cluster, and too old: see an_old_job_does_not_begin_again */
         ck_assert_msg(got.count == 1, "slot %u lacks a job", slot);
-        const struct msg_user_deletion *job = &got.items[0];
-        ck_assert(job->blocks == blocks && (job->state == USER_DELETION_DONE) == was_done);
-        ck_assert(was_done || !(runs || is_cancelled) || (job->state == USER_DELETION_CANCELLED) == is_cancelled);
-        ck_assert((job->selection.from_uid.len > 0) == (job->state == USER_DELETION_RUNNING || blocks));
+        const struct msg_delete_job *job = &got.items[0];
+        ck_assert(job->blocks == blocks && (job->state == DELETE_JOB_DONE) == was_done);
+        ck_assert(was_done || !(runs || is_cancelled) || (job->state == DELETE_JOB_CANCELLED) == is_cancelled);
+        ck_assert((job->selection.from_uid.len > 0) == (job->state == DELETE_JOB_RUNNING || blocks));
     }
 }
 
@@ -464,7 +464,7 @@ static void check_slots(struct run *run, const struct expected *want, const stru
         revision = MAX(revision, rules_of(run, &want->decider, slot).revision);
         ck_assert(want->has_stale[slot] ||
                   hash128_is_equal(sum_of_state(&want->result, slot), sum_of_state(&want->decider, slot)));
-        struct msg_user_deletions jobs = jobs_of(run, &want->decider, slot, BYTES_NONE);
+        struct msg_delete_jobs jobs = jobs_of(run, &want->decider, slot, BYTES_NONE);
         for (uint32_t i = 0; i < jobs.count; i++)
             check_job(run, want, jobs.items[i].job);
         if (want->has_messages[slot] &&

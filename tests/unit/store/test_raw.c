@@ -27,9 +27,9 @@ static void put_state(struct fixture *f, uint32_t slot)
             store_put_user_channel(f->batch, slot, TEXT("u"), channel_of(1, id),
                                    &(struct row_user_channel){.log_index = i, .first_seq = 1});
         else
-            store_put_user_deletion(
+            store_put_delete_job(
                 f->batch, slot,
-                &(struct row_user_deletion){.log_index = i, .job = TEXT("j"), .selection.from_uid = TEXT("u")});
+                &(struct row_delete_job){.log_index = i, .job = TEXT("j"), .selection.from_uid = TEXT("u")});
     }
     fixture_write(f, false);
 }

@@ -231,7 +231,7 @@ START_TEST(invalid_fields_with_a_right_checksum_are_damage)
             struct row_delete_record record;
             struct row_dedup dedup;
             struct row_user_channel user_channel;
-            struct row_user_deletion user_deletion;
+            struct row_delete_job delete_job;
             struct row_applied applied;
             struct store_identity identity;
             struct row_peer peer;
@@ -243,7 +243,7 @@ START_TEST(invalid_fields_with_a_right_checksum_are_damage)
                            record_delete_record_decode(k, v, &ranges, &row.record),
                            record_dedup_decode(k, v, &row.dedup),
                            record_user_channel_decode(k, v, &row.user_channel),
-                           record_user_deletion_decode(k, v, &row.user_deletion),
+                           record_delete_job_decode(k, v, &row.delete_job),
                            record_applied_decode(k, v, &row.applied),
                            record_identity_decode(k, v, &row.identity),
                            record_boot_decode(k, v, &row.identity),
@@ -326,10 +326,10 @@ START_TEST(row_hashes_cover_every_field)
     ck_assert(!hash128_is_equal(hash, row_user_channel_hash(3, channel, TEXT("b"), &user)));
     user.first_seq = 2;
     ck_assert(!hash128_is_equal(hash, row_user_channel_hash(3, channel, TEXT("a"), &user)));
-    struct row_user_deletion deletion = {.job = TEXT("j")};
-    hash = row_user_deletion_hash(3, &deletion);
+    struct row_delete_job deletion = {.job = TEXT("j")};
+    hash = row_delete_job_hash(3, &deletion);
     deletion.blocks = true;
-    ck_assert(!hash128_is_equal(hash, row_user_deletion_hash(3, &deletion)));
+    ck_assert(!hash128_is_equal(hash, row_delete_job_hash(3, &deletion)));
 }
 END_TEST
 

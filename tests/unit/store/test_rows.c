@@ -341,7 +341,7 @@ START_TEST(removing_a_slots_state_keeps_its_log)
         store_put_deleted(f.batch, slot, channel, &deleted);
         store_put_delete_record(f.batch, slot, &record);
         store_put_dedup(f.batch, slot, 1, channel, row_dedup_id(channel, TEXT("u"), TEXT("n")), &dedup);
-        store_put_user_deletion(f.batch, slot, &(struct row_user_deletion){.log_index = 8});
+        store_put_delete_job(f.batch, slot, &(struct row_delete_job){.log_index = 8});
         store_put_entry(f.batch, slot, &entry);
         store_put_slot_value(f.batch, slot, STORE_SLOT_FLOOR, TEXT("f"));
         store_put_slot_value(f.batch, slot, STORE_SLOT_INSTALLING, TEXT("i"));
@@ -358,7 +358,7 @@ START_TEST(removing_a_slots_state_keeps_its_log)
         ck_assert_str_eq(seqs_of(store_iter_slot_messages(f.store, NULL, slot)), kept ? "1,2,3" : "9");
         ck_assert_str_eq(seqs_of(store_iter_slot_deleted(f.store, NULL, slot)), kept ? "1" : "");
         ck_assert_str_eq(seqs_of(store_iter_dedup(f.store, NULL, slot)), kept ? "3" : "");
-        ck_assert_str_eq(seqs_of(store_iter_user_deletions(f.store, NULL, slot)), kept ? "8" : "");
+        ck_assert_str_eq(seqs_of(store_iter_delete_jobs(f.store, NULL, slot)), kept ? "8" : "");
         ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, slot, NULL, 0, 99)), kept ? "5" : "");
         ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, slot, &channel, 0, 99)), kept ? "5" : "");
         struct store_iter *iter = store_iter_channels(f.store, NULL, slot, -1, BYTES_NONE, nothing);

@@ -127,17 +127,17 @@ static void write_members(struct buf *buf)
     members_done(&members);
 }
 
-static void write_user_deletion(struct buf *buf)
+static void write_delete_job(struct buf *buf)
 {
-    struct command command = {.kind = COMMAND_USER_DELETION, .time_ms = 9};
-    command.user_deletion = (struct command_user_deletion){.step = USER_DELETION_BEGIN,
-                                                           .job = bytes_of_string("user-1"),
-                                                           .selection.from_uid = bytes_of_string("ann"),
-                                                           .blocks = true,
-                                                           .origin.reason = bytes_of_string("gdpr"),
-                                                           .selection.before_ms = 1000,
-                                                           .selection.channel_type.encoded = 3,
-                                                           .selection.channel_prefix = bytes_of_string("r")};
+    struct command command = {.kind = COMMAND_DELETE_JOB, .time_ms = 9};
+    command.delete_job = (struct command_delete_job){.step = DELETE_JOB_BEGIN,
+                                                     .job = bytes_of_string("user-1"),
+                                                     .selection.from_uid = bytes_of_string("ann"),
+                                                     .blocks = true,
+                                                     .origin.reason = bytes_of_string("gdpr"),
+                                                     .selection.before_ms = 1000,
+                                                     .selection.channel_type.encoded = 3,
+                                                     .selection.channel_prefix = bytes_of_string("r")};
     put_command(buf, &command);
 }
 
@@ -393,7 +393,7 @@ static const struct sample {
      "01070000a7065384000000000000000004460103010201010000010b686f7374313a313131313000"
      "067261636b2d31016102040088ef99abc5e88c911100000000000101010102050102e80700000101"
      "0201010002010200"},
-    {"user_deletion", write_user_deletion, probe_command,
+    {"delete_job", write_delete_job, probe_command,
      "0108000066cba93609000000000000000106757365722d3101000f03616e6ee80703017204046764"
      "7072000000"},
     {"fetch", write_fetch, probe_known_frames, "4c4554480107000011000000e0e963690111818080805009030406637572736f72"},

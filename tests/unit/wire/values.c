@@ -210,14 +210,14 @@ static struct bytes gen_table(struct rng *rng, struct arena *arena)
     return ret;
 }
 
-static void gen_user_deletion(struct rng *rng, struct arena *arena, struct command_user_deletion *ret)
+static void gen_delete_job(struct rng *rng, struct arena *arena, struct command_delete_job *ret)
 {
-    ret->step = (uint8_t)rng_between(rng, USER_DELETION_BEGIN, USER_DELETION_STEP_LAST);
-    if (ret->step != USER_DELETION_UNBLOCK)
+    ret->step = (uint8_t)rng_between(rng, DELETE_JOB_BEGIN, DELETE_JOB_STEP_LAST);
+    if (ret->step != DELETE_JOB_UNBLOCK)
         ret->job = gen_bytes(rng, arena, 1, DELETE_TEXT_MAX_BYTES);
     static const char *const users[] = {"ann", "", "ann\nbob"};
     ret->blocks = gen_bool(rng);
-    bool needs_one = ret->blocks || ret->step == USER_DELETION_UNBLOCK;
+    bool needs_one = ret->blocks || ret->step == DELETE_JOB_UNBLOCK;
     ret->selection.from_uid = bytes_of_string(users[needs_one ? 0 : rng_below(rng, ARRAY_LEN(users))]);
     ret->selection.forget_channels = gen_bool(rng);
     ret->erases = gen_bool(rng);
@@ -257,8 +257,8 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         ret->members.expected_revision = gen_number(rng);
         ret->members.table = gen_table(rng, arena);
         break;
-    case COMMAND_USER_DELETION:
-        gen_user_deletion(rng, arena, &ret->user_deletion);
+    case COMMAND_DELETE_JOB:
+        gen_delete_job(rng, arena, &ret->delete_job);
         break;
     case COMMAND_CONSUMER:
         ret->consumer.stated = (struct consumer){.name = bytes_of_string("search"), .owner = bytes_of_string("app")};
@@ -574,7 +574,7 @@ static bool same_delete(const struct command_delete *a, const struct command_del
            bytes_is_equal(a->origin.request_id, b->origin.request_id) && same_limits(&a->planned_for, &b->planned_for);
 }
 
-static bool same_user_deletion(const struct command_user_deletion *a, const struct command_user_deletion *b)
+static bool same_delete_job(const struct command_delete_job *a, const struct command_delete_job *b)
 {
     return a->step == b->step && bytes_is_equal(a->job, b->job) &&
            bytes_is_equal(a->selection.from_uid, b->selection.from_uid) && a->blocks == b->blocks &&
@@ -616,8 +616,8 @@ bool same_command(const struct command *a, const struct command *b)
     case COMMAND_MEMBERS:
         return a->members.expected_revision == b->members.expected_revision &&
                bytes_is_equal(a->members.table, b->members.table);
-    case COMMAND_USER_DELETION:
-        return same_user_deletion(&a->user_deletion, &b->user_deletion);
+    case COMMAND_DELETE_JOB:
+        return same_delete_job(&a->delete_job, &b->delete_job);
     case COMMAND_CONSUMER:
         return bytes_is_equal(a->consumer.stated.name, b->consumer.stated.name) &&
                consumer_check_same(&a->consumer.stated, &b->consumer.stated) == CONSUMER_ACCEPTED &&

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Exports the messages of a user or of a selector as NDJSON: slot by slot, and within a slot by channel. Each line
+/* Exports the messages that a selector matches as NDJSON: slot by slot, and within a slot by channel. Each line
  * has a cursor, which continues the export after that line. The last line has the totals of the whole export, so
  * that clients detect an incomplete one. */
 #include "http/messages/handlers.h"
 #include "http/messages/payload.h"
 #include "http/messages/selector.h"
-#include "http/messages/user_walk.h"
+#include "http/messages/selection_walk.h"
 #include "http/request/access.h"
 #include "http/request/cursor.h"
 #include "http/request/reply.h"
@@ -18,8 +18,8 @@
 enum { PART_ROWS = 500, PART_MAX_BYTES = 64 * 1024 };
 enum { CURSOR_TYPE, CURSOR_SEQ, CURSOR_MESSAGES, CURSOR_CHANNELS };
 
-struct user_export {
-    struct user_walk walk;
+struct selected_export {
+    struct selection_walk walk;
     /* Slot `at` is being exported, and `end` is the number of slots. In the slots below confirmed_end, a linearizable
      * read has confirmed that this node is up to date. */
     uint32_t at, confirmed_end, end;
@@ -32,7 +32,7 @@ struct user_export {
 /* Starts a linearizable read for each of the next slots, which waits until this node has applied everything that is
  * committed there. ERR_UNREADY from such a call is not a failure: the slot has no readable replica here, and read_part
  * gets its messages from another node. */
-static void confirm(struct request *req, struct user_export *export, request_handler *next)
+static void confirm(struct request *req, struct selected_export *export, request_handler *next)
 {
     uint32_t count = export->end - export->at;
     if (count > HTTP_LIST_SLOTS_AT_ONCE)
@@ -46,7 +46,7 @@ static void confirm(struct request *req, struct user_export *export, request_han
 }
 
 /* Ends the wait of confirm(). Returns a call that has failed, or NULL. */
-static const struct node_call *confirmed(struct user_export *export)
+static const struct node_call *confirmed(struct selected_export *export)
 {
     export->is_confirming = false;
     for (uint32_t i = 0; i < export->confirmed_end - export->at; i++)
@@ -55,7 +55,7 @@ static const struct node_call *confirmed(struct user_export *export)
     return NULL;
 }
 
-static void write_message(struct user_export *export, struct channel channel, const struct msg_message *message,
+static void write_message(struct selected_export *export, struct channel channel, const struct msg_message *message,
                           struct buf *out)
 {
     struct cursor cursor = {.scope = export->scope, .name = channel.id};
@@ -73,7 +73,7 @@ static void write_message(struct user_export *export, struct channel channel, co
     buf_append_string(out, "\"}\n");
 }
 
-static void write_end(const struct user_export *export, struct buf *out)
+static void write_end(const struct selected_export *export, struct buf *out)
 {
     buf_append_string(out, "{\"done\":true");
     jwrite_member_u64(out, "messages", export->walk.messages);
@@ -82,24 +82,25 @@ static void write_end(const struct user_export *export, struct buf *out)
 }
 
 /* Reads the next messages of slot `at`. */
-static enum err read_part(struct request *req, struct user_export *export, bool *ret_waits, struct why *why)
+static enum err read_part(struct request *req, struct selected_export *export, bool *ret_waits, struct why *why)
 {
     struct stream_query *reader = &export->reader;
     req->slot = export->at;
     reader->queries_count = 1;
-    reader->queries[0] = (struct msg_query){.kind = MSG_QUERY_USER, .slot = export->at, .user = export->walk.query};
-    reader->queries[0].user.slot = export->at;
+    reader->queries[0] =
+        (struct msg_query){.kind = MSG_QUERY_SELECTED, .slot = export->at, .selected = export->walk.query};
+    reader->queries[0].selected.slot = export->at;
     enum err err = stream_query_read(req, reader, ret_waits, why);
     if (err != OK || *ret_waits)
         return err;
-    const struct msg_user *found = &reader->answers[0].user;
+    const struct msg_selected *found = &reader->answers[0].selected;
     for (uint32_t i = 0; i < found->channels_count; i++) {
-        const struct msg_user_channel *channel = &found->channels[i];
-        user_walk_enter(&export->walk, channel->channel);
+        const struct msg_selected_channel *channel = &found->channels[i];
+        selection_walk_enter(&export->walk, channel->channel);
         for (uint64_t k = 0; k < channel->count; k++)
             write_message(export, channel->channel, &channel->messages[k], &req->out);
     }
-    user_walk_pass(&export->walk, found);
+    selection_walk_pass(&export->walk, found);
     if (!found->more) {
         export->at++;
         reader->by_call = false; /* the next slot may have a replica here */
@@ -116,7 +117,7 @@ static enum stream_next export_breaks(const struct request *req, enum err err, c
 
 static enum stream_next export_more(struct request *req)
 {
-    struct user_export *export = req->stream_state;
+    struct selected_export *export = req->stream_state;
     struct why why = {.err = OK};
     bool waits;
     if (export->is_done)
@@ -148,7 +149,7 @@ static enum stream_next export_more(struct request *req)
 /* Begins the stream after the first slots were confirmed, so that their errors can still get an HTTP status. */
 static void export_begin(struct request *req)
 {
-    struct user_export *export = req->state;
+    struct selected_export *export = req->state;
     struct why why = {.err = OK};
     const struct node_call *failed = confirmed(export);
     if (failed != NULL) {
@@ -162,11 +163,11 @@ static void export_begin(struct request *req)
         request_stream(req, MEDIA_NDJSON, export_more, export);
 }
 
-static enum err read_cursor(struct request *req, struct user_export *export, struct why *why)
+static enum err read_cursor(struct request *req, struct selected_export *export, struct why *why)
 {
     struct bytes text;
     struct cursor cursor;
-    export->scope = cursor_scope_of_selection("user", &export->walk.query.selection);
+    export->scope = cursor_scope_of_selection("export", &export->walk.query.selection);
     if (!query_find(&req->query, "cursor", &text))
         return OK;
     enum err err = cursor_parse(text, export->scope, &req->arena, &cursor, why);
@@ -175,7 +176,7 @@ static enum err read_cursor(struct request *req, struct user_export *export, str
     struct channel channel = {(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name};
     if (channel_check(channel, NULL) != OK || cursor.numbers[CURSOR_SEQ] >= HTTP_MAX_INTEGER)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
-    user_walk_seek(&export->walk, channel, cursor.numbers[CURSOR_SEQ]);
+    selection_walk_seek(&export->walk, channel, cursor.numbers[CURSOR_SEQ]);
     export->walk.messages = cursor.numbers[CURSOR_MESSAGES];
     export->walk.channels = cursor.numbers[CURSOR_CHANNELS];
     export->at = channel_slot(channel, export->end);
@@ -185,25 +186,20 @@ static enum err read_cursor(struct request *req, struct user_export *export, str
 static void start(struct request *req, const struct selection *selection)
 {
     struct why why = {.err = OK};
-    struct user_export *export = req->state = arena_zero(&req->arena, sizeof(*export));
+    struct selected_export *export = req->state = arena_zero(&req->arena, sizeof(*export));
     export->end = node_slot_count(http_node(req->http));
     export->calls = arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * sizeof(*export->calls));
     export->reader.may_forward = true;
     export->reader.confirms = true;
     export->walk.query.selection = *selection;
     enum err err = read_cursor(req, export, &why);
-    export->walk.query.wants = MSG_USER_MESSAGES;
+    export->walk.query.wants = MSG_SELECTED_MESSAGES;
     export->walk.query.rows_max = PART_ROWS;
     export->walk.query.max_bytes = PART_MAX_BYTES;
     if (err != OK)
         reply_problem(req, err, &why);
     else
         confirm(req, export, export_begin);
-}
-
-void user_export_run(struct request *req)
-{
-    start(req, &(struct selection){.from_uid = req->name});
 }
 
 void selector_export_run(struct request *req)

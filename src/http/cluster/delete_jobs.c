@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The provider (job_view.h) for jobs that delete by user or selector (user_jobs.h). Reads each slot's part of a job,
+/* The provider (job_view.h) for jobs that delete by a selector (delete_jobs.h). Reads each slot's part of a job,
  * adds the parts up to one view, and polls if the client waits for the purge or for consumers. */
-#include "http/cluster/user_jobs.h"
+#include "http/cluster/delete_jobs.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,9 +21,9 @@ enum { LISTED_MAX = 100, SHOWN_SLOTS_MAX = 64, FIRST_PAUSE_MS = 50, LONGEST_PAUS
 
 /* One job, with the totals of its parts in all slots. */
 struct job {
-    struct msg_user_deletion
+    struct msg_delete_job
         first; /* the first part that was found, or the first running one; its strings are in the arena */
-    uint32_t parts[USER_DELETION_STATES]; /* number of slots by the state of their part */
+    uint32_t parts[DELETE_JOB_STATES]; /* number of slots by the state of their part */
     uint64_t deletes, messages, began_ms, ended_ms;
 };
 
@@ -33,17 +33,17 @@ struct open_part {
     uint64_t index; /* log index of the job's latest delete in the slot, or of the entry that began the job */
 };
 
-struct user_jobs {
+struct job_reading {
     struct slot_scan scan; /* must be the first member */
     struct bytes id;       /* the job to read; empty: all jobs */
     struct job *jobs;      /* in the arena, in the order in which they were found */
     uint32_t count, capacity, last;
     struct open_part open[SHOWN_SLOTS_MAX]; /* only if id is set */
     uint32_t open_count;
-    uint32_t unread;        /* slots that could not be read */
-    struct node_call fault; /* the call of the first such slot */
-    struct job_list *list;  /* only if id is empty */
-    user_job_handler *next; /* for user_jobs_read_confirmations */
+    uint32_t unread;          /* slots that could not be read */
+    struct node_call fault;   /* the call of the first such slot */
+    struct job_list *list;    /* only if id is empty */
+    delete_job_handler *next; /* for delete_jobs_read_confirmations */
     /* Only if id is set: */
     uint64_t *indexes; /* in the arena; for each slot, the last log index that consumers must confirm */
     struct confirmations confirmations;
@@ -51,7 +51,7 @@ struct user_jobs {
     bool waits_for_purge;        /* wait_for=purged; otherwise the wait is for the consumers */
     bool is_purged;              /* on all nodes */
     const char *unpurged;        /* in the arena: why the job is not purged yet, or NULL */
-    /* For user_jobs_continue: */
+    /* For delete_jobs_continue: */
     const struct command *begin;
     request_handler *begun;
 };
@@ -59,13 +59,13 @@ struct user_jobs {
 /* ---- reading ---------------------------------------------------------------------------------- */
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
-    const struct user_jobs *jobs = (const struct user_jobs *)scan;
+    const struct job_reading *jobs = (const struct job_reading *)scan;
     (void)limit;
     *ret = (struct msg_query){
-        .kind = MSG_QUERY_USER_DELETIONS, .slot = slot, .names = &jobs->id, .names_count = jobs->id.len > 0};
+        .kind = MSG_QUERY_DELETE_JOBS, .slot = slot, .names = &jobs->id, .names_count = jobs->id.len > 0};
 }
 
-static void grow_jobs(struct request *req, struct user_jobs *jobs)
+static void grow_jobs(struct request *req, struct job_reading *jobs)
 {
     uint32_t capacity = 2 * jobs->capacity + 4;
     struct job *grown = arena_alloc(&req->arena, capacity * sizeof(*grown));
@@ -77,7 +77,7 @@ static void grow_jobs(struct request *req, struct user_jobs *jobs)
 
 /* Returns the job that a part belongs to, and adds the job if it is new. Most slots list the same jobs in the same
  * order, so the search begins after the previous match. */
-static struct job *find(struct request *req, struct user_jobs *jobs, const struct msg_user_deletion *part)
+static struct job *find(struct request *req, struct job_reading *jobs, const struct msg_delete_job *part)
 {
     for (uint32_t i = 0; i < jobs->count; i++) {
         uint32_t at = (jobs->last + 1 + i) % jobs->count;
@@ -97,16 +97,16 @@ static struct job *find(struct request *req, struct user_jobs *jobs, const struc
     return job;
 }
 
-static void add(struct request *req, struct user_jobs *jobs, const struct msg_user_deletion *part)
+static void add(struct request *req, struct job_reading *jobs, const struct msg_delete_job *part)
 {
     struct job *job = find(req, jobs, part);
-    assert(part->state < USER_DELETION_STATES);
+    assert(part->state < DELETE_JOB_STATES);
     job->parts[part->state]++;
     job->deletes += part->deletes;
     job->messages += part->messages;
     /* a part drops the selector's user and channel names when it ends, so take them from a running part */
-    if (job->first.state != USER_DELETION_RUNNING && part->state == USER_DELETION_RUNNING) {
-        job->first.state = USER_DELETION_RUNNING;
+    if (job->first.state != DELETE_JOB_RUNNING && part->state == DELETE_JOB_RUNNING) {
+        job->first.state = DELETE_JOB_RUNNING;
         job->first.selection = part->selection;
         fields_keep(&req->arena, selection_fields(&job->first.selection));
     }
@@ -114,14 +114,14 @@ static void add(struct request *req, struct user_jobs *jobs, const struct msg_us
         job->began_ms = part->began_ms;
     if (part->ended_ms > job->ended_ms)
         job->ended_ms = part->ended_ms;
-    if (jobs->id.len > 0 && part->state == USER_DELETION_RUNNING && jobs->open_count < SHOWN_SLOTS_MAX)
+    if (jobs->id.len > 0 && part->state == DELETE_JOB_RUNNING && jobs->open_count < SHOWN_SLOTS_MAX)
         jobs->open[jobs->open_count++] =
             (struct open_part){part->slot, part->last_index > 0 ? part->last_index : part->log_index};
 }
 
 /* Returns whether the caller may see the job. A token that is limited to some channels sees only jobs that it has
  * started itself, within its channels, and that do not block a user. */
-static bool is_visible(struct request *req, const struct msg_user_deletion *part)
+static bool is_visible(struct request *req, const struct msg_delete_job *part)
 {
     if (access_is_unlimited(req))
         return true;
@@ -132,7 +132,7 @@ static bool is_visible(struct request *req, const struct msg_user_deletion *part
 
 static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct user_jobs *jobs = (struct user_jobs *)scan;
+    struct job_reading *jobs = (struct job_reading *)scan;
     const struct node_call *call = slot_scan_call(scan);
     if (call->err != OK) {
         if (jobs->unread++ == 0)
@@ -143,8 +143,8 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     struct arena arena;
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
-    for (uint32_t i = 0; err == OK && i < answer.user_deletions.count; i++) {
-        const struct msg_user_deletion *part = &answer.user_deletions.items[i];
+    for (uint32_t i = 0; err == OK && i < answer.delete_jobs.count; i++) {
+        const struct msg_delete_job *part = &answer.delete_jobs.items[i];
         if (!is_visible(req, part))
             continue;
         add(req, jobs, part);
@@ -157,9 +157,9 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     return err;
 }
 
-static struct user_jobs *prepare(struct request *req, struct bytes id, request_handler *finish)
+static struct job_reading *prepare(struct request *req, struct bytes id, request_handler *finish)
 {
-    struct user_jobs *jobs = req->state = arena_zero(&req->arena, sizeof(*jobs));
+    struct job_reading *jobs = req->state = arena_zero(&req->arena, sizeof(*jobs));
     jobs->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
                                     .consistency = NODE_LINEARIZABLE,
                                     .left = 1,
@@ -183,21 +183,21 @@ static void read_jobs(struct request *req, struct bytes id, struct job_list *lis
 /* ---- views ------------------------------------------------------------------------------------ */
 static uint32_t parts_known(const struct job *job)
 {
-    return job->parts[USER_DELETION_RUNNING] + job->parts[USER_DELETION_DONE] + job->parts[USER_DELETION_CANCELLED];
+    return job->parts[DELETE_JOB_RUNNING] + job->parts[DELETE_JOB_DONE] + job->parts[DELETE_JOB_CANCELLED];
 }
 
-static enum node_job_state state_of(const struct user_jobs *jobs, const struct job *job)
+static enum node_job_state state_of(const struct job_reading *jobs, const struct job *job)
 {
-    return job->parts[USER_DELETION_RUNNING] > 0 || jobs->unread > 0 ? NODE_JOB_RUNNING
-           : job->parts[USER_DELETION_CANCELLED] > 0                 ? NODE_JOB_CANCELLED
-           : parts_known(job) < jobs->scan.end                       ? NODE_JOB_FAILED /* detail_of says why */
-                                                                     : NODE_JOB_DONE;
+    return job->parts[DELETE_JOB_RUNNING] > 0 || jobs->unread > 0 ? NODE_JOB_RUNNING
+           : job->parts[DELETE_JOB_CANCELLED] > 0                 ? NODE_JOB_CANCELLED
+           : parts_known(job) < jobs->scan.end                    ? NODE_JOB_FAILED /* detail_of says why */
+                                                                  : NODE_JOB_DONE;
 }
 
 /* Drops old jobs whose records have expired in some slots; they would otherwise be shown as failed. A slot removes
  * its record only when it applies a later delete, so some slots keep it much longer than others. The records of a
  * job that blocks a user do not expire. */
-static void drop_expired(struct request *req, struct user_jobs *jobs)
+static void drop_expired(struct request *req, struct job_reading *jobs)
 {
     if (jobs->unread > 0)
         return;
@@ -206,7 +206,7 @@ static void drop_expired(struct request *req, struct user_jobs *jobs)
     node_get_cluster(http_node(req->http), cluster);
     for (uint32_t i = 0; i < jobs->count; i++) {
         const struct job *job = &jobs->jobs[i];
-        if (job->parts[USER_DELETION_RUNNING] > 0 || parts_known(job) == jobs->scan.end || job->first.blocks ||
+        if (job->parts[DELETE_JOB_RUNNING] > 0 || parts_known(job) == jobs->scan.end || job->first.blocks ||
             job->began_ms >= cluster->kept_from_ms)
             jobs->jobs[kept++] = *job;
     }
@@ -216,7 +216,7 @@ static void drop_expired(struct request *req, struct user_jobs *jobs)
 
 /* Returns why the job's state is incomplete, or NULL: slots cannot be read, or have no record of the job. The latter
  * happens if the request that began the job did not reach a slot, or if the record has expired. */
-static const char *detail_of(struct request *req, const struct user_jobs *jobs, const struct job *job)
+static const char *detail_of(struct request *req, const struct job_reading *jobs, const struct job *job)
 {
     uint32_t known = parts_known(job);
     char text[sizeof(jobs->fault.why.text) + 128];
@@ -272,21 +272,21 @@ static json_t *details_of(const struct job *job)
     return ret;
 }
 
-static struct job_view view_of(struct request *req, const struct user_jobs *jobs, const struct job *job)
+static struct job_view view_of(struct request *req, const struct job_reading *jobs, const struct job *job)
 {
     enum node_job_state state = state_of(jobs, job);
     return (struct job_view){.id = arena_string(&req->arena, job->first.job),
                              .kind = "delete_messages",
                              .state = state,
                              .slot = -1,
-                             .done = job->parts[USER_DELETION_DONE],
+                             .done = job->parts[DELETE_JOB_DONE],
                              .total = jobs->scan.end,
                              .created_ms = job->began_ms,
                              .started_ms = job->began_ms,
                              .ended_ms = state == NODE_JOB_RUNNING ? 0 : job->ended_ms,
                              .detail = detail_of(req, jobs, job),
                              .details = details_of(job),
-                             .items_count = job->parts[USER_DELETION_RUNNING]};
+                             .items_count = job->parts[DELETE_JOB_RUNNING]};
 }
 
 static int newest_first(const void *a, const void *b)
@@ -297,7 +297,7 @@ static int newest_first(const void *a, const void *b)
 
 static void add_to_list(struct request *req)
 {
-    struct user_jobs *jobs = req->state;
+    struct job_reading *jobs = req->state;
     drop_expired(req, jobs);
     if (jobs->count > 0)
         qsort(jobs->jobs, jobs->count, sizeof(*jobs->jobs), newest_first);
@@ -311,14 +311,14 @@ static void add_to_list(struct request *req)
     job_list_continue(req, jobs->list);
 }
 
-void user_jobs_list(struct request *req, struct job_list *list)
+void delete_jobs_list(struct request *req, struct job_list *list)
 {
     read_jobs(req, BYTES_NONE, list, add_to_list);
 }
 
 /* ---- a single job ----------------------------------------------------------------------------- */
 /* If the job was not found, replies with an error and returns true. */
-static bool is_missing(struct request *req, struct user_jobs *jobs)
+static bool is_missing(struct request *req, struct job_reading *jobs)
 {
     drop_expired(req, jobs);
     if (jobs->count > 0)
@@ -334,20 +334,20 @@ static bool is_missing(struct request *req, struct user_jobs *jobs)
     return true;
 }
 
-static enum err take_confirmations(struct request *req, struct user_jobs *jobs, struct why *why)
+static enum err take_confirmations(struct request *req, struct job_reading *jobs, struct why *why)
 {
     const struct job *job = &jobs->jobs[0];
     const struct confirmable deletes = {.selection = job->first.selection,
                                         .indexes = jobs->indexes,
                                         .slots_count = jobs->scan.end,
                                         .is_incomplete =
-                                            job->parts[USER_DELETION_RUNNING] > 0 || parts_known(job) < jobs->scan.end};
+                                            job->parts[DELETE_JOB_RUNNING] > 0 || parts_known(job) < jobs->scan.end};
     return confirmations_take(req, &deletes, &jobs->confirmations, why);
 }
 
 static void confirmations_read(struct request *req)
 {
-    struct user_jobs *jobs = req->state;
+    struct job_reading *jobs = req->state;
     struct why why = {.err = OK};
     enum err err = take_confirmations(req, jobs, &why);
     if (err == OK)
@@ -362,7 +362,7 @@ static void job_found(struct request *req)
         confirmations_ask(req, confirmations_read);
 }
 
-void user_jobs_read_confirmations(struct request *req, user_job_handler *next)
+void delete_jobs_read_confirmations(struct request *req, delete_job_handler *next)
 {
     prepare(req, req->name, job_found)->next = next;
     slot_scan_start(req);
@@ -372,16 +372,16 @@ void user_jobs_read_confirmations(struct request *req, user_job_handler *next)
  * the Raft logs again. */
 static void begin_unless_known(struct request *req)
 {
-    const struct user_jobs *jobs = req->state;
+    const struct job_reading *jobs = req->state;
     if (jobs->count > 0 && parts_known(&jobs->jobs[0]) == jobs->scan.end)
         jobs->begun(req);
     else
         slot_commands_send(req, jobs->begin, jobs->begun);
 }
 
-void user_jobs_continue(struct request *req, const struct command *command, request_handler *next)
+void delete_jobs_continue(struct request *req, const struct command *command, request_handler *next)
 {
-    struct user_jobs *jobs = prepare(req, command->user_deletion.job, begin_unless_known);
+    struct job_reading *jobs = prepare(req, command->delete_job.job, begin_unless_known);
     jobs->begin = command;
     jobs->begun = next;
     slot_scan_start(req);
@@ -398,7 +398,7 @@ static bool is_down(struct request *req, node_id id)
 }
 
 /* ERR_BUSY means that the node cannot be reached, or is too slow. */
-const char *user_jobs_why_unsigned(struct request *req, const struct node_call *call)
+const char *delete_jobs_why_unsigned(struct request *req, const struct node_call *call)
 {
     return call->err == ERR_BUSY && is_down(req, call->job.node) ? "node_down"
            : call->err == ERR_BUSY || call->err == ERR_CONFLICT  ? call->why.text
@@ -406,7 +406,7 @@ const char *user_jobs_why_unsigned(struct request *req, const struct node_call *
                                                                  : err_slug(call->err);
 }
 
-void user_jobs_ask_nodes(struct request *req, const struct node_cluster *cluster, request_handler *next)
+void delete_jobs_ask_nodes(struct request *req, const struct node_cluster *cluster, request_handler *next)
 {
     struct node_call *calls = arena_alloc(&req->arena, cluster->peers_count * sizeof(*calls));
     for (uint32_t i = 0; i < cluster->peers_count; i++)
@@ -437,7 +437,7 @@ static uint32_t fill_items(const struct open_part *part, struct node_call *call,
 
 static void show(struct request *req)
 {
-    const struct user_jobs *jobs = req->state;
+    const struct job_reading *jobs = req->state;
     struct job_view view = view_of(req, jobs, &jobs->jobs[0]);
     size_t most = jobs->open_count * (1 + ARRAY_LEN(req->calls->admin->items));
     struct node_job_item *items = arena_alloc(&req->arena, most * sizeof(*items));
@@ -456,8 +456,8 @@ static void job_read(struct request *req);
 
 static void read_again(struct request *req)
 {
-    const struct user_jobs *last = req->state;
-    struct user_jobs *jobs = prepare(req, req->name, job_read);
+    const struct job_reading *last = req->state;
+    struct job_reading *jobs = prepare(req, req->name, job_read);
     jobs->until_ms = last->until_ms;
     jobs->waits_for_purge = last->waits_for_purge;
     jobs->pause_ms = MIN(2 * last->pause_ms, LONGEST_PAUSE_MS); /* back off: each poll reads all slots */
@@ -465,7 +465,7 @@ static void read_again(struct request *req)
 }
 
 /* Schedules another poll of the job after a pause, and returns true. Returns false if the time of `wait` is over. */
-static bool waits(struct request *req, const struct user_jobs *jobs)
+static bool waits(struct request *req, const struct job_reading *jobs)
 {
     uint64_t now_ms = clock_mono_ms();
     if (now_ms >= jobs->until_ms || http_is_stopping(req->http))
@@ -474,16 +474,16 @@ static bool waits(struct request *req, const struct user_jobs *jobs)
     return true;
 }
 
-/* Finds out whether all nodes have purged the job, from their answers to user_jobs_ask_nodes. A node signs its
+/* Finds out whether all nodes have purged the job, from their answers to delete_jobs_ask_nodes. A node signs its
  * statement only after it has purged the job's messages. */
 static void nodes_answered(struct request *req)
 {
-    struct user_jobs *jobs = req->state;
+    struct job_reading *jobs = req->state;
     for (struct node_call *call = req->calls; call < req->calls + req->calls_count; call++) {
         char text[sizeof(call->why.text) + 64];
         if (call->err != OK && jobs->unpurged == NULL) {
             snprintf(text, sizeof(text), "waits for node %u (%s)", (unsigned)call->job.node,
-                     user_jobs_why_unsigned(req, call));
+                     delete_jobs_why_unsigned(req, call));
             jobs->unpurged = arena_string(&req->arena, bytes_of_string(text));
         }
         node_call_free_result(call);
@@ -495,14 +495,14 @@ static void nodes_answered(struct request *req)
 
 static void consumers_read(struct request *req)
 {
-    struct user_jobs *jobs = req->state;
+    struct job_reading *jobs = req->state;
     enum node_job_state state = state_of(jobs, &jobs->jobs[0]);
     (void)take_confirmations(req, jobs, NULL); /* after an error, the reply has confirmed_everywhere: null */
     req->timed_from_ms = clock_mono_ms();
     if (jobs->waits_for_purge && state == NODE_JOB_DONE) {
         struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
         node_get_cluster(http_node(req->http), cluster);
-        user_jobs_ask_nodes(req, cluster, nodes_answered);
+        delete_jobs_ask_nodes(req, cluster, nodes_answered);
         return;
     }
     bool may_come = jobs->waits_for_purge ? state == NODE_JOB_RUNNING
@@ -530,11 +530,11 @@ static void read_and_show(struct request *req)
     read_jobs(req, req->name, NULL, job_read);
 }
 
-void user_jobs_show(struct request *req, uint64_t number)
+void delete_jobs_show(struct request *req, uint64_t number)
 {
     struct why why = {.err = OK};
     struct bytes wait;
-    struct user_jobs *jobs = prepare(req, req->name, job_read);
+    struct job_reading *jobs = prepare(req, req->name, job_read);
     bool has_wait = query_find(&req->query, "wait_for", &wait);
     (void)number;
     jobs->waits_for_purge = has_wait && bytes_is_equal(wait, bytes_of_string("purged"));
@@ -551,7 +551,7 @@ void user_jobs_show(struct request *req, uint64_t number)
 
 static void cancel(struct request *req)
 {
-    struct user_jobs *jobs = req->state;
+    struct job_reading *jobs = req->state;
     if (is_missing(req, jobs))
         return;
     enum node_job_state state = state_of(jobs, &jobs->jobs[0]);
@@ -563,13 +563,13 @@ static void cancel(struct request *req)
         return;
     }
     struct command *command = arena_zero(&req->arena, sizeof(*command));
-    command->kind = COMMAND_USER_DELETION;
-    command->user_deletion.step = USER_DELETION_CANCEL;
-    command->user_deletion.job = req->name;
+    command->kind = COMMAND_DELETE_JOB;
+    command->delete_job.step = DELETE_JOB_CANCEL;
+    command->delete_job.job = req->name;
     slot_commands_send(req, command, read_and_show);
 }
 
-void user_jobs_cancel(struct request *req, uint64_t number)
+void delete_jobs_cancel(struct request *req, uint64_t number)
 {
     (void)number;
     read_jobs(req, req->name, NULL, cancel);

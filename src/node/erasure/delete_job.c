@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Carries out the jobs that delete the messages of a selection, in the slots that this node leads. In each slot, a job
- * begins and ends with a USER_DELETION command (BEGIN and END).
+ * begins and ends with a DELETE_JOB command (BEGIN and END).
  *
  * A *sweep* is one pass of a job over all channels of its slot. It consists of *steps*. In each step, a background
  * thread finds the next messages or channels, the loop proposes ordinary commands for them, and the slot waits until
@@ -95,19 +95,19 @@ struct task {
     struct why why;
 
     /* LIST_JOBS */
-    /* The slot's applied index when the task began. Jobs that begin after it are added by user_deletion_changed. */
+    /* The slot's applied index when the task began. Jobs that begin after it are added by delete_job_changed. */
     raft_index applied;
-    struct msg_user_deletions listed;
+    struct msg_delete_jobs listed;
 
     /* FIND_MESSAGES, FIND_CHANNELS */
-    struct job *job;                 /* NULL if the job has ended meanwhile. Thread: loop */
-    struct msg_user_query query;     /* its below_index is the job's log_index */
-    struct msg_user_deletion stored; /* the job's row */
-    struct msg_user found;           /* FIND_MESSAGES */
-    struct plan *plan;               /* FIND_CHANNELS; owned */
+    struct job *job;                  /* NULL if the job has ended meanwhile. Thread: loop */
+    struct msg_selection_query query; /* its below_index is the job's log_index */
+    struct msg_delete_job stored;     /* the job's row */
+    struct msg_selected found;        /* FIND_MESSAGES */
+    struct plan *plan;                /* FIND_CHANNELS; owned */
 };
 
-struct user_deletions_work {
+struct delete_jobs_work {
     struct led_slot *slots; /* owned; one for each slot */
     slot_id next;           /* the slot that is served next */
     bool is_active;         /* some slot may have work; if false, the slots are checked again in the next second */
@@ -118,7 +118,7 @@ struct user_deletions_work {
 
 static struct led_slot *led_slot_of(const struct group *group)
 {
-    return &group->node->user_deletions->slots[group->slot];
+    return &group->node->delete_jobs->slots[group->slot];
 }
 
 /* ---- the jobs of a slot ------------------------------------------------------------------------ */
@@ -211,7 +211,7 @@ static void advance(struct group *group, struct job *job, raft_index applied)
     job->clean_index = applied;
     list_remove(&job->link);
     list_append(&led_slot_of(group)->clean, &job->link);
-    group->node->user_deletions->next = (group->slot + 1) % group->node->groups_count;
+    group->node->delete_jobs->next = (group->slot + 1) % group->node->groups_count;
 }
 
 /* Proposes a command of a step. If that fails, pauses the slot and returns false; the next sweep finds the rest. */
@@ -232,8 +232,8 @@ static bool propose(struct group *group, struct command *command)
 
 static enum err list_jobs_run(const struct group *group, struct task *task)
 {
-    task->listed = (struct msg_user_deletions){0};
-    return msg_list_user_deletions(group->node->msg, task->slot, BYTES_NONE, &task->arena, &task->listed, &task->why);
+    task->listed = (struct msg_delete_jobs){0};
+    return msg_list_delete_jobs(group->node->msg, task->slot, BYTES_NONE, &task->arena, &task->listed, &task->why);
 }
 
 /* Replaces the jobs in memory by those read from the store. Jobs that began after task->applied stay as they are. */
@@ -244,8 +244,8 @@ static void list_jobs_done(struct group *group, struct task *task)
     free_jobs(task, &slot->clean, task->applied);
     struct list *later = slot->searching.next; /* the listed jobs are inserted before this link */
     for (uint32_t i = 0; i < task->listed.count; i++) {
-        const struct msg_user_deletion *row = &task->listed.items[i];
-        if (row->state == USER_DELETION_RUNNING && row->log_index <= task->applied)
+        const struct msg_delete_job *row = &task->listed.items[i];
+        if (row->state == DELETE_JOB_RUNNING && row->log_index <= task->applied)
             list_append(later, &job_new(row->job, &row->selection, row->log_index, row->began_ms)->link);
     }
 }
@@ -265,11 +265,11 @@ static enum err read_job(const struct group *group, struct task *task, bool want
 /* Removes from task->found the channels whose deletes would meet a damaged row, and so would halt the replica. */
 static enum err skip_damaged(const struct group *group, struct task *task)
 {
-    struct msg_user *found = &task->found;
-    struct msg_user_channel *kept = arena_alloc(&task->arena, found->channels_count * sizeof(*kept) + 1);
+    struct msg_selected *found = &task->found;
+    struct msg_selected_channel *kept = arena_alloc(&task->arena, found->channels_count * sizeof(*kept) + 1);
     uint32_t count = 0;
     for (uint32_t i = 0; i < found->channels_count; i++) {
-        const struct msg_user_channel *one = &found->channels[i];
+        const struct msg_selected_channel *one = &found->channels[i];
         enum err err = upkeep_check_delete(group, one->channel, one->ranges, one->ranges_count, &task->why);
         if (err == OK)
             kept[count++] = *one;
@@ -285,10 +285,10 @@ static enum err skip_damaged(const struct group *group, struct task *task)
 
 static enum err find_messages_run(const struct group *group, struct task *task)
 {
-    task->found = (struct msg_user){0};
+    task->found = (struct msg_selected){0};
     enum err err = read_job(group, task, false);
     if (err == OK)
-        err = msg_get_user(group->node->msg, &task->query, &task->arena, &task->found, &task->why);
+        err = msg_get_selected(group->node->msg, &task->query, &task->arena, &task->found, &task->why);
     if (err == OK)
         err = skip_damaged(group, task);
     /* this may be the job's last sweep: read the totals for its END */
@@ -302,11 +302,11 @@ static enum err find_messages_run(const struct group *group, struct task *task)
 static void find_messages_done(struct group *group, struct task *task)
 {
     struct job *job = task->job;
-    const struct msg_user *found = &task->found;
+    const struct msg_selected *found = &task->found;
     if (found->has_damage)
         damage_found(group->node, group->slot);
     for (uint32_t i = 0; i < found->channels_count; i++) {
-        const struct msg_user_channel *channel = &found->channels[i];
+        const struct msg_selected_channel *channel = &found->channels[i];
         bool is_last = !found->more && i + 1 == found->channels_count;
         struct command command = {.kind = COMMAND_DELETE,
                                   .flags = task->stored.erases && is_last ? COMMAND_ERASE : 0,
@@ -346,7 +346,7 @@ static enum err find_channels_run(const struct group *group, struct task *task)
         err = msg_plan_forgets(group->node->msg, &query, &plan->arena, &plan->forgets, &task->why);
     }
     plan->next = plan->end;
-    plan->end = MIN(plan->next + NODE_USER_FORGETS, plan->forgets.count);
+    plan->end = MIN(plan->next + NODE_JOB_STEP_FORGETS, plan->forgets.count);
     for (uint32_t i = plan->next; err == OK && i < plan->end; i++) {
         const struct command command = {.kind = COMMAND_FORGET, .forget = plan->forgets.commands[i]};
         err = upkeep_check_command(group, &command, &task->why);
@@ -463,7 +463,7 @@ static void task_done(struct node_background_job *background)
         node_fail(node, task->err, task->why.text);
         break;
     }
-    node->user_deletions->is_active = true;
+    node->delete_jobs->is_active = true;
     task_clear(background);
 }
 
@@ -480,14 +480,14 @@ static void start_step(struct group *group, struct task *task, struct job *job)
 {
     /* The query has a copy of the id, because the job can end while the task runs. */
     struct channel next = {job->sweep.next.type, arena_copy(&task->arena, job->sweep.next.id)};
-    task->query = (struct msg_user_query){.slot = group->slot,
-                                          .wants = MSG_USER_RANGES,
-                                          .skips_damaged = true,
-                                          .rows_max = NODE_USER_ROWS,
-                                          .limit = NODE_USER_DELETES,
-                                          .below_index = job->log_index,
-                                          .next = next,
-                                          .next_seq = job->sweep.next_seq};
+    task->query = (struct msg_selection_query){.slot = group->slot,
+                                               .wants = MSG_SELECTED_RANGES,
+                                               .skips_damaged = true,
+                                               .rows_max = NODE_JOB_STEP_ROWS,
+                                               .limit = NODE_JOB_STEP_DELETES,
+                                               .below_index = job->log_index,
+                                               .next = next,
+                                               .next_seq = job->sweep.next_seq};
     task->job = job;
     task->plan = job->plan;
     job->plan = NULL;
@@ -543,12 +543,12 @@ static bool are_rows_needed(const struct led_slot *slot, const struct job *job)
 
 static enum err propose_end(struct group *group, const struct job *job)
 {
-    struct command command = {.kind = COMMAND_USER_DELETION,
-                              .user_deletion = {.step = USER_DELETION_END,
-                                                .job = job->id,
-                                                .deletes = job->deletes,
-                                                .messages = job->messages,
-                                                .last_index = job->last_index}};
+    struct command command = {.kind = COMMAND_DELETE_JOB,
+                              .delete_job = {.step = DELETE_JOB_END,
+                                             .job = job->id,
+                                             .deletes = job->deletes,
+                                             .messages = job->messages,
+                                             .last_index = job->last_index}};
     return route_propose_own(group, &command, &(struct raft_pos){0});
 }
 
@@ -608,9 +608,9 @@ static bool take_turn(struct group *group, struct task *task)
     return false;
 }
 
-void user_deletions_turn(struct node *node)
+void delete_jobs_turn(struct node *node)
 {
-    struct user_deletions_work *work = node->user_deletions;
+    struct delete_jobs_work *work = node->delete_jobs;
     if (!work->is_active || work->task.kind != TASK_NONE || node->was_drained || node->is_failed)
         return;
     uint32_t idle = 0;
@@ -622,9 +622,9 @@ void user_deletions_turn(struct node *node)
     work->is_time_to_end = false;
 }
 
-void user_deletions_second(struct node *node)
+void delete_jobs_second(struct node *node)
 {
-    node->user_deletions->is_active = node->user_deletions->is_time_to_end = true;
+    node->delete_jobs->is_active = node->delete_jobs->is_time_to_end = true;
 }
 
 static void offer_overdue(const struct group *group, const struct list *jobs, struct node_metrics *ret)
@@ -640,7 +640,7 @@ static void offer_overdue(const struct group *group, const struct list *jobs, st
     }
 }
 
-void user_deletions_get_overdue(const struct group *group, struct node_metrics *ret)
+void delete_jobs_get_overdue(const struct group *group, struct node_metrics *ret)
 {
     const struct led_slot *slot = led_slot_of(group);
     if (slot->listed_term == group->term) {
@@ -649,27 +649,27 @@ void user_deletions_get_overdue(const struct group *group, struct node_metrics *
     }
 }
 
-void user_deletion_changed(struct group *group, raft_index index, const struct blob *encoded)
+void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded)
 {
-    struct user_deletions_work *work = group->node->user_deletions;
+    struct delete_jobs_work *work = group->node->delete_jobs;
     struct led_slot *slot = led_slot_of(group);
     struct command command;
-    const struct command_user_deletion *change = &command.user_deletion;
+    const struct command_delete_job *change = &command.delete_job;
     work->is_active = true;
     work->is_time_to_end |= slot->has_more_ends;
     purge_reread(group);
     if (slot->listed_term != group->term || encoded == NULL ||
         command_decode(blob_bytes(encoded), &group->node->scratch, &command, NULL) != OK)
         slot->must_list = true;
-    else if (change->step == USER_DELETION_BEGIN)
+    else if (change->step == DELETE_JOB_BEGIN)
         list_append(&slot->searching, &job_new(change->job, &change->selection, index, command.time_ms)->link);
-    else if (change->step != USER_DELETION_UNBLOCK && !free_job_with_id(&work->task, &slot->clean, change->job))
+    else if (change->step != DELETE_JOB_UNBLOCK && !free_job_with_id(&work->task, &slot->clean, change->job))
         (void)free_job_with_id(&work->task, &slot->searching, change->job);
 }
 
-struct user_deletions_work *user_deletions_new(uint32_t slots)
+struct delete_jobs_work *delete_jobs_new(uint32_t slots)
 {
-    struct user_deletions_work *work = alloc_zero(sizeof(*work));
+    struct delete_jobs_work *work = alloc_zero(sizeof(*work));
     work->slots = alloc_array(slots, sizeof(*work->slots));
     for (uint32_t i = 0; i < slots; i++) {
         list_init(&work->slots[i].searching);
@@ -681,7 +681,7 @@ struct user_deletions_work *user_deletions_new(uint32_t slots)
     return work;
 }
 
-void user_deletions_free(struct user_deletions_work *work, uint32_t slots)
+void delete_jobs_free(struct delete_jobs_work *work, uint32_t slots)
 {
     for (uint32_t i = 0; i < slots; i++) {
         free_jobs(&work->task, &work->slots[i].searching, UINT64_MAX);

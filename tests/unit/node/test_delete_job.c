@@ -5,7 +5,7 @@
 #include "helpers.h"
 #include "node/engine/engine.h"
 
-Suite *suite_user_deletion(void);
+Suite *suite_delete_job(void);
 
 static enum err send_as(struct world *world, node_id id, const char *user, const char *channel)
 {
@@ -21,9 +21,9 @@ static enum err send_as(struct world *world, node_id id, const char *user, const
     return err;
 }
 
-static void step(struct world *world, node_id id, const struct command_user_deletion *deletion)
+static void step(struct world *world, node_id id, const struct command_delete_job *deletion)
 {
-    struct command command = {.kind = COMMAND_USER_DELETION, .user_deletion = *deletion};
+    struct command command = {.kind = COMMAND_DELETE_JOB, .delete_job = *deletion};
     struct test_call call;
     ck_assert_int_eq(test_call_command(world, id, &call, 0, command_encode(&command), 2000), OK);
     test_wait(world, &call, 2000);
@@ -33,43 +33,43 @@ static void step(struct world *world, node_id id, const struct command_user_dele
 
 static void begin(struct world *world, node_id id, const char *user, bool blocks)
 {
-    const struct command_user_deletion deletion = {.step = USER_DELETION_BEGIN,
-                                                   .job = bytes_of_string("job-1"),
-                                                   .selection.from_uid = bytes_of_string(user),
-                                                   .blocks = blocks,
-                                                   .erases = true,
-                                                   .origin.operator_name = bytes_of_string("ann")};
+    const struct command_delete_job deletion = {.step = DELETE_JOB_BEGIN,
+                                                .job = bytes_of_string("job-1"),
+                                                .selection.from_uid = bytes_of_string(user),
+                                                .blocks = blocks,
+                                                .erases = true,
+                                                .origin.operator_name = bytes_of_string("ann")};
     step(world, id, &deletion);
 }
 
 /* Messages of the user, in this node's own store. */
 static uint64_t count_of(struct world *world, node_id id, const char *user)
 {
-    struct msg_query query = {.kind = MSG_QUERY_USER, .user = {.selection.from_uid = bytes_of_string(user)}};
+    struct msg_query query = {.kind = MSG_QUERY_SELECTED, .selected = {.selection.from_uid = bytes_of_string(user)}};
     struct msg_answer answer;
     struct arena arena;
     uint64_t count = 0;
     arena_init(&arena);
     do {
         ck_assert_int_eq(node_ask(world_node(world, id), &query, &arena, &answer, NULL), OK);
-        for (uint32_t i = 0; i < answer.user.channels_count; i++)
-            count += answer.user.channels[i].count;
-        query.user.next = answer.user.next;
-        query.user.next_seq = answer.user.next_seq;
-    } while (answer.user.more);
+        for (uint32_t i = 0; i < answer.selected.channels_count; i++)
+            count += answer.selected.channels[i].count;
+        query.selected.next = answer.selected.next;
+        query.selected.next_seq = answer.selected.next_seq;
+    } while (answer.selected.more);
     arena_done(&arena);
     return count;
 }
 
 /* The job as this node knows it; its texts are in arena. */
-static struct msg_user_deletion job_of(struct world *world, node_id id, struct arena *arena)
+static struct msg_delete_job job_of(struct world *world, node_id id, struct arena *arena)
 {
     const struct bytes name = bytes_of_string("job-1");
-    struct msg_query query = {.kind = MSG_QUERY_USER_DELETIONS, .names = &name, .names_count = 1};
+    struct msg_query query = {.kind = MSG_QUERY_DELETE_JOBS, .names = &name, .names_count = 1};
     struct msg_answer answer;
     ck_assert_int_eq(node_ask(world_node(world, id), &query, arena, &answer, NULL), OK);
-    ck_assert_uint_eq(answer.user_deletions.count, 1);
-    return answer.user_deletions.items[0];
+    ck_assert_uint_eq(answer.delete_jobs.count, 1);
+    return answer.delete_jobs.items[0];
 }
 
 static void fill(struct world *world, node_id id)
@@ -98,13 +98,13 @@ START_TEST(a_job_ends_when_every_member_has_deleted)
     world_run(world, 10000);
     ck_assert_uint_eq(count_of(world, leader, "bob"), 1);
     ck_assert_uint_eq(count_of(world, leader, "ann"), 15);
-    struct msg_user_deletion job = job_of(world, leader, &arena);
+    struct msg_delete_job job = job_of(world, leader, &arena);
     ck_assert_uint_eq(job.state, 0);
     ck_assert_uint_eq(job.messages, 105);
-    struct msg_query all = {.kind = MSG_QUERY_USER_DELETIONS};
+    struct msg_query all = {.kind = MSG_QUERY_DELETE_JOBS};
     struct msg_answer listed;
     ck_assert_int_eq(node_ask(world_node(world, leader), &all, &arena, &listed, NULL), OK);
-    ck_assert_uint_eq(listed.user_deletions.items[0].messages, 105);
+    ck_assert_uint_eq(listed.delete_jobs.items[0].messages, 105);
     ck_assert_uint_gt(test_state(world, leader).erase, 0); /* the others purge their files now */
     ck_assert_uint_eq(job.selection.from_uid.len, 3);
     test_start(world, down);
@@ -130,13 +130,13 @@ START_TEST(a_job_deletes_only_what_it_selects)
     ck_assert_int_eq(send_as(world, 1, "eve", "a"), OK);
     ck_assert_int_eq(send_as(world, 1, "eve", "ab"), OK);
     ck_assert_int_eq(send_as(world, 1, "ann", "ab"), OK);
-    struct command_user_deletion deletion = {
-        .step = USER_DELETION_BEGIN,
+    struct command_delete_job deletion = {
+        .step = DELETE_JOB_BEGIN,
         .job = bytes_of_string("job-1"),
         .selection = {.from_uid = bytes_of_string("ann\neve"), .channel_id = bytes_of_string("a")}};
     step(world, 1, &deletion);
     world_run(world, 3000);
-    struct msg_user_deletion job = job_of(world, 1, &arena);
+    struct msg_delete_job job = job_of(world, 1, &arena);
     ck_assert_uint_eq(job.messages, 6);
     ck_assert_uint_eq(job.selection.from_uid.len + job.selection.channel_id.len, 0);
     ck_assert_uint_eq(job.selection.withheld, SELECTION_FROM_UID | SELECTION_CHANNEL_ID);
@@ -166,7 +166,7 @@ START_TEST(a_cancelled_job_deletes_nothing_more)
     world_run(world, 1000);
     ck_assert(machine_background(machine)); /* lists the jobs */
     world_run(world, 1000);
-    step(world, 1, &(struct command_user_deletion){.step = USER_DELETION_CANCEL, .job = bytes_of_string("job-1")});
+    step(world, 1, &(struct command_delete_job){.step = DELETE_JOB_CANCEL, .job = bytes_of_string("job-1")});
     ck_assert_uint_eq(count_of(world, 1, "bob"), 105);
     machine->is_background_stalled = false;
     world_run(world, 5000);
@@ -185,7 +185,7 @@ START_TEST(a_restart_does_not_continue_a_cancelled_job)
     machine->is_background_stalled = true;
     begin(world, 1, "bob", false);
     ck_assert_int_eq(store_flush(machine->store, NULL), OK);
-    step(world, 1, &(struct command_user_deletion){.step = USER_DELETION_CANCEL, .job = bytes_of_string("job-1")});
+    step(world, 1, &(struct command_delete_job){.step = DELETE_JOB_CANCEL, .job = bytes_of_string("job-1")});
     world_crash(world, 1, 0);
     machine->is_background_stalled = false;
     test_start(world, 1);
@@ -221,7 +221,7 @@ START_TEST(a_blocked_user_cannot_send)
     ck_assert_uint_eq(test_state(world, 1).applied_index, applied); /* the payload is in no log */
     ck_assert_int_eq(send_as(world, 1, "ann", "a"), OK);
     step(world, 1,
-         &(struct command_user_deletion){.step = USER_DELETION_UNBLOCK, .selection.from_uid = bytes_of_string("bob")});
+         &(struct command_delete_job){.step = DELETE_JOB_UNBLOCK, .selection.from_uid = bytes_of_string("bob")});
     ck_assert_int_eq(send_as(world, 1, "bob", "a"), OK);
     ck_assert_uint_eq(job_of(world, 1, &arena).selection.from_uid.len, 0);
     arena_done(&arena);
@@ -251,9 +251,8 @@ START_TEST(a_job_that_meets_damage_does_not_stop_others)
     ck_assert(memdisk_flip(world->machines[1].disk, STORE_MESSAGES, 8, 12));
     begin(world, 1, "bob", false);
     step(world, 1,
-         &(struct command_user_deletion){.step = USER_DELETION_BEGIN,
-                                         .job = bytes_of_string("job-2"),
-                                         .selection.from_uid = bytes_of_string("ann")});
+         &(struct command_delete_job){
+             .step = DELETE_JOB_BEGIN, .job = bytes_of_string("job-2"), .selection.from_uid = bytes_of_string("ann")});
     world_run(world, 10000);
     ck_assert_uint_eq(count_of(world, 1, "ann"), 0);
     struct arena arena;
@@ -337,10 +336,10 @@ static uint32_t count_jobs(struct world *world, node_id id)
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
-    const struct msg_query all = {.kind = MSG_QUERY_USER_DELETIONS};
+    const struct msg_query all = {.kind = MSG_QUERY_DELETE_JOBS};
     ck_assert_int_eq(node_ask(world_node(world, id), &all, &arena, &answer, NULL), OK);
     arena_done(&arena);
-    return answer.user_deletions.count;
+    return answer.delete_jobs.count;
 }
 
 /* No delete follows the job. Its row is removed anyway, but only when it is old. */
@@ -427,9 +426,8 @@ START_TEST(a_backlog_ends_in_steps)
     for (int i = 0; i < JOBS; i++) {
         snprintf(name, sizeof(name), "job-%d", i);
         step(world, leader,
-             &(struct command_user_deletion){.step = USER_DELETION_BEGIN,
-                                             .job = bytes_of_string(name),
-                                             .selection.from_uid = bytes_of_string(name)});
+             &(struct command_delete_job){
+                 .step = DELETE_JOB_BEGIN, .job = bytes_of_string(name), .selection.from_uid = bytes_of_string(name)});
     }
     world_run(world, 5000);
     const struct group *group = &world_node(world, leader)->groups[0];
@@ -445,9 +443,9 @@ START_TEST(a_backlog_ends_in_steps)
 }
 END_TEST
 
-Suite *suite_user_deletion(void)
+Suite *suite_delete_job(void)
 {
-    return UNIT_SUITE("user_deletion", 60, a_job_ends_when_every_member_has_deleted, a_job_deletes_only_what_it_selects,
+    return UNIT_SUITE("delete_job", 60, a_job_ends_when_every_member_has_deleted, a_job_deletes_only_what_it_selects,
                       a_cancelled_job_deletes_nothing_more, a_restart_does_not_continue_a_cancelled_job,
                       a_blocked_user_cannot_send, a_job_that_meets_damage_does_not_stop_others,
                       a_job_that_waits_for_a_member_becomes_overdue, a_job_without_progress_becomes_overdue,

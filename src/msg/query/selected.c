@@ -15,13 +15,13 @@
 enum { ROWS_DEFAULT = 2000 };
 
 struct walk {
-    const struct msg_user_query *query;
+    const struct msg_selection_query *query;
     struct store *store;                   /* borrowed */
     const struct store_snapshot *snapshot; /* borrowed */
     struct arena *arena;
     struct map *users; /* owned; the names of the selection. NULL: all users */
-    struct msg_user *ret;
-    struct msg_user_channel *channels; /* in arena; has room for `capacity` items */
+    struct msg_selected *ret;
+    struct msg_selected_channel *channels; /* in arena; has room for `capacity` items */
     uint32_t capacity;
     struct msg_message *messages; /* of the current channel */
     struct range *ranges;
@@ -47,20 +47,20 @@ static enum err end(const struct walk *walk, struct store_iter *iter)
 
 static bool is_full(const struct walk *walk)
 {
-    const struct msg_user_query *query = walk->query;
+    const struct msg_selection_query *query = walk->query;
     return walk->rows >= (query->rows_max == 0 ? ROWS_DEFAULT : query->rows_max) ||
            (query->limit != 0 && walk->found >= query->limit) ||
            walk->bytes >= (query->max_bytes == 0 ? MSG_PAGE_MAX_BYTES : query->max_bytes);
 }
 
-static bool is_past(const struct msg_user_query *query, const struct row_message *row)
+static bool is_past(const struct msg_selection_query *query, const struct row_message *row)
 {
     return (query->below_index != 0 && message_id_log_index(row->message_id) >= query->below_index) ||
            (query->selection.before_ms != 0 && row->timestamp_ms >= query->selection.before_ms);
 }
 
 /* Adds seq to the channel's ranges. Returns false if that would need more ranges than one delete can have. */
-static bool add_range(struct walk *walk, struct msg_user_channel *channel, uint64_t seq)
+static bool add_range(struct walk *walk, struct msg_selected_channel *channel, uint64_t seq)
 {
     struct range *last = channel->ranges_count == 0 ? NULL : &walk->ranges[channel->ranges_count - 1];
     if (last != NULL && last->end + 1 == seq) {
@@ -78,11 +78,11 @@ static bool add_range(struct walk *walk, struct msg_user_channel *channel, uint6
     return true;
 }
 
-static bool add(struct walk *walk, struct msg_user_channel *channel, uint64_t seq, const struct row_message *row)
+static bool add(struct walk *walk, struct msg_selected_channel *channel, uint64_t seq, const struct row_message *row)
 {
-    if (walk->query->wants == MSG_USER_RANGES && !add_range(walk, channel, seq))
+    if (walk->query->wants == MSG_SELECTED_RANGES && !add_range(walk, channel, seq))
         return false;
-    if (walk->query->wants == MSG_USER_MESSAGES) {
+    if (walk->query->wants == MSG_SELECTED_MESSAGES) {
         uint32_t at = (uint32_t)channel->count;
         if (at == walk->messages_capacity) {
             walk->messages =
@@ -98,9 +98,9 @@ static bool add(struct walk *walk, struct msg_user_channel *channel, uint64_t se
     return true;
 }
 
-static void add_channel(struct walk *walk, struct msg_user_channel channel)
+static void add_channel(struct walk *walk, struct msg_selected_channel channel)
 {
-    struct msg_user *ret = walk->ret;
+    struct msg_selected *ret = walk->ret;
     if (ret->channels_count == walk->capacity) {
         walk->channels =
             arena_grow(walk->arena, walk->channels, ret->channels_count, &walk->capacity, sizeof(*walk->channels));
@@ -128,8 +128,8 @@ static enum err open_deleted_ranges(const struct walk *walk, struct channel name
 /* Reads the messages of a channel from seq on. If it stops early, sets `more`. */
 static enum err walk_messages(struct walk *walk, struct channel name, uint64_t seq)
 {
-    struct msg_user *ret = walk->ret;
-    struct msg_user_channel channel = {.channel = name};
+    struct msg_selected *ret = walk->ret;
+    struct msg_selected_channel channel = {.channel = name};
     walk->messages = NULL;
     walk->ranges = NULL;
     walk->messages_capacity = walk->ranges_capacity = 0;
@@ -162,11 +162,11 @@ static enum err walk_messages(struct walk *walk, struct channel name, uint64_t s
 /* Adds a channel to the answer if it is selected, reading its messages from first_seq on. */
 static enum err visit(struct walk *walk, struct channel channel, uint64_t first_seq)
 {
-    struct msg_user *ret = walk->ret;
+    struct msg_selected *ret = walk->ret;
     walk->rows++; /* count the channel as a row, because visiting it takes time even if it has no messages */
     bool is_selected = selection_has_channel(&walk->query->selection, channel);
     if (is_selected && walk->wants_names)
-        add_channel(walk, (struct msg_user_channel){.channel = channel});
+        add_channel(walk, (struct msg_selected_channel){.channel = channel});
     enum err err = is_selected && !walk->wants_names ? walk_messages(walk, channel, first_seq) : OK;
     if (!ret->more && is_full(walk)) {
         ret->more = true;
@@ -184,7 +184,7 @@ static struct channel keep_channel(const struct walk *walk, const struct store_i
 
 static enum err walk_all_channels(struct walk *walk)
 {
-    const struct msg_user_query *query = walk->query;
+    const struct msg_selection_query *query = walk->query;
     const struct selection *selection = &query->selection;
     struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
     struct store_iter *iter =
@@ -233,7 +233,7 @@ static const struct user_rows *first_of(const struct user_rows *users, uint32_t 
 /* Merges the rows of the users, so that a channel is read once however many of them have written in it. */
 static enum err walk_channels_of_users(struct walk *walk)
 {
-    const struct msg_user_query *query = walk->query;
+    const struct msg_selection_query *query = walk->query;
     struct user_rows *users = alloc_array(map_count(walk->users), sizeof(*users));
     uint32_t count = 0;
     enum err err = OK;
@@ -265,7 +265,7 @@ static enum err walk_channels_of_users(struct walk *walk)
 
 static enum err walk_channels(struct walk *walk)
 {
-    const struct msg_user_query *query = walk->query;
+    const struct msg_selection_query *query = walk->query;
     enum err err = OK;
     if (query->selection.from_uid.len > 0)
         walk->users = map_new();
@@ -280,10 +280,10 @@ static enum err walk_channels(struct walk *walk)
     return err;
 }
 
-enum err view_list_selected(const struct view *view, const struct msg_user_query *query, struct arena *arena,
-                            struct msg_user *ret)
+enum err view_list_selected(const struct view *view, const struct msg_selection_query *query, struct arena *arena,
+                            struct msg_selected *ret)
 {
-    *ret = (struct msg_user){0};
+    *ret = (struct msg_selected){0};
     return walk_channels(&(struct walk){.query = query,
                                         .store = view->store,
                                         .snapshot = view->snapshot,
@@ -294,22 +294,22 @@ enum err view_list_selected(const struct view *view, const struct msg_user_query
 
 static enum err read_block(const struct msg *msg, const struct walk *walk)
 {
-    struct user_deletions jobs;
+    struct job_rows jobs;
     struct job_filter filter = {.kind = JOBS_BLOCKING, .name = walk->query->selection.from_uid};
-    enum err err = user_deletions_find(msg, walk->snapshot, walk->query->slot, filter, walk->arena, &jobs, NULL);
+    enum err err = delete_jobs_find(msg, walk->snapshot, walk->query->slot, filter, walk->arena, &jobs, NULL);
     walk->ret->is_blocked = jobs.count > 0;
     return err;
 }
 
-enum err msg_get_user(struct msg *msg, const struct msg_user_query *query, struct arena *arena, struct msg_user *ret,
-                      struct why *why)
+enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *query, struct arena *arena,
+                          struct msg_selected *ret, struct why *why)
 {
     struct row_applied applied;
-    struct msg_user found = {0};
+    struct msg_selected found = {0};
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
     struct walk walk = {.query = query, .store = msg->store, .snapshot = snapshot, .arena = arena, .ret = &found};
     enum err err = store_get_applied(msg->store, walk.snapshot, query->slot, &applied);
-    if (err == OK && query->wants == MSG_USER_COUNTS)
+    if (err == OK && query->wants == MSG_SELECTED_COUNTS)
         err = read_block(msg, &walk);
     if (err == OK)
         err = walk_channels(&walk);
@@ -332,9 +332,9 @@ enum { OTHERS_AFTER_CANCEL_MAX = 16 };
  * messages before the job found them, so consumers must confirm it too. Reads all records up to the log index
  * `cancelled`, but few after it; UINT64_MAX: reads all. */
 static enum err count_deletes(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, uint64_t cancelled,
-                              struct msg_user_deletion *item)
+                              struct msg_delete_job *item)
 {
-    uint64_t counted = user_deletion_counted(item->log_index, item->last_index);
+    uint64_t counted = delete_job_counted(item->log_index, item->last_index);
     struct store_iter *iter = store_iter_delete_log(msg->store, snapshot, slot, NULL, counted + 1, UINT64_MAX);
     for (uint32_t others = 0; others < OTHERS_AFTER_CANCEL_MAX && store_iter_next(iter);) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
@@ -344,7 +344,7 @@ static enum err count_deletes(struct msg *msg, const struct store_snapshot *snap
             item->deletes++;
             item->messages += record->deleted_count;
             item->last_index = record->log_index;
-        } else if (item->state == USER_DELETION_RUNNING) {
+        } else if (item->state == DELETE_JOB_RUNNING) {
             item->last_index = record->log_index;
         }
     }
@@ -357,31 +357,31 @@ static enum err count_deletes(struct msg *msg, const struct store_snapshot *snap
     return err;
 }
 
-static struct msg_user_deletion item_of(uint32_t slot, const struct row_user_deletion *row)
+static struct msg_delete_job item_of(uint32_t slot, const struct row_delete_job *row)
 {
-    return (struct msg_user_deletion){.slot = slot,
-                                      .log_index = row->log_index,
-                                      .state = row->state,
-                                      .job = row->job,
-                                      .selection = row->selection,
-                                      .blocks = row->blocks,
-                                      .erases = row->erases,
-                                      .origin = row->origin,
-                                      .began_ms = row->began_ms,
-                                      .ended_ms = row->ended_ms,
-                                      .deletes = row->deletes,
-                                      .messages = row->messages,
-                                      .last_index = row->last_index,
-                                      .changed_index = row->changed_index};
+    return (struct msg_delete_job){.slot = slot,
+                                   .log_index = row->log_index,
+                                   .state = row->state,
+                                   .job = row->job,
+                                   .selection = row->selection,
+                                   .blocks = row->blocks,
+                                   .erases = row->erases,
+                                   .origin = row->origin,
+                                   .began_ms = row->began_ms,
+                                   .ended_ms = row->ended_ms,
+                                   .deletes = row->deletes,
+                                   .messages = row->messages,
+                                   .last_index = row->last_index,
+                                   .changed_index = row->changed_index};
 }
 
 enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index, bool counts_deletes,
-                             struct arena *arena, struct msg_user_deletion *ret, struct why *why)
+                             struct arena *arena, struct msg_delete_job *ret, struct why *why)
 {
-    struct row_user_deletion row;
+    struct row_delete_job row;
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
-    enum err err = user_deletion_read(msg->store, snapshot, slot, log_index, arena, &row, why);
-    if (err == OK && row.state != USER_DELETION_RUNNING)
+    enum err err = delete_job_read(msg->store, snapshot, slot, log_index, arena, &row, why);
+    if (err == OK && row.state != DELETE_JOB_RUNNING)
         err = why_set(why, ERR_NOT_FOUND, "the job has ended");
     if (err == OK) {
         *ret = item_of(slot, &row);
@@ -399,35 +399,35 @@ uint64_t msg_last_job_end(struct msg *msg, uint32_t slot, uint64_t before_ms, ui
 }
 
 static enum err list_jobs(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, struct bytes job,
-                          struct arena *arena, struct msg_user_deletions *ret, struct why *why)
+                          struct arena *arena, struct msg_delete_jobs *ret, struct why *why)
 {
     struct row_applied applied;
     struct job_filter filter = {.kind = job.len > 0 ? JOBS_WITH_ID : JOBS_ALL, .name = job};
-    struct user_deletions deletions = {0};
-    struct msg_user_deletion *items = NULL;
+    struct job_rows deletions = {0};
+    struct msg_delete_job *items = NULL;
     uint32_t count = 0;
     enum err err = store_get_applied(msg->store, snapshot, slot, &applied);
     if (err == OK)
-        err = user_deletions_find(msg, snapshot, slot, filter, arena, &deletions, why);
+        err = delete_jobs_find(msg, snapshot, slot, filter, arena, &deletions, why);
     if (err == OK)
         items = arena_alloc(arena, deletions.count * sizeof(*items) + 1);
     for (uint32_t i = 0; err == OK && i < deletions.count; i++) {
-        const struct row_user_deletion *row = &deletions.rows[i];
+        const struct row_delete_job *row = &deletions.rows[i];
         items[count] = item_of(slot, row);
         /* A list stops soon after a CANCEL, because the delete log after it grows without a limit. */
-        bool stops = row->state == USER_DELETION_CANCELLED && job.len == 0;
-        if (row->state != USER_DELETION_DONE)
+        bool stops = row->state == DELETE_JOB_CANCELLED && job.len == 0;
+        if (row->state != DELETE_JOB_DONE)
             err = count_deletes(msg, snapshot, slot, stops ? row->ended_index : UINT64_MAX, &items[count]);
         count++;
     }
     if (err != OK)
-        return why_set(why, err, "cannot read the user deletions of slot %u", slot);
-    *ret = (struct msg_user_deletions){items, count, applied.index};
+        return why_set(why, err, "cannot read the delete jobs of slot %u", slot);
+    *ret = (struct msg_delete_jobs){items, count, applied.index};
     return OK;
 }
 
-enum err msg_list_user_deletions(struct msg *msg, uint32_t slot, struct bytes job, struct arena *arena,
-                                 struct msg_user_deletions *ret, struct why *why)
+enum err msg_list_delete_jobs(struct msg *msg, uint32_t slot, struct bytes job, struct arena *arena,
+                              struct msg_delete_jobs *ret, struct why *why)
 {
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
     enum err err = list_jobs(msg, snapshot, slot, job, arena, ret, why);

@@ -2,13 +2,14 @@
 /* Tracks the progress of a count or an export through the messages of a selection: where the next query continues,
  * and how many channels were seen. Channel ids are copied into the struct, because each answer is freed before the
  * next query. Thread: the request's. */
-#ifndef HTTP_USER_WALK_H
-#define HTTP_USER_WALK_H
+#ifndef HTTP_SELECTION_WALK_H
+#define HTTP_SELECTION_WALK_H
 
 #include "http/request/request.h"
 
-struct user_walk {
-    struct msg_user_query query; /* the selection; `next` and `next_seq` say where to continue in the current slot */
+struct selection_walk {
+    struct msg_selection_query
+        query; /* the selection; `next` and `next_seq` say where to continue in the current slot */
     uint64_t messages, channels;
     struct channel last; /* the last channel with messages */
     uint8_t next_id[CHANNEL_ID_MAX_BYTES], last_id[CHANNEL_ID_MAX_BYTES];
@@ -16,10 +17,10 @@ struct user_walk {
 
 /* Counts a channel, unless it is the same as the previous one: a channel can span two answers. Returns whether it
  * was counted. */
-bool user_walk_enter(struct user_walk *walk, struct channel channel);
+bool selection_walk_enter(struct selection_walk *walk, struct channel channel);
 /* Moves the query past this answer. If the answer has no `more`, resets it for the beginning of the next slot. */
-void user_walk_pass(struct user_walk *walk, const struct msg_user *found);
+void selection_walk_pass(struct selection_walk *walk, const struct msg_selected *found);
 /* Moves the query past the message `seq` of this channel, to resume from a cursor. */
-void user_walk_seek(struct user_walk *walk, struct channel channel, uint64_t seq);
+void selection_walk_seek(struct selection_walk *walk, struct channel channel, uint64_t seq);
 
 #endif

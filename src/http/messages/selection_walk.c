@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps the position of a count or an export between two queries (user_walk.h). */
-#include "http/messages/user_walk.h"
+/* Keeps the position of a count or an export between two queries (selection_walk.h). */
+#include "http/messages/selection_walk.h"
 
 #include <string.h>
 
@@ -12,7 +12,7 @@ static struct channel copy(struct channel channel, uint8_t id[CHANNEL_ID_MAX_BYT
     return (struct channel){channel.type, bytes_of(id, channel.id.len)};
 }
 
-bool user_walk_enter(struct user_walk *walk, struct channel channel)
+bool selection_walk_enter(struct selection_walk *walk, struct channel channel)
 {
     if (channel_is_equal(walk->last, channel))
         return false;
@@ -21,13 +21,13 @@ bool user_walk_enter(struct user_walk *walk, struct channel channel)
     return true;
 }
 
-void user_walk_pass(struct user_walk *walk, const struct msg_user *found)
+void selection_walk_pass(struct selection_walk *walk, const struct msg_selected *found)
 {
     walk->query.next = found->more ? copy(found->next, walk->next_id) : (struct channel){0};
     walk->query.next_seq = found->more ? found->next_seq : 0;
 }
 
-void user_walk_seek(struct user_walk *walk, struct channel channel, uint64_t seq)
+void selection_walk_seek(struct selection_walk *walk, struct channel channel, uint64_t seq)
 {
     walk->query.next = copy(channel, walk->next_id);
     walk->query.next_seq = seq + 1;

@@ -4,6 +4,7 @@
  * are in messages/export.c. */
 #include <string.h>
 
+#include "client/url.h"
 #include "ctl/common/jobs.h"
 #include "ctl/common/show.h"
 #include "ctl/deletes/summary.h"
@@ -49,30 +50,13 @@ static void print_counts(const struct ctl *ctl, const json_t *counts, struct buf
     print_examples(counts, out);
 }
 
-int ctl_run_user_show(struct ctl *ctl)
-{
-    struct buf path = BUF_INIT, out = BUF_INIT;
-    json_t *user = NULL;
-    ctl_user_path(ctl, "", &path);
-    int code = ctl_get(ctl, buf_string(&path), &user);
-    if (code == CTL_OK && ctl->is_json) {
-        code = ctl_write_tree(ctl, user, NULL);
-    } else if (code == CTL_OK) {
-        print_counts(ctl, user, &out);
-        buf_append_string(&out, jtree_get_bool(user, "blocked", false) ? "; new messages are refused\n" : "\n");
-        code = ctl_write(buf_bytes(&out));
-    }
-    json_decref(user);
-    buf_done(&path);
-    buf_done(&out);
-    return code;
-}
-
 int ctl_run_user_unblock(struct ctl *ctl)
 {
     struct buf path = BUF_INIT, out = BUF_INIT;
     json_t *user = NULL;
-    ctl_user_path(ctl, "/block", &path);
+    buf_append_string(&path, "/v1/users/");
+    client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
+    buf_append_string(&path, "/block");
     int code = ctl_send(ctl, CLIENT_DELETE, buf_string(&path), NULL, NULL, &user);
     if (code == CTL_OK && ctl->is_json) {
         code = ctl_write_tree(ctl, user, NULL);
@@ -97,7 +81,7 @@ static int show_counts(struct ctl *ctl, const char *verb, const json_t *counts)
         return ctl_write_tree(ctl, counts, NULL);
     buf_append_string(&out, verb);
     print_counts(ctl, counts, &out);
-    buf_append_string(&out, "\n");
+    buf_append_string(&out, jtree_get_bool(counts, "blocked", false) ? "; new messages are refused\n" : "\n");
     int code = ctl_write(buf_bytes(&out));
     buf_done(&out);
     return code;
@@ -146,6 +130,12 @@ int ctl_run_messages_count(struct ctl *ctl)
         code = show_counts(ctl, "", counts);
     json_decref(counts);
     return code;
+}
+
+int ctl_run_user_show(struct ctl *ctl)
+{
+    ctl->flags.from_uid = ctl->words[0];
+    return ctl_run_messages_count(ctl);
 }
 
 /* ---- messages delete --------------------------------------------------------------------------- */
