@@ -140,3 +140,22 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: {app.kubernetes.io/name: lethe, app.kubernetes.io/component: node}
+---
+# Only nodes reach the port for peers. It has no effect unless the network plugin enforces NetworkPolicies.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: lethe
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/name: lethe, app.kubernetes.io/component: node}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: lethe, app.kubernetes.io/component: node}
+      ports:
+        - {port: 11110, protocol: TCP}
+    # Clients need a token. To narrow this rule, add `from` with your applications, Prometheus and the CronJobs.
+    - ports:
+        - {port: 5001, protocol: TCP}

@@ -15,6 +15,7 @@ import (
 	apps "k8s.io/api/apps/v1"
 	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
+	networking "k8s.io/api/networking/v1"
 	policy "k8s.io/api/policy/v1"
 	strict "sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
@@ -30,11 +31,12 @@ func decode(document string) error {
 		return err
 	}
 	object, isKnown := map[string]any{
-		"apps/v1 StatefulSet":           &apps.StatefulSet{},
-		"batch/v1 CronJob":              &batch.CronJob{},
-		"policy/v1 PodDisruptionBudget": &policy.PodDisruptionBudget{},
-		"v1 Pod":                        &core.Pod{},
-		"v1 Service":                    &core.Service{},
+		"apps/v1 StatefulSet":                &apps.StatefulSet{},
+		"batch/v1 CronJob":                   &batch.CronJob{},
+		"networking.k8s.io/v1 NetworkPolicy": &networking.NetworkPolicy{},
+		"policy/v1 PodDisruptionBudget":      &policy.PodDisruptionBudget{},
+		"v1 Pod":                             &core.Pod{},
+		"v1 Service":                         &core.Service{},
 	}[head.APIVersion+" "+head.Kind]
 	if !isKnown {
 		return fmt.Errorf("unknown kind %s %s", head.APIVersion, head.Kind)

@@ -68,7 +68,7 @@ def test_selectors_match_only_the_nodes(objects):
     pods = {key: template_of(one)["metadata"].get("labels", {}) for key, one in objects.items()
             if key[0] in ("StatefulSet", "CronJob", "Pod")}
     for key, one in objects.items():
-        selector = one["spec"].get("selector")
+        selector = one["spec"].get("selector") or one["spec"].get("podSelector")
         if selector:
             wanted = selector.get("matchLabels", selector).items()
             equal([pod for pod, labels in pods.items() if wanted <= labels.items()], [("StatefulSet", "lethe")], key)
@@ -85,6 +85,14 @@ def test_nodes_find_each_other_before_they_are_ready(objects):
         equal(ports[port["targetPort"]], port["port"])
     members = next(one["value"] for one in container["env"] if one["name"] == "LETHE_CLUSTER_MEMBERS")
     equal(members.split(","), [f"lethe-{n}.{nodes['serviceName']}:{ports['peers']}" for n in range(nodes["replicas"])])
+
+
+def test_only_nodes_reach_the_port_for_peers(objects):
+    nodes, policy = objects["StatefulSet", "lethe"]["spec"], objects["NetworkPolicy", "lethe"]["spec"]
+    ports = {port["containerPort"]: port["name"] for port in nodes["template"]["spec"]["containers"][0]["ports"]}
+    equal((policy["podSelector"], policy["policyTypes"]), (nodes["selector"], ["Ingress"]))
+    equal([([ports[port["port"]] for port in rule["ports"]], rule.get("from")) for rule in policy["ingress"]],
+          [(["peers"], [{"podSelector": nodes["selector"]}]), (["https"], None)])
 
 
 @contextlib.contextmanager
