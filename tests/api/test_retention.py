@@ -64,6 +64,9 @@ def test_old_messages_are_deleted(daemon):
     equal([(d["operator"], d["reason"], d["start_seq"], d["end_seq"]) for d in deletes],
           [("retention", "max_messages", 1, 20)])
     equal(client.get(path_of(by_bytes) + "/deletes?all=true", expect=200).json["deletes"][0]["reason"], "max_bytes")
+    for query, is_listed in ("", False), ("operator=retention", True), ("reason=max_bytes", True), ("operator=retention&all=0", False):
+        listed = client.get(f"/v1/deletes?limit=1000&{query}".rstrip("&"), expect=200).json["deletes"]
+        equal(by_bytes[1] in [one["channel_id"] for one in listed], is_listed, query)
     equal(len(seqs(client.page(free))), 30)
     client.delete(path_of(by_count) + "/retention", expect=200)
 

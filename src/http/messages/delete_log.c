@@ -400,7 +400,8 @@ static void finish(struct request *req)
 static enum err read_filters(struct request *req, struct list_state *state, struct why *why)
 {
     struct msg_deletes_query *query = &state->query;
-    bool is_all = false;
+    /* A filter may name what only expiries or edits have, such as operator=retention. */
+    bool is_all = query_has(&req->query, "operator") || query_has(&req->query, "reason");
     enum err err = slot_scan_parse(req, &state->scan, why);
     if (err == OK)
         err = query_bool(&req->query, "all", &is_all, why);
