@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Lists of channels and deletes."""
-from ..cluster.lib import check, equal
+from ..cluster.lib import Daemon, check, equal
 from .lib import Client, forged_cursor, lethectl, path_of
 
 
@@ -43,6 +43,24 @@ def test_recent_channels(daemon):
             equal(got, [one for one in wanted if include or one not in empty], (order, include))
     code, out, err = lethectl(daemon, "lethectl channels --channel-prefix ann/ --recent --no-empty")
     equal((code, [line.split()[0] for line in out.splitlines()[1:]]), (0, ["%d/%s" % one for one in got]), err)
+
+
+def test_pages_among_many_empty_channels(_daemon):
+    """A page ends early when it has passed over too many. The next one continues there, and misses nothing."""
+    with Daemon("--cluster-slot-count", "4") as daemon:
+        client, names = Client(daemon, record=False), [f"c{n:05}" for n in range(24000)]
+        for start in range(0, len(names), 1000):
+            items = [{"channel_type": 2, "channel_id": name, "deleted": {"start_seq": 1, "end_seq": 1}}
+                     if int(name[1:]) % 100 else {"channel_type": 2, "channel_id": name, "payload": ""} for name in names[start:start + 1000]]
+            equal(client.post("/v1/messages:batch", {"messages": items}, expect=200).json["failed"], 0)
+        for limit, pages in (1000, 2), (100, 3):
+            got, cursor = [], ""
+            while cursor is not None:
+                page = client.get(f"/v1/channels?channel_prefix=c&include_empty=0&limit={limit}"
+                                  + (cursor and f"&cursor={cursor}"), expect=200).json
+                got.append([one["channel_id"] for one in page["channels"]])
+                cursor = page["next_cursor"]
+            equal((sum(got, []), len(got)), (names[::100], pages))
 
 
 def test_forged_cursors(daemon):

@@ -81,7 +81,9 @@ void channel_run(struct request *req)
  * far. Once these fill the page, the first channel that did not fit becomes a bound, at which reading each further slot
  * can stop. So a page of n channels reads about n * (1 + ln(slots)) of them, plus a few in each slot. With
  * order=recent, the list is sorted by time, so reading a slot cannot stop early, and each page reads all channels with
- * the requested prefix. */
+ * the requested prefix. CHANNELS_READ_MAX bounds that, and the empty channels that include_empty=false passes over. */
+
+enum { CHANNELS_READ_MAX = 20000 };
 
 /* The sort key of a channel in the list: the latest time first, and then by name. */
 struct rank {
@@ -105,12 +107,16 @@ struct channels_state {
     struct bytes prefix;
     bool is_recent, has_empty;
     uint64_t scope;
-    struct rank after;       /* the last channel of the previous page; empty id: none */
-    uint32_t first_piece;    /* limit of the first query in each slot */
-    uint32_t piece;          /* limit of the next query in slot scan.at */
-    struct kept_rank read;   /* the last channel that was read in slot scan.at */
-    struct kept_rank bound;  /* this channel and all later ones do not fit on the page */
-    struct candidate *items; /* in request_scratch, with their strings */
+    struct rank after;      /* the last channel of the previous page; empty id: none */
+    uint32_t first_piece;   /* limit of the first query in each slot */
+    uint32_t piece;         /* limit of the next query in slot scan.at */
+    struct kept_rank read;  /* the last channel that was read in slot scan.at */
+    struct kept_rank bound; /* this channel and all later ones do not fit on the page */
+    /* In a list by name: a slot was read only as far as this channel, so the page ends here, full or not. */
+    struct kept_rank horizon;
+    uint32_t read_count;         /* channels that were read in all slots */
+    uint32_t passed, passed_max; /* empty channels that were left out in slot scan.at, and the limit for one slot */
+    struct candidate *items;     /* in request_scratch, with their strings */
     uint32_t count, capacity;
     uint64_t bytes;
 };
@@ -138,9 +144,19 @@ static void keep_rank(struct kept_rank *kept, struct rank rank)
     kept->rank.channel.id.data = kept->id;
 }
 
+static bool is_set(const struct kept_rank *kept)
+{
+    return kept->rank.channel.id.len > 0;
+}
+
+static bool is_past_horizon(const struct channels_state *state, const struct rank *rank)
+{
+    return is_set(&state->horizon) && compare_ranks(rank, &state->horizon.rank) > 0;
+}
+
 static bool is_beyond(const struct channels_state *state, const struct rank *rank)
 {
-    return state->bound.rank.channel.id.len > 0 && compare_ranks(rank, &state->bound.rank) >= 0;
+    return is_past_horizon(state, rank) || (is_set(&state->bound) && compare_ranks(rank, &state->bound.rank) >= 0);
 }
 
 static void add_candidate(struct request *req, struct channels_state *state, struct candidate item)
@@ -163,6 +179,8 @@ static void trim(struct request *req, struct channels_state *state)
     if (count == 0)
         return;
     qsort(items, count, sizeof(*items), compare_candidates);
+    while (count > 0 && is_past_horizon(state, &items[count - 1].rank))
+        count--;
     arena_init(request_scratch(req));
     state->items = NULL;
     state->bytes = state->count = state->capacity = 0;
@@ -176,7 +194,7 @@ static void trim(struct request *req, struct channels_state *state)
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct channels_state *state = (const struct channels_state *)scan;
-    bool continues = slot == scan->at && state->read.rank.channel.id.len > 0;
+    bool continues = slot == scan->at && is_set(&state->read);
     (void)limit; /* state->first_piece and state->piece are used instead */
     *ret = (struct msg_query){.kind = MSG_QUERY_CHANNELS,
                               .channels = {.slot = slot,
@@ -198,7 +216,9 @@ static void take_piece(struct request *req, struct channels_state *state, const 
         const struct msg_channel *channel = &found->channels[i];
         rank = (struct rank){state->is_recent ? channel->last_timestamp_ms : 0, channel->channel};
         bool is_earlier = state->after.channel.id.len > 0 && compare_ranks(&rank, &state->after) <= 0;
-        if (is_earlier || is_beyond(state, &rank) || (channel->message_count == 0 && !state->has_empty))
+        bool is_left_out = channel->message_count == 0 && !state->has_empty;
+        state->passed += is_left_out;
+        if (is_earlier || is_left_out || is_beyond(state, &rank))
             continue;
         buf_clear(&json);
         write_channel(&json, channel, slot_scan_call(scan)->leader, true);
@@ -209,21 +229,34 @@ static void take_piece(struct request *req, struct channels_state *state, const 
         trim(req, state);
     scan->more = found->more && rank.channel.id.len > 0 && (state->is_recent || !is_beyond(state, &rank));
     state->piece = MIN(2 * found->count, HTTP_PIECE_ITEMS);
-    if (scan->more)
+    state->read_count += found->count;
+    if (scan->more && !state->is_recent && state->passed >= state->passed_max) {
+        keep_rank(&state->horizon, rank);
+        scan->more = false;
+    }
+    if (scan->more) {
         keep_rank(&state->read, rank);
-    else
+    } else {
         state->read.rank = (struct rank){0};
+        state->passed = 0;
+    }
 }
 
 static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
 {
+    struct channels_state *state = (struct channels_state *)scan;
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK)
-        take_piece(req, (struct channels_state *)scan, &answer.channels);
+        take_piece(req, state, &answer.channels);
     arena_done(&arena);
+    if (err == OK && state->is_recent && state->read_count > CHANNELS_READ_MAX)
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'order=recent' sorts at most %d channels, and more have this prefix: give a longer "
+                       "'channel_prefix', or use 'order=name'",
+                       CHANNELS_READ_MAX);
     return err;
 }
 
@@ -242,7 +275,12 @@ static void finish(struct request *req)
         next.name = item->rank.channel.id;
     }
     buf_put_u8(&req->out, ']');
-    state->scan.more = state->bound.rank.channel.id.len > 0;
+    bool is_full = is_set(&state->bound) && !is_past_horizon(state, &state->bound.rank);
+    if (!is_full && is_set(&state->horizon)) {
+        next.numbers[CURSOR_TYPE] = state->horizon.rank.channel.type;
+        next.name = state->horizon.rank.channel.id;
+    }
+    state->scan.more = is_full || is_set(&state->horizon);
     slot_scan_reply(req, &state->scan, &next);
     arena_done(request_scratch(req));
 }
@@ -306,6 +344,7 @@ static enum err read_query(struct request *req, struct channels_state *state, st
     scan->at = slot == UINT64_MAX ? 0 : (uint32_t)slot;
     scan->end = slot == UINT64_MAX ? slots : (uint32_t)slot + 1;
     uint64_t share = 2 * scan->left / (scan->end - scan->at) + PIECE_MIN;
+    state->passed_max = CHANNELS_READ_MAX / (scan->end - scan->at);
     state->first_piece = state->is_recent ? HTTP_PIECE_ITEMS : (uint32_t)MIN(share, HTTP_PIECE_ITEMS);
     state->scope = cursor_scope(state->is_recent ? "recent channels" : "channels", (struct channel){0, BYTES_NONE},
                                 state->prefix) +

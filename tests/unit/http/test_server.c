@@ -872,6 +872,25 @@ START_TEST(lists_do_not_read_the_whole_store)
 }
 END_TEST
 
+START_TEST(a_page_of_channels_reads_a_bounded_number)
+{
+    enum { COUNT = 24000, READ_MAX = 21000 };
+    start();
+    for (unsigned i = 0; i < COUNT; i++) {
+        char id[16];
+        snprintf(id, sizeof(id), "c%05u", i);
+        fake_node_add_channel(node, (struct channel){2, bytes_of_string(id)});
+    }
+    ck_assert_int_eq(ask("GET", "/v1/channels?channel_prefix=c&order=recent", NULL, NULL), 400);
+    ck_assert(client_has(&client, "at most 20000 channels"));
+    ck_assert_uint_le(fake_node_take_listed(node), READ_MAX);
+    ck_assert_int_eq(ask("GET", "/v1/channels?channel_prefix=c&include_empty=false", NULL, NULL), 200);
+    ck_assert(client_has(&client, "{\"channels\":[],\"more\":true"));
+    ck_assert_uint_le(fake_node_take_listed(node), READ_MAX);
+    stop();
+}
+END_TEST
+
 static const TTest *const *all_tests(size_t *ret_count)
 {
     static const TTest *tests[40];
@@ -885,6 +904,7 @@ static const TTest *const *all_tests(size_t *ret_count)
                                  delete_of_unknown_outcome_names_its_ranges,
                                  slots_show_the_leaders_view,
                                  checks_conditions,
+                                 a_page_of_channels_reads_a_bounded_number,
                                  lists_do_not_read_the_whole_store,
                                  delete_status_waits_for_replicas,
                                  balances_leaders,
