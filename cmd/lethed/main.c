@@ -174,6 +174,8 @@ static int run(int argc, char **argv, struct config *config)
         log_warn("config", "suspicious configuration", "detail=%s", LOG_QUOTED(config->warnings.items[i]));
     log_info("lethed", "starting", "version=%s name=%s data_dir=%s", LETHE_VERSION, LOG_QUOTED(config->name),
              LOG_QUOTED(config->data_dir));
+    if (process_allows_core_files())
+        log_warn("lethed", "LETHE_CORE_FILES is set: a core file would keep messages that no purge reaches");
 
     reload_watch_files(&running);
     enum err err = signal_open(&signals, &why);
@@ -218,6 +220,10 @@ int main(int argc, char **argv)
     enum config_action action = CONFIG_RUN;
     struct why why = {0};
     int code = LETHED_BAD_CONFIG;
+    if (process_forbid_core_files(&why) != OK) {
+        fprintf(stderr, "lethed: %s\n", why.text);
+        return LETHED_BAD_CONFIG;
+    }
     (void)umask(077); /* the data files contain message payloads, so only this user may read them */
     failpoint_start();
     limit_allocator();

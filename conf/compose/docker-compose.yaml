@@ -24,9 +24,6 @@ x-node: &node
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # Core files would contain messages.
-  ulimits:
-    core: 0
   logging:
     driver: json-file
     options:

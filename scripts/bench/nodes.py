@@ -13,6 +13,8 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "tests", "cluster"))
 import lib  # noqa: E402  pylint: disable=wrong-import-position
 
+os.environ["LETHE_CORE_FILES"] = "1"  # otherwise only root can use perf, and read /proc/PID/io
+
 
 class Nodes(lib.TemporaryCluster):
     def __init__(self, *flags, program=None, count=3):

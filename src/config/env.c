@@ -11,8 +11,10 @@
 enum { NAME_MAX_BYTES = 128, SECRET_MAX_BYTES = 64 * 1024 };
 #define ENV_PREFIX "LETHE_"
 
-/* Variables that are not options: the path of the configuration file, and the settings of lethectl. */
-static const char *const other_names[] = {"LETHE_CONFIG", "LETHE_SERVER", "LETHE_TOKEN", "LETHE_CACERT"};
+/* Variables that are not options: the path of the configuration file, the settings of lethectl, and that of
+ * sys/process.h. */
+static const char *const other_names[] = {"LETHE_CONFIG", "LETHE_SERVER", "LETHE_TOKEN", "LETHE_CACERT",
+                                          "LETHE_CORE_FILES"};
 
 /* Converts a key to the name of its variable: "http.listen" becomes "LETHE_HTTP_LISTEN". */
 static void env_name(const char *key, char ret_name[NAME_MAX_BYTES])

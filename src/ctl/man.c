@@ -69,7 +69,8 @@ static void add_environment(struct buf *out)
 {
     static const char *const rows[][2] = {{"LETHE_SERVER", "servers to use if --server is not given"},
                                           {"LETHE_TOKEN", "access token to use if --token is not given"},
-                                          {"LETHE_CACERT", "CA certificates to use if --cacert is not given"}};
+                                          {"LETHE_CACERT", "CA certificates to use if --cacert is not given"},
+                                          {"LETHE_CORE_FILES", "1 allows core files, which can contain messages"}};
     buf_append_string(out, ".SH ENVIRONMENT\n");
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         buf_printf(out, ".TP\n.B %s\n", rows[i][0]);

@@ -3,6 +3,7 @@
 #include "sys/process.h"
 
 #include <dirent.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <sched.h>
@@ -10,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
@@ -196,4 +198,23 @@ uint64_t process_raise_file_limit(void)
         return UINT64_MAX;
     return setrlimit(RLIMIT_NOFILE, &(struct rlimit){limit.rlim_max, limit.rlim_max}) == 0 ? limit.rlim_max
                                                                                            : limit.rlim_cur;
+}
+
+enum err process_forbid_core_files(struct why *why)
+{
+    const char *wanted = getenv("LETHE_CORE_FILES");
+    if (wanted != NULL && strcmp(wanted, "1") == 0)
+        return OK;
+    if (wanted != NULL && wanted[0] != '\0' && strcmp(wanted, "0") != 0)
+        return why_set(why, ERR_BAD_CONFIG, "LETHE_CORE_FILES is '%.40s', but must be 0 or 1", wanted);
+    /* The kernel ignores the limit if core_pattern names a program, such as systemd-coredump, but it always obeys
+     * PR_SET_DUMPABLE. The limit is for valgrind and qemu, which write core files themselves. */
+    if (prctl(PR_SET_DUMPABLE, 0L, 0L, 0L, 0L) != 0 || setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0}) != 0)
+        return why_set(why, ERR_IO, "cannot forbid core files: %s; LETHE_CORE_FILES=1 allows them", strerror(errno));
+    return OK;
+}
+
+bool process_allows_core_files(void)
+{
+    return prctl(PR_GET_DUMPABLE, 0L, 0L, 0L, 0L) != 0;
 }

@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Metrics and limits of this process from the kernel. Thread: any. */
+/* Metrics, limits and settings of this process in the kernel. Thread: any. */
 #ifndef SYS_PROCESS_H
 #define SYS_PROCESS_H
 
+#include <stdbool.h>
 #include <stdint.h>
+
+#include "base/why.h"
 
 struct process_metrics {
     uint64_t resident_bytes, virtual_bytes;
@@ -27,5 +30,11 @@ struct process_limits {
 struct process_limits process_get_limits(const char *root);
 /* Raises the limit of open files as far as the system allows. Returns the limit. */
 uint64_t process_raise_file_limit(void);
+/* Keeps the memory of this process out of core files, unless the environment has LETHE_CORE_FILES=1. As a side effect,
+ * only root can then trace the process, or read its /proc/PID/fd and /proc/PID/io. Call it first in main.
+ * Errors: ERR_BAD_CONFIG  the variable is not 0 or 1
+ *         ERR_IO          the kernel refuses */
+MUST_USE enum err process_forbid_core_files(struct why *why);
+bool process_allows_core_files(void);
 
 #endif

@@ -133,6 +133,7 @@ def run_beside(runner, tests_chosen, options):
 
 
 def main():
+    os.environ["LETHE_CORE_FILES"] = "1"  # otherwise only root can use strace, and read /proc/PID/fd
     options = parse_options()
     found = find_tests()
     if options.list:

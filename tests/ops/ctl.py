@@ -181,7 +181,7 @@ def asked_by(cluster, process):
 
 def test_tail(cluster):
     """shows new messages once and in order, and deletes, also when the node of its stream is killed"""
-    environment = dict(os.environ, LETHE_SERVER=cluster.servers())
+    environment = dict(os.environ, LETHE_SERVER=cluster.servers(), LETHE_CORE_FILES="1")  # lets asked_by read /proc
     path = os.path.join(cluster.directory, "tail.out")
     good(cluster, "send", "2/tail", "0")
     with open(path, "w", encoding="utf-8") as file:
