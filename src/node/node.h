@@ -435,6 +435,7 @@ struct node_cluster {
     uint32_t slots_degraded;    /* without a leader, or a replica is missing, down or behind */
     uint32_t slots_read_only;   /* slots led by this node that refuse writes because of damaged data */
     uint32_t first_read_only;   /* the first such slot */
+    uint32_t slots_halted;      /* those of them that answer no reads either */
     /* Slots led by this node whose only copy is too damaged to be copied to other nodes, and the first such slot */
     uint32_t slots_uncopyable, first_uncopyable;
     uint32_t slots_full; /* slots led by this node that refuse appends for lack of disk space */
@@ -442,7 +443,7 @@ struct node_cluster {
     char down[128];      /* ids of the nodes that are down, like "2, 3"; or "none" */
     struct node_readiness readiness;
     /* serving: every slot has a leader, and this node has applied its log, is accepted by the cluster, and is
-     * neither stalled nor draining */
+     * neither stalled, nor halted in all slots, nor draining */
     bool serving, draining;
     /* Why the cluster does not accept this node, which then refuses all requests: ERR_REMOVED,
      * ERR_NEW_DIRECTORY or ERR_OLD_DIRECTORY. ERR_STARTING: not known yet. OK: it accepts the node */

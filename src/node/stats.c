@@ -525,14 +525,16 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
         ret->slots_degraded += slot_is_degraded(view, node, now_ms);
         if (view->read_only && ret->slots_read_only++ == 0)
             ret->first_read_only = i;
+        ret->slots_halted += view->read_only && (view->state == REPLICA_HALTED || view->state == REPLICA_DAMAGED);
         if (view->uncopyable && ret->slots_uncopyable++ == 0)
             ret->first_uncopyable = i;
         for (uint32_t p = 0; p < ret->peers_count; p++)
             ret->peers[p].leaders += leader == ret->peers[p].id;
     }
     mutex_unlock(&node->view_lock);
-    ret->serving = ret->slots_with_leader == ret->slots_total && ret->slots_replaying == 0 && !ret->is_stalled &&
-                   !ret->draining && ret->rejection == OK && ret->notice[0] == 0;
+    ret->serving = ret->slots_with_leader == ret->slots_total && ret->slots_replaying == 0 &&
+                   ret->slots_halted < ret->slots_total && !ret->is_stalled && !ret->draining && ret->rejection == OK &&
+                   ret->notice[0] == 0;
 }
 
 void node_plan_leaders(struct node *node, struct arena *arena, struct node_leader_plan *ret)

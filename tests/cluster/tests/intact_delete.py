@@ -128,6 +128,9 @@ def halted_slot(context):
     wait_until(lambda: "the slot is halted" in node.log_text(1), 60, "the slot halts")
     for path in (SECRET, SECRET + "/1"):
         expect(node.get(path + "?consistency=local")[0] >= 500, f"a halted slot answers {path}")
+    wait_until(lambda: node.get("/readyz")[0] == 503, 10, "a node whose only slot is halted is not ready")
+    expect(b"halted all slots" in node.get("/readyz?exclude=leaders")[2], "/readyz does not say why")
+    expect([node.get(path)[0] for path in ("/health", "/livez")] == [503, 200], "the other health checks")
     node.kill()
 
 
