@@ -69,7 +69,7 @@ paths:
       description: >-
         A node is ready if it reaches the leaders of the slots, and its replicas are up to date. An election does not
         count, and neither does a slot without a majority while this node reaches most nodes. After a start, a node
-        waits once for all slots. For rolling updates, use `exclude=leaders`.
+        waits once for all slots. A node is not ready if damaged rows have halted all slots. For rolling updates, use `exclude=leaders`.
       parameters:
       - $ref: '#/components/parameters/verbose'
       - $ref: '#/components/parameters/exclude'
@@ -669,8 +669,9 @@ paths:
         in: query
         description: >-
           `name`, the default, orders by type and then by the bytes of the id. `recent` orders by `last_timestamp`, the
-          latest first, and needs `channel_prefix`: each page reads all channels of the prefix. A channel that gets a
-          message between two pages moves to the first one, so later pages do not have it.
+          latest first, and needs `channel_prefix`: each page reads all channels of the prefix. If there are more than
+          20,000, the request gets 400. A channel that gets a message between two pages moves to the first one, so later
+          pages do not have it.
         schema:
           type: string
           enum:
@@ -680,7 +681,8 @@ paths:
         in: query
         description: >-
           `false` leaves out channels that have no message now, such as deleted conversations. It needs
-          `channel_prefix`. The default is true.
+          `channel_prefix`. The default is true. A page passes over about 20,000 such channels at most, so it can be
+          short or empty although `more` is true.
         schema:
           type: boolean
       - $ref: '#/components/parameters/only_slot'
@@ -6679,7 +6681,9 @@ components:
     all_deletes:
       name: all
       in: query
-      description: Also lists expiries and edits. By default, a list has only the deletes that a client asked for.
+      description: >-
+        Also lists expiries and edits. Without it, a list has only the deletes that a client asked for. The default is
+        true if `operator` or `reason` is given, and otherwise false.
       schema:
         type: boolean
     dry_run:

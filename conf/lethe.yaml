@@ -44,7 +44,7 @@ http:
   # Maximum number of client connections. One client address can have three quarters of them. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy. Unless it is set, it is at most 4 for each MiB of the machine or container.
   # Must be a whole number, from 1 to 64000 connections. Applied by a reload (SIGHUP).
   #max_connections: 16000
-  # Maximum number of connections from one address (IPv6: from one /64 network). Further ones are closed. 0: only the limit of http.max_connections.
+  # Maximum number of connections from one address (IPv6: from one /64 network). At the limit, a new connection closes an idle one of that address, or else gets 503 busy. 0: only the limit of http.max_connections.
   # Must be a whole number, from 0 to 64000 connections. Applied by a reload (SIGHUP).
   #max_connections_per_address: 0
   # Maximum memory for request bodies, and for replies until clients have read them. Further requests get 503 busy. Unless it is set, it is at most an eighth of the memory of the machine or container.

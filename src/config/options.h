@@ -67,7 +67,7 @@ struct config_list {
     HTTP(max_connections, "http.max_connections", NUMBER, 16000, 1, 64000, "connections", RELOAD, \
       "Maximum number of client connections. One client address can have three quarters of them. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy. Unless it is set, it is at most 4 for each MiB of the machine or container.") \
     HTTP(max_connections_per_address, "http.max_connections_per_address", NUMBER, 0, 0, 64000, "connections", RELOAD, \
-      "Maximum number of connections from one address (IPv6: from one /64 network). Further ones are closed. 0: only the limit of http.max_connections.") \
+      "Maximum number of connections from one address (IPv6: from one /64 network). At the limit, a new connection closes an idle one of that address, or else gets 503 busy. 0: only the limit of http.max_connections.") \
     HTTP(max_inflight_bytes, "http.max_inflight_bytes", SIZE, 512 * CONFIG_MIB, 8 * CONFIG_MIB, 1024 * CONFIG_GIB, "", RELOAD, \
       "Maximum memory for request bodies, and for replies until clients have read them. Further requests get 503 busy. Unless it is set, it is at most an eighth of the memory of the machine or container.") \
     HTTP(max_body_bytes, "http.max_body_bytes", SIZE, 8 * CONFIG_MIB, CONFIG_KIB, 8 * CONFIG_MIB, "", RELOAD, \

@@ -63,9 +63,12 @@ def test_reload_of_limits(_daemon):
         it.reload("")  # the defaults again
         it.client.post(path, body, expect=201)
         it.reload("http: {max_connections_per_address: 1}\n")
-        with socket.create_connection(("127.0.0.1", it.daemon.port), timeout=5) as second:
-            second.settimeout(5)
-            equal(second.recv(10), b"", "a second connection is closed")
+        with socket.create_connection(("127.0.0.1", it.daemon.port), timeout=5) as first:
+            first.sendall(f"POST {path} HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
+                          "Expect: 100-continue\r\nContent-Length: 9\r\n\r\n".encode())
+            first.recv(100)  # this connection has the only place now, or the client's has kept it
+            reply = it.daemon.ask("GET", "/version")
+            equal((reply.status, reply.json["code"]), (503, "busy"))
         it.reload("http: {max_connections_per_address: 0}\n")
         with socket.create_connection(("127.0.0.1", it.daemon.port), timeout=5) as second:
             second.sendall(b"GET /livez HTTP/1.1\r\nHost: x\r\n\r\n")

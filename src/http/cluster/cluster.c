@@ -140,7 +140,8 @@ static bool retry_on_read_thread(struct request *req, const struct node_slot *sl
 enum { SLOTS_AT_ONCE = 64, SLOT_VIEW_WAIT_MS = 1000 };
 
 struct slots_state {
-    uint32_t at, end; /* slots that are not visited yet */
+    struct node_call *calls; /* in arena; those of the current group of slots */
+    uint32_t at, end;        /* slots that are not visited yet */
     uint32_t group_end;
     struct node_slot *slot; /* buffer for one slot */
     void (*on_slot)(struct request *req, const struct node_slot *slot, bool is_leaders);
@@ -216,7 +217,7 @@ static void continue_slots(struct request *req)
             return;
         }
         uint32_t count = 0;
-        struct node_call *calls = arena_alloc(&req->arena, SLOTS_AT_ONCE * sizeof(*calls));
+        struct node_call *calls = state->calls;
         state->group_end = state->at;
         for (; state->group_end < state->end && count < SLOTS_AT_ONCE; state->group_end++) {
             if (!get_slot(req, state->group_end, state->slot))
@@ -240,6 +241,7 @@ static struct slots_state *slots_begin(struct request *req)
     struct slots_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
     state->slot = arena_alloc(&req->arena, sizeof(*state->slot));
     state->end = node_slot_count(http_node(req->http));
+    state->calls = arena_alloc(&req->arena, MIN(state->end, SLOTS_AT_ONCE) * sizeof(*state->calls));
     return state;
 }
 

@@ -71,6 +71,9 @@ static void fill_checks(struct request *req, const struct node_cluster *cluster,
     } else if (cluster->is_stalled) {
         checks[CHECK_STORE].err = ERR_UNREADY;
         snprintf(checks[CHECK_STORE].text, sizeof(checks->text), "the disk does not respond");
+    } else if (cluster->slots_halted == cluster->slots_total) { /* while other slots work, it is only a warning */
+        checks[CHECK_STORE].err = ERR_UNREADY;
+        snprintf(checks[CHECK_STORE].text, sizeof(checks->text), "damaged rows have halted all slots: see /v1/alarms");
     } else if (cluster->slots_replaying > 0) {
         checks[CHECK_STORE].err = ERR_STARTING;
         snprintf(checks[CHECK_STORE].text, sizeof(checks->text), "the log is still being applied in %u of %u slots",
@@ -237,6 +240,5 @@ void version_run(struct request *req)
 
 void openapi_run(struct request *req)
 {
-    buf_append(&req->out, openapi_json, sizeof(openapi_json));
-    reply_send(req, 200, MEDIA_JSON);
+    reply_static(req, MEDIA_JSON, bytes_of(openapi_json, sizeof(openapi_json)));
 }

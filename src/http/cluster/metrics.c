@@ -155,13 +155,13 @@ void metrics_run(struct request *req)
     metrics_write_alarms(req, prefix);
     write_catchups(out, prefix, metrics);
     write_checks(out, prefix, metrics);
-    metrics_write(out, prefix, "http_connections", "gauge", "Open client connections.",
-                  req->http->connections_count[LISTENER_MAIN] + req->http->connections_count[LISTENER_ADMIN]);
+    metrics_write(out, prefix, "http_connections", "gauge", "Open client connections.", req->http->connections_count);
     metrics_write(out, prefix, "http_readers", "gauge", "Syncs that wait, and streams.", req->http->readers_count);
     metrics_write(out, prefix, "http_inflight_bytes", "gauge", "Size of the request bodies and replies in memory.",
                   req->http->inflight_bytes);
     metrics_write(out, prefix, "http_connections_refused_total", "counter",
-                  "Connections closed because their address had too many.", req->http->refused_connections);
+                  "Connections that got 503 or were closed, because the node or their address had too many.",
+                  req->http->refused_connections);
     metrics_write_requests(req, prefix);
     write_certificates(req, prefix, metrics->peer_certificate_expiry_s);
     metrics_write(out, prefix, "log_lines_dropped_total", "counter", "Log lines that could not be written to stderr.",

@@ -33,8 +33,7 @@ static void send_file(struct request *req, const struct ui_file *file)
     reply_header(req, "Cache-Control", "no-cache");
     if (reply_is_unchanged(req))
         return;
-    buf_append(&req->out, file->content.data, file->content.len);
-    reply_send(req, 200, file->media);
+    reply_static(req, file->media, file->content);
 }
 
 void ui_run(struct request *req)

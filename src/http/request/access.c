@@ -77,6 +77,18 @@ static bool find_caller(struct request *req, struct bytes token)
     return found != NULL;
 }
 
+unsigned access_token_roles(struct request *req)
+{
+    const char *header = req->headers.authorization;
+    bool is_known = req->caller.name != NULL;
+    if (!is_known && header != NULL && !req->headers.has_two_authorizations)
+        is_known = find_caller(req, token_of_header(header));
+    unsigned roles = 0;
+    for (uint32_t i = 0; is_known && i < req->caller.grants_count; i++)
+        roles |= req->caller.grants[i].role;
+    return roles;
+}
+
 static enum err no_token(struct request *req, unsigned access, const char *header, struct why *why)
 {
     const char *roles = token_role_names(access & ROLES_ALL, &req->arena);

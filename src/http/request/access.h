@@ -64,6 +64,9 @@ void access_set_token_prefix(const struct request *req, struct selection *select
 /* If the caller has a token, records the token's name as the operator of a delete. That overrides an operator named in
  * the request, which cannot be trusted. */
 void access_set_operator(const struct request *req, struct delete_origin *origin);
+/* Returns the roles (tokens.h) of the request's token, whatever the route; 0 if it has no valid token. The node must
+ * have a tokens file. */
+unsigned access_token_roles(struct request *req);
 /* Returns whether the caller has this role for all channels. */
 bool access_has_role_everywhere(const struct request *req, unsigned role);
 /* Returns whether the caller has one of the route's roles for all channels. */

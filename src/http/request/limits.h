@@ -71,9 +71,15 @@ enum {
     HTTP_ACCESS_LINES_MAX = 1000, /* lines of the access log per second */
 
     HTTP_KEPT_BYTES = 16 * 1024, /* a larger buffer is freed when its request ends; a smaller one is reused */
-    /* Extra connections and memory for health, metrics and admin requests, for when clients have used up the rest. */
+    /* Connections and memory that only operators (enum caller_kind) can use, in addition to those of clients. */
     HTTP_OPERATOR_CONNECTIONS = 64,
     HTTP_OPERATOR_BYTES = 64 * 1024 * 1024,
+    HTTP_ANONYMOUS_BYTES = 16 * 1024 * 1024, /* all the memory for requests without a token */
+    /* The lobby of a listener (server/places.h) holds one connection for every HTTP_LOBBY_DIVISOR of its limit, and at
+     * least HTTP_LOBBY_MIN. A connection is not closed to make room in its first HTTP_LOBBY_GRACE_MS. */
+    HTTP_LOBBY_DIVISOR = 16,
+    HTTP_LOBBY_MIN = 128,
+    HTTP_LOBBY_GRACE_MS = 100,
     HTTP_MIN_IDLE_MS = 1000, /* only a connection that was idle this long is closed to make room for a new one */
     /* Clients that send a body or read a reply more slowly than this are disconnected, once they have used up the
      * body or reply timeout. */

@@ -8,6 +8,7 @@
 
 #include "text/jtree.h"
 #include "text/jwrite.h"
+#include "http/request/internal/exchange.h"
 #include "http/request/route.h"
 #include "sys/log.h"
 
@@ -137,6 +138,12 @@ void reply_send(struct request *req, int status, enum media media)
     assert(req->status == 0);
     req->status = status;
     req->media = media;
+}
+
+void reply_static(struct request *req, enum media media, struct bytes body)
+{
+    exchange_of(req)->static_body = body;
+    reply_send(req, 200, media);
 }
 
 void reply_json_take(struct request *req, int status, json_t *body)

@@ -20,6 +20,8 @@ const char *reply_detail(enum err err, const struct why *why);
 
 /* Finishes a handler with the body in req->out. */
 void reply_send(struct request *req, int status, enum media media);
+/* Finishes a handler with 200 and a body that is part of the program. It is not copied, so it uses no memory. */
+void reply_static(struct request *req, enum media media, struct bytes body);
 /* Finishes a handler with a JSON tree (text/jtree.h) as the body. Takes ownership of body. */
 void reply_json_take(struct request *req, int status, struct json_t *body);
 /* Finishes a handler with a problem. Discards the contents of req->out. */

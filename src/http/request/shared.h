@@ -25,9 +25,11 @@ struct http_shared {
     /* `http.max_connections`, or less if the process lacks descriptors */
     atomic_uint connection_limit;
     atomic_uint readers_count; /* long polls and streams */
-    atomic_uint connections_count[LISTENERS];
+    atomic_uint connections_count;
     atomic_uint_fast64_t inflight_bytes, refused_connections;
     atomic_uint_fast64_t excess_bytes; /* the sum of excess_bytes of all addresses */
+    /* The memory of operators' requests, which inflight_bytes includes, and of anonymous ones, which it does not */
+    atomic_uint_fast64_t operator_bytes, anonymous_bytes;
 };
 
 /* Reads an option that can change while the server runs (marked RELOAD in config/options.h). */

@@ -2,13 +2,8 @@
 /* Accepts connections for all event loops. The first loop listens and passes each new connection to the loop with
  * the fewest.
  *
- * One client address may use three quarters of the connection limit of `http.listen`. When the listener or the
- * address is at its limit, a new connection replaces the longest idle one (connection.c). If none is idle, up to
- * HTTP_OPERATOR_CONNECTIONS extra connections are accepted. A request on an extra connection gets 503, unless it is
- * for health, metrics or administration, or the count has dropped below the limit by then.
- *
- * When the extra connections are used up too, or accept() fails for lack of descriptors or memory, the loop stops
- * listening for a moment, and new clients wait in the kernel's queue. */
+ * While the lobby of a listener is full (places.h), or after accept() has failed for lack of descriptors or memory, the
+ * loop stops listening for a moment, and new clients wait in the kernel's queue. */
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -23,32 +18,11 @@
 
 enum { ACCEPT_PAUSE_MS = 100 };
 
-/* Returns the connection limit of a listener, not counting extra connections. */
-static uint32_t connection_limit(const struct http *http, int listener)
+void acceptor_release(struct loop *loop, const struct place *place)
 {
-    return listener == LISTENER_ADMIN ? HTTP_OPERATOR_CONNECTIONS : atomic_load(&http->shared.connection_limit);
-}
-
-bool acceptor_is_crowded(struct http *http, int listener, const struct address *address)
-{
-    uint32_t max = connection_limit(http, listener);
-    return atomic_load(&http->shared.connections_count[listener]) > max ||
-           (listener == LISTENER_MAIN && atomic_load(&address->connections) > address_share(max));
-}
-
-bool acceptor_is_full(struct http *http, int listener)
-{
-    return atomic_load(&http->shared.connections_count[listener]) >= connection_limit(http, listener);
-}
-
-void acceptor_release(struct loop *loop, int listener, struct address *address)
-{
-    struct http *http = loop->http;
-    atomic_fetch_sub(&address->connections, 1);
     atomic_fetch_sub(&loop->connections_count, 1);
-    atomic_fetch_sub(&http->shared.connections_count[listener], 1);
-    if (atomic_load(&http->listeners[listener].is_full))
-        mailbox_wake(&http->loops[0].mailbox);
+    atomic_fetch_sub(&loop->http->shared.connections_count, 1);
+    places_leave(loop->http, place);
 }
 
 static void watch_listener(struct loop *loop, int index, bool watch)
@@ -70,16 +44,15 @@ static void watch_listeners(struct loop *loop, bool watch)
 }
 
 /* Returns whether the listener can accept another connection. Sets is_full and then checks the count again;
- * acceptor_release lowers the count and then checks is_full. So if a connection closes at the same time, either this
- * function sees the lower count, or acceptor_release wakes the first loop. */
+ * places_leave lowers the count and then checks is_full. So if a connection closes at the same time, either this
+ * function sees the lower count, or places_leave wakes the first loop. */
 static bool can_accept(struct http *http, int index)
 {
     struct listener *listener = &http->listeners[index];
-    uint32_t max = connection_limit(http, index) + HTTP_OPERATOR_CONNECTIONS;
-    if (atomic_load(&http->shared.connections_count[index]) < max)
+    if (!places_lobby_is_full(http, index))
         return true;
     atomic_store(&listener->is_full, true);
-    if (atomic_load(&http->shared.connections_count[index]) >= max)
+    if (places_lobby_is_full(http, index))
         return false;
     atomic_store(&listener->is_full, false);
     return true;
@@ -105,36 +78,12 @@ static bool accept_failed(struct loop *loop, int fault)
     struct http *http = loop->http;
     if (fault == EMFILE || fault == ENFILE || fault == ENOBUFS || fault == ENOMEM) {
         log_every(1000, LOG_LEVEL_WARN, "http", "cannot accept connections, retrying shortly",
-                  "detail=%s connections=%u", strerror(fault),
-                  http->shared.connections_count[LISTENER_MAIN] + http->shared.connections_count[LISTENER_ADMIN]);
+                  "detail=%s connections=%u", strerror(fault), http->shared.connections_count);
         http->accept_again_ms = loop->now_ms + ACCEPT_PAUSE_MS;
         watch_listeners(loop, false);
     }
     /* These errors concern only one client, or none. */
     return fault == ECONNABORTED || fault == EINTR || fault == EPROTO;
-}
-
-/* Returns the most connections that one address may have, including the extra ones for operators. 0: no limit */
-static uint32_t max_per_address(const struct http *http, int listener)
-{
-    uint32_t max = HTTP_TUNED(&http->shared, max_connections_per_address);
-    uint32_t share = (uint32_t)address_share(connection_limit(http, listener)) + HTTP_OPERATOR_CONNECTIONS;
-    if (listener == LISTENER_ADMIN)
-        return 0;
-    return max == 0 || max > share ? share : max;
-}
-
-/* Closes a connection from an address that has reached its limit, without a reply to save
- * resources. */
-static void reject(struct http *http, struct accepted *accepted)
-{
-    char remote[LISTEN_REMOTE_SIZE];
-    listen_print_remote((struct sockaddr *)&accepted->address, remote);
-    log_every(1000, LOG_LEVEL_WARN, "http", "too many connections from one address, closed a new one",
-              "client=%s max=%u", remote, max_per_address(http, accepted->listener));
-    atomic_fetch_add(&http->shared.refused_connections, 1);
-    close(accepted->fd);
-    free(accepted);
 }
 
 /* Limits the unsent data of a socket. Otherwise the kernel buffers several MB of a stream for a client that does not
@@ -157,8 +106,7 @@ static bool accept_one(struct loop *loop, int index)
 {
     struct http *http = loop->http;
     struct accepted *accepted = alloc(sizeof(*accepted));
-    *accepted =
-        (struct accepted){.item = {.kind = MAIL_ACCEPTED}, .address_len = sizeof(accepted->address), .listener = index};
+    *accepted = (struct accepted){.item = {.kind = MAIL_ACCEPTED}, .address_len = sizeof(accepted->address)};
     accepted->fd = accept4(http->listeners[index].fd, (struct sockaddr *)&accepted->address, &accepted->address_len,
                            SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (accepted->fd < 0) {
@@ -168,15 +116,10 @@ static bool accept_one(struct loop *loop, int index)
     }
     limit_unsent(accepted->fd);
     limit_unacknowledged(http, accepted->fd);
-    accepted->client = address_limits_add(&http->address_limits, address_key_of((struct sockaddr *)&accepted->address),
-                                          max_per_address(http, index));
-    if (accepted->client == NULL) {
-        reject(http, accepted);
-        return true;
-    }
-    atomic_fetch_add(&http->shared.connections_count[index], 1);
-    accepted->is_extra = acceptor_is_crowded(http, index, accepted->client);
-    struct loop *target = choose_loop(http, accepted->is_extra);
+    struct address_key key = address_key_of((struct sockaddr *)&accepted->address);
+    accepted->place = places_enter(http, index, address_limits_add(&http->address_limits, key));
+    atomic_fetch_add(&http->shared.connections_count, 1);
+    struct loop *target = choose_loop(http, accepted->place.kind == PLACE_LOBBY);
     atomic_fetch_add(&target->connections_count, 1);
     if (target == loop)
         connection_add(loop, accepted);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The connections of an event loop. Opens and frees them in the callbacks of libmicrohttpd ("the library"), enforces
- * their deadlines, and closes idle ones when the server is at its connection limit. */
+ * their deadlines, and closes some to make room for new ones (places.h). */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -21,7 +21,7 @@ void connection_extend_deadline(struct exchange *ex, uint64_t bytes, uint64_t ti
 {
     struct connection *connection = connection_with(ex);
     uint64_t last_ms = connection->loop->now_ms + timeout_ms;
-    uint64_t least_per_s = acceptor_is_full(connection->loop->http, connection->exchange.listener)
+    uint64_t least_per_s = places_are_full(connection->loop->http, connection->exchange.listener)
                                ? HTTP_MIN_BYTES_PER_S_FULL
                                : HTTP_MIN_BYTES_PER_S;
     uint64_t later_ms = connection->deadline_ms + bytes * 1000 / least_per_s;
@@ -39,21 +39,32 @@ void connection_end_idle(struct connection *connection)
 void connection_become_idle(struct connection *connection)
 {
     struct loop *loop = connection->loop;
+    if (connection->place.kind != PLACE_CLIENT)
+        return;
     connection_end_idle(connection); /* still in the list if the headers were never complete */
     connection->idle_since_ms = loop->now_ms;
     list_append(&loop->idle, &connection->idle_link);
     atomic_fetch_add(&loop->idle_count, 1);
 }
 
+static void remove_from_lobby(struct connection *connection)
+{
+    if (list_is_empty(&connection->lobby_link))
+        return;
+    list_remove(&connection->lobby_link);
+    connection->loop->lobbies[connection->place.listener].count--;
+}
+
 /* Shuts down the socket. The library notices this in its next run, and frees the connection. */
 static void disconnect(struct connection *connection)
 {
     connection_end_idle(connection);
+    remove_from_lobby(connection);
     connection->deadline_ms = 0;
     if (connection->is_closing)
         return;
     connection->is_closing = true;
-    acceptor_release(connection->loop, connection->exchange.listener, connection->exchange.address);
+    acceptor_release(connection->loop, &connection->place);
     shutdown(connection->fd, SHUT_RDWR);
 }
 
@@ -63,8 +74,89 @@ void connection_evict_idle(struct loop *loop)
         struct connection *connection = CONTAINER_OF(item, struct connection, idle_link);
         if (loop->now_ms < connection->idle_since_ms + HTTP_MIN_IDLE_MS)
             return;
-        if (acceptor_is_crowded(loop->http, connection->exchange.listener, connection->exchange.address))
+        if (places_are_exceeded(loop->http, &connection->place))
             disconnect(connection);
+    }
+}
+
+/* Gives a connection in the lobby the place of the longest idle one, if there is one that it can have. */
+static bool replace_idle(struct connection *connection)
+{
+    struct loop *loop = connection->loop;
+    LIST_EACH (item, &loop->idle) {
+        struct connection *idle = CONTAINER_OF(item, struct connection, idle_link);
+        if (loop->now_ms < idle->idle_since_ms + HTTP_MIN_IDLE_MS)
+            return false;
+        if (places_can_swap(loop->http, &connection->place, &idle->place)) {
+            places_force(loop->http, &connection->place); /* first, so that no other thread takes the free place */
+            disconnect(idle);
+            return true;
+        }
+    }
+    return false;
+}
+
+static void count_refusal(const struct connection *connection)
+{
+    log_every(1000, LOG_LEVEL_WARN, "http", "too many connections, refused a new one", "client=%s", connection->remote);
+    atomic_fetch_add(&connection->loop->http->shared.refused_connections, 1);
+}
+
+enum err connection_leave_lobby(struct connection *connection, struct why *why)
+{
+    struct http *http = connection->loop->http;
+    const struct exchange *ex = &connection->exchange;
+    bool has_place = places_move(http, &connection->place, PLACE_CLIENT);
+    if (!has_place && request_is_health_check(&ex->req))
+        return OK;
+    if (!has_place && ex->caller_kind == CALLER_OPERATOR)
+        has_place = places_move(http, &connection->place, PLACE_OPERATOR);
+    if (has_place || replace_idle(connection)) {
+        remove_from_lobby(connection);
+        return OK;
+    }
+    count_refusal(connection);
+    if (places_are_full(http, ex->listener))
+        return why_set(why, ERR_BUSY, "all connections are in use; retry later");
+    return why_set(why, ERR_BUSY, "all connections that one client address can have are in use; retry later");
+}
+
+/* Returns the oldest connection of the address that has the most in the lobby. So a client that floods the lobby closes
+ * its own connections, and not those of a health check with a slow network. */
+static struct connection *choose_to_close(struct list *lobby)
+{
+    struct connection *ret = NULL;
+    unsigned most = 0;
+    LIST_EACH (item, lobby) {
+        struct connection *connection = CONTAINER_OF(item, struct connection, lobby_link);
+        /* Other threads change the count of the chosen address, so do not compare it with itself. */
+        if (ret != NULL && connection->place.address == ret->place.address)
+            continue;
+        unsigned count = atomic_load(&connection->place.address->in_lobby);
+        if (ret == NULL || count > most) {
+            ret = connection;
+            most = count;
+        }
+    }
+    return ret;
+}
+
+void connection_trim_lobbies(struct loop *loop)
+{
+    if (loop->now_ms < loop->next_trim_ms)
+        return;
+    loop->next_trim_ms = 0;
+    for (int i = 0; i < LISTENERS; i++) {
+        while (loop->lobbies[i].count > places_lobby_share(loop->http, i)) {
+            struct connection *connection = choose_to_close(&loop->lobbies[i].connections);
+            uint64_t due_ms = connection->idle_since_ms + HTTP_LOBBY_GRACE_MS;
+            if (loop->now_ms < due_ms) {
+                loop->next_trim_ms = loop->next_trim_ms == 0 ? due_ms : MIN(loop->next_trim_ms, due_ms);
+                break;
+            }
+            count_refusal(connection);
+            disconnect(connection);
+        }
     }
 }
 
@@ -128,8 +220,8 @@ void connection_forget(struct loop *loop, struct accepted *accepted)
         return;
     if (accepted->daemon != NULL)
         accepted->daemon->connections_count--;
-    acceptor_release(loop, accepted->listener, accepted->client);
-    address_limits_release(&loop->http->address_limits, accepted->client);
+    acceptor_release(loop, &accepted->place);
+    address_limits_release(&loop->http->address_limits, accepted->place.address);
     free(accepted);
 }
 
@@ -141,9 +233,9 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     connection->fd = MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
     struct accepted *accepted = take_opening(loop, connection->fd);
     assert(accepted != NULL); /* the library has no listener of its own */
-    connection->exchange.address = accepted->client;
-    connection->exchange.listener = accepted->listener;
-    connection->is_extra = accepted->is_extra;
+    connection->exchange.address = accepted->place.address;
+    connection->exchange.listener = accepted->place.listener;
+    connection->place = accepted->place;
     connection->daemon = accepted->daemon;
     free(accepted);
     listen_print_remote(MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr,
@@ -155,7 +247,13 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     connection_set_deadline(&connection->exchange, loop->http->shared.options.header_timeout_ms);
     list_append(&loop->connections, &connection->link);
     list_init(&connection->idle_link);
+    list_init(&connection->lobby_link);
     connection_become_idle(connection);
+    if (connection->place.kind == PLACE_LOBBY) {
+        connection->idle_since_ms = loop->now_ms;
+        list_append(&loop->lobbies[connection->place.listener].connections, &connection->lobby_link);
+        loop->lobbies[connection->place.listener].count++;
+    }
     *socket_context = connection;
 }
 
@@ -171,13 +269,14 @@ void connection_on_change(void *cls, struct MHD_Connection *handle, void **socke
     CAST_OBJ(connection, *socket_context, CONNECTION_MAGIC);
     *socket_context = NULL;
     connection_end_idle(connection);
+    remove_from_lobby(connection);
     list_remove(&connection->link);
     connection->daemon->connections_count--;
     if (connection->is_watched) /* can fail only for a closed socket, which epoll has removed already */
         (void)epoll_ctl(loop->hangups_fd, EPOLL_CTL_DEL, connection->fd, NULL);
     exchange_done(&connection->exchange);
     if (!connection->is_closing)
-        acceptor_release(loop, connection->exchange.listener, connection->exchange.address);
+        acceptor_release(loop, &connection->place);
     address_limits_release(&loop->http->address_limits, connection->exchange.address);
     connection->magic = 0;
     free(connection);
@@ -198,6 +297,4 @@ void connection_add(struct loop *loop, struct accepted *accepted)
         log_every(1000, LOG_LEVEL_WARN, "http", "cannot add a new connection", "detail=%s", strerror(errno));
         connection_forget(loop, take_opening(loop, copy.fd));
     }
-    if (copy.is_extra)
-        connection_evict_idle(loop);
 }

@@ -126,17 +126,31 @@ static void refuse_run(struct request *req)
     reply_problem(req, req->early, &req->early_why);
 }
 
-/* Refuses a client request on a connection that was accepted above the limit, if the server is still above it. */
-static enum err check_connection_limit(struct exchange *ex, struct why *why)
+/* A node without tokens cannot tell its callers apart, so there the request decides: it is an operator's if the role
+ * `admin` or `metrics` would allow it, and it does not ask to wait. */
+static enum caller_kind classify_caller(struct request *req)
 {
-    struct connection *connection = connection_with(ex);
-    if (!connection->is_extra || route_is_for_operators(ex->req.route))
-        return OK;
-    connection->is_extra = acceptor_is_crowded(connection->loop->http, ex->listener, ex->address);
-    if (!connection->is_extra)
-        return OK;
-    ex->must_close = true;
-    return why_set(why, ERR_BUSY, "all connections are in use, or those that one address can have; retry later");
+    const unsigned operator_roles = ROLE_ADMIN | ROLE_METRICS;
+    unsigned roles = 0;
+    if (req->http->access->path != NULL) {
+        roles = access_token_roles(req);
+    } else if (req->route != NULL) {
+        roles = req->route->access & ROLES_ALL;
+        if (query_has(&req->query, "wait") || query_has(&req->query, "wait_for"))
+            return CALLER_CLIENT;
+    }
+    if (roles == 0)
+        return CALLER_ANONYMOUS;
+    return (roles & operator_roles) != 0 ? CALLER_OPERATOR : CALLER_CLIENT;
+}
+
+/* Returns whether the request is refused at once if its caller has no memory left. Anonymous requests have no body, and
+ * most of their replies are static, so only those that wait are. */
+static bool needs_memory(const struct exchange *ex)
+{
+    if (request_is_health_check(&ex->req))
+        return false;
+    return ex->caller_kind != CALLER_ANONYMOUS || request_is_always_served(&ex->req);
 }
 
 static enum MHD_Result on_head(struct exchange *ex, const char *method, const char *version)
@@ -151,18 +165,19 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
         err = request_read_head(&ex->req, method, &ex->req.early_why);
     if (err == OK)
         err = browser_check(loop_of(ex)->http, &ex->req, &ex->req.early_why);
-    if (err == OK)
-        err = check_connection_limit(ex, &ex->req.early_why);
+    ex->caller_kind = classify_caller(&ex->req);
+    if (err == OK && connection_with(ex)->place.kind == PLACE_LOBBY)
+        err = connection_leave_lobby(connection_with(ex), &ex->req.early_why);
+    ex->must_close |= connection_with(ex)->place.kind != PLACE_CLIENT; /* other places are for one request */
     if (err == OK && http_is_stopping(ex->req.http) && !request_is_always_served(&ex->req))
         err = why_set(&ex->req.early_why, ERR_DRAINING, "the server is stopping");
     /* Refuse the request before its body is read, while that is still cheap. */
     if (err == OK && ex->req.route != NULL && ex->req.route->needs_queue_space &&
         node_refuses_command(ex->req.http->node))
         err = why_set(&ex->req.early_why, ERR_QUEUE_FULL, "too many writes in progress on this node, retry later");
-    if (err == OK && !request_is_always_served(&ex->req))
+    if (err == OK && needs_memory(ex))
         err = inflight_take(ex, 0, &ex->req.early_why);
     ex->req.early = err;
-    ex->must_close |= err != OK && connection_with(ex)->is_extra; /* extra connections are reserved for operators */
     ex->stage = err == OK ? REQUEST_BODY : REQUEST_DISCARD;
     connection_set_deadline(ex, ex->req.http->options.body_timeout_ms);
     bool has_body = ex->req.headers.is_chunked || ex->req.headers.content_length > 0;
@@ -219,7 +234,7 @@ static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len
         if (ex->received_bytes > max)
             err = why_set(&ex->req.early_why, ERR_TOO_LARGE, "the body is too large: 'http.max_body_bytes' is %llu",
                           (unsigned long long)max);
-        else if (!request_is_always_served(&ex->req))
+        else
             err = inflight_take(ex, ex->received_bytes, &ex->req.early_why);
         if (err == OK) {
             reserve_body(ex, len);

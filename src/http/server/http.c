@@ -52,7 +52,7 @@ static void end(struct http *http)
         thread_join(&http->loops[i].thread);
     worker_stop(&http->worker);
     worker_stop(&http->read_threads);
-    for (int i = 0; i < LISTENERS; i++) /* so that acceptor_release does not wake a closed loop */
+    for (int i = 0; i < LISTENERS; i++) /* so that places_leave does not wake a closed loop */
         atomic_store(&http->listeners[i].is_full, false);
     for (uint32_t i = 0; i < http->loops_count; i++)
         loop_close(&http->loops[i]);

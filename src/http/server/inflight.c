@@ -22,15 +22,28 @@ static void update_excess(struct exchange *ex)
     } while (atomic_load(&address->bytes) != bytes);
 }
 
+/* Adds to the sums of the server and of the address. The difference may be negative; unsigned arithmetic wraps around
+ * to the right sum. */
+static void add_to_shared(struct exchange *ex, uint64_t difference)
+{
+    atomic_fetch_add(&ex->address->bytes, difference);
+    update_excess(ex);
+    atomic_fetch_add(&ex->req.http->inflight_bytes, difference);
+}
+
 void inflight_set(struct exchange *ex, uint64_t bytes)
 {
-    if (bytes == ex->held_bytes)
+    uint64_t difference = bytes - ex->held_bytes;
+    if (difference == 0)
         return;
-    /* The difference may be negative; unsigned arithmetic wraps around to the right sum. */
-    atomic_fetch_add(&ex->address->bytes, bytes - ex->held_bytes);
-    update_excess(ex);
-    atomic_fetch_add(&ex->req.http->inflight_bytes, bytes - ex->held_bytes);
     ex->held_bytes = bytes;
+    if (ex->caller_kind == CALLER_ANONYMOUS) {
+        atomic_fetch_add(&ex->req.http->anonymous_bytes, difference);
+        return;
+    }
+    if (ex->caller_kind == CALLER_OPERATOR)
+        atomic_fetch_add(&ex->req.http->operator_bytes, difference);
+    add_to_shared(ex, difference);
 }
 
 /* Raises the amount that one request contributes to *sum from `held` to `bytes`. Returns false if the sum would exceed
@@ -48,20 +61,53 @@ static bool raise_sum(atomic_uint_fast64_t *sum, uint64_t held, uint64_t bytes, 
     return true;
 }
 
-enum err inflight_take(struct exchange *ex, uint64_t bytes, struct why *why)
+static enum err take_shared(struct exchange *ex, uint64_t bytes, struct why *why)
 {
     uint64_t max = HTTP_TUNED(ex->req.http, max_inflight_bytes), others;
-    uint64_t extra = route_is_for_operators(ex->req.route) ? HTTP_OPERATOR_BYTES : 0;
     uint64_t held = ex->held_bytes, excess = atomic_load(&ex->req.http->excess_bytes);
-    bool is_all = !raise_sum(&ex->req.http->inflight_bytes, held, bytes, max + extra + excess, false, &others);
-    if (!is_all && raise_sum(&ex->address->bytes, held, bytes, address_share(max) + extra, true, &others)) {
-        ex->held_bytes = MAX(bytes, held);
+    bool is_all = !raise_sum(&ex->req.http->inflight_bytes, held, bytes, max + excess, false, &others);
+    if (!is_all && raise_sum(&ex->address->bytes, held, bytes, address_share(max), true, &others))
         return OK;
-    }
     if (!is_all && bytes > held)
         atomic_fetch_sub(&ex->req.http->inflight_bytes, bytes - held);
     return why_set(why, ERR_BUSY, "%s use %llu of the %llu bytes allowed by 'http.max_inflight_bytes'%s; retry later",
                    is_all ? "requests and replies" : "requests and replies of this client address",
                    (unsigned long long)others, (unsigned long long)max,
                    is_all ? "" : ", and the last quarter is for others");
+}
+
+static enum err take_anonymous(struct exchange *ex, uint64_t bytes, struct why *why)
+{
+    uint64_t others;
+    if (raise_sum(&ex->req.http->anonymous_bytes, ex->held_bytes, bytes, HTTP_ANONYMOUS_BYTES, false, &others))
+        return OK;
+    return why_set(why, ERR_BUSY, "requests without a token use %llu of their %d bytes; retry later",
+                   (unsigned long long)others, HTTP_ANONYMOUS_BYTES);
+}
+
+static enum err take_for_operator(struct exchange *ex, uint64_t bytes, struct why *why)
+{
+    uint64_t others, more = MAX(bytes, ex->held_bytes) - ex->held_bytes;
+    if (raise_sum(&ex->req.http->operator_bytes, ex->held_bytes, bytes, HTTP_OPERATOR_BYTES, false, &others)) {
+        add_to_shared(ex, more);
+        return OK;
+    }
+    enum err err = take_shared(ex, bytes, why);
+    if (err == OK)
+        atomic_fetch_add(&ex->req.http->operator_bytes, more);
+    return err;
+}
+
+enum err inflight_take(struct exchange *ex, uint64_t bytes, struct why *why)
+{
+    enum err err;
+    if (ex->caller_kind == CALLER_ANONYMOUS)
+        err = take_anonymous(ex, bytes, why);
+    else if (ex->caller_kind == CALLER_OPERATOR)
+        err = take_for_operator(ex, bytes, why);
+    else
+        err = take_shared(ex, bytes, why);
+    if (err == OK)
+        ex->held_bytes = MAX(bytes, ex->held_bytes);
+    return err;
 }

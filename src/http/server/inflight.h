@@ -1,7 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counts the memory of all requests: bodies as they arrive, what handlers read, and replies until
- * the client has taken them. Above 'http.max_inflight_bytes', requests get 503 and streams wait.
- * Monitoring and administration may use HTTP_OPERATOR_BYTES more. Thread: the request's. */
+/* Counts the memory of all requests: bodies as they arrive, what handlers read, and replies until the client has taken
+ * them. Above the limit, requests get 503 and streams wait. The limit depends on the caller (enum caller_kind):
+ *
+ *   client     `http.max_inflight_bytes`
+ *   operator   HTTP_OPERATOR_BYTES for all operators, whatever others use; beyond that, as a client
+ *   anonymous  HTTP_ANONYMOUS_BYTES for all of them. They use nothing of the other two
+ *
+ * Thread: the request's. */
 #ifndef HTTP_INFLIGHT_H
 #define HTTP_INFLIGHT_H
 

@@ -17,7 +17,7 @@
 #include "sys/process.h"
 #include "text/number.h"
 
-enum { LISTEN_BACKLOG = 1024 };
+enum { LISTEN_BACKLOG = 4096 };
 
 /* Splits "host:port" or "[host]:port" into two strings of at most size bytes. */
 static bool split_address(const char *text, char *ret_host, char *ret_port, size_t size)
@@ -117,7 +117,8 @@ void listen_print_remote(const struct sockaddr *address, char ret_text[LISTEN_RE
 
 uint32_t listen_raise_limit(uint32_t max_connections)
 {
-    enum { PER_DAEMON = HTTP_DAEMON_CONNECTIONS + 3 };
+    /* Descriptors for HTTP_DAEMON_CONNECTIONS places of clients: theirs, their daemon's, and their part of the lobby */
+    enum { PER_DAEMON = HTTP_DAEMON_CONNECTIONS + 3 + HTTP_DAEMON_CONNECTIONS / HTTP_LOBBY_DIVISOR };
     uint64_t needed = (uint64_t)max_connections * PER_DAEMON / HTTP_DAEMON_CONNECTIONS + HTTP_OTHER_DESCRIPTORS;
     uint64_t limit = process_raise_file_limit();
     if (limit >= needed)

@@ -90,6 +90,8 @@ static void wait_for_work(struct loop *loop)
         return;
     loop->polled_ms = loop->now_ms;
     uint64_t next_ms = watch_next_ms(&loop->watch, suspend_next_ms(loop));
+    if (loop->next_trim_ms != 0 && (next_ms == 0 || loop->next_trim_ms < next_ms))
+        next_ms = loop->next_trim_ms;
     /* At shutdown, the loop ends when no request waits (mailbox.waiting is 0). Other threads decrement that count
      * after they have woken the loop, so no wake-up follows. Check the count every END_POLL_MS. */
     if (atomic_load(&loop->http->must_end))
@@ -145,6 +147,7 @@ void loop_run(void *arg)
         }
         daemons_run(loop);
         suspend_start_calls(loop);
+        connection_trim_lobbies(loop);
         if (is_over(loop))
             return;
         wait_for_work(loop);
@@ -164,6 +167,8 @@ enum err loop_open(struct http *http, struct loop *loop, struct why *why)
     list_init(&loop->connections);
     list_init(&loop->sleepers);
     list_init(&loop->idle);
+    for (int i = 0; i < LISTENERS; i++)
+        list_init(&loop->lobbies[i].connections);
     list_init(&loop->opening);
     list_init(&loop->daemons);
     list_init(&loop->busy_daemons);

@@ -21,9 +21,14 @@ bool request_is_always_served(const struct request *req)
     return req->route != NULL && req->route->is_always_served;
 }
 
+bool request_is_health_check(const struct request *req)
+{
+    return request_is_always_served(req) && !query_has(&req->query, "maintenance");
+}
+
 bool request_can_be_refused(const struct request *req)
 {
-    return req->route != NULL && !request_is_always_served(req) && !exchange_of(req)->has_written &&
+    return req->route != NULL && !request_is_health_check(req) && !exchange_of(req)->has_written &&
            (strcmp(req->route->method, "GET") == 0 || (req->route->access & ROLE_READ) != 0);
 }
 
@@ -67,12 +72,18 @@ static bool add_headers(struct exchange *ex, struct MHD_Response *response)
     return ok;
 }
 
+static struct bytes body_of(const struct exchange *ex)
+{
+    return ex->static_body.len > 0 ? ex->static_body : buf_bytes(&ex->req.out);
+}
+
 void response_indent(struct exchange *ex)
 {
     struct buf indented = BUF_INIT;
     if (!ex->is_pretty || (ex->req.media != MEDIA_JSON && ex->req.media != MEDIA_PROBLEM))
         return;
-    jvalue_append_pretty(&indented, buf_bytes(&ex->req.out));
+    jvalue_append_pretty(&indented, body_of(ex));
+    ex->static_body = BYTES_NONE;
     buf_done(&ex->req.out);
     ex->req.out = indented;
     ex->is_pretty = false;
@@ -184,18 +195,19 @@ static struct MHD_Response *new_response(struct exchange *ex)
         return MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, STREAM_BLOCK_BYTES, read_stream, ex, NULL);
     if (ex->req.out.len > REPLY_AT_ONCE_BYTES)
         return MHD_create_response_from_callback(ex->req.out.len, REPLY_BLOCK_BYTES, read_reply, ex, NULL);
-    stats_add(&loop_of(ex)->stats->sent_bytes, ex->req.out.len);
-    ex->sent_bytes = ex->req.out.len;
-    /* The buffer belongs to the request, which outlives the response, so it needs no copy. */
-    return MHD_create_response_from_buffer(
-        ex->req.out.len, ex->req.out.len == 0 ? (void *)(uintptr_t)"" : ex->req.out.data, MHD_RESPMEM_PERSISTENT);
+    struct bytes body = body_of(ex);
+    stats_add(&loop_of(ex)->stats->sent_bytes, body.len);
+    ex->sent_bytes = body.len;
+    /* The body outlives the response, so it needs no copy. */
+    const void *data = body.len == 0 ? (const void *)"" : body.data;
+    return MHD_create_response_from_buffer(body.len, (void *)(uintptr_t)data, MHD_RESPMEM_PERSISTENT);
 }
 
 /* Replaces the reply to a read by a 503 if it would exceed the memory limit. */
 static void limit_reply(struct exchange *ex)
 {
     struct why why;
-    if (request_can_be_refused(&ex->req) && inflight_take(ex, ex->req.out.len, &why) != OK)
+    if (ex->static_body.len == 0 && request_can_be_refused(&ex->req) && inflight_take(ex, ex->req.out.len, &why) != OK)
         reply_instead(&ex->req, ERR_BUSY, &why);
 }
 

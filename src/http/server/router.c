@@ -74,11 +74,6 @@ const struct route *routes_find_method(const struct route *path_route, const cha
     return NULL;
 }
 
-bool route_is_for_operators(const struct route *route)
-{
-    return route != NULL && (route->is_always_served || (route->access & (ROLE_ADMIN | ROLE_METRICS)) != 0);
-}
-
 const char *routes_allow(const struct route *path_route, struct arena *arena)
 {
     char text[64] = "";

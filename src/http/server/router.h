@@ -10,9 +10,6 @@
 const struct route *routes_find_path(const struct path *path);
 /* Returns the route with the same path and this method, or NULL. */
 const struct route *routes_find_method(const struct route *path_route, const char *method);
-/* Returns whether the route is for monitoring or administration. Such routes have reserved connections and memory,
- * so that they work when clients have used up the rest. route may be NULL. */
-bool route_is_for_operators(const struct route *route);
 /* Returns the methods of a path, for example "GET, HEAD, OPTIONS", in arena. */
 const char *routes_allow(const struct route *path_route, struct arena *arena);
 /* Sets req->id from X-Request-Id, or to a random id, and req->trace from traceparent. */

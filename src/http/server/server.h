@@ -9,6 +9,7 @@
 #include "http/request/access.h"
 #include "http/server/cors.h"
 #include "http/server/listen.h"
+#include "http/server/places.h"
 #include "http/server/router.h"
 #include "http/server/tls.h"
 #include "http/server/watch.h"
@@ -30,17 +31,16 @@ struct accepted {
     int fd;           /* owned until it is passed to the library */
     struct sockaddr_storage address;
     socklen_t address_len;
-    struct address *client; /* counters of the client's address; holds a reference */
-    struct daemon *daemon;  /* the daemon that will serve the connection; NULL: not chosen yet */
-    int listener;           /* index in http->listeners */
-    bool is_extra;          /* see struct connection */
+    struct place place;    /* holds a reference to its address */
+    struct daemon *daemon; /* the daemon that will serve the connection; NULL: not chosen yet */
 };
 
 /* A listening socket. Thread: the first loop's, except for the atomic fields. */
 struct listener {
     int fd; /* owned; -1: closed */
     bool is_watched;
-    atomic_bool is_full; /* at its limit, so not accepting; whoever closes a connection must wake the first loop */
+    atomic_bool is_full;             /* not accepting; whoever leaves its lobby must wake the first loop */
+    atomic_uint places[PLACE_KINDS]; /* in use */
 };
 
 /* An instance of the library, with some of the connections of a loop. */
@@ -53,9 +53,10 @@ struct daemon {
 
 struct connection {
     unsigned magic;
-    struct list link;      /* in loop->connections, except while its request waits in loop->watch */
-    struct list idle_link; /* in loop->idle while waiting for the headers of the next request */
-    uint64_t idle_since_ms;
+    struct list link;              /* in loop->connections, except while its request waits in loop->watch */
+    struct list idle_link;         /* in loop->idle while waiting for the headers of the next request */
+    struct list lobby_link;        /* in loop->lobbies while its place is in the lobby */
+    uint64_t idle_since_ms;        /* in the lobby: when the connection was opened */
     struct loop *loop;             /* borrowed */
     struct daemon *daemon;         /* borrowed */
     struct MHD_Connection *handle; /* borrowed */
@@ -63,9 +64,7 @@ struct connection {
     uint64_t deadline_ms;          /* monotonic time at which the connection is closed; 0: never */
     uint64_t left_ms;              /* time that was left until the deadline when the request went to a worker */
     char remote[LISTEN_REMOTE_SIZE];
-    /* Accepted above the connection limit. While the listener or the client's address is still above its limit, the
-     * connection serves only monitoring and admin requests. */
-    bool is_extra;
+    struct place place;
     bool is_closing; /* no longer counted; the library is about to close it */
     bool is_watched; /* the socket is registered in loop->hangups_fd */
     bool has_hung_up;
@@ -83,9 +82,14 @@ struct loop {
     struct mailbox mailbox;
     uint64_t now_ms; /* monotonic time; updated at the start of each turn and after epoll_wait */
     uint64_t next_sweep_ms, polled_ms;
+    uint64_t next_trim_ms;             /* when connection_trim_lobbies can close the next connection; 0: it need not */
     struct list connections, sleepers; /* sleepers: requests that wait until their wake_ms */
-    struct list idle;                  /* connections without a request, longest idle first */
+    struct list idle;                  /* clients' connections without a request, longest idle first */
     atomic_uint idle_count;            /* read by the accepting loop */
+    struct {
+        struct list connections; /* oldest first */
+        uint32_t count;
+    } lobbies[LISTENERS]; /* this loop's part of the lobby of each listener */
     struct watch watch;
     /* Requests that have calls to start, oldest first. The list's items are the `done` fields of their exchanges. */
     struct mailbox_item *to_start, **to_start_end;
@@ -162,6 +166,12 @@ void connection_become_idle(struct connection *connection);
 void connection_end_idle(struct connection *connection);
 /* Closes idle connections, longest idle first, while their listener or client address is above its limit. */
 void connection_evict_idle(struct loop *loop);
+/* Finds a place for a connection in the lobby, whose request has a valid head. A health check can do without.
+ * Errors: ERR_BUSY  there is none */
+MUST_USE enum err connection_leave_lobby(struct connection *connection, struct why *why);
+/* Closes connections in the lobby while this loop has more than its share. Call it in each turn, after the daemons have
+ * run. Sets loop->next_trim_ms. */
+void connection_trim_lobbies(struct loop *loop);
 /* Watches for a disconnect of the client, which then ends the wait. Call it when a reader begins to wait. */
 void connection_watch_client(struct connection *connection);
 /* Closes connections that are past their deadline, and those whose waiting client has disconnected */
@@ -198,8 +208,10 @@ void suspend_refuse_late(struct loop *loop);
 /* Writes the next part of a stream. While memory is short, the stream waits. Thread: the loop's or a worker's */
 enum stream_next response_write_part(struct exchange *ex);
 void response_indent(struct exchange *ex); /* indents JSON for `?pretty`. Thread: as above */
-/* Returns whether the route is a health check, which is served even during shutdown or overload. */
+/* Returns whether the route is one for health checks, which is served even during shutdown. */
 bool request_is_always_served(const struct request *req);
+/* Returns whether the request is a health check that never waits, and has a small reply. No limit refuses it. */
+bool request_is_health_check(const struct request *req);
 /* Returns whether the reply may be replaced by a 503 to save memory. Only the reply to a read may: a request that may
  * have changed something must report its result, and that reply is small anyway. */
 bool request_can_be_refused(const struct request *req);
@@ -209,12 +221,7 @@ void acceptor_update(struct loop *loop);                     /* call once per tu
 void acceptor_accept(struct loop *loop, enum source source); /* call when a listener is readable */
 /* Returns the earlier of next_ms (0: never) and the time when accepting can resume. */
 uint64_t acceptor_next_ms(const struct loop *loop, uint64_t next_ms);
-/* Returns whether the listener has more connections than its limit, or this address more than three quarters of that
- * limit. Idle connections are then closed. Thread: any */
-bool acceptor_is_crowded(struct http *http, int listener, const struct address *address);
-/* Returns whether the listener has reached its connection limit. Thread: any */
-bool acceptor_is_full(struct http *http, int listener);
 /* Subtracts a connection that ended, or could not be opened, from the connection counts. Thread: any loop. */
-void acceptor_release(struct loop *loop, int listener, struct address *address);
+void acceptor_release(struct loop *loop, const struct place *place);
 
 #endif

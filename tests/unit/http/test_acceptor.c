@@ -72,18 +72,13 @@ START_TEST(addresses)
     ck_assert(is_one("2001:db8:1:2::1", "2001:db8:1:2:ffff::9"));
     ck_assert(!is_one("2001:db8:1:2::1", "2001:db8:1:3::1"));
     address_limits_init(&limits);
-    struct address *first = address_limits_add(&limits, key_of("10.0.0.1"), 2);
-    ck_assert_ptr_eq(address_limits_add(&limits, key_of("10.0.0.1"), 2), first);
-    ck_assert_ptr_null(address_limits_add(&limits, key_of("10.0.0.1"), 2));
-    struct address *second = address_limits_add(&limits, key_of("10.0.0.2"), 2);
+    struct address *first = address_limits_add(&limits, key_of("10.0.0.1"));
+    ck_assert_ptr_eq(address_limits_add(&limits, key_of("10.0.0.1")), first);
+    struct address *second = address_limits_add(&limits, key_of("10.0.0.2"));
     ck_assert_ptr_ne(second, first);
-    atomic_fetch_sub(&first->connections, 2);
-    atomic_fetch_sub(&second->connections, 1);
     address_limits_release(&limits, first);
     address_limits_release(&limits, second);
-    ck_assert_ptr_eq(address_limits_add(&limits, key_of("10.0.0.1"), 1), first);
-    atomic_fetch_sub(&first->connections, 1);
-    address_limits_release(&limits, first);
+    ck_assert_uint_eq(map_count(limits.addresses), 1);
     address_limits_release(&limits, first);
     ck_assert_uint_eq(map_count(limits.addresses), 0); /* unused addresses are forgotten */
     address_limits_done(&limits);
@@ -113,6 +108,7 @@ END_TEST
 START_TEST(connections_per_address_are_limited)
 {
     struct client clients[4];
+    unit_clock_stop(); /* no connection is idle for long enough to be replaced */
     set_options();
     options.max_connections_per_address = 3;
     start();
@@ -121,24 +117,24 @@ START_TEST(connections_per_address_are_limited)
         ck_assert_int_eq(client_ask(&clients[i], "GET", "/livez", NULL, NULL), 200);
     }
     client_open(&clients[3], http_address(http));
-    ck_assert_int_eq(client_ask(&clients[3], "GET", "/livez", NULL, NULL), 0);
+    ck_assert_int_eq(client_ask(&clients[3], "GET", MESSAGES, NULL, NULL), 503);
+    ck_assert(client_has(&clients[3], "that one client address can have"));
+    ck_assert(client_has(&clients[3], "Retry-After: 1\r\n"));
+    client_close(&clients[3]);
+    client_open(&clients[3], http_address(http));
+    ck_assert_int_eq(client_ask(&clients[3], "GET", "/livez", NULL, NULL), 200);
     client_close(&clients[3]);
     client_close(&clients[0]);
-    uint64_t end_ms = clock_mono_ms() + UNIT_WAIT_MS;
-    int status = 0;
-    while (status != 200 && clock_mono_ms() < end_ms) { /* until the server has noticed the disconnect */
-        usleep(10000);
-        client_open(&clients[0], http_address(http));
-        status = client_ask(&clients[0], "GET", "/livez", NULL, NULL);
-        if (status != 200)
-            client_close(&clients[0]);
-    }
-    ck_assert_int_eq(status, 200);
+    unit_wait_for(http->shared.connections_count == 2);
+    unit_wait_for(http->listeners[LISTENER_MAIN].places[PLACE_CLIENT] == 2);
+    client_open(&clients[0], http_address(http));
+    ck_assert_int_eq(client_ask(&clients[0], "GET", MESSAGES, NULL, NULL), 200);
     ck_assert_int_eq(client_ask(&clients[1], "GET", "/metrics", NULL, NULL), 200);
     ck_assert(client_has(&clients[1], "\nlethe_http_connections_refused_total "));
     ck_assert(!client_has(&clients[1], "\nlethe_http_connections_refused_total 0\n"));
     for (int i = 0; i < 3; i++)
         client_close(&clients[i]);
+    unit_clock_run();
     stop();
 }
 END_TEST
@@ -183,7 +179,7 @@ static unsigned count_requests(void)
 /* The longest idle connection of an event loop makes room for a new one, at each listener by itself. */
 START_TEST(idle_connections_make_room)
 {
-    enum { LIMIT = 6, IDLE = 2 * LIMIT };
+    enum { LIMIT = 8, IDLE = 6 }; /* all that one address can have */
     struct client idle[IDLE], client, admin;
     unit_clock_stop();
     set_options();
@@ -198,13 +194,12 @@ START_TEST(idle_connections_make_room)
         unit_clock_add(2);
     }
     unit_clock_add(1500);
-    unit_wait_for(count_readable(idle, IDLE) >= IDLE - LIMIT);
-    for (int i = 0; i < 3; i++) {
-        client_open(&client, http_address(http));
-        ck_assert_int_eq(client_ask(&client, "GET", MESSAGES, NULL, NULL), 200);
-        client_close(&client);
-    }
-    ck_assert_uint_lt(count_readable(idle, IDLE), IDLE);
+    client_open(&client, http_address(http));
+    ck_assert_int_eq(client_ask(&client, "GET", MESSAGES, NULL, NULL), 200);
+    ck_assert(!client_has(&client, "Connection: close"));
+    unit_wait_for(count_readable(idle, IDLE) == 1);
+    ck_assert_uint_eq(count_readable(idle, 2), 1);
+    client_close(&client);
     ck_assert_int_eq(client_ask(&admin, "GET", "/v1/cluster", NULL, NULL), 200);
     for (int i = 0; i < IDLE; i++)
         client_close(&idle[i]);
@@ -237,17 +232,46 @@ START_TEST(operators_have_connections_of_their_own)
     }
     client_open(&client, http_address(http));
     ck_assert_int_eq(client_ask(&client, "GET", MESSAGES, NULL, NULL), 503);
-    ck_assert(client_has(&client, "all connections are in use"));
+    ck_assert(client_has(&client, "are in use; retry later"));
     ck_assert(client_has(&client, "Retry-After: 1\r\n"));
     ck_assert(client_has(&client, "Connection: close\r\n"));
     client_close(&client);
     client_close(&busy[0]);
-    unit_wait_for(http->shared.connections_count[LISTENER_MAIN] < address_share(LIMIT));
+    unit_wait_for(http->listeners[LISTENER_MAIN].places[PLACE_CLIENT] < address_share(LIMIT));
     client_open(&client, http_address(http));
     ck_assert_int_eq(client_ask(&client, "GET", MESSAGES, NULL, NULL), 200);
     client_close(&client);
     for (int i = 1; i < LIMIT; i++)
         client_close(&busy[i]);
+    unit_clock_run();
+    stop();
+}
+END_TEST
+
+/* The oldest ones are closed, long before their time to send a head is over. */
+START_TEST(silent_connections_cannot_fill_the_lobby)
+{
+    enum { COUNT = 1 + HTTP_LOBBY_MIN };
+    struct client *silent = alloc_array(COUNT + 1, sizeof(*silent)), *probe = &silent[COUNT];
+    unit_clock_stop();
+    set_options();
+    options.max_connections = 1;
+    start();
+    for (int i = 0; i < COUNT; i++) {
+        client_open(&silent[i], http_address(http));
+        unit_wait_for(http->shared.connections_count == (unsigned)i + 1);
+    }
+    client_open(probe, http_address(http));
+    send_text(probe, "GET /livez HTTP/1.1\r\nHost: x\r\n\r\n");
+    ck_assert_uint_eq(count_readable(silent, COUNT), 0);
+    for (int i = 0; i < 20 && !client_read(probe, 200); i++)
+        unit_clock_add(HTTP_LOBBY_GRACE_MS);
+    ck_assert_int_eq(probe->status, 200);
+    ck_assert(client_has(probe, "Connection: close\r\n"));
+    ck_assert(!is_readable(&silent[0])); /* it has the place of a client */
+    for (int i = 0; i <= COUNT; i++)
+        client_close(&silent[i]);
+    free(silent);
     unit_clock_run();
     stop();
 }
@@ -471,6 +495,40 @@ START_TEST(the_excess_of_one_address_refuses_no_other)
 }
 END_TEST
 
+/* Clients of several addresses can exceed the limit by any amount in that way. */
+START_TEST(each_kind_of_caller_has_its_own_memory)
+{
+    enum { CLIENTS = 4, OPERATOR = CLIENTS, ANONYMOUS, COUNT };
+    struct address clients[COUNT] = {0};
+    struct exchange *all[COUNT];
+    set_options();
+    start();
+    struct connection *connections = alloc_zero(COUNT * sizeof(*connections));
+    for (int i = 0; i < COUNT; i++) {
+        all[i] = &connections[i].exchange;
+        all[i]->address = &clients[i];
+        all[i]->req.http = &http->shared;
+    }
+    all[OPERATOR]->caller_kind = CALLER_OPERATOR;
+    all[ANONYMOUS]->caller_kind = CALLER_ANONYMOUS;
+    ck_assert_int_eq(inflight_take(all[ANONYMOUS], HTTP_ANONYMOUS_BYTES + 1, NULL), ERR_BUSY);
+    ck_assert_int_eq(inflight_take(all[ANONYMOUS], HTTP_ANONYMOUS_BYTES, NULL), OK);
+    ck_assert_uint_eq(http->shared.inflight_bytes, 0);
+    for (int i = 0; i < CLIENTS; i++)
+        inflight_set(all[i], options.max_inflight_bytes);
+    ck_assert_int_eq(inflight_take(all[OPERATOR], HTTP_OPERATOR_BYTES, NULL), OK);
+    ck_assert_int_eq(inflight_take(all[OPERATOR], HTTP_OPERATOR_BYTES + 1, NULL), ERR_BUSY);
+    for (int i = 0; i < CLIENTS; i++)
+        inflight_set(all[i], 0);
+    ck_assert_int_eq(inflight_take(all[OPERATOR], HTTP_OPERATOR_BYTES + 1, NULL), OK);
+    inflight_set(all[OPERATOR], 0);
+    inflight_set(all[ANONYMOUS], 0);
+    ck_assert_uint_eq(http->shared.inflight_bytes + http->shared.operator_bytes + http->shared.anonymous_bytes, 0);
+    free(connections);
+    stop();
+}
+END_TEST
+
 START_TEST(two_event_loops_do_not_take_the_same_memory)
 {
     struct thread threads[2] = {0};
@@ -538,7 +596,7 @@ START_TEST(connection_limits_can_change)
     options.max_connections_per_address = 2; /* earlier connections count */
     http_tune(http, &options);
     client_open(&clients[2], http_address(http));
-    ck_assert_int_eq(client_ask(&clients[2], "GET", "/livez", NULL, NULL), 0);
+    ck_assert_int_eq(client_ask(&clients[2], "GET", MESSAGES, NULL, NULL), 503);
     client_close(&clients[2]);
     ck_assert_int_eq(client_ask(&clients[0], "GET", "/livez", NULL, NULL), 200);
 
@@ -661,6 +719,7 @@ Suite *suite_acceptor(void)
         idle_connections_make_room, operators_have_connections_of_their_own, one_address_leaves_connections,
         one_address_leaves_memory, announced_bodies_hold_nothing, memory_for_bodies_is_limited,
         memory_for_replies_is_limited, two_event_loops_do_not_take_the_same_memory,
-        the_excess_of_one_address_refuses_no_other, admin_requests_need_the_admin_listener, refuses_bad_options,
+        the_excess_of_one_address_refuses_no_other, each_kind_of_caller_has_its_own_memory,
+        silent_connections_cannot_fill_the_lobby, admin_requests_need_the_admin_listener, refuses_bad_options,
         request_limits_can_change, connection_limits_can_change, options_change_under_load);
 }

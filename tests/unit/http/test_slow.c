@@ -203,7 +203,7 @@ START_TEST(unread_reply)
     for (int i = 0; i < 200; i++)
         client_send(&client, "GET /openapi.json HTTP/1.1\r\nHost: x\r\n\r\n", 40);
     (void)client_receive(&client, chunk, 1, UNIT_WAIT_MS); /* the server has accepted it */
-    unit_wait_for(http->shared.connections_count[LISTENER_MAIN] == 0);
+    unit_wait_for(http->shared.connections_count == 0);
     size_t got = 0;
     for (;;) {
         ssize_t len = recv(client.fd, chunk, sizeof(chunk), 0);

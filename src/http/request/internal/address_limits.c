@@ -35,31 +35,27 @@ struct address_key address_key_of(const struct sockaddr *address)
     return ret;
 }
 
-struct address *address_limits_add(struct address_limits *limits, struct address_key key, uint32_t max)
+struct address *address_limits_add(struct address_limits *limits, struct address_key key)
 {
     struct bytes bytes = bytes_of(key.bytes, sizeof(key.bytes));
     mutex_lock(&limits->lock);
     struct address *address = map_find(limits->addresses, bytes);
-    bool is_below_limit = max == 0 || address == NULL || atomic_load(&address->connections) < max;
-    if (is_below_limit && address == NULL) {
+    if (address == NULL) {
         address = alloc_zero(sizeof(*address));
         address->key = key;
         map_put(limits->addresses, bytes, address);
     }
-    if (is_below_limit) {
-        address->references++;
-        atomic_fetch_add(&address->connections, 1);
-    }
+    address->references++;
     mutex_unlock(&limits->lock);
-    return is_below_limit ? address : NULL;
+    return address;
 }
 
 void address_limits_release(struct address_limits *limits, struct address *address)
 {
     mutex_lock(&limits->lock);
     if (--address->references == 0) {
-        assert(atomic_load(&address->connections) == 0 && atomic_load(&address->readers) == 0 &&
-               atomic_load(&address->bytes) == 0);
+        assert(atomic_load(&address->connections) == 0 && atomic_load(&address->in_lobby) == 0 &&
+               atomic_load(&address->readers) == 0 && atomic_load(&address->bytes) == 0);
         map_remove(limits->addresses, bytes_of(address->key.bytes, sizeof(address->key.bytes)));
         free(address);
     }

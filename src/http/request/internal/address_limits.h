@@ -21,8 +21,9 @@ struct address_key {
 /* The usage of one client address. Exists as long as a connection refers to it. */
 struct address {
     struct address_key key;
-    uint32_t references; /* protected by the lock */
-    atomic_uint connections, readers;
+    uint32_t references;     /* protected by the lock */
+    atomic_uint connections; /* those with a client's place at `http.listen` (server/places.h) */
+    atomic_uint in_lobby, readers;
     atomic_uint_fast64_t bytes;
     atomic_uint_fast64_t excess_bytes; /* the part of `bytes` above the share of one address */
 };
@@ -35,10 +36,9 @@ struct address_limits {
 void address_limits_init(struct address_limits *limits);
 void address_limits_done(struct address_limits *limits);
 struct address_key address_key_of(const struct sockaddr *address);
-/* Counts one more connection, and returns its address with a new reference. Returns NULL, and counts nothing, if the
- * address already has max connections. max 0 means no limit. After max is lowered, existing connections stay. */
-struct address *address_limits_add(struct address_limits *limits, struct address_key key, uint32_t max);
-/* Releases the reference. The caller must have decremented address->connections. */
+/* Returns the address with a new reference. */
+struct address *address_limits_add(struct address_limits *limits, struct address_key key);
+/* Releases the reference. The caller must have subtracted what it has added to the counters. */
 void address_limits_release(struct address_limits *limits, struct address *address);
 /* Returns how much of max one address may use, at least 1. */
 uint64_t address_share(uint64_t max);

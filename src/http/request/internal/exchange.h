@@ -23,6 +23,13 @@ enum request_stage {
     REQUEST_REPLIED
 };
 
+/* Who has sent a request. This decides which connections and memory it can use. */
+enum caller_kind {
+    CALLER_CLIENT,
+    CALLER_OPERATOR, /* its token has the role `admin` or `metrics` */
+    CALLER_ANONYMOUS /* it has no valid token */
+};
+
 enum { EXCHANGE_ANSWERS_MAX = 2 };
 
 /* An answer from this node's store; see exchange_read_ahead. */
@@ -34,7 +41,9 @@ struct local_answer {
 
 struct exchange {
     enum request_stage stage;
-    const char *allow; /* methods of the path, for 405 and OPTIONS; otherwise NULL */
+    enum caller_kind caller_kind; /* set once, when the head has been read */
+    struct bytes static_body;     /* the body of the reply in place of req.out, if it is not empty */
+    const char *allow;            /* methods of the path, for 405 and OPTIONS; otherwise NULL */
     bool is_head, is_pretty, must_close;
     /* A call that may change data was started. The server must then not replace the reply by a 503, because the write
      * may have happened. */

@@ -1,0 +1,137 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The limits on connections, and the atomic counters of their places (places.h). */
+#include "http/server/places.h"
+
+#include "http/request/limits.h"
+#include "http/server/server.h"
+
+static uint32_t client_limit(struct http *http, int listener)
+{
+    return listener == LISTENER_ADMIN ? HTTP_OPERATOR_CONNECTIONS : atomic_load(&http->shared.connection_limit);
+}
+
+static uint32_t address_limit(struct http *http)
+{
+    uint32_t option = HTTP_TUNED(&http->shared, max_connections_per_address);
+    uint32_t share = (uint32_t)address_share(client_limit(http, LISTENER_MAIN));
+    return option == 0 ? share : MIN(option, share);
+}
+
+static uint32_t lobby_limit(struct http *http, int listener)
+{
+    uint32_t least = MAX((uint32_t)HTTP_LOBBY_MIN, 2 * http->loops_count);
+    return MAX(client_limit(http, listener) / HTTP_LOBBY_DIVISOR, least);
+}
+
+static atomic_uint *listener_count(struct http *http, const struct place *place)
+{
+    return &http->listeners[place->listener].places[place->kind];
+}
+
+/* Returns the counter of the address for this place, or NULL if it has none. */
+static atomic_uint *address_count(const struct place *place)
+{
+    if (place->kind == PLACE_LOBBY)
+        return &place->address->in_lobby;
+    return place->kind == PLACE_CLIENT && place->listener == LISTENER_MAIN ? &place->address->connections : NULL;
+}
+
+static bool count_below(atomic_uint *count, uint32_t limit)
+{
+    unsigned before = atomic_load(count);
+    while (before < limit)
+        if (atomic_compare_exchange_weak(count, &before, before + 1))
+            return true;
+    return false;
+}
+
+/* Takes the place of a client or an operator, if one is free. */
+static bool try_take(struct http *http, const struct place *place)
+{
+    uint32_t limit = place->kind == PLACE_CLIENT ? client_limit(http, place->listener) : HTTP_OPERATOR_CONNECTIONS;
+    atomic_uint *of_address = address_count(place);
+    if (of_address != NULL && !count_below(of_address, address_limit(http)))
+        return false;
+    if (count_below(listener_count(http, place), limit))
+        return true;
+    if (of_address != NULL)
+        atomic_fetch_sub(of_address, 1);
+    return false;
+}
+
+static void take(struct http *http, const struct place *place)
+{
+    atomic_uint *of_address = address_count(place);
+    if (of_address != NULL)
+        atomic_fetch_add(of_address, 1);
+    atomic_fetch_add(listener_count(http, place), 1);
+}
+
+struct place places_enter(struct http *http, int listener, struct address *address)
+{
+    struct place place = {PLACE_CLIENT, listener, address};
+    if (try_take(http, &place))
+        return place;
+    place.kind = PLACE_LOBBY;
+    take(http, &place);
+    return place;
+}
+
+void places_leave(struct http *http, const struct place *place)
+{
+    atomic_uint *of_address = address_count(place);
+    if (of_address != NULL)
+        atomic_fetch_sub(of_address, 1);
+    atomic_fetch_sub(listener_count(http, place), 1);
+    if (place->kind == PLACE_LOBBY && atomic_load(&http->listeners[place->listener].is_full))
+        mailbox_wake(&http->loops[0].mailbox);
+}
+
+bool places_move(struct http *http, struct place *place, enum place_kind kind)
+{
+    assert(place->kind == PLACE_LOBBY && kind != PLACE_LOBBY);
+    const struct place next = {kind, place->listener, place->address};
+    if (!try_take(http, &next))
+        return false;
+    places_leave(http, place);
+    *place = next;
+    return true;
+}
+
+bool places_can_swap(struct http *http, const struct place *waiting, const struct place *taken)
+{
+    if (taken->listener != waiting->listener)
+        return false;
+    return taken->address == waiting->address || waiting->listener == LISTENER_ADMIN ||
+           atomic_load(&waiting->address->connections) < address_limit(http);
+}
+
+void places_force(struct http *http, struct place *place)
+{
+    assert(place->kind == PLACE_LOBBY);
+    places_leave(http, place);
+    place->kind = PLACE_CLIENT;
+    take(http, place);
+}
+
+bool places_are_exceeded(struct http *http, const struct place *place)
+{
+    const atomic_uint *of_address = address_count(place);
+    return atomic_load(listener_count(http, place)) > client_limit(http, place->listener) ||
+           (of_address != NULL && atomic_load(of_address) > address_limit(http));
+}
+
+bool places_are_full(struct http *http, int listener)
+{
+    return atomic_load(&http->listeners[listener].places[PLACE_CLIENT]) >= client_limit(http, listener);
+}
+
+bool places_lobby_is_full(struct http *http, int listener)
+{
+    return atomic_load(&http->listeners[listener].places[PLACE_LOBBY]) >= lobby_limit(http, listener);
+}
+
+uint32_t places_lobby_share(struct http *http, int listener)
+{
+    return lobby_limit(http, listener) / 2 / http->loops_count;
+}
