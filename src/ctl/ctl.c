@@ -22,6 +22,16 @@ static int set_output(struct ctl *ctl, const struct ctl_command *command)
     return CTL_OK;
 }
 
+/* An empty argument is usually a variable that was not set. Only the TEXT of a message, the last one, may be empty. */
+static bool has_empty_word(const struct ctl *ctl, const struct ctl_command *command)
+{
+    bool ends_with_text = strstr(command->arguments, "TEXT") != NULL;
+    for (size_t i = 0; i + ends_with_text < ctl->words_count; i++)
+        if (ctl->words[i][0] == '\0')
+            return true;
+    return false;
+}
+
 static int run_command(struct ctl *ctl, const struct ctl_command *command)
 {
     struct why why = {0};
@@ -30,6 +40,8 @@ static int run_command(struct ctl *ctl, const struct ctl_command *command)
         return code;
     if (ctl->words_count < command->words_min || ctl->words_count > command->words_max)
         return ctl_fail(CTL_USAGE, "usage: lethectl %s %s", command->name, command->arguments);
+    if (has_empty_word(ctl, command))
+        return ctl_fail(CTL_USAGE, "an argument is empty; usage: lethectl %s %s", command->name, command->arguments);
     const struct ctl_flags *flags = &ctl->flags;
     ctl->access = (struct client_access){.token = flags->token,
                                          .ca_file = flags->ca_file,

@@ -166,6 +166,9 @@ enum err flags_parse(const struct flag *flags, size_t count, int argc, char *con
                 return why_set(why, ERR_BAD_PARAMETER, "--%s needs a value", flag->name);
             value = argv[++i];
         }
+        bool is_empty = value != NULL && value[strspn(value, flag->kind == FLAG_LIST ? "," : "")] == '\0';
+        if (is_empty && flag->set == NULL)
+            return why_set(why, ERR_BAD_PARAMETER, "--%s is empty: give it a value, or leave it out", flag->name);
         enum err err = (flag->set != NULL ? flag->set : set_value)(flag, value, why);
         if (err != OK)
             return err;

@@ -53,7 +53,8 @@ struct flag_words {
 };
 
 /* Sets the targets of flags from left to right, and adds all other arguments to `words` (NULL: none are allowed).
- * argv does not include the name of the program. "--" ends the flags.
+ * argv does not include the name of the program. "--" ends the flags. An empty value is an error, unless the flag has
+ * `set`: it is usually a variable that was not set, and must not select the default.
  * Errors: ERR_BAD_PARAMETER, and those of `set`. The message in `why` names the flag; for an unknown flag, it
  * suggests a similar one. */
 MUST_USE enum err flags_parse(const struct flag *flags, size_t count, int argc, char *const *argv,
