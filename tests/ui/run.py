@@ -178,7 +178,9 @@ def test_addresses(nodes, browser):
     """What is shown has an address that can be opened elsewhere."""
     for address, place, text in (("slots/5", "#slot-detail", "Slot 5"), ("nodes/2", "#node", "Node 2"),
                                  ("channels/2/a%2Fb%20c%C3%A9", "#channel", "a/b c\u00e9"),
-                                 ("channels/2/room-1/from/95", "#channel", "#95"), ("%zz", "#view-overview", "Nodes")):
+                                 ("channels/2/room-1/from/95", "#channel", "#95"), ("%zz", "#view-overview", "Nodes"),
+                                 ("channels/..%2Fadmin/config", "#channel", "cannot show"),
+                                 ("channels/2/%2E%2E", "#channel", "cannot show")):
         browser.call("POST", "/url", {"url": "about:blank"})
         browser.go(nodes.node(2), "/#" + address)
         soon(browser, address, HAS, place, text)

@@ -595,10 +595,9 @@ async function drawDeletes() {
 }
 
 // ---- channels -----------------------------------------------------------------------------------------------
-const pathOf = (channel) => "/v1/channels/" + channel.channel_type + "/" + encodeURIComponent(channel.channel_id)
-  .replace(/^\.{1,2}$/, (dots) => dots.replaceAll(".", "%2E"));
-
-const hashOf = (channel) => "#channels/" + channel.channel_type + "/" + encodeURIComponent(channel.channel_id);
+const nameOf = (channel) => encodeURIComponent(channel.channel_type) + "/" + encodeURIComponent(channel.channel_id);
+const pathOf = (channel) => "/v1/channels/" + nameOf(channel);
+const hashOf = (channel) => "#channels/" + nameOf(channel);
 const channelLink = (channel) => el("a", { href: hashOf(channel) }, channel.channel_type + "/" + channel.channel_id);
 
 async function drawRules() {
@@ -699,6 +698,9 @@ function pageItems(page, isLast) {
 async function drawChannel() {
   const [type, id, side, at] = state.words;
   if (id === undefined) { fill("channel", $("channel-list").querySelector("a") ? empty("Select a channel.") : null); return; }
+  // The fragment can come from a foreign link. It must not choose another path, for which the page would send its token.
+  // A browser resolves "." and ".." in a path, even if they are escaped.
+  if (!/^[0-9]{1,3}$/.test(type) || /^\.{0,2}$/.test(id)) { fill("channel", empty("This page cannot show " + type + "/" + id + ".")); return; }
   const channel = { channel_type: type, channel_id: id }, path = pathOf(channel), here = hashOf(channel);
   const isPlaced = ["from", "before", "after"].includes(side) && /^[0-9]+$/.test(at);
   const [info, page, deletes] = await Promise.all([
