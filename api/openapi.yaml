@@ -10,11 +10,14 @@ info:
     HEAD is supported wherever GET is. OPTIONS returns the allowed methods in `Allow`, and answers preflight
     requests of origins in `http.cors_origins`. Unknown and repeated query parameters, unknown JSON members and
     duplicate JSON keys are errors (400); routes of the chat server WuKongIM ignore unknown members, but its delete
-    route does not. A flag in a query is true, false, 1 or 0. A flag without a value is true. A duration needs a unit
+    route does not. An empty part of a path, parameter or text member is an error too, unless its schema has
+    `minLength: 0`. A flag in a query is true, false, 1 or 0. A flag without `=` is true. A duration needs a unit
     (250ms, 2s, 10m, 1h, 30d, 1h30m0s); m is minutes. A time is an RFC 3339 string, a number of milliseconds since 1970, or a duration before now (-1h). The
     `before` of a delete can be at most a day in the future. A tail with `Accept: text/event-stream` gets an empty stream
     with `retry:` instead of 503 or 504, so that a browser connects again. Errors are returned
-    as application/problem+json, except for malformed HTTP and for headers above 24 KiB. Every request may have
+    as application/problem+json. But the HTTP library refuses some requests before they reach an operation: malformed
+    HTTP, and a request line and headers of more than 22 KiB together. It closes the connection, usually after a page
+    of text/html without `X-Request-Id`, with the status 400, 413, 414, 431, 501 or 505. Every request may have
     an `X-Request-Id` and a `traceparent` (W3C Trace Context); both appear in the server's log. An invalid
     `traceparent` is ignored.
   license:
@@ -1462,6 +1465,7 @@ paths:
         description: id of the last event received
         schema:
           type: string
+          minLength: 0
       responses:
         '200':
           description: The events.
@@ -1540,6 +1544,7 @@ paths:
         description: A cursor. It takes precedence over `cursor` and `from`.
         schema:
           type: string
+          minLength: 0
       responses:
         '200':
           description: The events.
@@ -2484,8 +2489,10 @@ paths:
                   required: []
                 client_msg_no:
                   type: string
+                  minLength: 0
                 from_uid:
                   type: string
+                  minLength: 0
                 expire:
                   type: integer
                   format: int64
@@ -2494,8 +2501,10 @@ paths:
                   format: int64
                 topic:
                   type: string
+                  minLength: 0
                 payload:
                   type: string
+                  minLength: 0
                   description: base64
                 channel_id:
                   type: string
@@ -2574,6 +2583,7 @@ paths:
               properties:
                 login_uid:
                   type: string
+                  minLength: 0
                 start_message_seq:
                   type: integer
                   format: int64
@@ -2713,6 +2723,7 @@ paths:
               properties:
                 login_uid:
                   type: string
+                  minLength: 0
                   description: operator of the delete, unless the request has a token
                 start_msg_seq:
                   type: integer
@@ -2987,6 +2998,7 @@ components:
           $ref: '#/components/schemas/Encoding'
         from_uid:
           type: string
+          minLength: 0
           maxLength: 255
         client_msg_no:
           type: string
@@ -3157,9 +3169,11 @@ components:
           description: Purges the old payload now, not within `erasure.deadline`.
         reason:
           type: string
+          minLength: 0
           maxLength: 256
         operator:
           type: string
+          minLength: 0
           maxLength: 256
       required:
       - payload
@@ -3662,9 +3676,11 @@ components:
           description: RFC 3339, milliseconds since 1970, or a duration before now like -30d
         reason:
           type: string
+          minLength: 0
           maxLength: 256
         operator:
           type: string
+          minLength: 0
           maxLength: 256
         dry_run:
           type: boolean
@@ -4170,6 +4186,7 @@ components:
           description: host:port at which the new node listens for other nodes
         zone:
           type: string
+          minLength: 0
           maxLength: 64
         learner:
           type: boolean
@@ -4560,6 +4577,17 @@ components:
               done:
                 type: boolean
                 description: Absent in a plan. If false, the members of an error follow.
+              type:
+                type: string
+              title:
+                type: string
+              status:
+                type: integer
+                format: int64
+              code:
+                $ref: '#/components/schemas/Code'
+              detail:
+                type: string
             required:
             - slot
             - from
@@ -5116,6 +5144,13 @@ components:
         type: object
         properties:
           slot:
+            type: integer
+            format: int64
+          type:
+            type: string
+          title:
+            type: string
+          status:
             type: integer
             format: int64
           code:
@@ -5966,9 +6001,11 @@ components:
           description: Purge the messages from all files now.
         reason:
           type: string
+          minLength: 0
           maxLength: 256
         operator:
           type: string
+          minLength: 0
           maxLength: 256
     UserBlock:
       type: object
@@ -6488,6 +6525,7 @@ components:
       description: An ETag. If it is still current, the reply is 304, without a body.
       schema:
         type: string
+        minLength: 0
     pretty:
       name: pretty
       in: query
@@ -6744,7 +6782,7 @@ components:
     only_channel_type:
       name: channel_type
       in: query
-      description: Only channels of this type. Needs `channel_id` or `channel_prefix`.
+      description: Only channels of this type.
       schema:
         type: integer
         minimum: 0

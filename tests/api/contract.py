@@ -18,7 +18,7 @@ LIMITS = {"minimum": lambda value, limit: value >= limit, "maximum": lambda valu
           "minItems": lambda value, limit: len(value) >= limit, "maxItems": lambda value, limit: len(value) <= limit,
           "pattern": lambda value, pattern: re.search(pattern, value), "enum": lambda value, values: value in values}
 OTHER_KEYWORDS = {"type", "allOf", "oneOf", "properties", "required", "additionalProperties", "items",
-                  "format", "description", "example"}
+                  "format", "description", "example", "default"}
 
 
 def concrete(path, **values):
@@ -31,7 +31,7 @@ class Contract:
         self.document = document
         self.paths = []
         for name, operations in document["paths"].items():
-            pattern = "".join(f"[^/]+{re.escape(part)}" if i else re.escape(part)
+            pattern = "".join(f"[^/]*{re.escape(part)}" if i else re.escape(part)
                               for i, part in enumerate(re.split(r"\{\w+\}", name)))
             self.paths.append((re.compile(pattern + "$"), name, operations))
         self.paths.sort(key=lambda row: row[1].count("{"))
@@ -69,15 +69,18 @@ class Contract:
         self.fits_part(value, schema, where)
 
     def fits_part(self, value, schema, where):
+        if not schema:  # any value
+            return
         schema = self.resolve(schema)
-        for keyword, limit in schema.items():
-            if keyword in LIMITS:
-                check(LIMITS[keyword](value, limit), where, f"{value!r} breaks {keyword}: {limit}")
-            else:
-                check(keyword in OTHER_KEYWORDS or keyword.startswith("x-"), keyword, "is not checked by this test")
         types = schema.get("type", [])
         types = {types} if isinstance(types, str) else set(types)
-        check(not types or types & TYPES[type(value)], where, f"{value!r} is not {sorted(types)}")
+        if types and not types & TYPES[type(value)]:
+            raise Failure(f"{where} {value!r} is not {sorted(types)}")
+        for keyword, limit in schema.items():
+            if keyword not in LIMITS:
+                check(keyword in OTHER_KEYWORDS or keyword.startswith("x-"), keyword, "is not checked by this test")
+            elif not LIMITS[keyword](value, limit):
+                raise Failure(f"{where} {value!r} breaks {keyword}: {limit}")
         for part in schema.get("allOf", []):
             self.fits_part(value, part, where)
         if "oneOf" in schema:
@@ -90,6 +93,7 @@ class Contract:
             check(not missing, where, "lacks", sorted(missing))
             for name, item in value.items():
                 described = schema.get("properties", {}).get(name, schema.get("additionalProperties", {}))
+                check(described is not False, where, "not described:", name)
                 self.fits(item, described, f"{where}.{name}")
 
     def fits_one(self, value, schemas, where):
@@ -130,6 +134,7 @@ class Contract:
             self.check_body(reply, content, where)
 
     def check_headers(self, reply, headers, where):
+        equal(reply.headers.get("x-content-type-options"), "nosniff", f"{where}: X-Content-Type-Options")
         described = {name.lower(): self.resolve(header) for name, header in headers.items()}
         unknown = set(reply.headers) - set(described) - GENERAL_HEADERS
         check(not unknown, where, "headers are not described:", sorted(unknown))

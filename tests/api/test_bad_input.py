@@ -3,7 +3,7 @@
 import gzip
 import http.client
 
-from ..cluster.lib import Daemon, Failure, check, equal
+from ..cluster.lib import Daemon, Failure, check, equal, wait_job
 from .contract import Contract, concrete
 from .lib import Client, all_channels, raw
 
@@ -15,13 +15,21 @@ BIG = "9223372036854775808"  # 2^63
 
 # method, target, body, headers, status, code, part of the detail
 CASES = [
+    # empty values, as from a variable that was not set
+    ("GET", "/v1/jobs//certificate", None, None, 400, "bad_parameter", "'job_id' in the path is empty"),
+    ("GET", "/v1/jobs/%00/certificate", None, None, 400, "bad_parameter", "control"),
+    ("DELETE", MESSAGES + "/1?erase=", None, None, 400, "bad_parameter", "'erase' is empty"),
+    ("GET", "/v1/channels?channel_prefix=", None, None, 400, "bad_parameter", "'channel_prefix' is empty"),
+    ("GET", "/v1/changes?channel_prefix", None, None, 400, "bad_parameter", "'channel_prefix' is empty"),
+    ("GET", "/v1/deletes?operator=", None, None, 400, "bad_parameter", "'operator' is empty"),
+    ("GET", MESSAGES + "?client_msg_no=a&from_uid=", None, None, 400, "bad_parameter", "'from_uid' is empty"),
     # channel names
     ("GET", "/v1/channels/256/a/messages", None, None, 400, "bad_channel", "channel_type"),
     ("GET", "/v1/channels/-1/a/messages", None, None, 400, "bad_channel", "channel_type"),
     ("GET", "/v1/channels/02/a/messages", None, None, 400, "bad_channel", "channel_type"),
     ("GET", "/v1/channels/x/a/messages", None, None, 400, "bad_channel", "channel_type"),
-    ("GET", "/v1/channels//a/messages", None, None, 400, "bad_channel", "channel_type"),
-    ("GET", "/v1/channels/1//messages", None, None, 400, "bad_channel", "channel_id"),
+    ("GET", "/v1/channels//a/messages", None, None, 400, "bad_parameter", "'channel_type' in the path is empty"),
+    ("GET", "/v1/channels/1//messages", None, None, 400, "bad_parameter", "'channel_id' in the path is empty"),
     ("DELETE", "/v1/channels/2/bad-input%00x", None, None, 400, "bad_channel", "control"),
     ("DELETE", "/v1/channels/2/bad-input%0A", None, None, 400, "bad_channel", "control"),
     ("GET", "/v1/channels/1/%C2%85/messages", None, None, 400, "bad_channel", "control"),
@@ -38,8 +46,8 @@ CASES = [
     # guessed routes
     ("GET", "/v1/channels/a/messages", None, None, 400, "bad_channel", "/v1/channels/{channel_type}/{channel_id}"),
     ("POST", "/v1/channels/a/messages", None, None, 405, "method_not_allowed", "/v1/channels/{channel_type}/{channel_id}"),
-    ("DELETE", "/v1/users/ann", None, None, 404, "not_found", "/v1/messages:delete"),
-    ("GET", "/v1/users/ann/messages", None, None, 404, "not_found", "messages:export"),
+    ("DELETE", "/v1/users/ann", None, None, 404, "no_route", "/v1/messages:delete"),
+    ("GET", "/v1/users/ann/messages", None, None, 404, "no_route", "messages:export"),
     ("PUT", "/v1/users/ann/block", None, None, 405, "method_not_allowed", "also blocks the user"),
     # invalid JSON
     ("POST", MESSAGES, "", None, 400, "bad_json", "empty"),
@@ -284,6 +292,26 @@ def test_cases(daemon):
     equal(all_channels(daemon), before, "the state after bad input")
 
 
+def test_zero_does_not_mean_all(daemon):
+    client, path = Client(daemon), "/v1/channels/2/zero"
+    client.fill((2, "zero"), 5)
+    client.delete(path + "/messages/1", expect=200)
+    for zero in (0, "0", "1970-01-01T00:00:00Z"):
+        equal(client.post(path + "/deletes", {"before": zero}, expect=200).json["deleted_count"], 0, "deleted")
+        equal(client.post("/v1/messages:count", {"before": zero}, expect=200).json["messages"], 0, "selected")
+        equal(client.get(f"{path}/messages?until={zero}", expect=200).json["messages"], [], "read")
+        equal(client.get(f"{path}/deletes?until={zero}", expect=200).json["deletes"], [], "listed")
+    equal(client.post("/v1/messages:count", {"channel_type": 0, "channel_id": "zero"}, expect=200).json["messages"], 0)
+    for limit in ({"max_messages": 0}, {"max_bytes": 0}, {"max_age": "0s"}):
+        client.ask("PUT", path + "/retention", limit, expect=400)
+        client.ask("PUT", "/v1/retention/zero", {"channel_prefix": "zero", **limit}, expect=400)
+    job = client.post("/v1/messages:delete", {"channel_id": "zero"}, expect=202).headers["location"]
+    for target in (job[:-16] + "0" * 16, "/v1/jobs/members-0", "/v1/jobs/0-0-0", "/v1/deletes/0-0"):
+        for end in ("", "/certificate"):
+            check(client.get(target + end).status in (400, 404), target + end)
+    wait_job(client, job)
+
+
 def test_unknown_members(daemon):
     """Every native route refuses a member that it does not know, before it does anything."""
     client, before = Client(daemon), all_channels(daemon)
@@ -297,6 +325,14 @@ def test_unknown_members(daemon):
         reply = client.ask(method, path, {"no_such_member": 1}, expect=400)
         check("unknown member 'no_such_member'" in reply.json["detail"], reply)
     equal(all_channels(daemon), before, "the state after unknown members")
+
+
+def test_malformed_head_has_the_format_of_its_route(daemon):
+    for line, header in ((b"/health", b""), (b"/health", b"Host: x\r\n" + b"Content-Type: a/b\r\n" * 2),
+                         (b"/health?" + b"x" * 17000, b"Host: x\r\n")):
+        status, got = raw(daemon, b"GET " + line + b" HTTP/1.1\r\n" + header + b"\r\n")
+        # libmicrohttpd 1.0 itself refuses a request without Host
+        check(status == 400 and (b'{"msg":' in got or b"X-Request-Id" not in got), got)
 
 
 def test_raw_requests(daemon):

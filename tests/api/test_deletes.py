@@ -316,7 +316,7 @@ def test_log(daemon):
     everywhere = client.get("/v1/deletes?limit=10000", expect=200).json
     check(set(ids) <= {r["delete_id"] for r in everywhere["deletes"]})
     equal(everywhere["floor"], None)
-    for bad in ["since_index=1", "slot=64", "slot=x", "channel_type=1", "channel_id=x",
+    for bad in ["since_index=1", "slot=64", "slot=x", "channel_prefix=x", "channel_id=x",
                 f"slot={(int(slot) + 1) % 64}&channel_type=2&channel_id=delete-log", "limit=0"]:
         client.get(f"/v1/deletes?{bad}", expect=400)
     equal(len(client.page(channel)["messages"]), 14)

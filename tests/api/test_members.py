@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Operations on nodes, as far as a single node can test them. tests/cluster has the rest."""
-from ..cluster.lib import Daemon, check, equal, wait_until
+from ..cluster.lib import STEADY, Daemon, TemporaryCluster, check, equal, wait_until
 from .lib import Client
 
 
@@ -86,3 +86,19 @@ def test_snapshot(daemon):
     backup, journal = (client.get(f"/v1/admin/snapshot?slot=0&journal={flag}", expect=200).body for flag in ("false", "true"))
     check(backup and journal and backup != journal)
     client.get("/v1/admin/snapshot?slot=65536", expect=400)
+
+
+def test_failures_inside_replies():
+    """These replies have the status 200, although a part has failed. The last test compares them with the contract."""
+    with TemporaryCluster(*STEADY, "--cluster-slot-count", "3", "--http-request-timeout", "500ms") as cluster:
+        first, client = cluster.node(1), Client(cluster.node(1))
+        for slot in range(3):
+            cluster.lead(slot, first)
+        for node in cluster.others(first):
+            node.pause()
+        moves = client.post("/v1/admin/leaders:balance", {}, expect=200).json["moves"]
+        check(all("code" in move for move in moves), moves)
+        wait_until(lambda: client.post("/v1/admin/delete-log:collect", {}, expect=200).json["failed"], 60, "a slot fails")
+        stale = client.get("/v1/channels/2/a/messages:tail?consistency=local&max_staleness=1ms",
+                           {"Accept": "text/event-stream"}, expect=200)
+        check(b"retry:" in stale.body and "retry-after" not in stale.headers, stale, stale.headers)

@@ -45,7 +45,6 @@ def test_search(daemon):
     target = f"{path_of(channel)}/messages?client_msg_no=old"
     replies = list(pages(client, target))
     equal([seqs(reply.json) for reply in replies], [[], [1]])
-    equal(seqs(client.get(target + "&from_uid=", expect=200).json), [])
     client.send(channel, client_msg_no="new")
     equal(seqs(client.get(target.replace("old", "new"), expect=200).json), [12002])
 

@@ -79,6 +79,7 @@ def test_a_cursor_belongs_to_its_channels(daemon):
     cursor = client.get(listing + "scope-", expect=200).json["next_cursor"]
     client.get(listing + "scope-&cursor=" + cursor, expect=200)
     client.get(listing + "other-&cursor=" + cursor, expect=400)
+    equal({one["channel_type"] for one in client.get("/v1/deletes?channel_type=9", expect=200).json["deletes"]}, {9})
 
 
 def test_mistakes_are_refused(daemon):
@@ -155,5 +156,6 @@ def test_lethectl(_daemon):
         check(ctl("delete", *flags, "--yes").startswith("deleted 2 messages on all nodes"), "the job")
         check(ctl("count", "--all").startswith("13 messages"), "what is left")
         os.truncate(users, 0)
-        for wrong in ([], ["--from-uid", "", "--channel-type", "2"], ["--from-uids", users, "--channel-type", "2"]):
+        for wrong in ([], ["--from-uids", users, "--channel-type", "2"]):
             ctl("delete", "--yes", *wrong, expect=1)
+        ctl("delete", "--yes", "--from-uid", "", "--channel-type", "2", expect=2)

@@ -28,7 +28,6 @@ static void send_file(struct request *req, const struct ui_file *file)
 {
     snprintf(req->etag, sizeof(req->etag), "\"%016llx\"", (unsigned long long)hash64_of(file->content, 0));
     reply_header(req, "Content-Security-Policy", content_policy);
-    reply_header(req, "X-Content-Type-Options", "nosniff");
     reply_header(req, "Referrer-Policy", "no-referrer");
     reply_header(req, "Cache-Control", "no-cache");
     if (reply_is_unchanged(req))

@@ -344,8 +344,6 @@ enum err message_input_read_raw(struct request *req, struct message_input *item)
     if (err == OK)
         err = query_text(&req->query, "client_msg_no", MESSAGE_CLIENT_MSG_NO_MAX_BYTES, &item->message.client_msg_no,
                          why);
-    if (err == OK && query_has(&req->query, "client_msg_no") && item->message.client_msg_no.len == 0)
-        err = why_set(why, ERR_BAD_PARAMETER, "'client_msg_no' must have 1 to 128 bytes");
     if (err == OK)
         err = query_number(&req->query, "expected_last_seq", 0, HTTP_MAX_INTEGER, &item->expected_last_seq, why);
     struct bytes time;

@@ -128,8 +128,6 @@ static enum err read_client_msg_no(struct request *req, struct page_state *state
         err = query_text(&req->query, "from_uid", MESSAGE_FROM_UID_MAX_BYTES, &state->from_uid, why);
     if (err != OK)
         return err;
-    if (state->has_client_msg_no && state->client_msg_no.len == 0)
-        return why_set(why, ERR_BAD_PARAMETER, "'client_msg_no' must have 1 to 128 bytes");
     if (query_has(&req->query, "from_uid") && !state->has_client_msg_no)
         return why_set(
             why, ERR_BAD_PARAMETER,

@@ -33,6 +33,13 @@ static bool bytes_is_text(struct bytes bytes, const char *text)
     return bytes_is_equal(bytes, bytes_of_string(text));
 }
 
+/* An empty value is usually a variable that was not set. It must not mean "all", "absent" or "true". */
+static enum err refuse_empty(struct bytes name, struct why *why)
+{
+    return why_set(why, ERR_BAD_PARAMETER, "'%.*s' is empty: give it a value, or leave it out", shown(name),
+                   (const char *)name.data);
+}
+
 static enum err add(struct query *query, struct bytes name, struct bytes value, const char *allowed, struct why *why)
 {
     if (!utf8_is_valid(name) || !utf8_is_valid(value) || utf8_has_control(name))
@@ -72,6 +79,8 @@ enum err query_parse(struct bytes text, const char *allowed, struct arena *arena
         enum err err = add(ret, item, value, allowed, why);
         if (err != OK)
             return err;
+        if (separator != NULL && value.len == 0)
+            return refuse_empty(item, why);
     }
     return OK;
 }
@@ -127,6 +136,8 @@ enum err query_text(const struct query *query, const char *name, size_t max, str
     struct bytes text;
     if (!query_find(query, name, &text))
         return OK;
+    if (text.len == 0)
+        return refuse_empty(bytes_of_string(name), why);
     if (text.len > max)
         return why_set(why, ERR_BAD_PARAMETER, "'%s' has %zu bytes, but at most %zu are allowed", name, text.len, max);
     if (utf8_has_control(text))

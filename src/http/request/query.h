@@ -17,7 +17,7 @@ struct query {
 };
 
 /* Splits and decodes a query string. allowed: parameter names separated by spaces.
- * Errors: ERR_BAD_PARAMETER an unknown or repeated parameter, too many, an invalid escape, not UTF-8 */
+ * Errors: ERR_BAD_PARAMETER an unknown or repeated parameter, too many, an invalid escape, not UTF-8, nothing after '=' */
 MUST_USE enum err query_parse(struct bytes text, const char *allowed, struct arena *arena, struct query *ret,
                               struct why *why);
 /* Sets why to "unknown <kind> '<name>'", with the allowed name that was probably meant. Returns
@@ -30,9 +30,9 @@ bool query_has(const struct query *query, const char *name);
  * Errors: ERR_BAD_PARAMETER; why names the parameter and what is allowed */
 MUST_USE enum err query_number(const struct query *query, const char *name, uint64_t min, uint64_t max, uint64_t *ret,
                                struct why *why);
-/* "1", "true" and "" (the name alone) mean true; "0" and "false" mean false. */
+/* "1", "true" and the name alone mean true; "0" and "false" mean false. */
 MUST_USE enum err query_bool(const struct query *query, const char *name, bool *ret, struct why *why);
-/* Accepts at most max bytes without control characters. */
+/* Accepts 1 to max bytes without control characters. */
 MUST_USE enum err query_text(const struct query *query, const char *name, size_t max, struct bytes *ret,
                              struct why *why);
 /* Reads several text parameters, as query_text does. `ret` points to a struct of strings that receives them, and to

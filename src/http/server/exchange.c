@@ -163,6 +163,8 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
     request_set_id(&ex->req);
     if (err == OK)
         err = request_read_head(&ex->req, method, &ex->req.early_why);
+    else
+        request_find_route(&ex->req, method, NULL); /* only for the format of the error */
     if (err == OK)
         err = browser_check(loop_of(ex)->http, &ex->req, &ex->req.early_why);
     ex->caller_kind = classify_caller(&ex->req);

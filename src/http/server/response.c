@@ -48,6 +48,7 @@ static bool add_headers(struct exchange *ex, struct MHD_Response *response)
     char number[DIGITS_SIZE];
     bool ok = add_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, reply_media_type(ex->req.media));
     ok &= add_header(response, "X-Request-Id", ex->req.id);
+    ok &= add_header(response, "X-Content-Type-Options", "nosniff"); /* a browser must not run a payload as a page */
     ok &= add_header(response, "Lethe-Node", digits_of(node_self(http_node(ex->req.http)), number));
     if (ex->req.has_applied_index)
         ok &= add_header(response, "Lethe-Applied-Index", digits_of(ex->req.applied_index, number));
@@ -231,6 +232,8 @@ static void keep_event_source(struct exchange *ex)
     buf_printf(&ex->req.out, ": %s\nretry: 1000\n\n", err_slug(ex->req.err));
     ex->req.status = 200;
     ex->req.media = MEDIA_EVENTS;
+    ex->req.retry_after = NULL;
+    ex->req.has_applied_index = false;
     ex->req.extra_count = 0;
     reply_header(&ex->req, "Cache-Control", "no-store");
 }

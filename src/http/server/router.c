@@ -141,18 +141,27 @@ static enum err read_node_id(struct request *req, struct bytes value, struct why
     return OK;
 }
 
-/* Reads {from_uid}, with the same rules as for the sender of a message. */
-static enum err read_from_uid(struct request *req, struct bytes value, struct why *why)
+/* Reads a name, such as the id of a job. It has no NUL, so it is not empty as a C string either. */
+static enum err read_name(struct request *req, struct bytes name, struct bytes value, struct why *why)
 {
-    if (value.len == 0 || value.len > MESSAGE_FROM_UID_MAX_BYTES)
-        return why_set(why, ERR_BAD_PARAMETER, "'from_uid' in the path has %zu bytes, but must have 1 to %d", value.len,
-                       MESSAGE_FROM_UID_MAX_BYTES);
     if (!utf8_is_valid(value) || utf8_has_control(value))
-        return why_set(why, ERR_BAD_PARAMETER, "'from_uid' in the path must be UTF-8 without control characters");
+        return why_set(why, ERR_BAD_PARAMETER, "'%.*s' in the path must be UTF-8 without control characters",
+                       (int)name.len, (const char *)name.data);
     req->name = value;
     return OK;
 }
 
+/* Reads {from_uid}, with the same rules as for the sender of a message. */
+static enum err read_from_uid(struct request *req, struct bytes value, struct why *why)
+{
+    if (value.len > MESSAGE_FROM_UID_MAX_BYTES)
+        return why_set(why, ERR_BAD_PARAMETER, "'from_uid' in the path has %zu bytes, but must have 1 to %d", value.len,
+                       MESSAGE_FROM_UID_MAX_BYTES);
+    return read_name(req, bytes_of_string("from_uid"), value, why);
+}
+
+/* No handler gets an empty part of the path. Such a part is usually a variable that was not set, and code that looks
+ * for a name could take it for "any". */
 static enum err read_placeholder(struct request *req, struct bytes name, struct bytes value, struct why *why)
 {
     static const struct {
@@ -161,11 +170,12 @@ static enum err read_placeholder(struct request *req, struct bytes name, struct 
     } rows[] = {{"channel_type", read_channel_type}, {"channel_id", read_channel_id},
                 {"message_seq", read_message_seq},   {"slot", read_slot},
                 {"from_uid", read_from_uid},         {"node_id", read_node_id}};
+    if (value.len == 0)
+        return why_set(why, ERR_BAD_PARAMETER, "'%.*s' in the path is empty", (int)name.len, (const char *)name.data);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         if (bytes_is_equal(name, bytes_of_string(rows[i].name)))
             return rows[i].read(req, value, why);
-    req->name = value; /* any other placeholder, such as the id of a job or a delete */
-    return OK;
+    return read_name(req, name, value, why);
 }
 
 /* Sets channel, slot, number and name of req from its path. */
@@ -214,8 +224,9 @@ static const char *route_hint(const struct path *path)
     return path->count <= 4 && bytes_is_equal(path->segments[1], bytes_of_string("channels")) ? CHANNEL_HINT : "";
 }
 
-static enum err find_route(struct request *req, const char *method, struct why *why)
+enum err request_find_route(struct request *req, const char *method, struct why *why)
 {
+    req->target = path_origin_form(req->target);
     enum err err = path_parse(req->target, &req->arena, &req->path, why);
     if (err != OK)
         return err;
@@ -318,16 +329,13 @@ static enum err check_conditions(const struct request *req, struct why *why)
 
 enum err request_read_head(struct request *req, const char *method, struct why *why)
 {
-    enum err err = OK;
+    enum err err = request_find_route(req, method, why);
     /* With two Content-Type headers, a proxy may have checked a different one than this server uses. */
     if (req->headers.has_two_types)
-        err = why_set(why, ERR_BAD_REQUEST, "'Content-Type' must not be repeated");
-    if (err == OK && req->target.len > HTTP_MAX_TARGET_BYTES)
-        err =
-            why_set(why, ERR_HEADERS_TOO_LARGE, "the request target must have at most %d bytes", HTTP_MAX_TARGET_BYTES);
-    req->target = path_origin_form(req->target);
-    if (err == OK)
-        err = find_route(req, method, why);
+        return why_set(why, ERR_BAD_REQUEST, "'Content-Type' must not be repeated");
+    if (req->target.len > HTTP_MAX_TARGET_BYTES)
+        return why_set(why, ERR_HEADERS_TOO_LARGE, "the request target must have at most %d bytes",
+                       HTTP_MAX_TARGET_BYTES);
     if (err != OK || req->route == NULL)
         return err;
     err = access_check(req, why); /* before the query, the placeholders and the body are checked */

@@ -14,6 +14,9 @@ const struct route *routes_find_method(const struct route *path_route, const cha
 const char *routes_allow(const struct route *path_route, struct arena *arena);
 /* Sets req->id from X-Request-Id, or to a random id, and req->trace from traceparent. */
 void request_set_id(struct request *req);
+/* Sets req->path and req->route, which decides the format of errors. For OPTIONS, the route stays NULL.
+ * Errors: those of path_parse, ERR_NO_ROUTE, ERR_METHOD_NOT_ALLOWED */
+enum err request_find_route(struct request *req, const char *method, struct why *why);
 /* Reads target, method and headers: finds the route, checks access, and parses the path and the query. Everything that
  * can be checked without the body is checked here. After an error, the fields read so far are set. */
 MUST_USE enum err request_read_head(struct request *req, const char *method, struct why *why);

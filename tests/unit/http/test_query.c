@@ -17,7 +17,7 @@ START_TEST(decodes_values)
 {
     struct query query;
     struct bytes value;
-    ck_assert_int_eq(parse("a=x+y%2B%26&b&&limit=", &query), OK);
+    ck_assert_int_eq(parse("a=x+y%2B%26&b&&limit=1", &query), OK);
     ck_assert_uint_eq(query.count, 3);
     ck_assert(query_find(&query, "a", &value) && bytes_is_equal(value, bytes_of_string("x y+&")));
     ck_assert(query_find(&query, "b", &value) && value.len == 0);
@@ -28,9 +28,9 @@ END_TEST
 
 START_TEST(refuses_invalid_queries)
 {
-    static const char *const bad[] = {"c=1", "A=1",   "a=1&a=1", "a=1&b=2&a=3", "%61=1&a=1",
-                                      "a=%", "a=%f",  "a=%gg",   "a=%ff",       "%ff=1",
-                                      "=1",  "a=%c3", "ab=1",    "a%00=1",      "limi=1"};
+    static const char *const bad[] = {"c=1",  "A=1",    "a=1&a=1", "a=1&b=2&a=3", "%61=1&a=1", "a=%",
+                                      "a=%f", "a=%gg",  "a=%ff",   "%ff=1",       "=1",        "a=%c3",
+                                      "ab=1", "a%00=1", "limi=1",  "a=",          "flag=",     "a=1&b="};
     struct query query;
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
         ck_assert_msg(parse(bad[i], &query) == ERR_BAD_PARAMETER, "accepted '%s'", bad[i]);
@@ -49,7 +49,7 @@ START_TEST(getters_check_values)
                 {"a=1", OK, 99},
                 {"limit=0", ERR_BAD_PARAMETER, 99},
                 {"limit=51", ERR_BAD_PARAMETER, 99},
-                {"limit=", ERR_BAD_PARAMETER, 99},
+                {"limit", ERR_BAD_PARAMETER, 99},
                 {"limit=-1", ERR_BAD_PARAMETER, 99},
                 {"limit=x", ERR_BAD_PARAMETER, 99},
                 {"limit=1%00", ERR_BAD_PARAMETER, 99}};
@@ -73,6 +73,8 @@ START_TEST(getters_check_values)
     ck_assert_int_eq(parse("flag=yes", &query), OK);
     ck_assert_int_eq(query_bool(&query, "flag", &flag, NULL), ERR_BAD_PARAMETER);
     struct bytes text = BYTES_NONE;
+    ck_assert_int_eq(parse("a", &query), OK);
+    ck_assert_int_eq(query_text(&query, "a", 9, &text, NULL), ERR_BAD_PARAMETER);
     ck_assert_int_eq(parse("a=12345&b=x%0Ay", &query), OK);
     ck_assert_int_eq(query_text(&query, "a", 4, &text, NULL), ERR_BAD_PARAMETER);
     ck_assert_int_eq(query_text(&query, "b", 4, &text, NULL), ERR_BAD_PARAMETER);
