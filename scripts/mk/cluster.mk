@@ -61,7 +61,7 @@ soak-random:
 	@echo "soak 2 of 4: random tests and all mutants"
 	$(Q)TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" CK_TIMEOUT_MULTIPLIER=10 MAKE="$(MAKE)" scripts/run-tests mutants \
 	    -- "fuzz-live LIVE_SECONDS=60" client-check kubernetes-check \
-	    "ops-check T=test_s3" "$(TSAN) unit T=http" \
+	    "fuzz-api REQUESTS=100000 SEED=$$(date +%s)" "ops-check T=test_s3" "$(TSAN) unit T=http" \
 	    --nice "sim N=4000" "sim-rocks N=200" --nice "unit ROUNDS=3" "$(ASAN) scenario" "$(ASAN) sim N=400"
 
 soak-address,undefined soak-thread: soak-%:

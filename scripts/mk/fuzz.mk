@@ -7,7 +7,8 @@
 #   make fuzz-replay              run the corpora only, in the build with ASan and UBSan; needs no clang
 #   make fuzz-merge               add new inputs of earlier runs to the corpora, and minimize them
 #   make fuzz-seed                regenerate the corpora of binary formats
-#   make fuzz-live                test running nodes instead of parsers
+#   make fuzz-live                send damaged frames to running nodes
+#   make fuzz-api REQUESTS=100000 send requests for every operation of the contract to three nodes with ASan and UBSan
 #
 # New inputs are written to $(BUILD)/fuzz/found, and crashes to $(BUILD)/fuzz/crash-*. To repeat a crash,
 # run `build-address-undefined/fuzz/replay-<name> <file>`.
@@ -53,8 +54,20 @@ $(BUILD)/fuzz/seed: $(BUILD)/tests/fuzz/seed.o $(FUZZ_NEEDS)
 # Uses $(BUILD)/bin/lethed, or the program in LETHED=.
 LIVE_SECONDS ?= 20
 .PHONY: fuzz-live
-fuzz-live: $(BUILD)/bin/lethed ## send damaged requests and frames to running nodes (LIVE_SECONDS= for each, SEED=)
+fuzz-live: $(BUILD)/bin/lethed ## send damaged frames to running nodes (LIVE_SECONDS= for each, SEED=)
 	$(Q)$(RUN_SUITE).fuzz.live --seconds $(LIVE_SECONDS) --seed $(SEED)
+
+REQUESTS ?= 2000
+.PHONY: fuzz-api fuzz-api-programs fuzz-api-run
+fuzz-api: ## send valid and mutated requests for every operation to three nodes with sanitizers (REQUESTS= SEED=)
+	$(Q)$(MAKE) --no-print-directory $(if $(SANITIZE),,$(ASAN)) fuzz-api-run
+
+fuzz-api-programs: $(BUILD)/bin/lethed $(BUILD)/next/bin/lethed
+
+# With the build of this make, so also without sanitizers. Freed memory stays poisoned for longer than in unit tests.
+fuzz-api-run: fuzz-api-programs
+	$(Q)TMPDIR=$(FAST_TMP) ASAN_OPTIONS=quarantine_size_mb=32:malloc_context_size=10 \
+	    $(RUN_SUITE).fuzz.live_api --requests $(REQUESTS) --seed $(SEED) $(if $(filter 1,$(V)),--verbose)
 
 .PHONY: fuzz fuzz-merge fuzz-programs fuzz-replay fuzz-seed
 fuzz-programs: $(FUZZ:%=$(BUILD)/fuzz/replay-%)

@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Sends damaged requests and frames to a running node.
+"""Sends damaged frames to a running node.
 
-    python3 -m tests.fuzz.live [http|peer|link ...] [--seconds 20] [--seed 1]
+    python3 -m tests.fuzz.live [peer|link ...] [--seconds 20] [--seed 1]
 
-- http: requests of every route to a single node (live_http.py)
 - peer: unknown clients and a false node 2 connect to node 1 of three (live_peer.py)
 - link: damaged frames from node 2 to node 1 of a working cluster (live_link.py)
 
@@ -15,9 +14,9 @@ import random
 import sys
 
 from ..cluster.lib import Runner
-from . import live_http, live_link, live_peer
+from . import live_link, live_peer
 
-FUZZERS = {"http": live_http, "peer": live_peer, "link": live_link}
+FUZZERS = {"peer": live_peer, "link": live_link}
 
 
 def fuzz(fuzzer, seed, seconds):
