@@ -26,17 +26,26 @@ struct msg_position {
     uint64_t seq;     /* the reader needs no message up to this seq */
     /* The two fields of a scan. If the delete log no longer reaches back to `index`, the reader is sent all deleted
      * ranges and edited messages of the channel instead, in seq order. It has received them up to scan_seq (0: no scan
-     * has begun), as of log index scan_index or later. scan_index has a second use, also without a scan: the reader has
-     * seen no edit after it. So a replica that has applied scan_index cannot return an older version of a message than
-     * the reader holds. */
+     * has begun), as of log index scan_index or later. */
     uint64_t scan_seq, scan_index;
+    /* The answers so far show the channel as of this log index, which is above `index`; 0: they do not. They may have
+     * sent a version from there, or left out an edit because a later entry has replaced it. A replica that has not
+     * applied this index could return an older version than the reader holds, or never send that edit. */
+    uint64_t seen_index;
 };
 
 /* Checks the bounds of the fields. Call it for each position that comes from a client or another node. */
 static inline bool msg_position_is_valid(const struct msg_position *position)
 {
-    uint64_t all = position->index | position->seq | position->scan_seq | position->scan_index;
+    uint64_t all = position->index | position->seq | position->scan_seq | position->scan_index | position->seen_index;
     return position->history == 0 ? all == 0 : all <= INT64_MAX;
+}
+
+/* Returns the log index that a replica must have applied to continue from this position. */
+static inline uint64_t msg_position_min_index(const struct msg_position *position)
+{
+    uint64_t index = MAX(position->index, position->scan_index);
+    return MAX(index, position->seen_index);
 }
 
 struct msg_reader {
@@ -65,8 +74,8 @@ struct msg_changes_query {
     /* Size limit for all channels together; the first message or record may exceed it. 0: MSG_PAGE_MAX_BYTES */
     uint64_t max_bytes;
     /* Leaves out the messages and delete records of entries after this log index; 0: no limit. next.index of the answer
-     * can still be higher. An edit up to this index can be left out too, if a later entry has edited or deleted the
-     * same message. */
+     * can still be higher. If a later entry has edited or deleted a message that was edited up to this index, the
+     * answer has the result of that entry. */
     uint64_t through_index;
 };
 
@@ -85,7 +94,6 @@ struct msg_change {
 
     const struct msg_message *edited; /* current versions, in any order. None of them is in `messages` */
     uint32_t edited_count;
-    uint64_t edited_index;       /* log index of the latest of these edits */
     const struct range *deleted; /* ascending and not adjacent; excludes the ranges of `records` */
     uint32_t deleted_count;
     const struct msg_delete_record *records; /* with wants_records; by log index, without edits */

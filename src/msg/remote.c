@@ -95,7 +95,7 @@ static void selection_query_fields(struct codec *codec, struct msg_selection_que
 void msg_position_fields(struct codec *codec, struct msg_position *position)
 {
     CODEC_NUMBERS(codec, &position->history, &position->index, &position->seq, &position->scan_seq,
-                  &position->scan_index);
+                  &position->scan_index, &position->seen_index);
     codec_check(codec, msg_position_is_valid(position));
 }
 
@@ -360,7 +360,6 @@ static void change_fields(struct codec *codec, struct msg_change *change)
     CODEC_ARRAY(codec, change->records, change->records_count, MSG_LIST_MAX, listed_record_fields);
     CODEC_ARRAY(codec, change->messages, change->messages_count, MSG_PAGE_MAX_MESSAGES, found_message_fields);
     CODEC_ARRAY(codec, change->edited, change->edited_count, MSG_CHANGE_EDITS_MAX, found_message_fields);
-    codec_u64(codec, &change->edited_index, INT64_MAX);
     CODEC_NUMBERS(codec, &change->gap.start, &change->gap.end, &change->first_seq, &change->last_seq, &change->unread);
     msg_position_fields(codec, &change->start);
     msg_position_fields(codec, &change->next);

@@ -369,7 +369,7 @@ static enum err get_page(struct request *req, struct page_state *state, struct m
     state->position.seq = MAX(state->position.seq, covered_seq(state, page));
     for (uint32_t i = 0; i < page->messages_count; i++)
         if (page->messages[i].body.edits != 0 && state->position.history == node_history(http_node(req->http)))
-            state->position.scan_index = MAX(state->position.scan_index, page->applied_index);
+            state->position.seen_index = MAX(state->position.seen_index, page->applied_index);
     return OK;
 }
 

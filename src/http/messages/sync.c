@@ -188,7 +188,8 @@ static void reader_fields(struct codec *codec, struct msg_reader *reader)
 {
     struct msg_position *at = &reader->position;
     codec_channel(codec, &reader->channel, false);
-    CODEC_NUMBERS(codec, &at->history, &at->index, &at->seq, &at->scan_seq, &at->scan_index, &reader->read_seq);
+    CODEC_NUMBERS(codec, &at->history, &at->index, &at->seq, &at->scan_seq, &at->scan_index, &at->seen_index,
+                  &reader->read_seq);
 }
 
 /* Encodes the channels compactly and frees the scratch arena. Does nothing if an entry has an error: the error must

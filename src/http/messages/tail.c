@@ -192,7 +192,7 @@ static enum err read_position(struct request *req, struct tail *tail, struct why
         return OK;
     enum err err = position_parse(text, req->channel, position, why);
     if (err == OK && position->history == node_history(http_node(req->http)))
-        tail->options.min_index = MAX(tail->options.min_index, MAX(position->index, position->scan_index));
+        tail->options.min_index = MAX(tail->options.min_index, msg_position_min_index(position));
     return err;
 }
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes and decodes the positions of readers (position.h).
  *
- * Format: u8 version, le64 history, le32 hash of the channel, varints index and seq, then varints scan_seq and
- * scan_index unless both are 0, and le32 CRC-32C. */
+ * Format: u8 version, le64 history, le32 hash of the channel, varints index and seq, then varints scan_seq,
+ * scan_index and seen_index unless all three are 0, and le32 CRC-32C. */
 #include "http/request/position.h"
 
 #include "base/crc.h"
@@ -20,7 +20,7 @@ static uint32_t hash_of(struct channel channel, uint64_t history)
 
 static bool is_midway(const struct msg_position *position)
 {
-    return position->scan_seq != 0 || position->scan_index != 0;
+    return position->scan_seq != 0 || position->scan_index != 0 || position->seen_index != 0;
 }
 
 void position_append(struct buf *buf, struct channel channel, const struct msg_position *position)
@@ -35,6 +35,7 @@ void position_append(struct buf *buf, struct channel channel, const struct msg_p
     if (is_midway(position)) {
         buf_put_varint(&raw, position->scan_seq);
         buf_put_varint(&raw, position->scan_index);
+        buf_put_varint(&raw, position->seen_index);
     }
     buf_put_le32(&raw, crc32c(buf_bytes(&raw)));
     base64url_append(buf, buf_bytes(&raw));
@@ -58,6 +59,7 @@ static enum err decode(struct bytes raw, struct channel channel, struct msg_posi
     if (has_rest) {
         position.scan_seq = reader_varint(&reader);
         position.scan_index = reader_varint(&reader);
+        position.seen_index = reader_varint(&reader);
     }
     if (!reader_is_done(&reader) || position.history == 0 || has_rest != is_midway(&position) ||
         !msg_position_is_valid(&position))

@@ -6,8 +6,8 @@
  * 1. Deletes and edits. They normally come from the delete log. If records after the position were already removed,
  * they come from a scan of the deleted ranges, which are permanent, and of the index of edited messages. The records of
  * a forgotten channel cannot be found by name; but either the channel is gone, or all its earlier seqs are in the
- * deleted range that starts at 1. An edited message is sent only for its last edit, so the reader never holds a version
- * that is newer than its position.
+ * deleted range that starts at 1. An edited message is sent only for its last edit. So an answer that ends midway
+ * depends on entries after its position, and records that in seen_index.
  *
  * 2. New messages. They are read as a page (page.c).
  *
@@ -196,9 +196,10 @@ static enum err drop_all(struct lookup *lookup, struct why *why)
     return err;
 }
 
-/* Adds message `seq` to `edited` if the entry at `index` was its last edit. A seq after the reader's position is left
- * out, because the reader will get that message in `messages`. With `newest` it is added anyway, because `messages` may
- * skip it. */
+/* Handles the edit of message `seq` by the entry at `index`. It adds the current version to `edited`, unless the reader
+ * will reach a later entry that has edited or deleted the message. A seq after the reader's position is left out,
+ * because the reader will get that message in `messages`. With `newest` it is added anyway, because `messages` may skip
+ * it. */
 static enum err take_edit(struct lookup *lookup, uint64_t seq, uint64_t index)
 {
     struct view *view = &lookup->view;
@@ -207,17 +208,20 @@ static enum err take_edit(struct lookup *lookup, uint64_t seq, uint64_t index)
     if (seq > lookup->at.seq && !lookup->query->newest)
         return OK;
     enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
+    bool may_miss_delete = view->row.log_index > lookup->through_index;
+    if (err == ERR_NOT_FOUND && may_miss_delete)
+        drop(lookup, seq, seq);
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
-    lookup->bytes += row.edit.log_index == index ? message_bytes(&row) : message_bytes(&row) / SKIPPED_SHARE;
-    if (row.edit.log_index != index)
+    bool is_sent_later = row.edit.log_index != index && row.edit.log_index <= lookup->through_index;
+    lookup->bytes += is_sent_later ? message_bytes(&row) / SKIPPED_SHARE : message_bytes(&row);
+    if (is_sent_later)
         return OK;
     if (change->edited_count == lookup->edited_capacity)
         lookup->edited = arena_grow(lookup->arena, lookup->edited, change->edited_count, &lookup->edited_capacity,
                                     sizeof(*lookup->edited));
     message_copy(lookup->arena, seq, &row, &lookup->edited[change->edited_count++]);
     change->edited = lookup->edited;
-    change->edited_index = MAX(change->edited_index, index);
     return OK;
 }
 
@@ -233,7 +237,7 @@ static enum err scan_edit(struct lookup *lookup, uint64_t seq, uint64_t index)
     return is_due ? take_edit(lookup, seq, index) : OK;
 }
 
-static enum err sca_deleted_ranges(struct lookup *lookup, struct why *why)
+static enum err scan_deleted_ranges(struct lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
     struct msg_position *at = &lookup->at;
@@ -331,7 +335,7 @@ static enum err drop_unrecorded(struct lookup *lookup, struct why *why)
         return drop_all(lookup, why);
     enum err err = has_deletes(lookup) ? need_state(lookup, why) : OK;
     if (err == OK && has_deletes(lookup) && lookup->state.floor.index > lookup->at.index)
-        err = sca_deleted_ranges(lookup, why);
+        err = scan_deleted_ranges(lookup, why);
     if (err != OK || lookup->change->more || !has_deletes(lookup))
         return err;
     if (lookup->state.floor.index > lookup->at.index)
@@ -344,6 +348,8 @@ static enum err drop_unrecorded(struct lookup *lookup, struct why *why)
 static enum err read_deletes(struct lookup *lookup, struct why *why)
 {
     struct msg_position *at = &lookup->at;
+    if (has_deletes(lookup)) /* each delete and edit writes the channel row, so that row's log index is a bound */
+        at->seen_index = MAX(at->seen_index, MIN(lookup->view.row.log_index, lookup->through_index));
     enum err err = drop_unrecorded(lookup, why);
     if (!lookup->change->more)
         at->scan_seq = 0;
@@ -429,18 +435,13 @@ static void drop_edits_of_messages(struct lookup *lookup)
     change->edited_count = kept;
 }
 
-/* Returns an upper bound for the log index of any edit that the reader holds after it has applied the answer. */
-static uint64_t last_edit_held(const struct lookup *lookup)
+/* Clears the fields that say nothing any more, so that the position is short. */
+static void tidy(struct msg_position *position)
 {
-    const struct msg_change *change = lookup->change;
-    if (lookup->view.row.edited_count == 0 && !change->more)
-        return 0;
-    uint64_t ret = MAX(lookup->at.scan_index, change->edited_index);
-    for (uint32_t i = 0; i < change->messages_count; i++)
-        /* each edit writes the channel row, so that row's log index is a bound */
-        if (change->messages[i].body.edits != 0)
-            return MAX(ret, MIN(lookup->view.row.log_index, lookup->through_index));
-    return ret;
+    if (position->scan_seq == 0)
+        position->scan_index = 0;
+    if (position->seen_index <= position->index)
+        position->seen_index = 0;
 }
 
 static enum err finish(struct lookup *lookup, const struct msg_reader *reader, struct why *why)
@@ -451,10 +452,8 @@ static enum err finish(struct lookup *lookup, const struct msg_reader *reader, s
     range_list_merge(&lookup->recorded);
     if (lookup->recorded.count > 0)
         lookup->deleted = range_list_without(&lookup->deleted, &lookup->recorded, lookup->arena);
-    if (at->scan_seq == 0)
-        at->scan_index = last_edit_held(lookup);
-    if (change->start.scan_seq == 0)
-        change->start = msg_change_during(change, change->start);
+    tidy(&change->start);
+    tidy(at);
     drop_edits_of_messages(lookup);
     change->next = *at;
     change->is_changed = reader->position.history != at->history || change->more || lookup->deleted.count > 0 ||
@@ -501,7 +500,7 @@ static enum err answer_reader(struct lookup *lookup, const struct msg_reader *re
     lookup->edited = NULL;
     lookup->edited_capacity = 0;
     lookup->at = given->history != 0 ? *given : (struct msg_position){history, .index = lookup->through_index};
-    ret->is_behind = MAX(given->index, given->scan_index) > view->applied.index;
+    ret->is_behind = msg_position_min_index(given) > view->applied.index;
     if (ret->is_behind)
         return OK;
     bool is_same = false;
@@ -509,8 +508,10 @@ static enum err answer_reader(struct lookup *lookup, const struct msg_reader *re
     if (err == OK && given->history == history && !reader->is_by_index)
         err = is_unchanged(lookup, &is_same, why);
     if (is_same) {
-        ret->start = ret->next = (struct msg_position){history, MAX(given->index, lookup->through_index),
-                                                       .seq = given->seq, .scan_index = given->scan_index};
+        ret->next = (struct msg_position){history, MAX(given->index, lookup->through_index), .seq = given->seq,
+                                          .seen_index = given->seen_index};
+        tidy(&ret->next);
+        ret->start = ret->next;
         return OK;
     }
     return err == OK ? read_changes(lookup, reader, why) : err;
@@ -543,9 +544,9 @@ enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query,
 
 struct msg_position msg_change_during(const struct msg_change *change, struct msg_position given)
 {
-    if (change->edited_index > given.scan_index) {
-        given.scan_seq = 0;
-        given.scan_index = change->edited_index;
-    }
+    /* `start` has no seen_index if its own index is as high. */
+    if (given.history != 0)
+        given.seen_index = MAX(change->start.seen_index, change->start.index);
+    tidy(&given);
     return given;
 }
