@@ -13,6 +13,8 @@
  *    time is the last time at which expiry was allowed, on this node or on a member that replies. When an operator
  *    clears the alarm clock_jumped, the current time becomes the trusted time. A new or restored cluster has no trusted
  *    time, and so no brake.
+ * 5. A slot's leader proposes its writes and its expiry. So a node that has lacked the clocks of a majority for
+ *    TIME_LACK_MS leads only if no other node can.
  *
  * An alarm is raised whenever one of these rules delays writes or expiry. Only the trusted time is stored. */
 #include <stdlib.h>
@@ -33,6 +35,7 @@ enum {
     TIME_ASK_FIRST_MS = 100, /* the same interval until a majority has agreed for the first time */
     TIME_FRESH_MS = 10000,   /* older replies are ignored */
     TIME_TRIP_MAX_MS = 2000, /* replies with a longer round trip are ignored */
+    TIME_LACK_MS = 2000,     /* rule 5; a start or a pause must not move leaders */
     TIME_STORE_MS = 60000    /* the trusted time is stored when it has changed by this much */
 };
 #define TIME_LAST_MS 253402300799999ull /* end of the year 9999 */
@@ -49,6 +52,8 @@ struct cluster_time {
     uint64_t step_since_ms;         /* rule 2: boot clock when the pending step began; 0: none is pending */
     uint64_t trusted_ms, stored_ms; /* rule 4: the trusted time, and its value on disk; 0: none */
     bool is_braked;
+    uint64_t lack_since_ms; /* rule 5: boot clock when the node first found that it lacks the time; 0: it has it */
+    bool is_lacking;        /* rule 5: that has lasted */
     /* Times of the boot clock. asked_ms: when the members' clocks were last requested. joined_ms: since when this
      * process has been in a cluster */
     uint64_t asked_ms, joined_ms;
@@ -103,6 +108,11 @@ uint64_t node_ago_ms(const struct node *node, uint64_t age_ms)
 bool time_is_known(const struct node *node)
 {
     return atomic_load(&node->time->is_known);
+}
+
+bool time_is_lacking(const struct node *node)
+{
+    return node->time->is_lacking;
 }
 
 bool time_is_trusted(const struct node *node)
@@ -235,6 +245,21 @@ static void follow_brake(struct node *node, const struct poll *poll)
     time->trusted_ms = has_jumped ? poll->trusted_ms : now_ms;
 }
 
+/* Tells the groups when this node begins or ceases to lack the time (rule 5). */
+static void follow_lack(struct node *node, const struct poll *poll)
+{
+    struct cluster_time *time = node->time;
+    if (poll->is_agreed && time_is_known(node))
+        time->lack_since_ms = 0;
+    else if (time->lack_since_ms == 0)
+        time->lack_since_ms = boot_now(node);
+    bool is_lacking = time->lack_since_ms != 0 && boot_now(node) - time->lack_since_ms > TIME_LACK_MS;
+    if (is_lacking == time->is_lacking)
+        return;
+    time->is_lacking = is_lacking;
+    disk_report(node);
+}
+
 static void store_trusted(struct node *node)
 {
     struct cluster_time *time = node->time;
@@ -258,10 +283,11 @@ static void report(struct node *node, const struct poll *poll, bool is_confirmed
                    "%s until the clocks have been steady for %d s: if this lasts, check NTP on all nodes", effect,
                    TIME_FRESH_MS / 1000);
     } else {
+        bool hears_majority = poll->heard * 2 > poll->members;
         alarm_hold(node, NODE_ALARM_CLOCK_UNCONFIRMED,
                    "%s until the clocks of %u of the %u nodes agree within %d s; %u can be reached: %s", effect,
                    poll->members / 2 + 1, poll->members, TIME_STEP_MS / 1000, poll->heard,
-                   poll->heard * 2 > poll->members ? "correct their clocks" : "start or reconnect the others");
+                   hears_majority ? "correct their clocks" : "start or reconnect the others, or remove lost ones");
     }
     int64_t error_ms = own_offset(node) - (poll->is_agreed ? poll->median_ms : atomic_load(&node->time->offset_ms));
     if (is_near(error_ms, 0)) {
@@ -287,6 +313,7 @@ static void judge(struct node *node)
         follow_brake(node, &poll);
     bool may_expire = is_confirmed && !time->is_braked;
     atomic_store(&time->expiry_offset_ms, may_expire ? atomic_load(&time->offset_ms) : TIME_NO_OFFSET);
+    follow_lack(node, &poll);
     store_trusted(node);
     report(node, &poll, is_confirmed);
 }

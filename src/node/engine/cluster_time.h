@@ -22,6 +22,9 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
 /* Returns whether this node may timestamp a command. False after the start until a majority of the clocks has
  * agreed, and while a forward jump of the clocks is not confirmed yet. Thread: any */
 bool time_is_known(const struct node *node);
+/* Returns whether this node has been without the time of a majority for some seconds, so that other nodes should lead
+ * (rule 5 in cluster_time.c). Thread: the loop */
+bool time_is_lacking(const struct node *node);
 /* Returns whether data may expire: a majority confirms the time now, and the time has not jumped far ahead (rule 4
  * in cluster_time.c). Thread: any */
 bool time_is_trusted(const struct node *node);

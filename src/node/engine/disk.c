@@ -19,6 +19,7 @@
 #include "base/alloc.h"
 #include "node/engine/alarm.h"
 #include "node/engine/background.h"
+#include "node/engine/cluster_time.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
 #include "node/engine/limits.h"
@@ -452,12 +453,13 @@ bool disk_is_slow(const struct node *node)
 }
 
 /* Returns whether this node may lead. A node that is stopping, or whose disk hangs now, must not. A node whose disk
- * was slow recently may lead as a last resort, because all disks can be slow at once. */
+ * was slow recently may lead as a last resort, because all disks can be slow at once. The same holds for a node that
+ * lacks the time. */
 static enum raft_may_lead may_lead_now(const struct node *node)
 {
     if (node->was_drained || node->disk->is_hanging)
         return RAFT_LEAD_NO;
-    if (node->disk->is_slow)
+    if (node->disk->is_slow || time_is_lacking(node))
         return RAFT_LEAD_LAST;
     return node->disk->is_outrun || node->has_damaged_table ? RAFT_LEAD_LAST : RAFT_LEAD_YES;
 }
