@@ -217,6 +217,41 @@ static enum err check_quorums(const struct node *node, const struct members *fro
     return OK;
 }
 
+/* The members whose clocks count for the cluster time (cluster_time.c), once the leaving ones have left. */
+struct clocks {
+    int up, down;
+};
+
+static struct clocks count_clocks(const struct node *node, const struct members *table)
+{
+    struct clocks ret = {0};
+    for (uint32_t i = 0; i < table->rows_count; i++) {
+        const struct members_row *row = &table->rows[i];
+        if (!members_is_live(row) || row->state == MEMBERS_LEAVING)
+            continue;
+        if (node_peer_is_up(node, row->id))
+            ret.up++;
+        else if (!row->learner && row->incarnation != 0)
+            ret.down++;
+    }
+    return ret;
+}
+
+/* Checks that the cluster time has the clocks of a majority after the change. A cluster that lacks them already may
+ * make any change that does not make this worse. */
+static enum err check_clocks(const struct node *node, const struct members *from, const struct members *to,
+                             struct why *why)
+{
+    struct clocks before = count_clocks(node, from), after = count_clocks(node, to);
+    bool is_worse = after.up - after.down < before.up - before.down;
+    if (after.up > after.down || !is_worse)
+        return OK;
+    return why_set(why, ERR_CONFLICT,
+                   "%d of %d nodes would be up after the change, but the cluster time needs the clocks of a majority: "
+                   "first start or remove the nodes that are down",
+                   after.up, after.up + after.down);
+}
+
 /* Refuses a change while an earlier one is still moving slots. Cancels and dry runs are exempt. So are the changes
  * that the earlier one may need in order to finish: adding a node, ending a drain, removing a node that is down, and
  * replacing a node under its own name. */
@@ -457,6 +492,8 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
                       next->replica_count < table->replica_count;
     if (err == OK && takes_away)
         err = check_quorums(node, table, next, why);
+    if (err == OK)
+        err = check_clocks(node, table, next, why);
     return err == OK ? check_no_other(node, change, why) : err;
 }
 
