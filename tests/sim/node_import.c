@@ -68,7 +68,7 @@ static struct msg_append_result result_of_used(const struct witness_channel *cha
     if (first->delete_index != 0)
         return (struct msg_append_result){.seq = original->seq, .duplicate = true, .deleted = true};
     if ((first->edits_count == 0 && !bytes_is_equal(first->payload, message->payload)) ||
-        !bytes_is_equal(first->from_uid, message->from_uid) ||
+        first->ttl_ms != message->expire_s * UINT64_C(1000) || !bytes_is_equal(first->from_uid, message->from_uid) ||
         !bytes_is_equal(first->client_msg_no, message->client_msg_no) ||
         (original->timestamp_ms != 0 && original->timestamp_ms != first->timestamp_ms))
         return (struct msg_append_result){.err = ERR_SEQ_TAKEN};

@@ -122,7 +122,8 @@ enum step wait_time(struct world *world)
             return STEP_OK;
         if (second == AGREE_SECONDS)
             return step_fail(world, "I88: node %llu still waits for the clocks", LLU(waiting));
-        if (!world_run(world, 1000))
+        /* A read that was made to fail earlier can stop its node only now. */
+        if (!world_run(world, 1000) || !world_restart_all(world))
             return STEP_FAILED;
     }
 }
