@@ -44,7 +44,7 @@ cluster: all failpoints cluster-tools cluster-checkers ## run the cluster tests 
 
 SOAK_STAGES := soak-cluster soak-random soak-address,undefined soak-thread
 .PHONY: $(SOAK_STAGES)
-soak: ## run all cluster tests, more random tests, all mutants, then the cluster tests of CI with sanitizers (HOURS=)
+soak: ## run all cluster tests, more random tests, all mutants, then the cluster tests of CI with sanitizers (HOURS= SEED=)
 	$(Q)scripts/install-deps build test
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) test-programs
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) mutant-programs
@@ -59,10 +59,13 @@ soak-cluster: all failpoints cluster-tools cluster-checkers
 
 soak-random:
 	@echo "soak 2 of 4: random tests and all mutants"
-	$(Q)TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" CK_TIMEOUT_MULTIPLIER=10 MAKE="$(MAKE)" scripts/run-tests mutants \
+	$(Q)seed=$(if $(CLUSTER_SEED),$(SEED),$$(($$(od -An -N4 -tu4 /dev/urandom)))); \
+	echo "soak: the random tests begin at seed $$seed; to repeat this stage: make soak-random SEED=$$seed"; \
+	TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" CK_TIMEOUT_MULTIPLIER=10 MAKE="$(MAKE)" scripts/run-tests mutants \
 	    -- "fuzz-live LIVE_SECONDS=60" client-check kubernetes-check \
-	    "fuzz-api REQUESTS=100000 SEED=$$(date +%s)" "ops-check T=test_s3" "$(TSAN) unit T=http" \
-	    --nice "sim N=4000" "sim-rocks N=200" --nice "unit ROUNDS=3" "$(ASAN) scenario" "$(ASAN) sim N=400"
+	    "fuzz-api REQUESTS=100000 SEED=$$seed" "ops-check T=test_s3" "$(TSAN) unit T=http" \
+	    --nice "sim SEED=$$seed N=4000" "sim-rocks SEED=$$seed N=200" \
+	    --nice "unit ROUNDS=3" "$(ASAN) scenario" "$(ASAN) sim SEED=$$seed N=400"
 
 soak-address,undefined soak-thread: soak-%:
 	@echo "soak $(if $(filter thread,$*),4,3) of 4: the cluster tests of CI with -fsanitize=$*"
