@@ -3063,7 +3063,7 @@ components:
         The place of a message in the history that it is imported from. Marks are ordered by `timestamp`, then by `count`.
         A channel keeps the highest one. A message with a position and without `message_seq` is stored only if its position is
         higher; otherwise it is a duplicate with `message_seq` 0. If its time is too early, it gets that of the last
-        message. If its user is blocked, it becomes a hole. It gets 409 if a forgotten channel may have had the name, and
+        message. If its user is blocked, it becomes a hole. It gets 409 if a forgotten channel had the name, and
         `batch_failed` after an invalid message of its batch. Not in atomic batches.
       properties:
         timestamp:

@@ -23,7 +23,7 @@ static inline bool channel_is_equal(struct channel a, struct channel b)
     return a.type == b.type && bytes_is_equal(a.id, b.id);
 }
 
-/* To forget an empty channel is to remove it together with its name. Each slot stores what it must still know of
+/* To forget an empty channel is to remove it together with its name. Each slot stores the dedup rows of
  * such channels under this pseudo-channel. channel_check refuses its id, so no client can name it. */
 #define CHANNEL_FORGOTTEN ((struct channel){0, bytes_of(".", 1)})
 /* Returns 52 bits of a hash of type and id, never 0. Use it only for tables in memory. */

@@ -24,6 +24,7 @@
  * would write all of it at once, and syncs of the Raft log would have to wait.
  *
  * db_host_id is empty, or each table would contain the host name. */
+#include "store/forgotten.h"
 #include "store/rocks_options.h"
 
 /* clang-format off */
@@ -83,14 +84,25 @@ enum { LEVEL_BASE_LEAST_BYTES = 256 << 20 };
 enum { TABLE_LEAST_BYTES = 2 << 20, TABLE_FACTOR = 4 };
 
 /* ---- filters -------------------------------------------------------------------------------------- */
-/* Returns whether the bloom filters of tables and memtables include this key. They include the families with many
- * lookups of missing keys: `dedup` (at each send), `channels` and `users` (at first use). They also include
- * `default` and `slots`, so that a lookup does not read old tables. RocksDB can exclude keys from a filter only
+/* Returns whether a key of the family `deleted` is that of a forgotten name. It begins with the family, the slot and
+ * the channel type. */
+static bool has_pseudonym(const char *key, size_t len)
+{
+    enum { TYPE_AT = 3, ID_AT = 4 };
+    return len > ID_AT &&
+           channel_is_pseudonym((struct channel){(uint8_t)key[TYPE_AT], bytes_of(key + ID_AT, len - ID_AT)});
+}
+
+/* Returns whether the bloom filters of tables and memtables include this key. They include the rows with many
+ * lookups of missing keys: `dedup` (at each send), `channels`, `users` and forgotten names (at first use). They also
+ * include `default` and `slots`, so that a lookup does not read old tables. RocksDB can exclude keys from a filter only
  * through a prefix extractor, so the store defines one whose prefix is the whole key. */
 static unsigned char is_filtered(void *state, const char *key, size_t len)
 {
     (void)state;
-    return len > 0 && key[0] != STORE_MESSAGES && key[0] != STORE_DELETED && key[0] != STORE_DELETE_LOG;
+    if (len > 0 && key[0] == STORE_DELETED)
+        return has_pseudonym(key, len);
+    return len > 0 && key[0] != STORE_MESSAGES && key[0] != STORE_DELETE_LOG;
 }
 
 static char *whole_key(void *state, const char *key, size_t len, size_t *ret_len)

@@ -178,13 +178,6 @@ struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struc
     return (struct hash128){.low = reader_be64(&reader), .high = high};
 }
 
-uint32_t row_short_hash(struct channel channel, uint64_t key)
-{
-    struct run run = {0};
-    add_number(&run, key);
-    return (uint32_t)(row_dedup_id(channel, BYTES_NONE, bytes_of(run.data, run.len)).low & UINT16_MAX);
-}
-
 struct hash128 row_dedup_hash(uint32_t slot, uint64_t generation, struct channel channel, struct hash128 id,
                               const struct row_dedup *row)
 {

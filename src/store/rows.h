@@ -168,9 +168,6 @@ struct row_peer {
 
 /* Returns the id in the key of a message's dedup row: a hash of the three arguments. */
 struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struct bytes client_msg_no);
-/* Returns 16 bits of a keyed hash of the channel's name, which stand for a forgotten channel (msg/apply/forget.c). They
- * are too few to reveal the name. Without the key, a client cannot choose a name that has the same bits as another. */
-uint32_t row_short_hash(struct channel channel, uint64_t key);
 
 /* Returns the hash of a message: slot, channel, seq and all fields except `totals` and `edit.excess`. */
 struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t seq, const struct row_message *row);

@@ -172,7 +172,7 @@ enum store_slot_key {
     STORE_SLOT_RULES,       /* the retention rules; see msg/apply/expiry.c */
     STORE_SLOT_CURRENT,     /* when this replica was last known to be up to date: struct row_current */
     STORE_SLOT_RESTORED,    /* this restored replica serves no reads until it has deleted overdue messages */
-    STORE_SLOT_NAME_KEY,    /* the secret key of row_short_hash, set by the first FORGET command */
+    STORE_SLOT_NAME_KEY,    /* the key of pseudonyms (forgotten.h), set by the first FORGET command */
 };
 void store_put_current(struct store_batch *batch, uint32_t slot, struct row_current row);
 void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key key, struct bytes value);

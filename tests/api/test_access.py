@@ -89,17 +89,13 @@ def logged(daemon, room, *wanted):
     return [one[0] for one in found]
 
 
-def test_a_limited_token_makes_no_huge_hole(_daemon):
-    """Once its channel is forgotten, channels of others could begin above the hole, too high for an import."""
+def test_a_limited_token_makes_holes_of_any_size(_daemon):
+    """A hole affects only the name of its channel, also after the channel was forgotten."""
     it = Guarded()
-    for name, roles in (("some", "write@2/room-,delete@2/room-"), ("mixed", "write,delete@2/room-"),
-                        ("all", "write,delete")):
-        it.tokens[name] = make_token(name, roles, it.file)
+    it.tokens["some"] = make_token("some", "write@2/room-,delete@2/room-", it.file)
     with it:
-        for who, start, end, status in (("some", 1, 2**32, 403), ("mixed", 1, 2**32, 403), ("some", 1, 2**32 - 1, 201),
-                                        ("all", 2**32, 2**52, 201)):
-            body = {"messages": [{"deleted": {"start_seq": start, "end_seq": end}}]}
-            equal(it.ask(who, "POST", "/v1/channels/2/room-1/messages:batch", body).json["results"][0]["status"], status)
+        body = {"messages": [{"deleted": {"start_seq": 1, "end_seq": 2**52}}]}
+        equal(it.ask("some", "POST", "/v1/channels/2/room-1/messages:batch", body).json["results"][0]["status"], 201)
 
 
 def test_operator_of_edits(_daemon):

@@ -272,10 +272,6 @@ static enum err read_hole(struct request *req, struct message_input *item, const
     if (err == OK && original->seq > original->end_seq)
         err = why_set(why, ERR_BAD_RANGE, "the range starts at %llu, but ends at %llu",
                       (unsigned long long)original->seq, (unsigned long long)original->end_seq);
-    /* New channels may start above the last seq of a forgotten channel, so a huge hole in a channel that is later
-     * forgotten could use up the seqs of other channels (ORIGINAL_SEQ_MAX). */
-    if (err == OK && original->end_seq > UINT32_MAX && !access_has_role_everywhere(req, ROLE_DELETE))
-        err = why_set(why, ERR_FORBIDDEN, "a hole above seq %u needs the role delete for all channels", UINT32_MAX);
     if (err == OK)
         err = read_time_member(object, "timestamp", &original->timestamp_ms, why);
     if (err == OK)
@@ -373,7 +369,8 @@ void message_input_explain(const struct message_input *item, const struct msg_ap
     else if (result->err == ERR_SEQ_TAKEN)
         why_set(ret_why, result->err, "the channel has or had another message at seq %llu", seq);
     else if (result->err == ERR_SEQ_SKIPPED && item->original.seq == 0)
-        why_set(ret_why, result->err, "a forgotten channel may have had this name and this message: use another name");
+        why_set(ret_why, result->err,
+                "a forgotten channel had this name, and may have had this message: use another name");
     else if (result->err == ERR_SEQ_SKIPPED)
         why_set(ret_why, result->err, "seq %llu cannot be used: a restore skipped it, or a forgotten channel had it",
                 seq);

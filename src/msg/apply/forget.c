@@ -7,21 +7,16 @@
  * - User rows are removed. Their keys begin with the user, so the command lists the users (query/forgets.c). The list
  *   is complete as long as the channel has no new message and no new delete.
  * - The rows in the ttl index are removed.
- * - The channel row and its single deleted range are removed. The last seq is kept in the table of forgotten seqs
- *   (see below). A last delete record says that the channel is gone, and causes a purge.
+ * - The channel row is removed. Its single deleted range stays under a pseudonym (store/forgotten.h), so that a new
+ *   channel with this name uses no seq again. A last delete record says that the channel is gone, and causes a purge.
  *
  * One command changes a limited number of rows. If more are left, the channel stays, and the caller sends another
  * command. The channel row stores the progress, so the next command does not step over the removed rows again. Each
  * intermediate state is valid, even if a new message then keeps the channel alive.
- *
- * The table of forgotten seqs keeps a reused name from reusing seqs. It maps the short hash of a name
- * (row_short_hash) to the highest last seq of the forgotten channels with that hash. Its entries are stored as
- * deleted ranges [hash, hash + seq] of CHANNEL_FORGOTTEN, so digests, installs and backups cover them like other
- * rows. The hash has a secret key, so a client cannot raise the first seq of another client's channel on purpose, by
- * forgetting a name with the same hash.
  */
 #include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
+#include "store/forgotten.h"
 #include "store/raw.h"
 #include "store/ttl.h"
 
@@ -39,34 +34,31 @@ struct forget {
     uint64_t steps;
 };
 
-/* ---- the table of forgotten seqs -------------------------------------------------------------- */
+/* ---- the last seq of a forgotten name --------------------------------------------------------- */
 
-static struct row_deleted table_row(uint32_t hash, uint64_t seq)
+static enum err read_seq(const struct msg *msg, uint32_t slot, struct channel pseudonym, uint64_t *ret, struct why *why)
 {
-    return (struct row_deleted){.start = hash, .end = hash + seq};
-}
-
-static enum err read_seq(const struct msg *msg, uint32_t slot, uint32_t hash, uint64_t *ret, struct why *why)
-{
-    struct row_deleted row;
-    enum err err = store_find_deleted_before(msg->store, msg->snapshot, slot, CHANNEL_FORGOTTEN, hash, &row);
-    *ret = err == OK && row.start == hash ? row.end - row.start : 0;
-    if (*ret > MSG_SEQ_MAX)
+    enum err err = store_get_forgotten(msg->store, msg->snapshot, slot, pseudonym, ret);
+    if (err == OK && *ret > MSG_SEQ_MAX)
         err = ERR_CORRUPT;
-    return err == OK || err == ERR_NOT_FOUND ? OK : why_set(why, err, "cannot read a forgotten seq of slot %u", slot);
+    return err == OK ? OK : why_set(why, err, "cannot read a forgotten seq of slot %u", slot);
 }
 
-static enum err raise_seq(struct msg *msg, struct slot *slot, uint32_t hash, uint64_t seq, struct why *why)
+/* The name may have been forgotten before. Its row then stays as it is if the channel has used no seq since. */
+static enum err keep_last_seq(const struct forget *forget, uint64_t seq)
 {
+    struct slot *slot = forget->slot;
+    struct pseudonym space;
+    struct channel pseudonym = pseudonym_of(forget->channel, forget->name_key, &space);
     uint64_t old_seq;
-    enum err err = read_seq(msg, slot->id, hash, &old_seq, why);
+    enum err err = read_seq(forget->msg, slot->id, pseudonym, &old_seq, NULL);
     if (err != OK || seq <= old_seq)
         return err;
-    struct row_deleted old = table_row(hash, old_seq), row = table_row(hash, seq);
+    struct row_deleted old = row_forgotten(old_seq), row = row_forgotten(seq);
     if (old_seq > 0)
-        slot_sub(slot, row_deleted_hash(slot->id, CHANNEL_FORGOTTEN, &old));
-    slot_add(slot, row_deleted_hash(slot->id, CHANNEL_FORGOTTEN, &row));
-    store_put_deleted(msg->batch, slot->id, CHANNEL_FORGOTTEN, &row);
+        slot_sub(slot, row_deleted_hash(slot->id, pseudonym, &old));
+    slot_add(slot, row_deleted_hash(slot->id, pseudonym, &row));
+    store_put_deleted(forget->msg->batch, slot->id, pseudonym, &row);
     return OK;
 }
 
@@ -74,7 +66,8 @@ enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel,
                          uint64_t *ret, struct why *why)
 {
     uint64_t seq;
-    enum err err = read_seq(msg, slot, row_short_hash(channel, name_key), &seq, why);
+    struct pseudonym space;
+    enum err err = read_seq(msg, slot, pseudonym_of(channel, name_key, &space), &seq, why);
     /* slot_base is the number of seqs that restores have skipped. Add it to `seq`, because after the backup was taken,
      * the name may have been reused with seqs above `seq`. If the sum could get too large, use the higher of the
      * two. */
@@ -199,8 +192,7 @@ static enum err remove_channel(struct forget *forget, const struct head *head)
     store_remove_channel(msg->batch, slot->id, head->channel);
     slot->state.channels--;
     enum err err = remove_ttls(forget);
-    return err == OK ? raise_seq(msg, slot, row_short_hash(head->channel, forget->name_key), head->last_seq, NULL)
-                     : err;
+    return err == OK ? keep_last_seq(forget, head->last_seq) : err;
 }
 
 /* Removes the name from as many rows as one command may change. Sets *ret_is_gone if it has removed the channel row. */

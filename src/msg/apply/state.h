@@ -46,7 +46,7 @@ struct slot_state {
     uint64_t erase;     /* deletes up to this log index are to be purged now */
     uint64_t seq_base;  /* the first message of a channel gets the seq after this one */
     uint64_t forgotten; /* log index of the last FORGET that changed rows; 0: none */
-    uint64_t name_key;  /* secret key for row_short_hash of forgotten names; set by the first FORGET */
+    uint64_t name_key;  /* the key of pseudonyms (store/forgotten.h); set by the first FORGET */
     uint64_t channels, delete_records;
     uint64_t members_revision; /* revision of the member table; 0: there is none */
     struct hash128 members_hash;
@@ -251,8 +251,7 @@ MUST_USE enum err original_look_up(struct msg *msg, const struct head *head, uin
 bool original_is_settled(const struct command_original *original, const struct original_found *found,
                          struct msg_append_result *refusal, struct msg_append_result *ret);
 /* Returns true and sets *ret, which must be zero, if the message must not be stored because of its import position
- * (original->import_position). is_forgotten: the channel has used no seq, and a forgotten channel may have had the same
- * name. */
+ * (original->import_position). is_forgotten: the channel has used no seq, and a forgotten channel had the same name. */
 bool original_position_refuses(const struct head *head, bool is_forgotten, const struct command_original *original,
                                uint64_t now_ms, struct msg_append_result *ret);
 /* Returns a hole that covers only the channel's next seq. */
@@ -316,8 +315,7 @@ uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, con
                       uint64_t last_seq);
 /* forget.c. After forget_apply, the open batch must be written before the next entry is applied. */
 /* Sets *ret to the seq after which a new channel with this name begins. It depends on slot_base, the slot's seq_base,
- * and on the last seq of any forgotten channel whose name has the same short hash. name_key: as in struct
- * slot_state. */
+ * and on the last seq of a forgotten channel with the same name. name_key: as in struct slot_state. */
 MUST_USE enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel, uint64_t name_key,
                                   uint64_t slot_base, uint64_t *ret, struct why *why);
 MUST_USE enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);

@@ -14,6 +14,7 @@
  * A row that cannot be read ends the check with an error. Any other inconsistency is reported in `inconsistency`, and
  * the check continues, so that the caller gets both the digest and the first inconsistency. */
 #include "msg/apply/users.h"
+#include "store/forgotten.h"
 #include "store/raw.h"
 #include "store/ttl.h"
 
@@ -355,6 +356,15 @@ static enum err check_channels(struct check *check, struct why *why)
     return err != OK || done == OK ? err : fault(check, done, "channels", why);
 }
 
+static enum err check_has_channel(struct check *check, struct channel channel, struct why *why)
+{
+    struct row_channel row;
+    enum err err = store_get_channel(check->store, check->snapshot, check->slot, channel, &check->value, &row);
+    if (err == ERR_NOT_FOUND)
+        report_inconsistency(check, channel, "a deleted range without a channel row");
+    return err == OK || err == ERR_NOT_FOUND ? OK : fault(check, err, "channels", why);
+}
+
 static enum err check_deleted_ranges(struct check *check, struct why *why)
 {
     enum err err = OK;
@@ -362,16 +372,9 @@ static enum err check_deleted_ranges(struct check *check, struct why *why)
     while (err == OK && store_iter_next(iter)) {
         struct channel channel = store_iter_channel(iter);
         add_hash(check, row_deleted_hash(check->slot, channel, store_iter_deleted_row(iter)));
-        if (channel_is_equal(channel, CHANNEL_FORGOTTEN))
-            continue; /* not a deleted range: such a row stores the last seq of a forgotten channel (apply/forget.c) */
-        check->ret->deleted_ranges++;
-        struct row_channel row;
-        err = store_get_channel(check->store, check->snapshot, check->slot, channel, &check->value, &row);
-        if (err == ERR_NOT_FOUND) {
-            report_inconsistency(check, channel, "a deleted range without a channel row");
-            err = OK;
-        } else if (err != OK) {
-            fault(check, err, "channels", why);
+        if (!channel_is_pseudonym(channel)) {
+            check->ret->deleted_ranges++;
+            err = check_has_channel(check, channel, why);
         }
         if (err == OK)
             err = count_bytes(check, 0, why);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "msg/snapshot/rows.h"
+#include "store/forgotten.h"
 
 struct msg_journal *msg_journal_new(uint32_t slot, uint64_t applied_index)
 {
@@ -54,7 +55,7 @@ static enum err index_row(void *arg, const struct store_row *row, const struct c
             at->edits =
                 arena_grow(&journal->arena, at->edits, at->edits_count, &at->edits_capacity, sizeof(*at->edits));
         at->edits[at->edits_count++] = (struct journal_edit){row->number, row->message.edit.log_index};
-    } else if (row->family == STORE_DELETED) {
+    } else if (row->family == STORE_DELETED && !channel_is_pseudonym(row->channel)) {
         struct journal_channel *at = channel_of(journal, row->channel);
         if (at->deleted_count == at->deleted_capacity)
             at->deleted = arena_grow(&journal->arena, at->deleted, at->deleted_count, &at->deleted_capacity,

@@ -15,6 +15,7 @@
 #include <stdlib.h>
 
 #include "msg/snapshot/rows.h"
+#include "store/forgotten.h"
 #include "store/ttl.h"
 
 enum { BATCH_BYTES = 1 << 20 };
@@ -41,8 +42,6 @@ struct msg_merge {
     struct arena arena;        /* owned; the channels */
     struct map *by_name;       /* owned; name_key_of -> struct merged_channel */
     struct merged_channel *channels;
-    /* owned; row_short_hash of a forgotten channel -> its last seq, in arena (apply/forget.c) */
-    struct map *forgotten_seqs;
     struct map *dedup_ids; /* owned; of the dedup rows that were taken from the journal */
     struct slot_state state;
     struct hash128 digest;
@@ -177,8 +176,6 @@ static enum err take_value(struct msg_merge *merge, const struct store_row *row,
     struct reader reader = reader_of(row->small);
     if (key == STORE_SLOT_FLOOR && !floor_decode(row->small, &merge->state.floor))
         return why_set(why, ERR_CORRUPT, "malformed floor of slot %u", row->slot);
-    if (key == STORE_SLOT_NAME_KEY)
-        merge->state.name_key = reader_le64(&reader);
     if (key == STORE_SLOT_SEQ_BASE)
         merge->state.seq_base = reader_le64(&reader);
     else if (key != STORE_SLOT_STATE && key != STORE_SLOT_MEMBERS)
@@ -211,16 +208,10 @@ static enum err take_decided(struct msg_merge *merge, const struct store_row *ro
         return take_value(merge, row, raw, why);
     if (row->family == STORE_CHANNELS)
         return take_channel(merge, row, why);
-    if (row->family == STORE_DEDUP) {
+    if (row->family == STORE_DEDUP)
         put_dedup(merge, row, raw);
-    } else if (row->family != STORE_DELETED) {
+    else if (row->family != STORE_DELETED || channel_is_pseudonym(row->channel))
         put_row(merge, row, raw);
-    } else if (channel_is_equal(row->channel, CHANNEL_FORGOTTEN)) {
-        uint64_t *seq = arena_alloc(&merge->arena, sizeof(*seq));
-        *seq = MIN(row->deleted.end - row->deleted.start, MSG_SEQ_MAX);
-        map_put_u64(merge->forgotten_seqs, row->deleted.start, seq);
-        put_row(merge, row, raw);
-    }
     return OK;
 }
 
@@ -346,20 +337,17 @@ static bool has_lost_import(const struct merged_channel *channel)
 }
 
 /* Writes the channel row, with a last seq above every seq that the old cluster may have used. The old cluster may have
- * continued after the last known seq. Or it may have created a new channel with this name, which began above the last
- * seq of a forgotten channel. So the margin (the new seq base) is added to the higher of these two seqs. A channel that
- * has used no seq stays at 0, because its first message will skip the margin anyway. */
+ * continued after the last known seq, so the margin (the new seq base) is added to it. A channel that has used no seq
+ * stays at 0, because its first message will skip the margin anyway. */
 static enum err put_channel(struct msg_merge *merge, struct merged_channel *channel, struct why *why)
 {
     uint32_t slot = merge->options.slot;
-    const uint64_t *forgotten =
-        map_find_u64(merge->forgotten_seqs, row_short_hash(channel->name, merge->state.name_key));
     struct row_channel row = channel->row;
     uint64_t known_seq = MAX(row.last_seq, channel->seen_seq);
     uint64_t margin = merge->state.seq_base;
     if (!channel->has_row)
         return why_set(why, ERR_CORRUPT, "slot %u has messages without a channel", slot);
-    row.last_seq = known_seq == 0 ? 0 : MAX(known_seq, forgotten == NULL ? 0 : *forgotten) + margin;
+    row.last_seq = known_seq == 0 ? 0 : known_seq + margin;
     if (row.last_seq > MSG_SEQ_MAX)
         return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
     put_gap(merge, channel, row.last_seq + 1);
@@ -394,7 +382,6 @@ enum err msg_merge_begin(const struct msg_merge_options *options, struct msg_mer
     merge->stream.slot = options->slot;
     arena_init(&merge->arena);
     merge->by_name = map_new();
-    merge->forgotten_seqs = map_new();
     merge->dedup_ids = map_new();
     merge->state.generations_count = 1; /* only generation 0, unless the slot has STORE_SLOT_GENERATIONS */
     if (!options->journal_decides)
@@ -441,7 +428,6 @@ void msg_merge_free(struct msg_merge *merge)
     row_stream_done(&merge->stream);
     arena_done(&merge->arena);
     map_free(merge->by_name, NULL);
-    map_free(merge->forgotten_seqs, NULL);
     map_free(merge->dedup_ids, NULL);
     free(merge);
 }

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "store/forgotten.h"
 #include "unit.h"
 
 Suite *suite_forget(void);
@@ -138,36 +139,77 @@ START_TEST(one_plan_has_many_channels)
 }
 END_TEST
 
-/* Forgets a channel with one message in a slot with this key. Returns the first seq of the channel `other`. */
-static uint64_t first_seq_beside(const char *other, uint64_t name_key)
+static uint64_t last_seq_under(struct rig *rig, uint64_t name_key)
 {
-    struct rig rig = {0};
-    fill_and_delete(&rig, 1);
-    for (uint64_t i = 0; i < 2; i++) { /* the slot ignores the second key */
-        struct command_forget forget = plan(&rig).commands[0];
-        forget.name_key = name_key + i;
-        ck_assert(apply(&rig, &forget));
-        if (i == 0) {
-            ck_assert_uint_eq(send_as(&rig, 2).seq, 2);
-            (void)rig_delete(&rig, name, 2, 2);
-        }
-    }
-    uint64_t ret = rig_append(&rig, other, message_of("text", NULL)).seq;
-    rig_close(&rig);
+    struct pseudonym space;
+    struct channel pseudonym = pseudonym_of(channel_of(name), name_key, &space);
+    uint64_t ret;
+    ck_assert_int_eq(channel_check(pseudonym, NULL), ERR_BAD_CHANNEL);
+    ck_assert_int_eq(store_get_forgotten(rig->store, NULL, rig_slot(channel_of(name)), pseudonym, &ret), OK);
     return ret;
 }
 
-START_TEST(only_the_key_says_which_names_share_a_seq)
+START_TEST(a_name_has_one_row_under_the_first_key_of_its_slot)
 {
-    char other[16];
-    for (uint32_t i = 0;; i++) {
-        (void)snprintf(other, sizeof(other), "other-%u", i);
-        if (rig_slot(channel_of(other)) == rig_slot(channel_of(name)) &&
-            row_short_hash(channel_of(other), 7) == row_short_hash(channel_of(name), 7))
-            break;
+    struct rig rig = {0};
+    fill_and_delete(&rig, 1);
+    for (uint32_t seq = 1; seq <= 2; seq++) {
+        struct command_forget forget = plan(&rig).commands[0];
+        forget.name_key = seq;
+        ck_assert(apply(&rig, &forget));
+        ck_assert_uint_eq(last_seq_under(&rig, 1), seq);
+        ck_assert_uint_eq(last_seq_under(&rig, 2), 0);
+        ck_assert_uint_eq(send_as(&rig, seq + 1).seq, seq + 1);
+        (void)rig_delete(&rig, name, seq + 1, seq + 1);
     }
-    ck_assert_uint_eq(first_seq_beside(other, 7), 3);
-    ck_assert_uint_eq(first_seq_beside(other, 6), 1);
+    rig_close(&rig);
+}
+END_TEST
+
+/* Writes the next name of slot 0 that begins with prefix. *number counts the names that were tried. */
+static const char *next_name(const char *prefix, uint32_t *number, char ret[32])
+{
+    do
+        (void)snprintf(ret, 32, "%s-%u", prefix, (*number)++);
+    while (rig_slot(channel_of(ret)) != 0);
+    return ret;
+}
+
+/* Imports one message, and returns its seq; 0: it is refused. */
+static uint64_t import(struct rig *rig, const char *channel)
+{
+    const struct message_body message = message_from("text", "", "");
+    const struct command_original original = {.timestamp_ms = 1, .import_position = {1, 1}};
+    const struct command_part part = {
+        .channel = channel_of(channel), .messages = &message, .messages_count = 1, .originals = &original};
+    struct msg_append_result result = rig_append_part(rig, &part);
+    return result.err == OK ? result.seq : 0;
+}
+
+/* With so many names, a hash of 16 bits would have about 60 collisions. */
+START_TEST(forgotten_names_change_nothing_for_other_names)
+{
+    enum { NAMES = 2000 };
+    struct rig rig = {0};
+    char id[32];
+    rig_open_rocks(&rig);
+    for (uint32_t i = 0, number = 0; i < NAMES; i++) {
+        ck_assert_uint_eq(import(&rig, next_name("old", &number, id)), 1);
+        (void)rig_delete(&rig, id, 1, 1);
+        const struct command forget = {.kind = COMMAND_FORGET, .forget = {channel_of(id), .planned_at = rig.index[0]}};
+        msg_result_free(rig_apply(&rig, 0, &forget));
+        rig_clear(&rig);
+    }
+    rig_flush(&rig);
+    rig_reopen(&rig);
+    for (uint32_t i = 0, old = 0, new = 0; i < NAMES; i++) {
+        ck_assert_uint_eq(import(&rig, next_name("new", &new, id)), 1);
+        ck_assert_uint_eq(import(&rig, next_name("old", &old, id)), 0);
+        ck_assert_uint_eq(rig_append(&rig, id, message_of("text", NULL)).seq, 2);
+        rig_clear(&rig);
+    }
+    (void)rig_check(&rig, 0);
+    rig_close(&rig);
 }
 END_TEST
 
@@ -211,5 +253,7 @@ Suite *suite_forget(void)
 {
     return UNIT_SUITE("forget", 120, a_large_channel_is_forgotten_in_steps, a_send_after_the_plan_keeps_the_channel,
                       no_delta_reaches_back_before_a_forget, one_plan_has_many_channels,
-                      only_the_key_says_which_names_share_a_seq, a_late_command_does_not_leave_the_name_in_the_files);
+                      a_name_has_one_row_under_the_first_key_of_its_slot,
+                      forgotten_names_change_nothing_for_other_names,
+                      a_late_command_does_not_leave_the_name_in_the_files);
 }

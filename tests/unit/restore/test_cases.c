@@ -258,6 +258,31 @@ START_TEST(a_forgotten_channel_leaves_no_name)
 }
 END_TEST
 
+/* The last seq of the forgotten channel comes from a journal, and then from a backup. */
+START_TEST(a_forgotten_name_keeps_its_last_seq)
+{
+    struct msg_forgets plan;
+    begin();
+    sources[0] = past_snapshot(past, false);
+    send_some(1);
+    delete_one(1, "op");
+    const struct msg_forgets_query query = {0, selection_of_channel(room), .below_index = UINT64_MAX};
+    ck_assert_ok(msg_plan_forgets(past->now.msg, &query, &past->arena, &plan, why));
+    (void)past_apply(past, 0, (struct command){COMMAND_FORGET, .forget = plan.commands[0]});
+    for (int is_journal = 1; is_journal >= 0; is_journal--) {
+        source_done(&sources[1]);
+        sources[1] = past_snapshot(past, is_journal);
+        ck_assert_int_eq(restore(2), OK);
+        const struct state restored = {.store = result.store, .msg = memrestore_msg(result.store)};
+        const struct message_body message = {.payload = bytes_of_string("text")};
+        ck_assert_uint_eq(state_send(&restored, room, message).seq, MARGIN + 2);
+        ck_assert_uint_eq(state_send(&restored, past_channel(past, "other", 0), message).seq, MARGIN + 1);
+        msg_free(restored.msg);
+    }
+    end();
+}
+END_TEST
+
 START_TEST(a_repeated_slot_leaves_no_bytes)
 {
     static const uint8_t large[2 << 20]; /* more than a restore keeps in memory */
@@ -295,9 +320,10 @@ END_TEST
 
 Suite *suite_cases(void)
 {
-    return UNIT_SUITE(
-        "cases", 60, every_cut_and_every_flipped_bit_is_found, a_missing_frame_is_found,
-        sources_of_two_clusters_are_refused, a_damaged_replica_is_left_out, a_lost_log_takes_back_the_time,
-        the_times_are_those_of_the_oldest_slot, a_journal_counts_beside_an_old_copy, an_old_job_does_not_begin_again,
-        a_forgotten_channel_leaves_no_name, a_repeated_slot_leaves_no_bytes, a_journal_ignores_expiries_and_edits);
+    return UNIT_SUITE("cases", 60, every_cut_and_every_flipped_bit_is_found, a_missing_frame_is_found,
+                      sources_of_two_clusters_are_refused, a_damaged_replica_is_left_out,
+                      a_lost_log_takes_back_the_time, the_times_are_those_of_the_oldest_slot,
+                      a_journal_counts_beside_an_old_copy, an_old_job_does_not_begin_again,
+                      a_forgotten_channel_leaves_no_name, a_forgotten_name_keeps_its_last_seq,
+                      a_repeated_slot_leaves_no_bytes, a_journal_ignores_expiries_and_edits);
 }
