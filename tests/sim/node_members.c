@@ -239,6 +239,28 @@ static bool most_clocks_remain(struct world *world, node_id without)
     return sound > live / 2;
 }
 
+/* The cluster cannot tell a lost node from one that is cut off, and must allow the removal of either. After the removal
+ * of the wrong one, the lost ones can be half of the members. The alarm then tells the operator to remove them. */
+void world_remove_lost_clock(struct world *world)
+{
+    const struct members *table = world->options.has_handshakes ? world_table(world) : NULL;
+    if (table == NULL || most_clocks_remain(world, 0))
+        return;
+    node_id leader = world_leader(world, 0);
+    for (uint32_t i = 0; leader != 0 && i < table->rows_count; i++) {
+        const struct members_row *row = &table->rows[i];
+        if (!members_is_live(row) || row->state == MEMBERS_LEAVING || !world_has_lost_disk(world, row->id) ||
+            world_heals_itself(world, table, row))
+            continue;
+        char line[64];
+        struct words words;
+        snprintf(line, sizeof(line), "member %llu remove id=%llu", LLU(leader), LLU(row->id));
+        words_parse(&words, line);
+        (void)verb_member(world, &words);
+        return;
+    }
+}
+
 /* Whether each slot keeps more than half of its voters, old and new ones, without this disk. */
 bool world_may_lose_disk(struct world *world, node_id id)
 {

@@ -213,6 +213,8 @@ void check_time_restarted(struct machine *machine);
 enum step verb_trust(struct world *world, const struct words *words);
 /* Corrects all clocks, unless those of a majority of the members are right. in: the nodes that count; NULL: all */
 void world_heal_clocks(struct world *world, const bool *in);
+/* If lost members keep the clocks from having a majority, asks for the removal of one of them. */
+void world_remove_lost_clock(struct world *world);
 enum step wait_time(struct world *world);
 /* ---- node_checks.c: invariants ---------------------------------------------------------------- */
 void check_sent(struct machine *machine, const struct raft_packet *packet);

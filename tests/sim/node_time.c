@@ -100,7 +100,8 @@ void world_heal_clocks(struct world *world, const bool *in)
         world->machines[id].wall_shift_ms = 0;
 }
 
-/* The operator clears the alarm of one node, and that must release all. */
+/* The operator clears the alarm of one node, and that must release all. The operator also removes lost members if
+ * the clocks have no majority with them. */
 enum step wait_time(struct world *world)
 {
     bool has_cleared = false;
@@ -122,6 +123,7 @@ enum step wait_time(struct world *world)
             return STEP_OK;
         if (second == AGREE_SECONDS)
             return step_fail(world, "I88: node %llu still waits for the clocks", LLU(waiting));
+        world_remove_lost_clock(world);
         /* A read that was made to fail earlier can stop its node only now. */
         if (!world_run(world, 1000) || !world_restart_all(world))
             return STEP_FAILED;
