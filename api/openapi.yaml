@@ -2363,6 +2363,8 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Location:
+              $ref: '#/components/headers/JobLocation'
           content:
             application/json:
               schema:

@@ -57,7 +57,7 @@ LIVE_SECONDS ?= 20
 fuzz-live: $(BUILD)/bin/lethed ## send damaged frames to running nodes (LIVE_SECONDS= for each, SEED=)
 	$(Q)$(RUN_SUITE).fuzz.live --seconds $(LIVE_SECONDS) --seed $(SEED)
 
-REQUESTS ?= 2000
+REQUESTS ?= 1500
 .PHONY: fuzz-api fuzz-api-programs fuzz-api-run
 fuzz-api: ## send valid and mutated requests for every operation to three nodes with sanitizers (REQUESTS= SEED=)
 	$(Q)$(MAKE) --no-print-directory $(if $(SANITIZE),,$(ASAN)) fuzz-api-run

@@ -32,13 +32,16 @@ VALUES = {"channel_type": [TYPE] * 12 + [1, 0], "channel_prefix": [PREFIX] * 4 +
           "node": [1, 2, 3], "to": [1, 2, 3], "node_id": [1, 2, 3, 4, 4, 5], "replaces": [3, 4],
           "replica_count": [1, 2, 3, 3], "expected_version": [1, 1, 2], "no_persist": [0], "sync_once": [0],
           "alarm_id": ["1-corrupt", "2-corrupt", "3-diverged"], "family": ["messages", "default"]}
+VALUES_OUTSIDE = {"channel_type": [TYPE] * 4 + [1], "channel_id": [name for _, name in OUTSIDE if MARKER not in name],
+                  "channel_prefix": ["room", "room", "other-", PREFIX], "name": ["other", "all"], "rule": ["other"]}
 # Parameters that take what a reply has under another name.
 SOURCES = {"If-Match": "etag", "If-None-Match": "etag", "Last-Event-ID": "position"}
 OLD_ALARM = "lethe-alarms 1\ncorrupt 1700000000000 1700000000000 1 a row was repaired\n"
 KEPT_FIRST, KEPT_LAST = 6, 10  # values of one name; the first ones are those of the prepared data
 
 # usual: optional parameters and members that most requests of the caller have. is_careful: it asks for dry runs.
-Caller = collections.namedtuple("Caller", "name token usual is_careful", defaults=[(), False])
+# aims_outside: it names only what is outside the prefix.
+Caller = collections.namedtuple("Caller", "name token usual is_careful aims_outside", defaults=[(), False, False])
 NOBODY = Caller("nobody", None)
 
 
@@ -98,9 +101,11 @@ class Tenancy(TemporaryCluster):
                 del values[KEPT_FIRST:-KEPT_LAST]
 
     def values_for(self, name, caller):
+        if caller.aims_outside and name in VALUES_OUTSIDE:
+            return VALUES_OUTSIDE[name]
         if name == "channel_id":
-            known = [channel_id for _, channel_id in OUTSIDE if MARKER not in channel_id]
-            return self.channels(self.generation) * 6 + self.channels(self.generation - 1) + known + ["room-1", "room-gone"]
+            older = self.channels(self.generation - 1) + ["room-1", "room-gone"]
+            return self.channels(self.generation) * 6 + older + VALUES_OUTSIDE[name]
         if name == "address":
             return [self.spare_address] * 3 + ["127.0.0.1:1"]
         if name == "timestamp":
@@ -108,6 +113,8 @@ class Tenancy(TemporaryCluster):
         if name in VALUES:
             return VALUES[name]
         name = SOURCES.get(name, name)
+        if caller.aims_outside:
+            return self.learned["admin", name]
         return self.learned[caller.name, name] * 2 + self.learned["admin", name] + self.learned["tenant", name]
 
     # ---- data -------------------------------------------------------------------------------------
@@ -115,10 +122,10 @@ class Tenancy(TemporaryCluster):
     def channels(generation):
         return [f"{PREFIX}{generation}-{number}" for number in range(3)]
 
-    def fill(self, channels, text, users):
-        """Sends 30 messages to each channel. Returns how many were refused, for example because of a block."""
+    def fill(self, channels, text, users, count=30):
+        """Sends messages to each channel. Returns how many were refused, for example because of a block."""
         messages = [{"channel_type": kind, "channel_id": name, "payload": f"{text} {n}", "from_uid": users[n % len(users)],
-                     **({"client_msg_no": f"k{n}"} if n < 9 else {})} for kind, name in channels for n in range(30)]
+                     **({"client_msg_no": f"k{n}"} if n < 9 else {})} for kind, name in channels for n in range(count)]
         return self.ask(self.operator, "POST", "/v1/messages:batch", {"messages": messages}).json["failed"]
 
     def fill_inside(self):
@@ -126,8 +133,8 @@ class Tenancy(TemporaryCluster):
         self.generation += 1
         return self.fill([(TYPE, name) for name in self.channels(self.generation)], "text", USERS)
 
-    def fill_outside(self):
-        return self.fill(OUTSIDE, MARKER, USERS + [MARKER])
+    def fill_outside(self, count=30):
+        return self.fill(OUTSIDE, MARKER, USERS + [MARKER], count)
 
     def erase(self, caller, **selector):
         reply = self.ask(caller, "POST", "/v1/messages:delete", {**selector, "erase": True}, 202)

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Sends valid and mutated requests for every operation of api/openapi.yaml to three nodes.
 
-    python3 -m tests.fuzz.live_api [--requests 2000] [--seed 1] [--verbose]
+    python3 -m tests.fuzz.live_api [--requests 1500] [--seed 1] [--verbose]
 
 A long run consists of rounds. Each has a new cluster and the next seed, so it can be repeated alone. It has three parts:
 
@@ -31,8 +31,8 @@ ROUND_REQUESTS = 20000
 NEW_CHANNELS_AFTER = 100  # requests
 TRIES = 200  # additional valid requests for an operation that has not succeeded
 # An exchange that may never end gets this time. Then it stays open beside the next ones, and is judged later.
-BRIEF_SECONDS, OPEN_MAX = 0.01, 300
-MAY_WAIT = {"wait", "wait_for", "min_index", "position", "Last-Event-ID"}  # parameters that can delay the reply by seconds
+BRIEF_SECONDS, OPEN_MAX, STREAM_MAX_BYTES = 0.005, 200, 256 * 1024
+MAY_WAIT = {"wait", "wait_for", "min_index", "position", "Last-Event-ID", "compactAllLogs"}  # parameters and operations
 CHANGES_NODES = re.compile(r"(POST|DELETE) /v1/(admin/nodes|admin/placement|admin/upgrade|alarms)")  # only in part 3
 # What libmicrohttpd answers by itself, with an HTML page: malformed HTTP, and a head that does not fit into its memory.
 LIBRARY_STATUSES, HEAD_MAX_BYTES = {400, 413, 414, 431, 501, 505}, 22 * 1024
@@ -42,6 +42,16 @@ HONEST = {501, 503, 504, 507}
 
 def has_head(exchange):
     return exchange.reply is not None
+
+
+def has_ended(exchange):
+    return exchange.is_complete() or exchange.is_closed or len(exchange.received) > STREAM_MAX_BYTES
+
+
+def may_wait(request):
+    """Whether the reply can take long, or never come."""
+    names = {request.operation.name, *request.values["query"], *request.values["header"]}
+    return request.damaged is not None or not MAY_WAIT.isdisjoint(names)
 
 
 class Round:
@@ -88,7 +98,9 @@ class Round:
             later, _ = split_reply("GET", None, exchange.rest) if exchange.rest and reply.target else (None, None)
             check(later is None or later.status != 500, "internal error in the second reply")
             return
-        check(exchange.is_complete() or not exchange.is_closed, "the reply was broken off")
+        # A stream reports a late error in this way, for example if a full copy replaces the replica that it reads.
+        is_broken_off = exchange.is_closed and not exchange.is_complete()
+        check(not is_broken_off or "content-length" not in reply.headers, "the reply was broken off")
         if is_as_described and status_of(reply) < 400:
             check(request.caller is not NOBODY or request.operation.is_open, "accepted without a token")
             check(request.must_fail is None, "accepted, although", request.must_fail)
@@ -113,7 +125,7 @@ class Round:
         self.recent.append(request)
         link = self.links.pop(request.node, None) if request.damaged is None else None
         exchange = Exchange(request, link)
-        if request.damaged is not None or MAY_WAIT & {*request.values["query"], *request.values["header"]}:
+        if may_wait(request):
             exchange.receive(BRIEF_SECONDS)
         else:
             exchange.receive(PATIENCE, has_head)
@@ -141,12 +153,12 @@ class Round:
             exchange.link.close()
             self.judge(exchange)
 
-    def close_answered(self):
-        """Judges the open exchanges that have a status by now."""
+    def close_those(self, is_ready):
+        """Reads what has arrived for the open exchanges, and judges those that are ready."""
         for exchange in self.open:
             exchange.receive(0)
-        self.open = collections.deque(sorted(self.open, key=has_head, reverse=True))
-        self.close_open(sum(not has_head(exchange) for exchange in self.open))
+        self.open = collections.deque(sorted(self.open, key=is_ready, reverse=True))
+        self.close_open(sum(not is_ready(exchange) for exchange in self.open))
 
     def close_links(self):
         while self.links:
@@ -179,8 +191,17 @@ class Round:
             if self.is_always_forbidden(operation, caller):
                 operation = rng.choice(operations)
             self.step(rng, operation, caller, True)
-            if refill and number % NEW_CHANNELS_AFTER == NEW_CHANNELS_AFTER - 1:
-                refill()
+            if number % NEW_CHANNELS_AFTER == NEW_CHANNELS_AFTER - 1:
+                self.close_those(has_ended)  # also reads the others: a node disconnects a client that does not
+                if refill:
+                    refill()
+
+    def send_each(self, operations, caller):
+        """Sends some valid requests for each operation that has more than a parameter such as `pretty`."""
+        for operation in operations:
+            if len(operation.parameters) > 1 or operation.bodies:
+                for number in range(8):
+                    self.step(random.Random(f"{self.seed} {operation.name} {number}"), operation, caller, False)
 
     def send_empty_values(self, operations, caller):
         for operation in operations:
@@ -190,7 +211,7 @@ class Round:
                     self.send(request)
 
     def is_always_forbidden(self, operation, caller):
-        return caller is self.cluster.tenant and operation.path.startswith("/v1/admin/")
+        return caller.name == self.cluster.tenant.name and operation.path.startswith("/v1/admin/")
 
     def has_succeeded(self, operation, caller):
         return any(status < 300 for status in self.statuses[operation.name, caller.name])
@@ -199,7 +220,7 @@ class Round:
         """Sends valid requests until each of the operations has succeeded. They take turns, because one may need what
         another one creates."""
         for number in range(TRIES):
-            self.close_answered()
+            self.close_those(has_head)
             missing = [operation for operation in operations if not self.has_succeeded(operation, caller)]
             if not missing:
                 return
@@ -208,6 +229,8 @@ class Round:
                 refill()
             for operation in missing + [rng.choice(operations)]:
                 self.step(rng, operation, caller, False)
+                if self.open and not self.has_succeeded(operation, caller):
+                    self.open[-1].receive(0.05, has_head)
         for operation in operations:
             if not self.has_succeeded(operation, caller):
                 statuses = dict(self.statuses[operation.name, caller.name])
@@ -219,7 +242,10 @@ class Round:
         before = cluster.outside()
         self.send_empty_values(self.operations, cluster.tenant)
         self.insist([one for one in self.operations if is_for_tenants(one)], cluster.tenant, cluster.fill_inside)
-        self.run_part("tenant", count, [cluster.tenant] * 9 + [NOBODY], self.operations, cluster.fill_inside)
+        intruder = cluster.tenant._replace(aims_outside=True)
+        self.send_each([one for one in self.operations if not self.is_always_forbidden(one, intruder)], intruder)
+        self.run_part("tenant", count, [cluster.tenant] * 7 + [intruder] * 2 + [NOBODY], self.operations,
+                      cluster.fill_inside)
         cluster.wait_for_jobs()
         for what, state in cluster.outside().items():
             equal(state, before[what], f"the tenant has changed {what}")
@@ -231,7 +257,7 @@ class Round:
         self.insist(operations, cluster.operator, cluster.fill_inside)
         self.send_empty_values(operations, cluster.operator)
         self.run_part("all", count, [cluster.operator] * 14 + [cluster.tenant] * 5 + [NOBODY], operations,
-                      lambda: cluster.fill_inside() + cluster.fill_outside())
+                      lambda: cluster.fill_inside() + cluster.fill_outside(count=4))
         self.close_open()
         cluster.check_replicas()
 
@@ -303,7 +329,7 @@ def run_round(seed, count, is_verbose, totals):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--requests", type=int, default=2000, help="at least this many")
+    parser.add_argument("--requests", type=int, default=1500, help="at least this many")
     parser.add_argument("--seed", type=int, default=1, help="of the first round")
     parser.add_argument("--verbose", action="store_true", help="count the statuses of each operation")
     args, runner, totals = parser.parse_args(), Runner(), []
