@@ -467,6 +467,7 @@ void check_restarted(struct machine *machine)
         world_fail(machine->world, "I32: node %llu takes its sound Raft log for damaged", LLU(machine->id));
     for (slot_id slot = 0; slot < machine->world->slots; slot++) {
         check_restarted_slot(machine, slot);
+        check_purge_restarted(machine, slot);
         check_state(machine, slot);
     }
     peek_end(machine, peek);

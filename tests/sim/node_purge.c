@@ -117,6 +117,19 @@ static void search_log(const struct search *search, const struct memlog *log)
 }
 
 /* ---- I28: what is purged stays purged, since the same time ------------------------------------ */
+static bool has_left(const struct group *group)
+{
+    return group->state == REPLICA_REMOVING || group->state == REPLICA_REMOVED;
+}
+
+/* The write that removes a replica can reach the disk although it fails, or although the node crashes. Only the next
+ * start shows that, and the slot may return before the next write. */
+void check_purge_restarted(struct machine *machine, slot_id slot)
+{
+    if (has_left(&machine->node->groups[slot]))
+        machine->history->slots[slot].reported = (struct purge_report){0};
+}
+
 static void check_report(struct machine *machine, slot_id slot, struct purge_report *last)
 {
     struct group *group = &machine->node->groups[slot];
@@ -125,7 +138,7 @@ static void check_report(struct machine *machine, slot_id slot, struct purge_rep
         return;
     raft_index purged = purge_get(group);
     if (history->was_damaged || history->is_rolled_back || history->was_wiped || history->slots[slot].amnesia ||
-        group->state == REPLICA_REMOVING || group->state == REPLICA_REMOVED) { /* it has not kept its files */
+        has_left(group)) { /* it has not kept its files */
         *last = (struct purge_report){0};
         return;
     }

@@ -148,6 +148,7 @@ enum step verb_journal(struct world *world, const struct words *words);
 enum step verb_restore(struct world *world, const struct words *words);
 /* ---- node_purge.c ----------------------------------------------------------------------------- */
 void check_purged(struct machine *machine, slot_id slot); /* I28, I29 */
+void check_purge_restarted(struct machine *machine, slot_id slot);
 /* Whether the node has purged every delete that it has applied in the slot, and what its marks name. */
 bool has_purged_all(struct machine *machine, slot_id slot);
 bool has_late_purge(struct machine *machine, slot_id slot); /* I30 */
