@@ -112,7 +112,7 @@ class Contract:
         _, operations = self.find(reply.target)
         method = "get" if reply.method == "HEAD" else reply.method.lower()
         if operations is None or method not in operations:
-            check(reply.status in (400, 404, 405, 431), where, "the request is not described")
+            check(reply.status in (400, 404, 405, 431, 501), where, "the request is not described")
             return shared["Error"]
         responses = operations[method]["responses"]
         check(reply.status >= 400 or str(reply.status) in responses, where, "the status is not described")

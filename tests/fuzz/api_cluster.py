@@ -140,6 +140,12 @@ class Tenancy(TemporaryCluster):
         reply = self.ask(caller, "POST", "/v1/messages:delete", {**selector, "erase": True}, 202)
         return reply.headers["location"]
 
+    def start_job(self, caller):
+        """Returns the id of a job that has just begun, or an unknown id if it was refused."""
+        selector = {"channel_type": TYPE, "channel_prefix": PREFIX, "from_uid": USERS[-1], "erase": True}
+        reply = self.node(1).ask("POST", "/v1/messages:delete", selector, {"Authorization": "Bearer " + caller.token})
+        return reply.json.get("id", "none")
+
     def upgrade(self):
         """Restarts all nodes with the next version, and with an old alarm. Then there is something to finalize and to
         clear. Also starts a node that can be added."""
