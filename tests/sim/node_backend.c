@@ -319,8 +319,8 @@ LINK_VERB(do_hold, LINK_HOLD)
 LINK_VERB(do_release, LINK_RELEASE)
 LINK_VERB(do_reorder, LINK_REORDER)
 
-/* cut 1|2,3: in both directions between the sides. cut 1->2: in one direction. cut slot=S: all Raft packets
- * of one slot are lost. */
+/* cut 1|2,3: in both directions between the sides; with raft=1, only for Raft packets. cut 1->2: in one direction.
+ * cut slot=S: all Raft packets of one slot are lost. */
 static enum step do_cut(struct world *world, const struct words *words)
 {
     node_id from, to;
@@ -353,6 +353,10 @@ static enum step do_cut(struct world *world, const struct words *words)
         for (size_t j = 0; j < b_count; j++) {
             if (world_machine(world, a[i]) == NULL || world_machine(world, b[j]) == NULL)
                 return STEP_UNKNOWN;
+            if (words_number(words, "raft", 0) != 0) {
+                world->sim->is_raft_cut[a[i]][b[j]] = world->sim->is_raft_cut[b[j]][a[i]] = true;
+                continue;
+            }
             world_cut(world, a[i], b[j], true);
             world_cut(world, b[j], a[i], true);
         }
@@ -366,6 +370,7 @@ static enum step do_heal(struct world *world, const struct words *words)
     memset(world->is_cut, 0, sizeof(world->is_cut));
     memset(world->is_clogged, 0, sizeof(world->is_clogged));
     memset(world->sim->is_slot_cut, 0, sizeof(world->sim->is_slot_cut));
+    memset(world->sim->is_raft_cut, 0, sizeof(world->sim->is_raft_cut));
     return STEP_OK;
 }
 

@@ -122,6 +122,7 @@ static void heal(struct world *world, const bool in[WORLD_NODES_MAX + 1])
 {
     heal_machines(world, in);
     memset(world->sim->is_slot_cut, 0, sizeof(world->sim->is_slot_cut));
+    memset(world->sim->is_raft_cut, 0, sizeof(world->sim->is_raft_cut));
     for (node_id id = 1; id <= world->nodes; id++)
         if (in[id])
             machine_mend(&world->machines[id]);

@@ -68,9 +68,11 @@ static void on_failed(struct machine *machine, enum err err, const char *text)
         world_fail(machine->world, "I31: a damaged row ended node %llu, not its slot: %s", LLU(machine->id), text);
 }
 
-static bool is_of_cut_slot(const struct parcel *parcel, void *arg)
+static bool is_cut_packet(const struct parcel *parcel, void *arg)
 {
-    return parcel->kind < PARCEL_REQUEST && world_is_stuck(arg, parcel->slot);
+    const struct world *world = arg;
+    return parcel->kind < PARCEL_REQUEST &&
+           (world_is_stuck(world, parcel->slot) || world->sim->is_raft_cut[parcel->from][parcel->to]);
 }
 
 static const struct world_observer observer = {.started = check_restarted,
@@ -178,7 +180,7 @@ struct world *sim_new(const struct words *words, struct buf *transcript)
     world->observer = &observer;
     world->sim = sim;
     sim->spares = (uint32_t)words_number(words, "spares", 0);
-    world_drop_if(world, is_of_cut_slot, world);
+    world_drop_if(world, is_cut_packet, world);
     sim->witness = witness_new(world);
     sim->clients = clients_new(world);
     sim->readers = readers_new(world);

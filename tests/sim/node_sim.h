@@ -94,7 +94,8 @@ struct sim {
     bool has_skewed_stamps;        /* the boot clock of a member has had the wrong speed */
     uint64_t changed_us, wiped_us; /* time of the last change of members, and of the last lost
                                     * disk */
-    bool is_slot_cut[WORLD_SLOTS_MAX]; /* its Raft packets are lost */
+    bool is_slot_cut[WORLD_SLOTS_MAX];                          /* its Raft packets are lost */
+    bool is_raft_cut[WORLD_NODES_MAX + 1][WORLD_NODES_MAX + 1]; /* the Raft packets between two nodes are lost */
     /* After `quiet days=`: deletes up to these indexes are past every deadline. Meanwhile: so is the periodic check. */
     raft_index old_to[WORLD_SLOTS_MAX];
     bool is_all_checked;
