@@ -1008,7 +1008,7 @@ paths:
       description: >-
         The job covers the messages that were stored before the request. After an error with status 503 or
         504, repeat the request: the job may have begun in some slots, and deletes there.
-        A token for some channels gets 409 while 8 of its jobs run, or while the cluster keeps 1,000 of them.
+        While 1,000 jobs are deleting, the reply is 503 with `Retry-After`. A job that only waits for a node does not count.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -1093,6 +1093,8 @@ paths:
       - users
       summary: Lists the blocked users, in the order of their names.
       parameters:
+      - $ref: '#/components/parameters/limit'
+      - $ref: '#/components/parameters/cursor'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -1109,6 +1111,8 @@ paths:
               example:
                 blocks:
                 - from_uid: ann
+                more: false
+                next_cursor: null
         default:
           $ref: '#/components/responses/Error'
   /v1/retention:
@@ -1970,9 +1974,28 @@ paths:
       tags:
       - admin
       summary: >-
-        Lists jobs without their results: the last 100 deletes of users' messages, the last nine changes of the
-        cluster's nodes, and the jobs of this node, newest first. The node's own jobs are lost when it restarts.
+        Lists jobs without their results, newest first.
+      description: >-
+        Jobs that delete messages come in pages. A token for some channels sees those that it has begun. For `admin`, the first
+        page also has the last nine changes of the cluster's nodes, and the checks and compactions of this node, which are lost
+        when it restarts. A page can have fewer jobs than `limit`, or none, although `more` is true.
       parameters:
+      - name: state
+        in: query
+        description: >-
+          Only the jobs in this state. `open` selects those that are queued or running, and the jobs that delete messages and
+          have failed, or are not purged everywhere, or not confirmed by all consumers.
+        schema:
+          type: string
+          enum:
+          - open
+          - queued
+          - running
+          - done
+          - failed
+          - cancelled
+      - $ref: '#/components/parameters/limit'
+      - $ref: '#/components/parameters/cursor'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -3895,8 +3918,7 @@ components:
     Confirmations:
       type: array
       description: >-
-        The consumers that may have the deleted messages. A token for a prefix sees those inside it, and all in
-        a certificate, which has this member only if there are any. If the name of the
+        The consumers that may have the deleted messages. A token for a prefix sees those inside it. If the name of the
         channel is no longer known, all consumers of its type count. A list of jobs does not have this member.
       items:
         type: object
@@ -3980,6 +4002,23 @@ components:
       - updated_at
       - state
       - lag_ms
+    CertificateConsumers:
+      type: object
+      description: >-
+        How many of the consumers that may have had the messages have confirmed their deletion, and how many have not. Absent if
+        there is no such consumer.
+      properties:
+        confirmed:
+          type: integer
+          minimum: 0
+          maximum: 64
+        pending:
+          type: integer
+          minimum: 0
+          maximum: 64
+      required:
+      - confirmed
+      - pending
     Consumers:
       type: object
       properties:
@@ -4758,7 +4797,7 @@ components:
           format: int64
         cancellable:
           type: boolean
-          description: true while the job is queued or running
+          description: true while the job is queued or running, unless it only waits for a node
         from_uid:
           type:
           - string
@@ -4804,7 +4843,7 @@ components:
           type: boolean
         purged_everywhere:
           type: boolean
-          description: only with `wait_for=purged`; whether all nodes have purged the messages. `detail` names one that has not
+          description: for a delete job, whether all nodes have purged its messages. With `wait_for=purged`, `detail` names one that has not
         consumers:
           $ref: '#/components/schemas/Confirmations'
         confirmed_everywhere:
@@ -4871,6 +4910,10 @@ components:
             $ref: '#/components/schemas/JobSummary'
         more:
           type: boolean
+        next_cursor:
+          type:
+          - string
+          - 'null'
         unknown:
           type:
           - string
@@ -4879,6 +4922,7 @@ components:
       required:
       - jobs
       - more
+      - next_cursor
       - unknown
     Job:
       allOf:
@@ -5368,7 +5412,7 @@ components:
           type: string
           description: says that a confirmation is the consumer's own statement; only with `consumers`
         consumers:
-          $ref: '#/components/schemas/Confirmations'
+          $ref: '#/components/schemas/CertificateConsumers'
         issued_by:
           type: integer
           format: int64
@@ -5534,7 +5578,7 @@ components:
           type: string
           description: says that a confirmation is the consumer's own statement; only with `consumers`
         consumers:
-          $ref: '#/components/schemas/Confirmations'
+          $ref: '#/components/schemas/CertificateConsumers'
         issued_by:
           type: integer
           format: int64
@@ -6067,8 +6111,16 @@ components:
                 type: string
             required:
             - from_uid
+        more:
+          type: boolean
+        next_cursor:
+          type:
+          - string
+          - 'null'
       required:
       - blocks
+      - more
+      - next_cursor
     SelectedExportLine:
       description: A line of the export of the messages that a selector matches.
       oneOf:

@@ -14,6 +14,7 @@
 #include "base/hash.h"
 #include "lethed.h"
 #include "msg/msg.h"
+#include "store/jobs.h"
 #include "store/store.h"
 #include "text/jwrite.h"
 

@@ -56,6 +56,7 @@ void retention_rule_fields(struct codec *codec, struct retention_rule *rule)
     codec_u32(codec, &rule->channel_type.encoded, TYPE_FILTER_ENCODED_MAX);
     codec_block(codec, &rule->channel_prefix, CHANNEL_ID_MAX_BYTES);
     CODEC_NUMBERS(codec, &limits->max_age_ms, &limits->max_messages, &limits->max_bytes, &limits->max_idle_ms);
+    codec_bool(codec, &rule->is_of_limited_token);
     codec_check(codec, retention_check_rule(rule, NULL) == OK);
 }
 

@@ -47,6 +47,7 @@ struct retention_rule {
     struct type_filter channel_type; /* filter: only channels of this type */
     struct bytes channel_prefix;     /* filter: only channels whose ids have this prefix */
     struct retention limits;
+    bool is_of_limited_token; /* a limited token has set it. Only then may such a token change or remove it */
 };
 
 /* All rules of a cluster. They are changed in slot 0, and every other slot has a copy. */

@@ -77,12 +77,6 @@ struct certificate_slot {
     uint64_t began_ms, ended_ms;
 };
 
-/* A named reader of the change feed that may have received the deleted messages. */
-struct certificate_consumer {
-    struct bytes name;
-    bool is_confirmed; /* the consumer has confirmed that it has applied the deletes */
-};
-
 /* A member's claim that its data directory no longer contains the messages of one delete or one job. */
 struct certificate_statement {
     const char *cluster; /* identity of the cluster, 16 hex digits */
@@ -112,9 +106,9 @@ struct certificate {
      * cluster, the same removed nodes, and the same record or job. */
     const struct certificate_part *parts;
     uint32_t parts_count;
-    /* the consumers as the issuing node saw them; at most CONSUMERS_MAX */
-    const struct certificate_consumer *consumers;
-    uint32_t consumers_count;
+    /* The consumers that may have had the messages, as the issuing node saw them; at most CONSUMERS_MAX of each kind. They
+     * are only counted: any client that may read chooses the name of its consumer, and other clients must not see it. */
+    uint32_t consumers_confirmed, consumers_pending;
     uint64_t issuer; /* the node that signs the document */
     uint8_t issuer_key[CERTIFICATE_KEY_BYTES];
 };

@@ -30,7 +30,7 @@ static const char job_claim[] =
     "signature proves who stated this, not that it is true.";
 
 static const char consumers_claim[] =
-    "Consumers keep copies outside of Lethe. The issuer lists them as it saw them. 'confirmed' is the consumer's own "
+    "Consumers keep copies outside of Lethe. The issuer counts them as it saw them. 'confirmed' is the consumer's own "
     "statement that it has applied the deletes, which no node can check. 'pending' means that the consumer may still "
     "have the messages.";
 
@@ -175,17 +175,14 @@ static void put_slots(struct buf *out, const struct certificate_statement *state
 /* Writes the consumers and the claim about them, or nothing if there are none. */
 static void put_consumers(struct buf *out, const struct certificate *certificate)
 {
-    if (certificate->consumers_count == 0)
+    if (certificate->consumers_confirmed + certificate->consumers_pending == 0)
         return;
     jwrite_member_text(out, "consumers_claim", consumers_claim);
     jwrite_key(out, "consumers");
-    for (uint32_t i = 0; i < certificate->consumers_count; i++) {
-        buf_append_string(out, i == 0 ? "[{" : ",{");
-        jwrite_member_string(out, "name", certificate->consumers[i].name);
-        jwrite_member_text(out, "state", certificate->consumers[i].is_confirmed ? "confirmed" : "pending");
-        buf_put_u8(out, '}');
-    }
-    buf_put_u8(out, ']');
+    buf_put_u8(out, '{');
+    jwrite_member_u64(out, "confirmed", certificate->consumers_confirmed);
+    jwrite_member_u64(out, "pending", certificate->consumers_pending);
+    buf_put_u8(out, '}');
 }
 
 /* Writes the delete or the job that the statement is about. */

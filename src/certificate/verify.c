@@ -183,19 +183,11 @@ static void read_slots(struct bytes text, struct arena *arena, struct certificat
     statement->slots_count = count;
 }
 
-/* Parses the consumers. Skips invalid and surplus ones, so that the later comparison fails. */
-static void read_consumers(const struct jvalue *list, struct arena *arena, struct certificate *ret)
+/* Parses the numbers of consumers. Cuts numbers that are too high, so that the later comparison fails. */
+static void read_consumers(const struct jvalue *counts, struct certificate *ret)
 {
-    struct certificate_consumer *items = arena_alloc(arena, CONSUMERS_MAX * sizeof(*items));
-    uint32_t count = 0;
-    for (const struct jvalue *item = list == NULL ? NULL : list->first; item != NULL; item = item->next) {
-        struct bytes name = get_text(item, "name");
-        if (count < CONSUMERS_MAX && consumer_check_name(name, NULL) == OK)
-            items[count++] = (struct certificate_consumer){
-                name, bytes_is_equal(get_text(item, "state"), bytes_of_string("confirmed"))};
-    }
-    ret->consumers = items;
-    ret->consumers_count = count;
+    ret->consumers_confirmed = (uint32_t)MIN(get_number(counts, "confirmed"), (uint64_t)CONSUMERS_MAX);
+    ret->consumers_pending = (uint32_t)MIN(get_number(counts, "pending"), (uint64_t)CONSUMERS_MAX);
 }
 
 static const uint64_t *read_nodes(const struct jvalue *list, struct arena *arena, uint32_t *ret_count)
@@ -246,7 +238,7 @@ static void read_parts(const struct jvalue *root, struct arena *arena, struct ce
     }
     ret->parts = parts;
     ret->parts_count = i;
-    read_consumers(find(root, "consumers"), arena, ret);
+    read_consumers(find(root, "consumers"), ret);
 }
 
 /* Returns an error that names the first line in which the two texts differ. */

@@ -124,7 +124,7 @@ const struct ctl_command ctl_commands[] = {
     {"alarm list", "", 0, 0, " ", "list alarms; exit with 1 if there are any", ctl_run_alarm_list, false},
     {"alarm clear", "ALARM", 1, 1, " ", "clear an alarm after its cause is fixed",
      ctl_run_alarm_clear, false},
-    {"job list", "", 0, 0, " ", "list jobs: checks, compactions, changes of nodes and deletes by a selector",
+    {"job list", "", 0, 0, " state limit ", "list the newest 100 jobs, or all in one --state: checks, compactions, changes of nodes and deletes by a selector",
      ctl_run_job_list, false},
     {"job show", "JOB", 1, 1, " ", "show the progress and the results of a job", ctl_run_job_show,
      false},

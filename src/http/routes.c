@@ -103,7 +103,7 @@ const struct route routes[] = {
     {"POST", "/v1/messages:delete", "delete_selected", selector_delete_run, ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON,
      .takes = TAKES_JSON, .members = SELECTOR " forget_channels block dry_run erase salt " DELETE_ORIGIN},
     {"DELETE", "/v1/users/{from_uid}/block", "unblock_user", user_unblock_run, ROLE_DELETE, .offers = JSON},
-    {"GET", "/v1/blocks", "blocks", blocks_run, ROLE_READ | ROLE_DELETE, .offers = JSON},
+    {"GET", "/v1/blocks", "blocks", blocks_run, ROLE_READ | ROLE_DELETE, .offers = JSON, .parameters = "limit cursor"},
 
     {"PUT", "/v1/retention/{rule}", "set_rule", rule_put_run, ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON,
      .takes = TAKES_JSON, .members = "channel_type channel_prefix all max_age max_messages max_bytes max_idle dry_run"},
@@ -158,7 +158,7 @@ const struct route routes[] = {
      .members = "slot"},
     {"POST", "/v1/jobs/{job_id}:cancel", "cancel_job", job_cancel_run, SEES_JOB, .offers = JSON,
      .takes = MAYBE_JSON},
-    {"GET", "/v1/jobs", "jobs", jobs_run, ROLE_ADMIN, .offers = JSON},
+    {"GET", "/v1/jobs", "jobs", jobs_run, SEES_JOB, .offers = JSON, .parameters = "state limit cursor"},
     {"GET", "/v1/jobs/{job_id}/certificate", "job_certificate", job_certificate_run, SEES_JOB,
      .offers = JSON, .parameters = "wait"},
     {"GET", "/v1/jobs/{job_id}", "job", job_run, SEES_JOB, .offers = JSON, .parameters = "wait_for wait"},

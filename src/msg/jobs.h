@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The queries with which the leader of a slot runs its delete jobs, and removes old ones. Thread: any. */
+/* The queries with which the leader of a slot runs its delete jobs, removes old ones, and proves deletes. Thread: any. */
 #ifndef MSG_JOBS_H
 #define MSG_JOBS_H
 
@@ -11,9 +11,19 @@
 MUST_USE enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index, bool counts_deletes,
                                       struct arena *arena, struct msg_delete_job *ret, struct why *why);
 
-/* Returns the highest log index, up to max_index, at which a job ended before before_ms; 0: none. Raising the floor of
- * requested deletes to this index removes the job. Jobs that block a user, or did so after their end, do not count.
- * Reads only memory. */
-uint64_t msg_last_job_end(struct msg *msg, uint32_t slot, uint64_t before_ms, uint64_t max_index);
+/* Finds how far the floor of requested deletes may rise from `floor` to remove old jobs: up to max_index, and no
+ * further than the first job that last changed between young_ms and now_ms. Reads a limited number of jobs. Sets *ret
+ * to the changed_index of the last job that is older than young_ms, or to 0. Errors: those of the store */
+MUST_USE enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index,
+                                    uint64_t young_ms, uint64_t now_ms, uint64_t *ret);
+
+/* What the slot has not recorded as proven yet: delete records, and ends of jobs. */
+struct msg_unproven {
+    struct msg_proven proven;
+    uint64_t unapplied, unpurged; /* the log index of the first such entry above proven.applied and .purged; 0: none */
+    uint64_t job_ms;              /* when the first job that has ended above proven.applied began; 0: there is none */
+};
+/* Errors: those of the store */
+MUST_USE enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *ret);
 
 #endif

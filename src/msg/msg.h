@@ -56,9 +56,9 @@ struct msg_missing {
         uint32_t part, message;
         bool has_head; /* the channel is in the cache */
     } *messages;       /* the messages of an append whose lookups would wait */
-    /* count 0: the list is not used; msg_read_missing then reads all rows that the command needs, and the slot's
-     * state */
+    /* count 0: the list is not used; msg_read_missing then reads all rows that the command needs */
     uint32_t count, capacity;
+    bool is_slot_open; /* the slot's rules, running jobs and blocks are in memory, and need not be read */
 };
 /* Makes the lookups of an encoded command before it is applied, without waiting for the disk. It changes only caches,
  * so that msg_apply of an append seldom reads a row. `encoded` is empty for an entry without a command. The open batch
@@ -138,9 +138,12 @@ bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded);
 /* Finds the messages of a selection in one slot. If *ret has `more`, call it again with ret->next and ret->next_seq. */
 MUST_USE enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *query, struct arena *arena,
                                    struct msg_selected *ret, struct why *why);
-/* Returns the delete job of a slot with the id `job`, or all its jobs if `job` is empty. */
-MUST_USE enum err msg_list_delete_jobs(struct msg *msg, uint32_t slot, struct bytes job, struct arena *arena,
+/* Returns delete jobs of a slot. */
+MUST_USE enum err msg_list_delete_jobs(struct msg *msg, const struct msg_jobs_query *query, struct arena *arena,
                                        struct msg_delete_jobs *ret, struct why *why);
+/* Returns up to `limit` of the users that a slot blocks, beginning after the name `after`, which may be empty. */
+MUST_USE enum err msg_list_blocks(struct msg *msg, uint32_t slot, struct bytes after, uint64_t limit,
+                                  struct arena *arena, struct msg_blocks *ret, struct why *why);
 /* Returns the consumers, from slot 0. */
 MUST_USE enum err msg_list_consumers(struct msg *msg, struct arena *arena, struct consumers *ret, struct why *why);
 /* Finds, for each consumer of the query, the oldest delete in the slot that the consumer has not confirmed. */

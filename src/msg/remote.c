@@ -74,11 +74,6 @@ static void name_field(struct codec *codec, struct bytes *name)
     codec_block(codec, name, MESSAGE_CLIENT_MSG_NO_MAX_BYTES);
 }
 
-static void text_field(struct codec *codec, struct bytes *text)
-{
-    codec_block(codec, text, DELETE_TEXT_MAX_BYTES);
-}
-
 static void selection_query_fields(struct codec *codec, struct msg_selection_query *query)
 {
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
@@ -149,6 +144,26 @@ static void feed_query_fields(struct codec *codec, struct feed_query *query)
     codec_bool(codec, &query->may_scan);
 }
 
+static void user_field(struct codec *codec, struct bytes *from_uid)
+{
+    codec_block(codec, from_uid, MESSAGE_FROM_UID_MAX_BYTES);
+}
+
+static void job_id_field(struct codec *codec, struct bytes *id)
+{
+    codec_block(codec, id, DELETE_TEXT_MAX_BYTES);
+}
+
+static void jobs_query_fields(struct codec *codec, struct msg_jobs_query *query)
+{
+    codec_u32(codec, &query->slot, SLOTS_MAX - 1);
+    codec_u8(codec, &query->list, MSG_JOBS_LAST);
+    CODEC_ARRAY(codec, query->ids, query->ids_count, MSG_JOBS_PAGE_MAX, job_id_field);
+    CODEC_ARRAY(codec, query->consumers, query->consumers_count, CONSUMERS_MAX, consumer_position_fields);
+    codec_block(codec, &query->operator_name, DELETE_TEXT_MAX_BYTES);
+    CODEC_NUMBERS(codec, &query->below.major, &query->below.minor);
+}
+
 /* Returns false if the kind is not known. */
 static bool query_fields(struct codec *codec, struct msg_query *query)
 {
@@ -194,8 +209,12 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
         selection_query_fields(codec, &query->selected);
         return true;
     case MSG_QUERY_DELETE_JOBS:
+        jobs_query_fields(codec, &query->jobs);
+        return true;
+    case MSG_QUERY_BLOCKS:
         codec_u32(codec, &query->slot, SLOTS_MAX - 1);
-        CODEC_ARRAY(codec, query->names, query->names_count, 1, text_field);
+        user_field(codec, &query->from_uid);
+        CODEC_NUMBERS(codec, &query->number);
         return true;
     case MSG_QUERY_MESSAGE:
     case MSG_QUERY_SEQS:
@@ -331,11 +350,15 @@ static void delete_job_fields(struct codec *codec, struct msg_delete_job *job)
     codec_u8(codec, &job->state, DELETE_JOB_STATES - 1);
     codec_block(codec, &job->job, DELETE_TEXT_MAX_BYTES);
     codec_bool(codec, &job->blocks);
+    codec_bool(codec, &job->has_blocked);
     codec_bool(codec, &job->erases);
+    codec_bool(codec, &job->is_applied_everywhere);
+    codec_bool(codec, &job->is_purged_everywhere);
+    codec_bool(codec, &job->is_confirmed);
     fields_codec(codec, selection_fields(&job->selection));
     fields_codec(codec, delete_origin_fields(&job->origin));
     CODEC_NUMBERS(codec, &job->log_index, &job->began_ms, &job->ended_ms, &job->deletes, &job->messages,
-                  &job->last_index, &job->changed_index);
+                  &job->last_index, &job->ended_index, &job->changed_index);
 }
 
 static void lag_fields(struct codec *codec, uint64_t *since_ms)
@@ -437,7 +460,13 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         return;
     case MSG_QUERY_DELETE_JOBS:
         CODEC_ARRAY(codec, answer->delete_jobs.items, answer->delete_jobs.count, UINT32_MAX, delete_job_fields);
-        CODEC_NUMBERS(codec, &answer->delete_jobs.applied_index);
+        codec_bool(codec, &answer->delete_jobs.more);
+        CODEC_NUMBERS(codec, &answer->delete_jobs.last.major, &answer->delete_jobs.last.minor,
+                      &answer->delete_jobs.applied_index);
+        return;
+    case MSG_QUERY_BLOCKS:
+        CODEC_ARRAY(codec, answer->blocks.users, answer->blocks.count, MSG_BLOCKS_PAGE_MAX, user_field);
+        codec_bool(codec, &answer->blocks.more);
         return;
     case MSG_QUERY_LAGS:
         CODEC_ARRAY(codec, answer->lags.since_ms, answer->lags.count, CONSUMERS_MAX, lag_fields);
@@ -497,8 +526,10 @@ static void result_fields(struct codec *codec, struct msg_result *result)
     delete_result_fields(codec, &result->deleted);
     if (result->kind == COMMAND_CONSUMER)
         CODEC_ENUM(codec, result->consumer_outcome, CONSUMER_OUTCOMES);
-    if (result->kind == COMMAND_DELETE_JOB)
-        CODEC_ENUM(codec, result->job_outcome, JOB_OUTCOMES);
+    if (result->kind == COMMAND_DELETE_JOB) {
+        codec_bool(codec, &result->job.is_busy);
+        CODEC_NUMBERS(codec, &result->job.began_ms);
+    }
     if (result->kind == COMMAND_EDIT) {
         codec_err(codec, &result->edited.err);
         codec_bool(codec, &result->edited.duplicate);

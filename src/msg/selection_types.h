@@ -7,6 +7,7 @@
 #define MSG_SELECTION_TYPES_H
 
 #include "base/channel.h"
+#include "base/consumer.h"
 #include "base/delete_origin.h"
 #include "base/ranges.h"
 #include "base/selection.h"
@@ -50,12 +51,10 @@ struct msg_selected {
     uint64_t applied_index;
 };
 
-/* The result of a DELETE_JOB command. Every value but the first is a reason why a job has not begun. */
-enum job_outcome {
-    JOB_ACCEPTED,
-    JOB_TOO_MANY_RUNNING, /* its operator has LIMITED_RUNNING_JOBS_MAX running jobs */
-    JOB_TOO_MANY_KEPT,    /* the slot keeps LIMITED_KEPT_JOBS_MAX jobs of its operator */
-    JOB_OUTCOMES
+/* The result of a DELETE_JOB command with the step BEGIN. */
+struct msg_job_result {
+    bool is_busy;      /* the job has not begun, because too many run (RUNNING_JOBS_MAX) */
+    uint64_t began_ms; /* of the job; for a repeated command, that of the first */
 };
 
 /* A job that deletes the messages of a selection, in one slot. */
@@ -65,18 +64,76 @@ struct msg_delete_job {
     uint8_t state;      /* enum delete_job_state */
     struct bytes job;
     struct selection selection; /* as in struct row_delete_job */
-    bool blocks, erases;
+    bool blocks, has_blocked, erases;
     struct delete_origin origin;
     uint64_t began_ms, ended_ms; /* ended_ms 0: running */
     /* The number of its deletes and deleted messages so far, and the log index of its last delete. */
     uint64_t deletes, messages, last_index;
-    uint64_t changed_index; /* as in struct row_delete_job */
+    uint64_t ended_index, changed_index; /* as in struct row_delete_job */
+    /* Whether the job has ended, and the slot has recorded that all nodes have applied that, or purged it. */
+    bool is_applied_everywhere, is_purged_everywhere;
+    bool is_confirmed; /* by all consumers of the query that it concerns */
 };
 
+/* The place of a job in a list. Lists descend, by `major` and then by `minor`. */
+struct msg_job_place {
+    uint64_t major, minor;
+};
+
+static inline bool msg_job_place_is_below(struct msg_job_place one, struct msg_job_place other)
+{
+    return one.major < other.major || (one.major == other.major && one.minor < other.minor);
+}
+
+/* Which jobs a query returns. The lists from NEWEST on come in pages. Only WITH_IDS counts the deletes of jobs that have
+ * not finished. */
+enum msg_jobs_list {
+    MSG_JOBS_WITH_IDS,
+    MSG_JOBS_RUNNING,   /* all running jobs, in the order in which they began */
+    MSG_JOBS_NEWEST,    /* all jobs, in the order of this slot's log */
+    MSG_JOBS_UNAPPLIED, /* running jobs, and done ones that not all replicas have applied */
+    MSG_JOBS_PARTIAL,   /* jobs that some slot may lack; only slot 0 has them */
+    MSG_JOBS_OPEN,      /* the last two, and done jobs that are not purged everywhere or not confirmed */
+    MSG_JOBS_LAST = MSG_JOBS_OPEN
+};
+
+enum { MSG_JOBS_PAGE_MAX = 100 };
+
+struct msg_jobs_query {
+    uint32_t slot;
+    uint8_t list;            /* enum msg_jobs_list */
+    const struct bytes *ids; /* WITH_IDS; at most MSG_JOBS_PAGE_MAX, each of at most DELETE_TEXT_MAX_BYTES */
+    uint32_t ids_count;
+    const struct consumer_position *consumers; /* for is_confirmed; at most CONSUMERS_MAX */
+    uint32_t consumers_count;
+    /* For lists in pages: */
+    struct bytes operator_name; /* only the jobs of this operator; empty: of all */
+    struct msg_job_place below; /* only the jobs below this place */
+};
+
+/* Returns the place of a job in a list that comes in pages. Except in NEWEST, it is the same in all slots. */
+static inline struct msg_job_place msg_job_place_of(uint8_t list, const struct msg_delete_job *job)
+{
+    if (list == MSG_JOBS_NEWEST)
+        return (struct msg_job_place){job->log_index, 0};
+    return (struct msg_job_place){job->began_ms, job_id_hash(job->job)};
+}
+
 struct msg_delete_jobs {
-    const struct msg_delete_job *items; /* in the order in which they began */
-    uint32_t count;
+    const struct msg_delete_job *items;
+    uint32_t count;            /* of a page: at most MSG_JOBS_PAGE_MAX */
+    bool more;                 /* the page has ended early. This can be set even if it has no jobs */
+    struct msg_job_place last; /* with `more`: the list continues below this place */
     uint64_t applied_index;
+};
+
+enum { MSG_BLOCKS_PAGE_MAX = 1000 };
+
+/* A page of the users that a slot blocks. */
+struct msg_blocks {
+    const struct bytes *users; /* ascending */
+    uint32_t count;
+    bool more;
 };
 
 #endif

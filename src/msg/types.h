@@ -58,6 +58,12 @@ struct msg_edit_result {
     uint64_t delete_index;       /* with OK: log index of the delete record; for a duplicate, an earlier one */
 };
 
+/* What a slot has recorded about all nodes that have, or may have had, a replica of it. Neither value ever decreases. */
+struct msg_proven {
+    uint64_t applied; /* all have applied the log up to this index */
+    uint64_t purged;  /* all have purged the deletes up to this log index; at most `applied` */
+};
+
 /* The result of one command. Free it with msg_result_free. */
 struct msg_result {
     uint8_t kind; /* enum command_kind */
@@ -73,7 +79,8 @@ struct msg_result {
     enum err members_err;                   /* MEMBERS: OK, or CONFLICT if the command expected another revision */
     uint64_t members_revision;              /* MEMBERS: the current revision */
     enum consumer_outcome consumer_outcome; /* CONSUMER */
-    enum job_outcome job_outcome;           /* DELETE_JOB */
+    struct msg_job_result job;              /* DELETE_JOB */
+    struct msg_proven proven;               /* PROOF: the new values; not sent to other nodes */
     bool has_set_rules;                     /* RULES: false if the command's revision was not accepted */
     struct arena arena;                     /* owned */
 };
@@ -251,13 +258,14 @@ enum msg_query_kind {
     MSG_QUERY_DELETES,       /* deletes */
     MSG_QUERY_DELETE,        /* slot, number: the log index */
     MSG_QUERY_PREVIEW,       /* preview */
-    MSG_QUERY_SELECTED,      /* user */
-    MSG_QUERY_DELETE_JOBS,   /* slot, names[0]: the id of a job; no names: all */
+    MSG_QUERY_SELECTED,      /* selected */
+    MSG_QUERY_DELETE_JOBS,   /* jobs */
     MSG_QUERY_CHANGES,       /* changes */
     MSG_QUERY_FEED,          /* feed */
     MSG_QUERY_CONSUMERS,     /* of slot 0 */
     MSG_QUERY_RULES,         /* slot, rules */
     MSG_QUERY_LAGS,          /* slot, lags */
+    MSG_QUERY_BLOCKS,        /* slot, from_uid: the page begins after this name, number: its size */
     MSG_QUERY_KINDS          /* one more than the last */
 };
 
@@ -286,6 +294,7 @@ struct msg_query {
         struct feed_query feed;
         struct msg_rules_query rules;
         struct msg_lags_query lags;
+        struct msg_jobs_query jobs;
     };
 };
 
@@ -305,6 +314,7 @@ struct msg_answer {
     struct msg_changes changes;
     struct feed_batch feed;
     struct msg_delete_jobs delete_jobs;
+    struct msg_blocks blocks;
     struct consumers consumers;
     struct msg_lags lags;
     struct msg_rules rules;
@@ -320,9 +330,10 @@ struct msg_slot_state {
     uint64_t floor;           /* above this log index, the delete log is complete */
     uint64_t requested_floor; /* above this log index, it has all deletes that clients requested. At most `floor` */
     uint64_t delete_log_count, above_floor_count, channels_count;
-    uint64_t erase;             /* deletes up to this log index are to be purged now */
-    uint64_t forgotten;         /* log index of the last command that removed the name of a channel; 0: none */
-    uint64_t seq_base;          /* the first message of a channel gets the seq after this one */
+    uint64_t erase;     /* deletes up to this log index are to be purged now */
+    uint64_t forgotten; /* log index of the last command that removed the name of a channel; 0: none */
+    uint64_t seq_base;  /* the first message of a channel gets the seq after this one */
+    struct msg_proven proven;
     uint64_t dedup_rows;        /* in all live generations */
     uint32_t dedup_generations; /* live generations; 0: no command has started one yet */
     uint64_t dedup_started_ms;  /* start of the newest generation; 0: none was started */

@@ -99,6 +99,8 @@ static void applied_run(struct node *node, const struct disk_run *run, struct di
             }
             if (entry->result->kind == COMMAND_DELETE_JOB)
                 delete_job_changed(group, entry->index, entry->payload);
+            if (entry->result->kind == COMMAND_PROOF)
+                proof_applied(group, entry->result->proven);
         }
         struct node_call *call = waiter_first_command(group);
         while (call != NULL && call->priv.index <= entry->index) {

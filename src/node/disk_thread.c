@@ -57,10 +57,10 @@ static enum err job_apply_entry(struct node *node, slot_id slot, struct disk_ent
     if (entry->kind != RAFT_ENTRY_DATA)
         return msg_apply_nothing(node->msg, slot, entry->index, entry->term, why);
     /* Every node needs the result of a command that deletes data, as an edit and a forget also do, even if no call
-     * waits for it: applied_run (delivered.c) schedules the purge from it, and keeps track of the delete jobs. */
+     * waits for it: applied_run (delivered.c) schedules the purge from it, and keeps track of delete jobs and proofs. */
     uint8_t kind = command_kind_of(payload);
     bool is_wanted = entry->is_wanted || kind == COMMAND_DELETE || kind == COMMAND_EDIT || kind == COMMAND_FORGET ||
-                     kind == COMMAND_DELETE_JOB;
+                     kind == COMMAND_DELETE_JOB || kind == COMMAND_PROOF;
     enum err err =
         msg_apply(node->msg, slot, entry->index, entry->term, payload, is_wanted ? &entry->result : NULL, why);
     if (msg_has_passed_damage(node->msg))

@@ -64,7 +64,7 @@ static enum err carry_out(struct node *node, uint8_t kind, struct bytes text, st
 /* Returns whether the rows for a certificate are in memory. If not, they are prefetched and the call is restarted. */
 static bool can_attest(struct group *group, struct node_call *call, struct bytes job)
 {
-    return checked_has_rows(group, call, purge_read_for_job, purge_hash_job(job));
+    return checked_has_rows(group, call, purge_read_for_job, job_id_hash(job));
 }
 
 static void answer(struct group *group, struct node_call *call)

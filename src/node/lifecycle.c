@@ -172,6 +172,7 @@ static struct node *make(const struct node_options *options, const struct node_w
     node->upkeep = upkeep_new(node->groups_count, node->now_ms);
     node->purge = purge_new(node->groups_count);
     node->delete_jobs = delete_jobs_new(node->groups_count);
+    node->proofs = proofs_new(node->groups_count);
     node->job_table = jobs_new(node->options.id, store_identity(store)->boot);
     node->compaction = compaction_new();
     return node;
@@ -212,6 +213,7 @@ void node_free(struct node *node)
     upkeep_free(node->upkeep);
     purge_free(node->purge);
     delete_jobs_free(node->delete_jobs, node->groups_count);
+    proofs_free(node->proofs);
     compaction_free(node->compaction);
     jobs_free(node->job_table);
     for (uint32_t i = 0; i < node->groups_count; i++)

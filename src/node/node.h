@@ -454,7 +454,6 @@ struct node_cluster {
     uint64_t revision;      /* revision of the member table; 0: the table has never changed */
     uint32_t feature_level; /* the level that the cluster uses */
     uint32_t replica_count; /* replicas of each slot, if there are enough nodes */
-    uint64_t kept_from_ms;  /* records of deletes and jobs from before this time have expired, and may be gone */
     uint32_t peers_count;
     struct node_peer peers[NODE_MEMBERS_MAX];
     uint32_t removed_count;
@@ -463,6 +462,8 @@ struct node_cluster {
 
 void node_get_cluster(struct node *node, struct node_cluster *ret);
 uint32_t node_slot_count(const struct node *node);
+/* Returns the cluster time before which delete records and jobs may have expired. */
+uint64_t node_kept_from_ms(const struct node *node);
 /* Returns this node's id. The id can change once, when a node with an empty data directory joins a cluster. */
 node_id node_self(const struct node *node);
 uint64_t node_lag_threshold(const struct node *node); /* the option replica_lag_threshold */

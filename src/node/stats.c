@@ -210,9 +210,12 @@ static void publish_gauges(struct node *node, struct node_metrics *ret)
     memset(ret->overdue, 0, sizeof(ret->overdue));
     purge_get_metrics(node, ret);
     upkeep_get_overdue(node, ret);
-    for (uint32_t i = 0; i < node->groups_count; i++)
-        if (node->groups[i].role == RAFT_LEADER)
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        if (node->groups[i].role == RAFT_LEADER) {
             delete_jobs_get_overdue(&node->groups[i], ret);
+            proof_get_overdue(&node->groups[i], ret);
+        }
+    }
     checks_get_overdue(node, ret);
     members_get_overdue(node, ret);
     jobs_get_overdue(node->job_table, node->now_ms, ret);
@@ -315,15 +318,17 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
     }
     add_returning(group, admin);
     call->admin = admin;
-    waiter_finish(group->node, call, OK, NULL);
+    proof_finish_call(group, call);
 }
 
 void stats_replicas_call(struct group *group, struct node_call *call)
 {
-    if (call->priv.is_part)
+    if (call->priv.is_part) {
         answer_for_replica(group, call);
-    else if (!route_to_leader(group, call))
+    } else if (!route_to_leader(group, call)) {
+        call->priv.term = raft_current_term(group->raft);
         fan_out(group, call, replicas_answered);
+    }
 }
 
 /* ---- reading: any thread --------------------------------------------------------------------- */
@@ -443,6 +448,11 @@ enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied
     return err;
 }
 
+uint64_t node_kept_from_ms(const struct node *node)
+{
+    return node_ago_ms(node, TUNED(node, delete_log_retention_ms));
+}
+
 uint32_t node_slot_count(const struct node *node)
 {
     return node->groups_count;
@@ -497,7 +507,6 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     ret->boot = identity->boot;
     ret->draining = atomic_load(&node->draining);
     ret->rejection = node_rejection(node);
-    ret->kept_from_ms = node_ago_ms(node, TUNED(node, delete_log_retention_ms));
     mutex_lock(&node->view_lock);
     /* Read under the lock, so that no peer's contact_ms is later than now_ms */
     uint64_t now_ms = node_now_us(node) / 1000;

@@ -29,6 +29,7 @@ static void node_second(struct node *node)
     disk_want_upkeep(node);
     upkeep_second(node);
     delete_jobs_second(node);
+    proofs_second(node);
     checks_second(node);
     members_second(node);
     outage_second(node);

@@ -313,19 +313,13 @@ void store_remove_user_channel(struct store_batch *batch, uint32_t slot, struct 
     store_batch_remove(batch, STORE_USERS, &key);
 }
 
-void store_put_delete_job(struct store_batch *batch, uint32_t slot, const struct row_delete_job *row)
+void store_remove_user_channels(struct store_batch *batch, uint32_t slot)
 {
-    struct store_key key;
-    key_delete_job(&key, slot, row->log_index);
-    record_delete_job_encode(&batch->value, key_bytes(&key), row);
-    store_batch_put(batch, STORE_USERS, &key);
-}
-
-void store_remove_delete_job(struct store_batch *batch, uint32_t slot, uint64_t log_index)
-{
-    struct store_key key;
-    key_delete_job(&key, slot, log_index);
-    store_batch_remove(batch, STORE_USERS, &key);
+    struct store_key start, end;
+    key_user(&start, slot, BYTES_NONE);
+    end = start;
+    key_end_of_prefix(&end);
+    store_batch_remove_range(batch, STORE_USERS, &start, &end);
 }
 
 void store_remove_slot_state(struct store_batch *batch, uint32_t slot)

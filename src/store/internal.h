@@ -97,6 +97,9 @@ struct promise_cover {
 struct promise_cover promise_get_cover(const struct promise *promise);
 /* Writes the cover to the file, without a sync. Thread: one at a time */
 MUST_USE enum err promise_write_cover(struct promise *promise, struct promise_cover cover, struct why *why);
-bool promise_is_empty(const struct promise *promise); /* whether no slot has promised anything */
-void promise_close(struct promise *promise);          /* NULL is allowed */
+bool promise_is_empty(const struct promise *promise);              /* whether no slot has promised anything */
+void promise_close(struct promise *promise); /* NULL is allowed */ /* Adds the keys in [start, end) to a purge. */
+void store_purge_add_range(struct store_purge *purge, enum store_family family, const struct store_key *start,
+                           const struct store_key *end);
+
 #endif

@@ -8,6 +8,7 @@
 
 #include "base/alloc.h"
 #include "store/internal.h"
+#include "store/jobs.h"
 
 enum kind {
     KIND_ENTRIES,
@@ -291,6 +292,16 @@ struct store_iter *store_iter_delete_jobs(struct store *store, const struct stor
     return start(iter, snapshot, STORE_USERS);
 }
 
+struct store_iter *store_iter_delete_jobs_before(struct store *store, const struct store_snapshot *snapshot,
+                                                 uint32_t slot, uint64_t log_index)
+{
+    struct store_iter *iter = iter_new(store, KIND_DELETE_JOBS);
+    iter->descending = true;
+    key_delete_job(&iter->lower, slot, 0);
+    key_delete_job(&iter->upper, slot, log_index);
+    return start(iter, snapshot, STORE_USERS);
+}
+
 /* ---- moving ------------------------------------------------------------------------------------ */
 /* Builds the key of `seq` in the iterator's channel. The channel is parsed from the upper bound, which is such a key
  * followed by one byte. */
@@ -527,12 +538,6 @@ void store_iter_skip_damaged(struct store_iter *iter)
 {
     assert(iter->kind == KIND_MESSAGES || iter->kind == KIND_CHANNELS || iter->kind == KIND_USER_CHANNELS);
     iter->skips_damaged = true;
-}
-
-void store_iter_newest_first(struct store_iter *iter)
-{
-    assert(iter->kind == KIND_DELETE_JOBS && !iter->is_started);
-    iter->descending = true;
 }
 
 bool store_iter_next(struct store_iter *iter)

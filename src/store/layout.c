@@ -11,7 +11,7 @@
  * `delete_log` and `users`. */
 enum { SLOTS_CONFIG = 1, SLOTS_VALUE = 2, SLOTS_APPLIED = KEY_APPLIED_FIRST };
 enum { DELETE_LOG_RECORD = 1, DELETE_LOG_INDEX = 2, DELETE_LOG_EDIT = 3, DELETE_LOG_TTL = 4, DELETE_LOG_BLOCK = 5 };
-enum { USERS_JOB = 1, USERS_CHANNEL = 2 };
+enum { USERS_JOB = 1, USERS_CHANNEL = 2, USERS_JOB_INDEX = 3 };
 
 static void add_u8(struct store_key *key, uint8_t value)
 {
@@ -335,6 +335,35 @@ bool key_user_channel_parse(struct bytes key, struct bytes *ret_from_uid, struct
         return false;
     ret_channel->id = reader_bytes(&reader, reader_left(&reader) - 1);
     return reader_u8(&reader) == 0 && memchr(ret_channel->id.data, 0, ret_channel->id.len) == NULL;
+}
+
+void key_job_index(struct store_key *ret, uint32_t slot, uint8_t index)
+{
+    ret->len = 0;
+    add_be16(ret, slot);
+    add_u8(ret, USERS_JOB_INDEX);
+    add_u8(ret, index);
+}
+
+void key_job_entry(struct store_key *ret, uint32_t slot, uint8_t index, struct bytes name, uint64_t number,
+                   uint64_t log_index)
+{
+    assert(name.len <= KEY_NAMES_MAX_BYTES);
+    key_job_index(ret, slot, index);
+    add_bytes(ret, name);
+    add_u8(ret, 0);
+    add_be64(ret, number);
+    add_be64(ret, log_index);
+}
+
+bool key_job_entry_parse(struct bytes key, struct bytes *ret_name, uint64_t *ret_number, uint64_t *ret_log_index)
+{
+    enum { BEFORE_NAME = 2 + 1 + 1, AFTER_NAME = 1 + 8 + 8 };
+    if (key.len < BEFORE_NAME + AFTER_NAME)
+        return false;
+    *ret_name = bytes_of(key.data + BEFORE_NAME, key.len - BEFORE_NAME - AFTER_NAME);
+    return parse_last_be64(bytes_of(key.data, key.len - 8), key.len - 8, ret_number) &&
+           parse_last_be64(key, key.len, ret_log_index);
 }
 
 void key_step(struct store_key *key)

@@ -81,6 +81,11 @@ void key_user_channel(struct store_key *ret, uint32_t slot, struct bytes from_ui
 /* Prefix of the keys that list the user's channels. If from_uid is empty, the prefix for all users. */
 void key_user(struct store_key *ret, uint32_t slot, struct bytes from_uid);
 bool key_user_channel_parse(struct bytes key, struct bytes *ret_from_uid, struct channel *ret_channel);
+/* The prefix of one index of jobs (enum job_index), and an entry in it. The indexes follow the other rows of the slot. */
+void key_job_index(struct store_key *ret, uint32_t slot, uint8_t index);
+void key_job_entry(struct store_key *ret, uint32_t slot, uint8_t index, struct bytes name, uint64_t number,
+                   uint64_t log_index);
+bool key_job_entry_parse(struct bytes key, struct bytes *ret_name, uint64_t *ret_number, uint64_t *ret_log_index);
 
 /* Replaces key by the smallest key that sorts after it, for use as an exclusive bound. */
 void key_step(struct store_key *key);

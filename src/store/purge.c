@@ -94,8 +94,8 @@ static struct bytes copy_key(enum store_family family, const struct store_key *k
     return bytes_of(data, 1 + key->len);
 }
 
-static void add_range(struct store_purge *purge, enum store_family family, const struct store_key *start,
-                      const struct store_key *end)
+void store_purge_add_range(struct store_purge *purge, enum store_family family, const struct store_key *start,
+                           const struct store_key *end)
 {
     purge->ranges = alloc_grow(purge->ranges, purge->ranges_count, &purge->ranges_capacity, sizeof(*purge->ranges));
     purge->ranges[purge->ranges_count++] =
@@ -108,7 +108,7 @@ void store_purge_add_messages(struct store_purge *purge, uint32_t slot, struct c
     key_channel_seq(&start, slot, channel, seqs.start);
     key_channel_seq(&end, slot, channel, seqs.end);
     key_step(&end);
-    add_range(purge, STORE_MESSAGES, &start, &end);
+    store_purge_add_range(purge, STORE_MESSAGES, &start, &end);
 }
 
 void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store_family family)
@@ -118,7 +118,7 @@ void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store
     key_slot(&start, slot);
     end = start;
     key_end_of_prefix(&end);
-    add_range(purge, family, &start, &end);
+    store_purge_add_range(purge, family, &start, &end);
 }
 
 void store_purge_add_slot(struct store_purge *purge, uint32_t slot)

@@ -235,6 +235,9 @@ static void set_bounds(struct store_raw *raw, const struct store_raw_range *rang
         key_delete_record(&raw->lower, range->slot, 0);
         key_delete_record(&raw->upper, range->slot, UINT64_MAX);
         key_step(&raw->upper);
+    } else if (range->family == STORE_USERS) {
+        key_slot(&raw->lower, range->slot);
+        key_job_index(&raw->upper, range->slot, 0);
     } else {
         key_slot(&raw->lower, range->slot);
         key_slot(&raw->upper, range->slot);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Access to rows in their encoded form. Installs use it to copy a slot's applied state between nodes. It covers
  * messages, channels, deleted ranges, delete records, dedup rows, users, and the replicated values of a slot. It
- * does not cover the indexes of delete records, which store_put_delete_record writes.
+ * does not cover the indexes of delete records and of jobs, which store_put_delete_record and store_put_delete_job write.
  * Reads verify the checksum of each row. Validate a row with store_row_decode before writing it.
  * Thread: as store.h. */
 #ifndef STORE_RAW_H
@@ -11,9 +11,18 @@
 
 /* The values of a slot that are equal on all replicas, in ascending order. An install copies them, and all but
  * STORE_SLOT_STATE count towards the digest. */
-static const enum store_slot_key store_replicated_keys[] = {
-    STORE_SLOT_FLOOR,    STORE_SLOT_GENERATIONS, STORE_SLOT_STATE,     STORE_SLOT_MEMBERS, STORE_SLOT_ERASE,
-    STORE_SLOT_SEQ_BASE, STORE_SLOT_FORGOTTEN,   STORE_SLOT_CONSUMERS, STORE_SLOT_RULES,   STORE_SLOT_NAME_KEY};
+static const enum store_slot_key store_replicated_keys[] = {STORE_SLOT_FLOOR,
+                                                            STORE_SLOT_GENERATIONS,
+                                                            STORE_SLOT_STATE,
+                                                            STORE_SLOT_MEMBERS,
+                                                            STORE_SLOT_ERASE,
+                                                            STORE_SLOT_SEQ_BASE,
+                                                            STORE_SLOT_FORGOTTEN,
+                                                            STORE_SLOT_CONSUMERS,
+                                                            STORE_SLOT_RULES,
+                                                            STORE_SLOT_NAME_KEY,
+                                                            STORE_SLOT_APPLIED_EVERYWHERE,
+                                                            STORE_SLOT_PURGED_EVERYWHERE};
 bool store_is_replicated_key(uint64_t key);
 
 /* A decoded row. Its struct bytes members refer to the encoded key and value. */

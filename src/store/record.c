@@ -394,17 +394,20 @@ enum err record_user_channel_decode(struct bytes key, struct bytes value, struct
 
 static void delete_job_fields(struct codec *codec, void *row)
 {
-    struct row_delete_job *deletion = row;
-    CODEC_NUMBERS(codec, &deletion->changed_index, &deletion->ended_index);
-    codec_u8(codec, &deletion->state, DELETE_JOB_STATES - 1);
-    codec_block(codec, &deletion->job, SIZE_MAX);
-    codec_bool(codec, &deletion->blocks);
-    codec_bool(codec, &deletion->has_blocked);
-    codec_bool(codec, &deletion->erases);
-    fields_codec(codec, selection_fields(&deletion->selection));
-    fields_codec(codec, delete_origin_fields(&deletion->origin));
-    CODEC_NUMBERS(codec, &deletion->began_ms, &deletion->ended_ms, &deletion->deletes, &deletion->messages,
-                  &deletion->last_index);
+    struct row_delete_job *job = row;
+    CODEC_NUMBERS(codec, &job->changed_index, &job->ended_index);
+    codec_u8(codec, &job->state, DELETE_JOB_STATES - 1);
+    codec_block(codec, &job->job, DELETE_TEXT_MAX_BYTES);
+    codec_bool(codec, &job->blocks);
+    codec_bool(codec, &job->has_blocked);
+    codec_bool(codec, &job->erases);
+    codec_bool(codec, &job->is_partial);
+    fields_codec(codec, selection_fields(&job->selection));
+    fields_codec(codec, delete_origin_fields(&job->origin));
+    CODEC_NUMBERS(codec, &job->began_ms, &job->ended_ms, &job->deletes, &job->messages, &job->last_index,
+                  &job->changed_ms);
+    /* The name of a blocked user is a part of a key. */
+    codec_check(codec, !job->blocks || job->selection.from_uid.len <= MESSAGE_FROM_UID_MAX_BYTES);
 }
 
 void record_delete_job_encode(struct buf *value, struct bytes key, const struct row_delete_job *row)

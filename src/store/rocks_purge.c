@@ -37,6 +37,8 @@ static int compare_starts(const void *a, const void *b)
 static void merge_ranges(struct rocks *rocks, struct store_purge *purge)
 {
     uint32_t count = 1;
+    if (purge->ranges_count == 0)
+        return;
     qsort(purge->ranges, purge->ranges_count, sizeof(*purge->ranges), compare_starts);
     for (uint32_t i = 1; i < purge->ranges_count; i++) {
         struct store_purge_range *last = &purge->ranges[count - 1], next = purge->ranges[i];

@@ -131,8 +131,11 @@ struct row_delete_job {
     bool blocks;      /* new messages from the job's single user are refused */
     bool has_blocked; /* `blocks` was set when the job began; it may have been cleared since */
     bool erases;      /* every node must purge the deleted messages from its files at once */
+    bool is_partial;  /* only in slot 0: some other slot may lack the job */
     struct delete_origin origin;
-    uint64_t began_ms, ended_ms;
+    uint64_t began_ms;   /* when the job began in slot 0; the same in all slots */
+    uint64_t ended_ms;   /* of the entry at ended_index */
+    uint64_t changed_ms; /* of the entry at changed_index */
     /* Number of deletes, number of deleted messages, and log index of the last delete. While the job runs they can
      * lag behind the delete log; see delete_job_counted. */
     uint64_t deletes, messages, last_index;

@@ -587,7 +587,6 @@ enum err store_compact(struct store *store, enum store_family family, bool *ret_
 
 enum err store_purge(struct store *store, struct store_purge *purge, const char **ret_kept, struct why *why)
 {
-    assert(purge->ranges_count > 0);
     *ret_kept = "compaction";
     if (atomic_load(&store->is_compacting_over))
         return OK;

@@ -167,12 +167,14 @@ enum store_slot_key {
     STORE_SLOT_PURGED,        /* see store_put_purged */
     /* the log may have lost acknowledged data, and the promise file cannot tell; see STORE_SUSPECT_END */
     STORE_SLOT_SUSPECT,
-    STORE_SLOT_PREDECESSOR, /* slot 0: the cluster that a restore has replaced; format of STORE_SLOT_CLUSTER */
-    STORE_SLOT_CONSUMERS,   /* slot 0: the named readers of the feed; see msg/apply/consumers.c */
-    STORE_SLOT_RULES,       /* the retention rules; see msg/apply/expiry.c */
-    STORE_SLOT_CURRENT,     /* when this replica was last known to be up to date: struct row_current */
-    STORE_SLOT_RESTORED,    /* this restored replica serves no reads until it has deleted overdue messages */
-    STORE_SLOT_NAME_KEY,    /* the key of pseudonyms (forgotten.h), set by the first FORGET command */
+    STORE_SLOT_PREDECESSOR,        /* slot 0: the cluster that a restore has replaced; format of STORE_SLOT_CLUSTER */
+    STORE_SLOT_CONSUMERS,          /* slot 0: the named readers of the feed; see msg/apply/consumers.c */
+    STORE_SLOT_RULES,              /* the retention rules; see msg/apply/expiry.c */
+    STORE_SLOT_CURRENT,            /* when this replica was last known to be up to date: struct row_current */
+    STORE_SLOT_RESTORED,           /* this restored replica serves no reads until it has deleted overdue messages */
+    STORE_SLOT_NAME_KEY,           /* the key of pseudonyms (forgotten.h), set by the first FORGET command */
+    STORE_SLOT_APPLIED_EVERYWHERE, /* every replica has applied the log up to this index; see msg/apply/proof.c */
+    STORE_SLOT_PURGED_EVERYWHERE,  /* every node has purged the deletes up to this log index */
 };
 void store_put_current(struct store_batch *batch, uint32_t slot, struct row_current row);
 void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key key, struct bytes value);
@@ -229,8 +231,7 @@ void store_remove_dedup_generation(struct store_batch *batch, uint32_t slot, uin
 void store_put_user_channel(struct store_batch *batch, uint32_t slot, struct bytes from_uid, struct channel channel,
                             const struct row_user_channel *row);
 void store_remove_user_channel(struct store_batch *batch, uint32_t slot, struct bytes from_uid, struct channel channel);
-void store_put_delete_job(struct store_batch *batch, uint32_t slot, const struct row_delete_job *row);
-void store_remove_delete_job(struct store_batch *batch, uint32_t slot, uint64_t log_index);
+void store_remove_user_channels(struct store_batch *batch, uint32_t slot); /* of all users */
 /* Removes the applied state of a slot before a full install: messages, channels, deleted ranges, delete log, dedup
  * rows, users, and the slot values in store_replicated_keys (raw.h). It keeps the Raft log, the configurations, the
  * other slot values and the applied position. The caller sets the position in the same batch. */
@@ -350,9 +351,6 @@ struct store_iter *store_iter_dedup(struct store *store, const struct store_snap
  * its id is empty. An empty from_uid selects all users; `after` must then be empty too. */
 struct store_iter *store_iter_user_channels(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                             struct bytes from_uid, struct channel after);
-/* The slot's delete jobs, oldest first. */
-struct store_iter *store_iter_delete_jobs(struct store *store, const struct store_snapshot *snapshot, uint32_t slot);
-void store_iter_newest_first(struct store_iter *iter); /* reverses the order of the jobs; call before store_iter_next */
 
 bool store_iter_next(struct store_iter *iter);
 /* The next call of store_iter_next continues at seq. Only for messages and deleted ranges of a channel. */
@@ -477,9 +475,9 @@ void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store
 void store_purge_add_slot(struct store_purge *purge, uint32_t slot); /* adds every family from STORE_MESSAGES on */
 void store_purge_done(struct store_purge *purge);                    /* frees the ranges and zeroes the struct */
 /* Erases old rows with the keys in `purge` from the database files: all rows that were removed or replaced before
- * the first call with this struct. It rewrites tables, which can take minutes. Call it again until *ret_kept is
- * NULL. Until then, *ret_kept names the reason why old files still exist: "snapshot", "iterator", "compaction",
- * "manifest" or "write_ahead_log". Thread: one at a time.
+ * the first call with this struct. Without keys, it only replaces the write-ahead log. It rewrites tables, which can
+ * take minutes. Call it again until *ret_kept is NULL. Until then, *ret_kept names the reason why old files still
+ * exist: "snapshot", "iterator", "compaction", "manifest" or "write_ahead_log". Thread: one at a time.
  * Errors: ERR_CORRUPT    a table has a damaged block
  *         ERR_DISK_FULL  aborted to preserve the reserve; see store_keep_free
  *         as store_write */

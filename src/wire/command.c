@@ -64,12 +64,19 @@ static uint64_t get_number(const uint8_t *at, size_t len)
 
 static uint16_t flags_of_kind(uint8_t kind)
 {
-    return kind == COMMAND_APPEND                                   ? COMMAND_ATOMIC
-           : kind == COMMAND_DELETE                                 ? COMMAND_CLAMP | COMMAND_PLANNED | COMMAND_ERASE
-           : kind == COMMAND_FORGET                                 ? COMMAND_ERASE
-           : kind == COMMAND_EDIT                                   ? COMMAND_ERASE
-           : kind == COMMAND_DELETE_JOB || kind == COMMAND_CONSUMER ? COMMAND_LIMITED
-                                                                    : 0;
+    switch (kind) {
+    case COMMAND_APPEND:
+        return COMMAND_ATOMIC;
+    case COMMAND_DELETE:
+        return COMMAND_CLAMP | COMMAND_PLANNED | COMMAND_ERASE;
+    case COMMAND_FORGET:
+    case COMMAND_EDIT:
+        return COMMAND_ERASE;
+    case COMMAND_CONSUMER:
+        return COMMAND_LIMITED;
+    default:
+        return 0;
+    }
 }
 
 FIELDS_INLINE struct fields original_fields(const struct command_original *original)
@@ -177,18 +184,17 @@ static enum err check_members(const struct command_members *command, struct why 
     return err == OK ? OK : ERR_BAD_PARAMETER;
 }
 
-static enum err check_delete_job(const struct command_delete_job *deletion, struct why *why)
+static enum err check_delete_job(const struct command_delete_job *job, struct why *why)
 {
-    bool is_unblock = deletion->step == DELETE_JOB_UNBLOCK;
-    if (deletion->step < DELETE_JOB_BEGIN || deletion->step > DELETE_JOB_STEP_LAST)
-        return why_set(why, ERR_BAD_PARAMETER, "unknown step %u of a delete job", deletion->step);
-    if ((deletion->job.len == 0) != is_unblock || deletion->job.len > DELETE_TEXT_MAX_BYTES)
-        return why_set(why, ERR_BAD_PARAMETER, "the id of a job has %zu bytes", deletion->job.len);
-    if ((is_unblock || (deletion->step == DELETE_JOB_BEGIN && deletion->blocks)) &&
-        selection_count_users(&deletion->selection) != 1)
+    bool is_unblock = job->step == DELETE_JOB_UNBLOCK;
+    if (job->step < DELETE_JOB_BEGIN || job->step > DELETE_JOB_STEP_LAST)
+        return why_set(why, ERR_BAD_PARAMETER, "unknown step %u of a delete job", job->step);
+    if ((job->job.len == 0) != is_unblock || job->job.len > DELETE_TEXT_MAX_BYTES)
+        return why_set(why, ERR_BAD_PARAMETER, "the id of a job has %zu bytes", job->job.len);
+    if ((is_unblock || (job->step == DELETE_JOB_BEGIN && job->blocks)) && selection_count_users(&job->selection) != 1)
         return why_set(why, ERR_BAD_PARAMETER, "'block' needs exactly one user in 'from_uid'");
-    enum err err = selection_check(&deletion->selection, why);
-    return err == OK ? check_origin(&deletion->origin, why) : err;
+    enum err err = selection_check(&job->selection, why);
+    return err == OK ? check_origin(&job->origin, why) : err;
 }
 
 static enum err check_forget(const struct command_forget *forget, struct why *why)
@@ -213,6 +219,13 @@ static enum err check_drop_ttls(const struct command_drop_ttls *drop, struct why
     for (uint32_t i = 0; err == OK && i < drop->count; i++)
         err = channel_check(drop->rows[i].channel, why);
     return err;
+}
+
+static enum err check_proof(const struct command_proof *proof, struct why *why)
+{
+    if (proof->purged > proof->applied)
+        return why_set(why, ERR_BAD_PARAMETER, "a proof has purged more than it has applied");
+    return OK;
 }
 
 static enum err check_form(const struct command *command, struct why *why)
@@ -245,6 +258,8 @@ static enum err check_form(const struct command *command, struct why *why)
                                                   : retention_check_rules(&command->rules.rules, why);
     case COMMAND_DROP_TTLS:
         return check_drop_ttls(&command->drop_ttls, why);
+    case COMMAND_PROOF:
+        return check_proof(&command->proof, why);
     default:
         return why_set(why, ERR_BAD_PARAMETER, "unknown command kind %u", command->kind);
     }
@@ -305,15 +320,15 @@ static void delete_fields(struct codec *codec, struct command_delete *delete_, b
                       &limits->max_bytes, &limits->max_idle_ms, &limits->last_seq);
 }
 
-static void delete_job_fields(struct codec *codec, struct command_delete_job *deletion)
+static void delete_job_fields(struct codec *codec, struct command_delete_job *job)
 {
-    codec_u8(codec, &deletion->step, DELETE_JOB_STEP_LAST);
-    codec_block(codec, &deletion->job, DELETE_TEXT_MAX_BYTES);
-    codec_bool(codec, &deletion->blocks);
-    codec_bool(codec, &deletion->erases);
-    fields_codec(codec, selection_fields(&deletion->selection));
-    fields_codec(codec, delete_origin_fields(&deletion->origin));
-    CODEC_NUMBERS(codec, &deletion->deletes, &deletion->messages, &deletion->last_index);
+    codec_u8(codec, &job->step, DELETE_JOB_STEP_LAST);
+    codec_block(codec, &job->job, DELETE_TEXT_MAX_BYTES);
+    codec_bool(codec, &job->blocks);
+    codec_bool(codec, &job->erases);
+    fields_codec(codec, selection_fields(&job->selection));
+    fields_codec(codec, delete_origin_fields(&job->origin));
+    CODEC_NUMBERS(codec, &job->deletes, &job->messages, &job->last_index, &job->began_ms);
 }
 
 static void forgotten_user(struct codec *codec, struct bytes *from_uid)
@@ -403,6 +418,9 @@ static void body_fields(struct codec *codec, struct command *command)
         break;
     case COMMAND_DROP_TTLS:
         CODEC_ARRAY(codec, command->drop_ttls.rows, command->drop_ttls.count, DROP_TTLS_MAX, ttl_fields);
+        break;
+    case COMMAND_PROOF:
+        CODEC_NUMBERS(codec, &command->proof.applied, &command->proof.purged);
         break;
     default:
         assert(!"a command kind without a body");

@@ -40,7 +40,8 @@ enum command_kind {
     COMMAND_EDIT = 11,      /* replaces the payload of a message */
     COMMAND_RULES = 12,     /* replaces the retention rules */
     COMMAND_DROP_TTLS = 13, /* removes rows of deleted messages from the index of ttls */
-    COMMAND_KIND_LAST = COMMAND_DROP_TTLS
+    COMMAND_PROOF = 14,     /* records how far all replicas have applied and purged */
+    COMMAND_KIND_LAST = COMMAND_PROOF
 };
 
 enum command_flag {
@@ -48,21 +49,17 @@ enum command_flag {
     COMMAND_CLAMP = 2,   /* DELETE: cut ranges at last_seq instead of refusing them */
     COMMAND_PLANNED = 4, /* DELETE: does nothing unless the channel still matches `planned_for` */
     COMMAND_ERASE = 8,   /* DELETE, FORGET, EDIT: every node purges its files of the messages now */
-    /* DELETE_JOB, CONSUMER: the client's access token is restricted to some channels, so the LIMITED_* limits below
-     * apply */
-    COMMAND_LIMITED = 16
+    COMMAND_LIMITED = 16 /* CONSUMER: the client's token is limited to some channels; see LIMITED_CONSUMERS_MAX */
 };
 
-/* What one limited token may have: consumers, running jobs, and jobs that a slot keeps, whether running or ended. All
- * replicas must use the same values. A job begins in slot 0, which enforces these limits, and then in the other slots.
- * There the limits are higher by a factor, because earlier jobs may end or be removed later than in slot 0, and a
- * refusal would leave the new job incomplete. */
-enum {
-    LIMITED_CONSUMERS_MAX = 8,
-    LIMITED_RUNNING_JOBS_MAX = 8,
-    LIMITED_KEPT_JOBS_MAX = 1000,
-    LIMITED_JOBS_ELSEWHERE_FACTOR = 4
-};
+/* The consumers that one limited token may have. A consumer outlasts its token, so one token must not take all places.
+ * All replicas must use the same value. */
+enum { LIMITED_CONSUMERS_MAX = 8 };
+
+/* Backpressure for delete jobs, which need memory while they run: slot 0 refuses a job while this many run there, or
+ * while the names of their users take this much memory. All replicas must use the same values. A job begins in slot 0
+ * first. In the other slots the limits are higher by a factor, because a refusal there leaves the job incomplete. */
+enum { RUNNING_JOBS_MAX = 1000, RUNNING_NAMES_MAX_BYTES = 1 << 20, RUNNING_ELSEWHERE_FACTOR = 2 };
 
 /* The highest seq that an import may set. It is half of 2^53, the limit of exact integers in JavaScript, so that the
  * channel can still grow. */
@@ -146,10 +143,11 @@ struct command_members {
 
 enum delete_job_step {
     DELETE_JOB_BEGIN = 1, /* starts the job, for the messages of all earlier entries of the slot */
-    DELETE_JOB_END,       /* no selected message is left on any replica */
+    DELETE_JOB_END,       /* no selected message is left */
     DELETE_JOB_CANCEL,    /* stops the job; also lifts its block on the user, even if the job is done */
     DELETE_JOB_UNBLOCK,   /* lifts all blocks on the user in from_uid */
-    DELETE_JOB_STEP_LAST = DELETE_JOB_UNBLOCK
+    DELETE_JOB_SPREAD,    /* in slot 0: the job has begun in all slots */
+    DELETE_JOB_STEP_LAST = DELETE_JOB_SPREAD
 };
 
 struct command_delete_job {
@@ -158,6 +156,7 @@ struct command_delete_job {
     struct selection selection;             /* for BEGIN; UNBLOCK uses only from_uid */
     struct delete_origin origin;            /* BEGIN */
     bool blocks, erases;                    /* BEGIN: as in struct row_delete_job (store/rows.h) */
+    uint64_t began_ms;                      /* BEGIN: when the job began in slot 0; 0: the time of this command */
     uint64_t deletes, messages, last_index; /* END: as in struct row_delete_job */
 };
 
@@ -224,6 +223,13 @@ struct command_drop_ttls {
     uint32_t count; /* 1 to DROP_TTLS_MAX */
 };
 
+/* What the leader has learned from all nodes that have, or may have had, a replica of the slot. A value that is lower
+ * than the recorded one changes nothing. */
+struct command_proof {
+    uint64_t applied; /* all have applied the log up to this index */
+    uint64_t purged;  /* all have purged the deletes up to this log index; at most `applied` */
+};
+
 struct command {
     uint8_t kind;
     uint16_t flags;
@@ -242,6 +248,7 @@ struct command {
         struct command_rules rules;
         struct command_drop_ttls drop_ttls;
         struct command_delete_job delete_job;
+        struct command_proof proof;
     };
 };
 

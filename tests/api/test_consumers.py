@@ -44,7 +44,7 @@ def certified(client, path):
         reply = client.get(f"{path}/certificate")
         return reply.status != 409 and reply.expect(200) and reply.json
     found = wait_until(issued, 60, "a certificate", pause=0.1)
-    return {one["name"]: one["state"] for one in found["consumers"]}
+    return found["consumers"]
 
 
 def applied(client):
@@ -77,7 +77,7 @@ def test_a_consumer_confirms_a_delete(_daemon):
         put(client, "search", cursor=follow(daemon, "search", f"slots={slot}"))
         equal(put(client, "search", cursor=old)["state"], "confirmed")  # a late request changes nothing
         equal(states(client.get(status, expect=200).json), ({"rooms": "pending", "search": "confirmed"}, False))
-        equal(certified(client, status), {"rooms": "pending", "search": "confirmed"})
+        equal(certified(client, status), {"confirmed": 1, "pending": 1})
 
         # A cursor or a request with another filter confirms nothing.
         put(client, "rooms", 400, cursor=cursor_now(daemon), **rooms)
@@ -149,10 +149,10 @@ def test_a_consumer_confirms_a_job(_daemon):
         job = client.post("/v1/messages:delete", {"from_uid": "ann", "channel_type": 2, "erase": True}, expect=202).headers["location"]
         wait_until(lambda: client.get(job, expect=200).json["state"] == "done", 60, "the end of the job")
         equal(states(client.get(f"{job}?wait_for=confirmed&wait=120ms", expect=200).json), ({"search": "pending"}, False))
-        equal(certified(client, job), {"search": "pending"})
+        equal(certified(client, job), {"confirmed": 0, "pending": 1})
         put(client, "search", cursor=follow(daemon, "search"))
         equal(states(client.get(f"{job}?wait_for=confirmed", expect=200).json), ({"search": "confirmed"}, True))
-        equal(certified(client, job), {"search": "confirmed"})
+        equal(certified(client, job), {"confirmed": 1, "pending": 0})
         client.get(f"{job}?wait_for=applied", expect=400)
         client.get("/v1/jobs/1-1-1?wait_for=confirmed", expect=400)
 
@@ -184,7 +184,7 @@ def test_a_job_without_names_concerns_the_consumers_of_its_token(_daemon):
         cursor = follow(it.daemon, "mine", "channel_type=2&channel_prefix=room-", it.tokens["part"])
         it.ask("part", "PUT", "/v1/consumers/mine", {**rooms, "cursor": cursor}, expect=200)
         equal([status(path) for path in paths], [({"mine": "confirmed"}, True)] * 4)
-        equal(it.ask("part", "GET", f"{paths[1]}/certificate").json["consumers"], [{"name": "mine", "state": "confirmed"}])
+        equal(it.ask("part", "GET", f"{paths[1]}/certificate").json["consumers"], {"confirmed": 1, "pending": 0})
 
         # The prefix is not kept if it is the whole id of the channel. Then any consumer of the type may have seen it.
         equal([status(path) for path in whole], [({"mine": "confirmed", "theirs": "pending"}, False)] * 2)

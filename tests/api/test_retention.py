@@ -144,6 +144,11 @@ def test_tokens_and_rules(_daemon):
         it.ask("part", "PUT", "/v1/retention/wide", rooms, expect=403)
         equal(it.ask("part", "GET", "/v1/retention", expect=200).json["rules"], [])
         it.ask("part", "DELETE", "/v1/retention/wide", expect=404)
+        # The operator's rule for the channels of a limited token binds that token.
+        it.ask(None, "PUT", "/v1/retention/imposed", rooms, expect=200, token=other)
+        it.ask("part", "PUT", "/v1/retention/imposed", rooms | {"max_age": "3650d"}, expect=403)
+        it.ask("part", "DELETE", "/v1/retention/imposed", expect=403)
+        it.ask(None, "DELETE", "/v1/retention/imposed", expect=200, token=other)
         for number in range(17):
             it.ask("part", "PUT", f"/v1/retention/mine-{number}", rooms, expect=200 if number < 16 else 409)
         it.ask("part", "DELETE", "/v1/retention/mine-0", expect=200)

@@ -131,6 +131,8 @@ def test_token_for_a_prefix(_daemon):
             it.ask(who, "GET", job, expect=404)
             it.ask(who, "GET", job + "/certificate", expect=404)
             it.ask(who, "POST", job + ":cancel", {}, expect=404)
+        for who, jobs in [("part", [own]), ("twin", [])]:
+            equal(["/v1/jobs/" + one["id"] for one in it.ask(who, "GET", "/v1/jobs", expect=200).json["jobs"]], jobs)
         rooms = ["room-1", "room-10", "room-2"]
         listed = it.ask("part", "GET", "/v1/channels?channel_type=2&channel_prefix=room-", expect=200).json["channels"]
         equal(sorted(one["channel_id"] for one in listed), rooms)

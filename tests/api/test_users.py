@@ -194,32 +194,74 @@ def test_bad_requests(daemon):
     client.post("/v1/jobs/delete-0123456789abcdef:cancel", {}, expect=404)
 
 
+def begin_and_cancel(client, name):
+    """Returns the reply to the cancel of a job that blocks the user, or None if the job has ended first."""
+    for part in range(10):
+        write(client, name, channels=500, messages=1, prefix=f"many-{part}")
+    job = begin(client, name, block=True)
+    reply = client.post(job + ":cancel", {})
+    check(reply.status in (200, 409), reply.body)
+    if reply.status == 409:
+        client.delete(f"/v1/users/{name}/block", expect=200)
+    return job if reply.status == 200 else None
+
+
 def test_cancel(_daemon):
-    """A job cannot end while a node is down, so it can be cancelled. Jobs survive a restart."""
+    """A cancel keeps the messages that the job has not reached, and lifts its block. Jobs survive a restart."""
     with TemporaryCluster(*STEADY) as cluster:
-        first, _, third = cluster.nodes
+        first = cluster.nodes[0]
         client = Client(first)
-        write(client, "ann", channels=40)
-        done = begin(client, "bob", channel_type=9)
-        third.stop(30)
-        retry(lambda: figures(client, "ann"), 60, "all slots have a leader")
-        job = begin(client, "ann", block=True)
-        running = retry(lambda: client.get(job, expect=200), 60, "the job is shown").json
-        equal((running["state"], running["from_uid"], running["cancellable"]), ("running", "ann", True))
-        equal(len(running["items"]) + running["items_left_out"], running["items_count"])
-        equal({one["node"] for one in running["items"][0]["nodes"]}, {1, 2, 3})
-        cancelled = retry(lambda: client.post(job + ":cancel", {}, expect=200), 60, "the job is cancelled")
-        equal(cancelled.json["state"], "cancelled")
+        done = begin(client, "cay")
+        job = wait_until(lambda: begin_and_cancel(client, "ann"), 120, "a job is cancelled before it ends")
         client.post(job + ":cancel", {}, expect=409)
+        deleted = wait_for(client, job, "cancelled")["messages"]
         left = figures(client, "ann")
-        equal(left[0] + wait_for(client, job, "cancelled")["messages"], 160)
-        equal(left[3], False)
+        equal((left[0] + deleted, left[3]), (5000, False))
         first.stop(30)
-        cluster.start([first, third], timeout=60)
+        cluster.start([first], timeout=60)
         client = Client(first)
         equal(retry(lambda: (wait_for(client, job, "cancelled")["from_uid"], figures(client, "ann")), 60, "a restart"),
               (None, left))
-        equal(retry(lambda: wait_for(client, done), 60, "the other job ends")["progress"], 1)
+        equal(wait_for(client, done)["progress"], 1)
+
+
+def pages(client, path, member):
+    """Returns the items of all pages of a list."""
+    items, cursor = [], ""
+    for _ in range(100):
+        page = client.get(path + cursor, expect=200).json
+        items += page[member]
+        if not page["more"]:
+            return items
+        cursor = "&cursor=" + page["next_cursor"]
+    raise AssertionError(f"{path} has no end")
+
+
+def test_jobs_with_a_node_down(_daemon):
+    """Any number of jobs delete while a node is down. They stay open, and say which node they wait for."""
+    with TemporaryCluster(*STEADY) as cluster:
+        first, _, third = cluster.nodes
+        client = Client(first)
+        users = [f"user-{n:02}" for n in range(30)]
+        for user in users:
+            write(client, user, channels=1, messages=1)
+        third.stop(30)
+        retry(lambda: figures(client, users[0]), 60, "all slots have a leader")
+        jobs = [begin(client, user, block=True) for user in users]
+        wait_until(lambda: not any(figures(client, user)[0] for user in users), 60, "the messages are deleted")
+        wait_until(lambda: not client.get(jobs[-1], expect=200).json["cancellable"], 60, "the job only waits")
+        waiting = client.get(jobs[-1], expect=200).json
+        equal((waiting["state"], waiting["from_uid"]), ("running", users[-1]))
+        equal(len(waiting["items"]) + waiting["items_left_out"], waiting["items_count"])
+        equal({one["node"] for one in waiting["items"][0]["nodes"] if one["result"] == "pending"}, {3})
+        client.post(jobs[-1] + ":cancel", {}, expect=409)
+        for state in ("open", "running"):
+            equal(sorted("/v1/jobs/" + one["id"] for one in pages(client, f"/v1/jobs?state={state}&limit=7", "jobs")
+                         if one["kind"] == "delete_messages"), sorted(jobs))
+        equal(len(pages(client, "/v1/blocks?limit=7", "blocks")), len(users))
+        cluster.start([third], timeout=60)
+        wait_until(lambda: not pages(client, "/v1/jobs?state=running", "jobs"), 60, "the jobs end with no further request")
+        equal(len([one for one in pages(client, "/v1/jobs?state=done&limit=7", "jobs") if one["kind"] == "delete_messages"]), len(jobs))
 
 
 def test_tokens_and_logs(_daemon):

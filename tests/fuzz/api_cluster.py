@@ -180,7 +180,7 @@ class Tenancy(TemporaryCluster):
         refused = self.fill_inside() + self.fill_outside() + self.fill([(TYPE, "room-1"), (TYPE, "room-gone")], "text", USERS)
         refused += self.fill([(TYPE, "gone-" + MARKER)], MARKER, ["gone-" + MARKER])
         check(refused == 0, refused, "messages were refused")
-        for name, filters in (("other", {"channel_type": TYPE, "channel_prefix": "other-"}), ("all", {}),
+        for name, filters in (("other", {"channel_type": TYPE, "channel_prefix": "other-"}), (MARKER + "-all", {}),
                               (MARKER, {"channel_type": TYPE, "channel_prefix": MARKER})):
             self.ask(admin, "PUT", "/v1/consumers/" + name, filters)
             self.ask(admin, "PUT", "/v1/retention/" + name, {**filters, "max_age": "900d"}, 200 if filters else None)

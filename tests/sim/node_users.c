@@ -166,6 +166,7 @@ void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index, co
             tally_add(&witness->world->sim->events, "USER_DELETED", 1);
         }
         break;
+    case DELETE_JOB_SPREAD:
     case DELETE_JOB_CANCEL:
         break;
     case DELETE_JOB_UNBLOCK:

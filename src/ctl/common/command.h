@@ -37,7 +37,7 @@ struct ctl_flags {
     const char *keys, *salt;
     bool is_verbose;
     const char *node; /* the value of --to: a node's name or id */
-    const char *cursor, *slots;
+    const char *state, *cursor, *slots;
     const char *ttl, *max_age, *max_idle;
     uint64_t max_messages, max_bytes;
     bool is_from_start, is_confirmed;

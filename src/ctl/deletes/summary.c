@@ -118,12 +118,12 @@ static void print_remains(const struct certificate *certificate, struct buf *out
     buf_append_string(out, "\n\nWhat remains:\n");
     for (uint32_t i = 0; i < count; i++)
         buf_printf(out, "- %s\n", words[i]);
-    for (uint32_t i = 0; i < certificate->consumers_count; i++) {
-        const struct certificate_consumer *consumer = &certificate->consumers[i];
-        buf_printf(out, "- The consumer '%.*s' %s\n", (int)consumer->name.len, (const char *)consumer->name.data,
-                   consumer->is_confirmed ? "says that it has deleted its copies. No node can check that."
-                                          : "has not confirmed the delete, and may still have copies.");
-    }
+    if (certificate->consumers_confirmed > 0)
+        buf_printf(out, "- Consumers that say that they have deleted their copies: %u. No node can check that.\n",
+                   certificate->consumers_confirmed);
+    if (certificate->consumers_pending > 0)
+        buf_printf(out, "- Consumers that have not confirmed the delete, and may still have copies: %u.\n",
+                   certificate->consumers_pending);
 }
 
 void summary_append(const struct certificate *certificate, const struct selection *named, struct buf *out)

@@ -61,18 +61,36 @@ int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const 
     return code;
 }
 
+/* Sets path to the page of blocks after *page, or to the first page if *page is NULL. Frees *page. Returns false after
+ * the last page. */
+static bool next_blocks_page(json_t **page, struct buf *path)
+{
+    bool has_next = *page == NULL || jtree_get_bool(*page, "more", false);
+    buf_clear(path);
+    buf_append_string(path, "/v1/blocks?limit=1000");
+    if (*page != NULL)
+        client_url_append_query(path, "cursor", jtree_get_text(*page, "next_cursor", ""));
+    json_decref(*page);
+    *page = NULL;
+    return has_next;
+}
+
 int ctl_export_settings(struct ctl *ctl, struct buf *out)
 {
+    struct buf path = BUF_INIT;
     json_t *reply = NULL, *rules = NULL;
-    int code = ctl_get(ctl, "/v1/blocks", &reply);
+    int code = CTL_OK;
+    while (code == CTL_OK && next_blocks_page(&reply, &path)) {
+        code = ctl_get(ctl, buf_string(&path), &reply);
+        JTREE_EACH (item, json_object_get(reply, "blocks"))
+            add_line(out, JTREE_OBJECT({"block", json_deep_copy(item)}));
+    }
+    buf_done(&path);
     if (code == CTL_OK)
         code = ctl_get(ctl, "/v1/retention", &rules);
-    JTREE_EACH (item, json_object_get(reply, "blocks"))
-        add_line(out, JTREE_OBJECT({"block", json_deep_copy(item)}));
     JTREE_EACH (item, json_object_get(rules, "rules"))
         add_line(out, JTREE_OBJECT({"rule", rule_of(item)}));
     json_decref(rules);
-    json_decref(reply);
     return code;
 }
 
@@ -224,12 +242,20 @@ static int import_rule(struct ctl_setting *setting, const json_t *rule)
 
 static int read_blocks(struct ctl_setting *setting)
 {
+    struct buf path = BUF_INIT;
+    struct map *blocks = map_new();
     json_t *reply = NULL;
-    int code = call(setting, CLIENT_GET, "/v1/blocks", NULL, &reply);
-    setting->blocks = code == CTL_OK ? map_new() : NULL;
-    JTREE_EACH (item, json_object_get(reply, "blocks"))
-        map_put(setting->blocks, bytes_of_string(jtree_get_text(item, "from_uid", "")), setting->client);
-    json_decref(reply);
+    int code = CTL_OK;
+    while (code == CTL_OK && next_blocks_page(&reply, &path)) {
+        code = call(setting, CLIENT_GET, buf_string(&path), NULL, &reply);
+        JTREE_EACH (item, json_object_get(reply, "blocks"))
+            map_put(blocks, bytes_of_string(jtree_get_text(item, "from_uid", "")), setting->client);
+    }
+    buf_done(&path);
+    if (code == CTL_OK)
+        setting->blocks = blocks;
+    else
+        map_free(blocks, NULL);
     return code;
 }
 

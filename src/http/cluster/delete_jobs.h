@@ -9,9 +9,10 @@
 enum { DELETE_JOBS_DIGITS = 16 };
 
 struct command;
-/* Sends the command that begins a job (DELETE_JOB_BEGIN) to all slots, unless all of them have that job already.
- * Then runs next, or replies with an error. command must live as long as the request. Uses req->state. */
-void delete_jobs_continue(struct request *req, const struct command *command, request_handler *next);
+/* Sends the command that begins a job (DELETE_JOB_BEGIN) to slot 0, which may refuse it, and then to the other slots. Then
+ * runs next, or replies with an error. may_be_known: the request may be a retry, which sends nothing if all slots have the
+ * job. The strings of command must live as long as the request. Uses req->state. */
+void delete_jobs_begin(struct request *req, const struct command *command, bool may_be_known, request_handler *next);
 /* Asks each node of the cluster for its signed statement for the certificate of erasure of the job req->name. next
  * finds the answers in req->calls. */
 void delete_jobs_ask_nodes(struct request *req, const struct node_cluster *cluster, request_handler *next);

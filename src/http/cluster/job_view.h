@@ -11,10 +11,12 @@
 struct job_view {
     const char *id, *kind;
     enum node_job_state state;
-    node_id node;                              /* the node that runs the job; 0: it belongs to the whole cluster */
-    int64_t slot;                              /* -1: all slots */
-    uint64_t done, total;                      /* the progress is done / total; total > 0 */
-    uint64_t eta_ms;                           /* 0: unknown */
+    bool is_past_cancelling; /* it is running, but has nothing left to cancel */
+    bool is_unsettled;    /* it counts as open whatever its state: a delete job that is not purged or not confirmed */
+    node_id node;         /* the node that runs the job; 0: it belongs to the whole cluster */
+    int64_t slot;         /* -1: all slots */
+    uint64_t done, total; /* the progress is done / total; total > 0 */
+    uint64_t eta_ms;      /* 0: unknown */
     uint64_t created_ms, started_ms, ended_ms; /* wall clock; 0: not yet */
     const char *detail;                        /* why it failed, or what it waits for; may be NULL or "" */
     json_t *details;                           /* owned; extra JSON members for this kind of job; may be NULL */
@@ -27,14 +29,21 @@ struct job_view {
 
 /* The state of GET /v1/jobs. */
 struct job_list {
-    uint32_t next;       /* index of the next provider to run */
-    bool has_more;       /* a provider has left out old jobs */
-    const char *unknown; /* why some jobs could not be listed; NULL: all could */
+    enum { JOB_FILTER_NONE, JOB_FILTER_STATE, JOB_FILTER_OPEN } filter;
+    enum node_job_state state; /* for JOB_FILTER_STATE */
+    uint32_t next, end;        /* the providers from `next` to end - 1 have not run yet */
+    const char *unknown;       /* why some jobs could not be listed; NULL: all could */
+    /* Only delete jobs come in pages. The others are few, and all are on the first page. */
+    uint32_t limit;
+    struct msg_job_place below; /* where the page begins; afterwards, with has_more, where the next one does */
+    bool has_more;
+    uint64_t scope; /* of the cursor */
 };
 
 /* Finishes the request with a job and its items. Frees job->details, as job_list_add does. */
 void job_reply(struct request *req, const struct job_view *job);
-void job_list_add(struct request *req, const struct job_view *job);
+/* Adds a job to the reply if the filter selects it, and returns whether it does. */
+bool job_list_add(struct request *req, const struct job_list *list, const struct job_view *job);
 /* Runs the next provider, or finishes the request. */
 void job_list_continue(struct request *req, struct job_list *list);
 

@@ -10,6 +10,7 @@
 #include "http/cluster/node_operations.h"
 #include "http/cluster/delete_jobs.h"
 #include "http/request/access.h"
+#include "http/request/cursor.h"
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
 #include "text/number.h"
@@ -20,11 +21,11 @@ struct provider {
     job_lister *list;
 };
 
-/* In the order in which jobs are listed. USERS (delete jobs) comes before OPERATIONS (membership changes), because
+/* In the order in which jobs are listed. DELETES comes before OPERATIONS (membership changes), because
  * listing those waits until the request's timeout if slot 0 has no leader. */
-enum { USERS, OPERATIONS, NODE, PROVIDERS };
+enum { DELETES, OPERATIONS, NODE, PROVIDERS };
 static const struct provider providers[PROVIDERS] = {
-    [USERS] = {false, delete_jobs_show, delete_jobs_cancel, delete_jobs_list},
+    [DELETES] = {false, delete_jobs_show, delete_jobs_cancel, delete_jobs_list},
     [OPERATIONS] = {true, node_operations_show, node_operations_cancel, node_operations_list},
     [NODE] = {true, node_jobs_show, node_jobs_cancel, node_jobs_list}};
 
@@ -41,13 +42,13 @@ static struct bytes after_prefix(struct bytes id, const char *prefix)
 static const struct provider *parse_id(struct bytes id, uint64_t *ret_number)
 {
     struct bytes hex = after_prefix(id, DELETE_JOBS_PREFIX);
-    bool is_of_user = hex.len == DELETE_JOBS_DIGITS;
-    for (size_t i = 0; is_of_user && i < hex.len; i++)
-        is_of_user = memchr("0123456789abcdef", hex.data[i], 16) != NULL;
+    bool is_delete = hex.len == DELETE_JOBS_DIGITS;
+    for (size_t i = 0; is_delete && i < hex.len; i++)
+        is_delete = memchr("0123456789abcdef", hex.data[i], 16) != NULL;
     *ret_number = node_job_owner(id);
     if (number_parse(after_prefix(id, NODE_OPERATION_PREFIX), UINT64_MAX, ret_number))
         return &providers[OPERATIONS];
-    return &providers[is_of_user ? USERS : NODE];
+    return &providers[is_delete ? DELETES : NODE];
 }
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
@@ -62,9 +63,10 @@ static json_t *summary_json(const struct job_view *job)
         {"state", jtree_text(node_job_state_slug(job->state))}, {"node", jtree_nonzero(job->node)},
         {"slot", jtree_known(job->slot >= 0, (uint64_t)job->slot)},
         {"progress", jtree_real((double)thousandths / 1000, 3)}, {"eta_ms", jtree_nonzero(job->eta_ms)},
-        {"cancellable", json_boolean(!has_ended)}, {"created_at", jtree_nonzero(job->created_ms)},
-        {"started_at", jtree_nonzero(job->started_ms)}, {"ended_at", jtree_nonzero(job->ended_ms)},
-        {"detail", has_detail ? jtree_text(job->detail) : NULL}, {"items_count", jtree_u64(job->items_count)});
+        {"cancellable", json_boolean(!has_ended && !job->is_past_cancelling)},
+        {"created_at", jtree_nonzero(job->created_ms)}, {"started_at", jtree_nonzero(job->started_ms)},
+        {"ended_at", jtree_nonzero(job->ended_ms)}, {"detail", has_detail ? jtree_text(job->detail) : NULL},
+        {"items_count", jtree_u64(job->items_count)});
     if (job->details != NULL)
         json_object_update_new(json, job->details);
     return json;
@@ -106,30 +108,98 @@ void job_reply(struct request *req, const struct job_view *job)
     reply_send(req, 200, MEDIA_JSON);
 }
 
-void job_list_add(struct request *req, const struct job_view *job)
+/* ---- the list -------------------------------------------------------------------------------- */
+
+static bool is_selected(const struct job_list *list, const struct job_view *job)
 {
+    if (list->filter == JOB_FILTER_OPEN)
+        return job->state == NODE_JOB_QUEUED || job->state == NODE_JOB_RUNNING || job->is_unsettled;
+    return list->filter == JOB_FILTER_NONE || job->state == list->state;
+}
+
+bool job_list_add(struct request *req, const struct job_list *list, const struct job_view *job)
+{
+    if (!is_selected(list, job)) {
+        json_decref(job->details);
+        return false;
+    }
     jtree_append_take(&req->out, summary_json(job));
+    return true;
 }
 
 void job_list_continue(struct request *req, struct job_list *list)
 {
-    if (list->next < PROVIDERS) {
+    if (list->next < list->end) {
         providers[list->next++].list(req, list);
         return;
     }
-    buf_printf(&req->out, "],\"more\":%s,\"unknown\":", list->has_more ? "true" : "false");
+    buf_printf(&req->out, "],\"more\":%s,\"next_cursor\":", list->has_more ? "true" : "false");
+    if (list->has_more) {
+        buf_put_u8(&req->out, '"');
+        cursor_append(&req->out, &(struct cursor){list->scope, .numbers = {list->below.major, list->below.minor}});
+        buf_put_u8(&req->out, '"');
+    } else {
+        buf_append_string(&req->out, "null");
+    }
+    buf_append_string(&req->out, ",\"unknown\":");
     jtree_append_take(&req->out, jtree_nonempty(list->unknown));
     buf_put_u8(&req->out, '}');
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* ---- routes ---------------------------------------------------------------------------------- */
+static enum err read_filter(struct bytes text, struct job_list *list, struct why *why)
+{
+    if (bytes_is_equal(text, bytes_of_string("open"))) {
+        list->filter = JOB_FILTER_OPEN;
+        return OK;
+    }
+    list->filter = JOB_FILTER_STATE;
+    for (list->state = NODE_JOB_QUEUED; list->state < NODE_JOB_STATES; list->state++)
+        if (bytes_is_equal(text, bytes_of_string(node_job_state_slug(list->state))))
+            return OK;
+    return why_set(why, ERR_BAD_PARAMETER,
+                   "'state' must be 'open', 'queued', 'running', 'done', 'failed' or 'cancelled'");
+}
+
+static enum err read_list(struct request *req, struct job_list *list, struct why *why)
+{
+    struct bytes state = BYTES_NONE, text;
+    struct cursor cursor;
+    uint64_t limit = HTTP_LIST_DEFAULT_ITEMS;
+    enum err err = query_number(&req->query, "limit", 1, HTTP_LIST_MAX_ITEMS, &limit, why);
+    if (err == OK && query_find(&req->query, "state", &state))
+        err = read_filter(state, list, why);
+    list->limit = (uint32_t)limit;
+    list->scope = cursor_scope("jobs", (struct channel){0}, state);
+    list->below = (struct msg_job_place){UINT64_MAX, UINT64_MAX};
+    list->end = DELETES + 1;
+    if (err != OK)
+        return err;
+    if (!query_find(&req->query, "cursor", &text)) {
+        if (access_check_role(req, ROLE_ADMIN, NULL) == OK)
+            list->end = PROVIDERS;
+        return OK;
+    }
+    err = cursor_parse(text, list->scope, &req->arena, &cursor, why);
+    if (err == OK)
+        list->below = (struct msg_job_place){cursor.numbers[0], cursor.numbers[1]};
+    return err;
+}
 
 void jobs_run(struct request *req)
 {
+    struct why why = {.err = OK};
+    struct job_list *list = arena_zero(&req->arena, sizeof(*list));
+    enum err err = read_list(req, list, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
     buf_append_string(&req->out, "{\"jobs\":[");
-    job_list_continue(req, arena_zero(&req->arena, sizeof(struct job_list)));
+    job_list_continue(req, list);
 }
+
+/* ---- one job --------------------------------------------------------------------------------- */
 
 static void run_provider(struct request *req, bool cancels)
 {
@@ -140,7 +210,7 @@ static void run_provider(struct request *req, bool cancels)
     enum err err = cancels ? json_fields_parse(req, &body, &why) : OK;
     if (err == OK && provider->needs_admin)
         err = access_check_role(req, ROLE_ADMIN, &why);
-    if (err == OK && provider != &providers[USERS] &&
+    if (err == OK && provider != &providers[DELETES] &&
         (query_has(&req->query, "wait") || query_has(&req->query, "wait_for")))
         err = why_set(&why, ERR_BAD_PARAMETER, "'wait' and 'wait_for' are only allowed for jobs that delete messages");
     if (err != OK)

@@ -133,7 +133,7 @@ void node_jobs_list(struct request *req, struct job_list *list)
     uint32_t count = node_list_jobs(node, &req->arena, &jobs);
     for (uint32_t i = 0; i < count; i++) {
         struct job_view view = view_of(node_self(node), &jobs[i]);
-        job_list_add(req, &view);
+        job_list_add(req, list, &view);
     }
     job_list_continue(req, list);
 }

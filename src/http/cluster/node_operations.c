@@ -183,7 +183,7 @@ static void add_to_list(struct request *req)
         list->unknown = req->call.why.text;
     for (uint32_t i = 0; placement != NULL && (operation = operation_at(placement, i)) != NULL; i++) {
         struct job_view view = view_of(req, operation);
-        job_list_add(req, &view);
+        job_list_add(req, list, &view);
     }
     free(placement);
     job_list_continue(req, list);

@@ -8,17 +8,25 @@
 #include "http/request/slot_scan.h"
 #include "text/jwrite.h"
 
-struct blocks_state {
+/* A page of the users that any slot blocks. */
+struct blocks_page {
     struct slot_scan scan; /* must be the first member */
-    struct bytes *users;   /* in the arena; ascending */
-    uint32_t count, capacity;
+    struct bytes after;    /* the page begins after this name */
+    struct bytes *users;   /* in the arena; ascending. Has room for two pages */
+    uint32_t count, limit;
+    bool more;
 };
 
-static void ask_jobs(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+static uint64_t blocks_scope(void)
 {
-    (void)scan;
+    return cursor_scope("blocks", (struct channel){0}, BYTES_NONE);
+}
+
+static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+{
+    const struct blocks_page *page = (const struct blocks_page *)scan;
     (void)limit;
-    *ret = (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS, .slot = slot};
+    *ret = (struct msg_query){.kind = MSG_QUERY_BLOCKS, .slot = slot, .from_uid = page->after, .number = page->limit};
 }
 
 static int compare_names(const void *a, const void *b)
@@ -26,56 +34,78 @@ static int compare_names(const void *a, const void *b)
     return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b);
 }
 
-/* Adds the users that one slot blocks. Slots differ only while a block begins or ends, so most add nothing new. */
-static enum err add_blocks(struct request *req, struct slot_scan *scan, struct why *why)
+/* Merges the users of one slot into the page. Slots differ only while a block begins or ends, so most add nothing. */
+static void add_users(struct request *req, struct blocks_page *page, const struct msg_blocks *found)
 {
-    struct blocks_state *state = (struct blocks_state *)scan;
+    uint32_t sorted = page->count;
+    for (uint32_t i = 0; i < MIN(found->count, page->limit); i++)
+        if (bsearch(&found->users[i], page->users, sorted, sizeof(*page->users), compare_names) == NULL)
+            page->users[page->count++] = arena_copy(&req->arena, found->users[i]);
+    if (page->count > sorted)
+        qsort(page->users, page->count, sizeof(*page->users), compare_names);
+    page->more |= (found->more && page->count > 0) || page->count > page->limit;
+    page->count = MIN(page->count, page->limit);
+}
+
+static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
+{
     struct msg_answer answer;
     struct arena arena;
-    uint32_t sorted = state->count;
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
-    for (uint32_t i = 0; err == OK && i < answer.delete_jobs.count; i++) {
-        const struct msg_delete_job *job = &answer.delete_jobs.items[i];
-        const struct bytes *name = &job->selection.from_uid;
-        if (!job->blocks || (sorted > 0 && bsearch(name, state->users, sorted, sizeof(*name), compare_names) != NULL))
-            continue;
-        if (state->count == state->capacity)
-            state->users = arena_grow(&req->arena, state->users, state->count, &state->capacity, sizeof(*name));
-        state->users[state->count++] = arena_copy(&req->arena, *name);
-    }
-    if (state->count > sorted)
-        qsort(state->users, state->count, sizeof(*state->users), compare_names);
+    if (err == OK)
+        add_users(req, (struct blocks_page *)scan, &answer.blocks);
     arena_done(&arena);
-    scan->more = false;
     return err;
 }
 
 static void write_blocks(struct request *req)
 {
-    const struct blocks_state *state = req->state;
+    struct blocks_page *page = req->state;
+    struct cursor next = {.scope = blocks_scope()};
     buf_append_string(&req->out, "{\"blocks\":[");
-    for (uint32_t i = 0; i < state->count; i++) {
-        if (i > 0 && bytes_is_equal(state->users[i], state->users[i - 1]))
-            continue; /* several jobs block this user */
+    for (uint32_t i = 0; i < page->count; i++) {
         buf_append_string(&req->out, i == 0 ? "{" : ",{");
-        jwrite_member_string(&req->out, "from_uid", state->users[i]);
+        jwrite_member_string(&req->out, "from_uid", page->users[i]);
         buf_put_u8(&req->out, '}');
+        next.name = page->users[i];
     }
-    buf_append_string(&req->out, "]}");
-    reply_send(req, 200, MEDIA_JSON);
+    buf_put_u8(&req->out, ']');
+    page->scan.more = page->more;
+    slot_scan_reply(req, &page->scan, &next);
+}
+
+static enum err read_page(struct request *req, struct blocks_page *page, struct why *why)
+{
+    struct bytes text;
+    struct cursor cursor = {0};
+    uint64_t limit = HTTP_LIST_DEFAULT_ITEMS;
+    enum err err = query_number(&req->query, "limit", 1, HTTP_LIST_MAX_ITEMS, &limit, why);
+    if (err == OK && query_find(&req->query, "cursor", &text))
+        err = cursor_parse(text, blocks_scope(), &req->arena, &cursor, why);
+    if (err == OK && cursor.name.len > MESSAGE_FROM_UID_MAX_BYTES)
+        err = why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
+    page->after = cursor.name;
+    page->limit = (uint32_t)MIN(limit, (uint64_t)MSG_BLOCKS_PAGE_MAX);
+    return err;
 }
 
 void blocks_run(struct request *req)
 {
-    struct blocks_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
-    state->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
-                                     .consistency = NODE_LINEARIZABLE,
-                                     .left = 1,
-                                     .ask = ask_jobs,
-                                     .visit = add_blocks,
-                                     .finish = write_blocks};
-    req->is_long = true;
+    struct why why = {.err = OK};
+    struct blocks_page *page = req->state = arena_zero(&req->arena, sizeof(*page));
+    enum err err = read_page(req, page, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+    page->users = arena_alloc(&req->arena, 2 * page->limit * sizeof(*page->users));
+    page->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
+                                    .consistency = NODE_LINEARIZABLE,
+                                    .left = 1,
+                                    .ask = ask,
+                                    .visit = visit,
+                                    .finish = write_blocks};
     slot_scan_start(req);
 }
 

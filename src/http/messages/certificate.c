@@ -99,14 +99,12 @@ static void issue(struct request *req, const struct certificate *certificate)
               DISAGREE_MS, &why);
 }
 
-/* Adds all consumers to the certificate, including those that the caller's token may not see in other replies. */
-static void set_consumers(struct request *req, struct certificate *certificate, const struct confirmations *found)
+/* Counts all consumers, including those that the caller's token may not see. */
+static void count_consumers(struct certificate *certificate, const struct confirmations *found)
 {
-    struct certificate_consumer *items = arena_alloc(&req->arena, found->count * sizeof(*items));
     for (uint32_t i = 0; i < found->count; i++)
-        items[i] = (struct certificate_consumer){bytes_of_string(found->items[i].name), found->items[i].is_confirmed};
-    certificate->consumers = items;
-    certificate->consumers_count = found->count;
+        certificate->consumers_confirmed += found->items[i].is_confirmed;
+    certificate->consumers_pending = found->count - certificate->consumers_confirmed;
 }
 
 /* Assembles the certificate from the nodes' signed statements, and replies with it. */
@@ -124,7 +122,7 @@ static void reply_parts(struct request *req, struct certificate_part *parts, uin
         parts[i].statement.removed = cluster->removed;
         parts[i].statement.removed_count = cluster->removed_count;
     }
-    set_consumers(req, certificate, confirmations);
+    count_consumers(certificate, confirmations);
     certificate->issuer = node_self(node);
     issue(req, certificate);
 }

@@ -16,7 +16,8 @@
 #include "sys/log.h"
 #include "text/jwrite.h"
 
-/* A token that is limited to some channels may have this many rules, so that it cannot use up RULES_MAX. */
+/* A token that is limited to some channels may have this many rules. A rule outlasts its token, so one token must
+ * not use up RULES_MAX. */
 enum { LIMITED_RULES_MAX = 16 };
 
 struct rules {
@@ -216,7 +217,7 @@ static enum err check_rule_limit(struct request *req, const struct retention_rul
 {
     uint32_t own = 0;
     for (uint32_t i = 0; i < all->count; i++)
-        own += check_access(req, &all->items[i], NULL) == OK;
+        own += all->items[i].is_of_limited_token && check_access(req, &all->items[i], NULL) == OK;
     if (all->count == RULES_MAX)
         return why_set(why, ERR_CONFLICT, "there are %d rules, and no more are allowed: remove one", RULES_MAX);
     if (own >= LIMITED_RULES_MAX && !access_is_unlimited(req))
@@ -253,7 +254,11 @@ static void change(struct request *req)
     if (state->removes)
         state->rule = is_own ? state->all.items[at] : (struct retention_rule){0};
     enum err err = OK;
-    if (!state->removes && !exists)
+    if (is_own && !state->all.items[at].is_of_limited_token && !access_is_unlimited(req))
+        err = why_set(&why, ERR_FORBIDDEN,
+                      "a token for all channels has set the rule '%.*s', and only such a token can change it",
+                      (int)req->name.len, (const char *)req->name.data);
+    else if (!state->removes && !exists)
         err = check_rule_limit(req, &state->all, &why);
     else if (!state->removes && !is_own)
         err = why_set(&why, ERR_FORBIDDEN, "a rule for other channels has the name '%.*s': use another name",
@@ -291,6 +296,7 @@ static enum err read_body(struct request *req, struct rules *state, struct why *
     if (err == OK)
         err = retention_limits_read(body, &rule->limits, why);
     rule->name = req->name;
+    rule->is_of_limited_token = !access_is_unlimited(req);
     if (err == OK)
         err = retention_check_rule(rule, why);
     if (err == OK && is_all == (type_filter_is_set(rule->channel_type) || rule->channel_prefix.len > 0))

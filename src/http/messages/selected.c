@@ -15,9 +15,9 @@
 #include "http/messages/selection_walk.h"
 #include "http/request/access.h"
 #include "http/request/reply.h"
-#include "http/request/slot_commands.h"
 #include "http/request/slot_scan.h"
 #include "text/jwrite.h"
+#include "wire/command.h"
 
 /* ---- counts ----------------------------------------------------------------------------------- */
 enum { EXAMPLES_MAX = 10 };
@@ -189,7 +189,6 @@ static void name_job(struct request *req, struct command *command)
     (void)snprintf(req->job, sizeof(req->job), DELETE_JOBS_PREFIX "%.*s", DELETE_JOBS_DIGITS, (const char *)hash.data);
     deletion->job = bytes_of_string(req->job);
     /* set after the hash, so that the id does not depend on the kind of token */
-    command->flags = access_is_unlimited(req) ? 0 : COMMAND_LIMITED;
     access_set_token_prefix(req, &deletion->selection);
 }
 
@@ -216,12 +215,12 @@ void selector_delete_run(struct request *req)
         count(req, &deletion->selection, true);
     } else if (req->salt != NULL) {
         name_job(req, command);
-        delete_jobs_continue(req, command, begun);
+        delete_jobs_begin(req, command, true, begun);
     } else {
         char *salt = arena_alloc(&req->arena, CERTIFICATE_SALT_DIGITS + 1);
         certificate_make_salt(salt);
         req->salt = salt;
         name_job(req, command);
-        slot_commands_send(req, command, begun);
+        delete_jobs_begin(req, command, false, begun);
     }
 }

@@ -34,20 +34,12 @@ static void refuse(struct request *req, const struct node_call *failed, uint32_t
     reply_problem_end(req);
 }
 
-/* Makes a call fail whose job a slot has refused. */
-static void fail_over_limit(struct node_call *call)
+enum err slot_commands_check_busy(struct node_call *call)
 {
-    enum job_outcome outcome = call->result->job_outcome;
+    if (call->err != OK || !call->result->job.is_busy)
+        return call->err;
     node_call_free_result(call);
-    if (outcome == JOB_TOO_MANY_RUNNING)
-        call->err = why_set(&call->why, ERR_CONFLICT,
-                            "a token for some channels can have at most %d running jobs: wait until one has ended",
-                            LIMITED_RUNNING_JOBS_MAX);
-    else
-        call->err = why_set(&call->why, ERR_CONFLICT,
-                            "a token for some channels can have at most %d jobs, and an ended job counts for "
-                            "'delete_log.retention_days': name many users in one job",
-                            LIMITED_KEPT_JOBS_MAX);
+    return call->err = why_set(&call->why, ERR_BUSY, "too many jobs are deleting messages now: retry later");
 }
 
 static void group_done(struct request *req)
@@ -57,9 +49,7 @@ static void group_done(struct request *req)
     uint32_t applied = state->at - req->calls_count;
     for (uint32_t i = 0; i < req->calls_count; i++) {
         struct node_call *call = &req->calls[i];
-        if (call->err == OK && call->result->job_outcome != JOB_ACCEPTED)
-            fail_over_limit(call);
-        if (call->err != OK) {
+        if (slot_commands_check_busy(call) != OK) {
             /* Prefer an error with unknown outcome, so that the reply does not claim that nothing was applied. */
             if (failed == NULL ||
                 (err_kind(call->err) == ERR_KIND_UNKNOWN && err_kind(failed->err) != ERR_KIND_UNKNOWN))
@@ -81,15 +71,11 @@ static void send_group(struct request *req)
     uint32_t count = 0;
     req->state = state->outer;
     req->timed_from_ms = clock_mono_ms(); /* each batch of slots gets the full request timeout */
-    for (uint32_t most = HTTP_COMMAND_SLOTS_AT_ONCE; state->at < state->end && count < most; state->at++) {
+    for (; state->at < state->end && count < HTTP_COMMAND_SLOTS_AT_ONCE; state->at++) {
         struct command command;
         if (!state->make(req, state->at, &command))
             continue;
         request_prepare_command(req, &state->calls[count++], state->at, command_encode(&command));
-        if (state->at == 0 && (command.flags & COMMAND_LIMITED) != 0)
-            /* Send to slot 0 alone first. It decides whether a limited token (access.h) may begin another job, and
-             * after a refusal no other slot may get the command. */
-            most = 1;
     }
     if (count == 0) {
         state->next(req);

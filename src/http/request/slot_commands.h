@@ -15,5 +15,7 @@ void slot_commands_send(struct request *req, const struct command *command, requ
 typedef bool slot_command_maker(struct request *req, uint32_t slot, struct command *ret);
 /* Like slot_commands_send, with a different command for each slot. make and next see the caller's req->state. */
 void slot_commands_send_each(struct request *req, slot_command_maker *make, request_handler *next);
+/* Makes a finished call fail with ERR_BUSY if its slot has refused to begin a job. Returns call->err. */
+MUST_USE enum err slot_commands_check_busy(struct node_call *call);
 
 #endif

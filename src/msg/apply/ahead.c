@@ -86,6 +86,7 @@ static enum err look_up_command(struct msg *msg, uint32_t id, struct bytes encod
     struct slot *slot;
     struct command command;
     enum err err = slot_open(msg, id, &slot, why);
+    missing->is_slot_open = err == OK;
     if (err != OK || encoded.len == 0)
         return err;
     uint8_t kind = command_kind_of(encoded);

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "msg/apply/expiry.h"
+#include "msg/apply/jobs.h"
 #include "msg/apply/users.h"
 
 enum { MEMORY_BYTES = 64 << 20, USER_FILTER_MAX_BYTES = 64 << 20, BATCH_MAX_BYTES = 4 * 1024 * 1024 };
@@ -35,7 +36,7 @@ struct msg *msg_new(const struct msg_options *options)
     msg->batch_no = 1;
     msg->recent = recent_new(msg->slot_count, options->recent_changes);
     memcpy(&msg->ids_key, store_identity(msg->store)->starts[0], sizeof(msg->ids_key));
-    msg->jobs = job_index_new(msg->slot_count);
+    msg->blocks = blocks_new(msg->slot_count);
     msg->heads = map_new();
     list_init(&msg->heads_lru);
     arena_init(&msg->fresh_arena);
@@ -54,7 +55,7 @@ void msg_free(struct msg *msg)
         slot_free(msg, msg->slots[i]);
     free(msg->slots);
     free(msg->touched_slots);
-    job_index_free(msg->jobs);
+    blocks_free(msg->blocks);
     recent_free(msg->recent);
     expiry_done(msg);
     store_batch_free(msg->batch);
@@ -126,7 +127,7 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
     case COMMAND_MEMBERS:
         return members_apply(msg, slot, entry, why);
     case COMMAND_DELETE_JOB:
-        return delete_job_apply(msg, slot, entry, why);
+        return job_apply(msg, slot, entry, why);
     case COMMAND_FORGET:
         return forget_apply(msg, slot, entry, why);
     case COMMAND_CONSUMER:
@@ -138,6 +139,9 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
         return OK;
     case COMMAND_DROP_TTLS:
         return drop_ttls_apply(msg, slot, entry, why);
+    case COMMAND_PROOF:
+        proof_apply(msg, slot, entry);
+        return OK;
     }
     return why_set(why, ERR_WRONG_FORMAT, "unknown command kind %u", entry->command->kind);
 }
@@ -167,6 +171,7 @@ static bool names_absent_channel(const struct msg *msg, const struct slot *slot,
     case COMMAND_RAISE_FLOOR:
     case COMMAND_CHECK:
     case COMMAND_MEMBERS:
+    case COMMAND_PROOF:
         break;
     }
     return false;

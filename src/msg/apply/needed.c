@@ -4,25 +4,8 @@
  * which never writes. The reader uses one snapshot, because the apply thread continues meanwhile, and rows of different
  * states could look inconsistent. */
 #include "msg/apply/expiry.h"
+#include "msg/apply/jobs.h"
 #include "msg/apply/users.h"
-
-/* Reads the rows that a DELETE_JOB command needs: those of its jobs, and for END the user rows that it removes. */
-static enum err check_job(struct msg *reader, uint32_t slot, const struct command_delete_job *command, struct why *why)
-{
-    struct job_rows jobs;
-    if (command->step == DELETE_JOB_BEGIN)
-        return OK;
-    enum err err =
-        delete_jobs_find(reader, reader->snapshot, slot, delete_job_filter(command), &reader->arena, &jobs, why);
-    for (uint32_t i = 0; err == OK && command->step == DELETE_JOB_END && i < jobs.count; i++) {
-        if (jobs.rows[i].state != DELETE_JOB_RUNNING)
-            continue;
-        struct store_batch *batch = store_batch_new(reader->store); /* this batch is never written */
-        err = user_channels_remove(reader->store, batch, slot, &jobs.rows[i], &(struct hash128){0}, why);
-        store_batch_free(batch);
-    }
-    return err;
-}
 
 static enum err check_floor(struct msg *reader, uint32_t slot, const struct command_raise_floor *command,
                             struct why *why)
@@ -42,8 +25,7 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
     }
     if (err != OK)
         return why_set(why, err, "cannot read the delete log of slot %u", slot);
-    struct job_filter due = {.kind = JOBS_DUE, .floor = floor.requested};
-    return delete_jobs_find(reader, reader->snapshot, slot, due, &reader->arena, &(struct job_rows){0}, why);
+    return floor_read_jobs(reader, slot, state.floor, floor, &(struct job_rows){0}, &(struct job_rows){0}, why);
 }
 
 static enum err check_command(struct msg *reader, uint32_t id, const struct command *command, struct why *why)
@@ -59,7 +41,7 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
     case COMMAND_SET_RETENTION:
         return head_get(reader, &slot, command->set_retention.channel, &head, why);
     case COMMAND_DELETE_JOB:
-        return check_job(reader, id, &command->delete_job, why);
+        return job_check(reader, id, &command->delete_job, why);
     case COMMAND_FORGET:
         return forget_check(reader, &slot, command, why);
     case COMMAND_CONSUMER:
@@ -74,6 +56,7 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
     case COMMAND_CHECK:
     case COMMAND_MEMBERS:
     case COMMAND_RULES:
+    case COMMAND_PROOF:
         break; /* these need no row of a channel */
     }
     return OK;
@@ -83,7 +66,7 @@ static void reader_open(struct msg *ret, const struct msg *msg)
 {
     *ret = (struct msg){.store = msg->store,
                         .snapshot = store_snapshot_new(msg->store),
-                        .jobs = msg->jobs,
+                        .blocks = msg->blocks,
                         .heads = map_new(),
                         .batch_no = 1};
     list_init(&ret->heads_lru);
@@ -144,15 +127,11 @@ static enum err read_message(struct msg *reader, struct slot *slot, const struct
 /* Reads the rows that slot_open needs after slot_read_state. */
 static enum err read_slot(struct msg *reader, uint32_t slot, struct why *why)
 {
-    struct job_rows jobs;
     enum err err = store_get_applied(reader->store, reader->snapshot, slot, &(struct row_applied){0});
     if (err != OK)
         return why_set(why, err, "cannot read the applied index of slot %u", slot);
     err = rules_read(reader->store, reader->snapshot, slot, &reader->arena, &(struct retention_rules){0}, why);
-    /* This filter matches no job. But if the job index does not cover the slot yet, delete_jobs_find reads all jobs,
-     * as slot_open will. */
-    const struct job_filter none = {.kind = JOBS_WITH_ID};
-    return err == OK ? delete_jobs_find(reader, reader->snapshot, slot, none, &reader->arena, &jobs, why) : err;
+    return err == OK ? jobs_check_load(reader, slot, why) : err;
 }
 
 enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, const struct msg_missing *missing,
@@ -163,7 +142,7 @@ enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, co
     struct slot slot = {.id = id, .applied = {.index = UINT64_MAX}};
     reader_open(&reader, msg);
     enum err err = slot_read_state(reader.store, reader.snapshot, id, &slot.state, why);
-    if (err == OK && missing->count == 0)
+    if (err == OK && !missing->is_slot_open)
         err = read_slot(&reader, id, why);
     if (err == OK && encoded.len > 0)
         err = command_decode(encoded, &reader.arena, &command, why);
@@ -185,7 +164,7 @@ static bool is_blocked(struct msg *msg, uint32_t slot, const struct command *com
         depends_on_rows |= part->originals != NULL || part->has_expected_last_seq ||
                            part->has_expected_delete_version || part->expects_message;
         for (uint32_t m = 0; m < part->messages_count; m++) {
-            if (!job_index_blocks(msg->jobs, slot, part->messages[m].from_uid))
+            if (!blocks_has(msg->blocks, slot, part->messages[m].from_uid))
                 return false;
             depends_on_rows |= part->messages[m].client_msg_no.len > 0;
         }
@@ -206,7 +185,7 @@ static bool is_edit_blocked(struct msg *msg, uint32_t slot, const struct command
     reader_open(&reader, msg);
     enum err err =
         edit_check(&reader, &(struct slot){.id = slot, .applied = {.index = UINT64_MAX}}, edit, &sender, NULL);
-    bool ret = err == OK && !store_would_have_waited() && job_index_blocks(msg->jobs, slot, sender);
+    bool ret = err == OK && !store_would_have_waited() && blocks_has(msg->blocks, slot, sender);
     reader_close(&reader);
     return ret;
 }
@@ -214,7 +193,7 @@ static bool is_edit_blocked(struct msg *msg, uint32_t slot, const struct command
 bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded)
 {
     uint8_t kind = command_kind_of(encoded);
-    if (!job_index_has_blocks(msg->jobs) || (kind != COMMAND_APPEND && kind != COMMAND_EDIT))
+    if (blocks_is_empty(msg->blocks) || (kind != COMMAND_APPEND && kind != COMMAND_EDIT))
         return false;
     struct arena arena;
     struct command command;

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "msg/apply/expiry.h"
-#include "msg/apply/users.h"
+#include "msg/apply/jobs.h"
 
 static void floor_fields(struct codec *codec, struct floor *floor)
 {
@@ -56,14 +56,21 @@ struct range floor_part(struct floor old, struct floor raised, int part)
                      : (struct range){old.index + 1, raised.index};
 }
 
-static enum err remove_records(struct msg *msg, struct slot *slot, struct floor floor, uint64_t index,
+enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struct floor raised,
+                         struct job_rows *ret_expired, struct job_rows *ret_running, struct why *why)
+{
+    const struct job_source source = {msg->store, msg->snapshot, slot, &msg->arena};
+    enum err err = jobs_find_expired(source, old.requested, raised.requested, ret_expired, why);
+    return err == OK ? jobs_find(source, jobs_all_of(JOB_INDEX_RUNNING), ret_running, why) : err;
+}
+
+static enum err remove_records(struct msg *msg, struct slot *slot, struct floor floor, const struct entry *entry,
                                uint64_t *ret_removed, struct why *why)
 {
-    struct job_rows jobs;
-    struct job_filter due = {.kind = JOBS_DUE, .floor = floor.requested};
+    struct job_rows expired, running;
     enum err err = msg_apply_flush(msg, why); /* records may be in the open batch */
     if (err == OK)
-        err = delete_jobs_find(msg, NULL, slot->id, due, &msg->arena, &jobs, why);
+        err = floor_read_jobs(msg, slot->id, slot->state.floor, floor, &expired, &running, why);
     if (err != OK)
         return err;
     struct hash128 gone = {0};
@@ -80,15 +87,15 @@ static enum err remove_records(struct msg *msg, struct slot *slot, struct floor 
             gone = hash128_add(gone, row_delete_record_hash(slot->id, record));
             store_remove_delete_record(msg->batch, slot->id, record);
             if (delete_is_requested(&record->origin))
-                delete_jobs_count(msg, slot, &jobs, record, counted);
+                jobs_count_record(msg, &running, record, counted);
             floor.kept_count -= part == 0;
             ++*ret_removed;
         }
         err = store_iter_done(iter);
     }
     if (err == OK) {
-        gone = hash128_add(gone, delete_jobs_collect(msg->batch, slot->id, floor.requested, &jobs, msg->jobs));
-        delete_jobs_put_counts(msg, slot, &jobs, counted, index);
+        gone = hash128_add(gone, jobs_remove(msg->batch, slot->id, &expired));
+        jobs_put_counts(msg, slot, &running, counted, entry);
     }
     map_free(counted, NULL);
     if (err != OK) {
@@ -108,7 +115,7 @@ enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *ent
     uint64_t removed = 0;
     enum err err = OK;
     if (floor.index > old.index || floor.requested > old.requested)
-        err = remove_records(msg, slot, floor, entry->index, &removed, why);
+        err = remove_records(msg, slot, floor, entry, &removed, why);
     if (err == OK && entry->result != NULL) {
         entry->result->floor = floor.index;
         entry->result->removed = removed;

@@ -11,6 +11,8 @@
  *   FORGOTTEN    the log index of the last FORGET that changed rows, le64. Absent: 0.
  *   CONSUMERS    slot 0: the named readers of the feed (consumers.c). Absent: none was ever created.
  *   RULES        the retention rules (expiry.c). Absent: none was ever set.
+ *   APPLIED_EVERYWHERE, PURGED_EVERYWHERE
+ *                log indexes, le64 (proof.c). Absent: 0.
  *   STATE        counts, and the digest of each dedup generation, so that a generation can be dropped
  *                without reading its rows. Absent: zeros.
  *
@@ -19,6 +21,7 @@
 #include <stdlib.h>
 
 #include "msg/apply/expiry.h"
+#include "msg/apply/jobs.h"
 #include "msg/apply/users.h"
 
 #include "base/codec.h"
@@ -39,7 +42,7 @@ void slot_free(struct msg *msg, struct slot *slot)
     if (slot != NULL) {
         dedup_ids_drop(msg, slot, MSG_GENERATIONS_MAX);
         map_free(slot->subjects, free);
-        job_index_clear(msg->jobs, slot->id);
+        blocks_clear(msg->blocks, slot->id);
         arena_done(&slot->rules_arena);
         free(slot);
     }
@@ -160,6 +163,20 @@ static enum err read_index(struct store *store, const struct store_snapshot *sna
     return err;
 }
 
+enum err slot_read_proven(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                          struct msg_proven *ret, struct why *why)
+{
+    struct store_value value;
+    store_value_init(&value);
+    enum err err = read_index(store, snapshot, slot, STORE_SLOT_APPLIED_EVERYWHERE, "applied everywhere", &value,
+                              &ret->applied, why);
+    if (err == OK)
+        err = read_index(store, snapshot, slot, STORE_SLOT_PURGED_EVERYWHERE, "purged everywhere", &value, &ret->purged,
+                         why);
+    store_value_done(&value);
+    return err;
+}
+
 enum err slot_decode_generations(uint32_t slot, struct bytes value, struct slot_state *ret, struct why *why)
 {
     if (value.len == 0) {
@@ -193,6 +210,8 @@ enum err slot_read_state(struct store *store, const struct store_snapshot *snaps
         err = read_index(store, snapshot, slot, STORE_SLOT_FORGOTTEN, "forgotten", &value, &row.forgotten, why);
     if (err == OK && row.forgotten != 0)
         err = read_index(store, snapshot, slot, STORE_SLOT_NAME_KEY, "name key", &value, &row.name_key, why);
+    if (err == OK)
+        err = slot_read_proven(store, snapshot, slot, &row.proven, why);
     if (err == OK)
         err = read_value(store, snapshot, slot, STORE_SLOT_GENERATIONS, &value, &bytes, why);
     if (err == OK)
@@ -240,7 +259,7 @@ enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *
     arena_init(&slot->rules_arena);
     err = rules_read(msg->store, NULL, id, &slot->rules_arena, &slot->rules, why);
     if (err == OK)
-        err = users_load(msg, slot, why);
+        err = jobs_load(msg, slot, why);
     if (err != OK) {
         slot_free(msg, slot);
         return err;

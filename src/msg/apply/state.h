@@ -9,6 +9,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
+#include "msg/blocks.h"
 #include "msg/inner.h"
 #include "msg/recent.h"
 #include "wire/command.h"
@@ -47,6 +48,7 @@ struct slot_state {
     uint64_t seq_base;  /* the first message of a channel gets the seq after this one */
     uint64_t forgotten; /* log index of the last FORGET that changed rows; 0: none */
     uint64_t name_key;  /* the key of pseudonyms (store/forgotten.h); set by the first FORGET */
+    struct msg_proven proven;
     uint64_t channels, delete_records;
     uint64_t members_revision; /* revision of the member table; 0: there is none */
     struct hash128 members_hash;
@@ -65,7 +67,8 @@ struct slot {
     bool state_changed;         /* STORE_SLOT_STATE is to be written with the open batch */
     /* owned; from_uid -> the running jobs that delete this user's messages (struct subject, users.c); may be NULL */
     struct map *subjects;
-    struct job_index *jobs; /* borrowed from msg. NULL in needed.c, whose lookups treat no user as blocked */
+    uint64_t running_jobs, running_names_bytes; /* limited by RUNNING_JOBS_MAX and RUNNING_NAMES_MAX_BYTES */
+    struct blocks *blocks; /* borrowed from msg. NULL in needed.c, whose lookups treat no user as blocked */
     /* owned; for each generation, the ids of its dedup rows (dedup_ids.c); NULL: unknown, so lookups read the store */
     struct dedup_ids *ids[MSG_GENERATIONS_MAX];
     struct retention_rules rules; /* in rules_arena */
@@ -99,8 +102,8 @@ struct msg {
     uint32_t slot_count;
     uint64_t heads_max_bytes;
     uint64_t batch_max_bytes;
-    struct recent *recent;  /* owned; the latest changes of each slot (recent.h). NULL: they are not recorded */
-    struct job_index *jobs; /* owned; in needed.c borrowed */
+    struct recent *recent; /* owned; the latest changes of each slot (recent.h). NULL: they are not recorded */
+    struct blocks *blocks; /* owned; in needed.c borrowed */
 
     /* Only for the apply thread: */
     struct slot **slots;     /* owned; NULL: not loaded yet */
@@ -171,6 +174,8 @@ MUST_USE enum err slot_read_state(struct store *store, const struct store_snapsh
 /* Decodes the value of STORE_SLOT_GENERATIONS. An empty value means that only generation 0 exists. Does not set `rows`
  * and `digest` of the generations. */
 MUST_USE enum err slot_decode_generations(uint32_t slot, struct bytes value, struct slot_state *ret, struct why *why);
+MUST_USE enum err slot_read_proven(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                   struct msg_proven *ret, struct why *why);
 /* Removes the slot from the caches, after an install changed its rows. The open batch must not change the slot. */
 void slot_forget(struct msg *msg, uint32_t id);
 
@@ -332,10 +337,18 @@ bool floor_removes(struct floor floor, const struct row_delete_record *record);
  * empty. Part 0 is up to old.index, where only records of requested deletes are left. Part 1 is above old.index. */
 enum { FLOOR_PARTS = 2 };
 struct range floor_part(struct floor old, struct floor raised, int part);
+/* Reads the jobs that raising the floor concerns: those that it removes, and the running ones, whose counts it may
+ * change. They are in msg->arena. */
+struct job_rows;
+MUST_USE enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struct floor raised,
+                                  struct job_rows *ret_expired, struct job_rows *ret_running, struct why *why);
 MUST_USE enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Decodes row_channel.retention into the retention_* fields of *ret. Does nothing if the channel has no limits. */
 void retention_decode(struct bytes stored, struct msg_channel *ret);
 MUST_USE enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
+
+/* proof.c */
+void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry);
 
 /* consumers.c */
 MUST_USE enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);

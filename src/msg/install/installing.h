@@ -83,6 +83,7 @@ struct msg_source {
     struct row_applied applied;
     struct slot_state state;
     uint64_t first_base;        /* the lowest base from which a delta is possible */
+    uint64_t last_job_change;   /* the highest changed_index of an ended job, if it is above first_base; else 0 */
     enum msg_install_kind kind; /* 0: not started */
     bool omits_messages;        /* for a journal: send no messages, only the struct row_edit of each edited message */
     uint64_t base;

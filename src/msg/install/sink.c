@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "msg/install/installing.h"
+#include "store/jobs.h"
 #include "store/ttl.h"
 
 enum err sink_fault(const struct msg_sink *sink, enum err err, const char *what, struct why *why)
@@ -103,6 +104,8 @@ static enum err take_value(struct msg_sink *sink, const struct store_row *row, s
     case STORE_SLOT_CURRENT:
     case STORE_SLOT_RESTORED:
     case STORE_SLOT_NAME_KEY:
+    case STORE_SLOT_APPLIED_EVERYWHERE:
+    case STORE_SLOT_PURGED_EVERYWHERE:
         break;
     }
     return OK;
@@ -153,7 +156,10 @@ static enum err take(struct msg_sink *sink, const struct store_row *row, const s
         break;
     case STORE_USERS:
         sink_add(sink, user_row_hash(row));
-        break;
+        if (row->from_uid.len > 0)
+            break;
+        store_put_delete_job(sink->batch, sink->slot, NULL, &row->delete_job); /* also writes its index rows */
+        return OK;
     case STORE_DEFAULT:
     case STORE_FAMILIES:
     default:

@@ -17,7 +17,7 @@
 #include <string.h>
 
 #include "msg/install/installing.h"
-#include "msg/apply/users.h"
+#include "msg/apply/jobs.h"
 #include "store/ttl.h"
 
 enum { DELETED_RANGES_PER_STEP = 10000, RECORDS_PER_STEP = 1000 };
@@ -62,9 +62,10 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
     struct job_rows jobs;
     arena_init(&arena);
     if (err == OK)
-        err = delete_jobs_read(sink->store, NULL, sink->slot, &arena, &jobs, why);
+        err = jobs_find_expired((struct job_source){sink->store, NULL, sink->slot, &arena}, old.requested,
+                                floor.requested, &jobs, why);
     if (err == OK) {
-        sink_sub(sink, delete_jobs_collect(sink->batch, sink->slot, floor.requested, &jobs, NULL));
+        sink_sub(sink, jobs_remove(sink->batch, sink->slot, &jobs));
         sink->run.state.floor = floor;
     }
     arena_done(&arena);
@@ -382,41 +383,46 @@ struct hash128 user_row_hash(const struct store_row *row)
                                   : row_user_channel_hash(row->slot, row->channel, row->from_uid, &row->user_channel);
 }
 
-/* For a job that has ended on the source: removes the rows of the job's users from the index of users, as the source
- * has done. It needs `own`, the receiver's row of the still running job, because the received row no longer has the
- * names of the users. */
-static enum err remove_user_channels(struct msg_sink *sink, const struct row_delete_job *own, struct why *why)
+/* Empties the index of users. The delta sends it again after the jobs (source_delta.c). */
+static enum err remove_user_channels(struct msg_sink *sink, bool *ret_has_removed, struct why *why)
 {
-    struct hash128 gone;
-    enum err err = sink_write(sink, why); /* user_channels_remove does not see the open batch */
-    if (err == OK)
-        err = user_channels_remove(sink->store, sink->batch, sink->slot, own, &gone, why);
-    if (err == OK) {
-        sink_sub(sink, gone);
-        err = sink_write(sink, why);
+    struct store_iter *iter = store_iter_user_channels(sink->store, NULL, sink->slot, BYTES_NONE, (struct channel){0});
+    while (store_iter_next(iter)) {
+        struct bytes from_uid;
+        const struct row_user_channel *row = store_iter_user_channel_row(iter, &from_uid);
+        sink_sub(sink, row_user_channel_hash(sink->slot, store_iter_channel(iter), from_uid, row));
+        *ret_has_removed = true;
     }
-    return err;
+    enum err err = store_iter_done(iter);
+    if (err != OK)
+        return sink_fault(sink, err, "channels of users", why);
+    if (*ret_has_removed)
+        store_remove_user_channels(sink->batch, sink->slot);
+    return OK;
 }
 
-static enum err merge_delete_job(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
-                                 struct why *why)
+static enum err merge_delete_job(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
+    const struct row_delete_job *received = &row->delete_job;
     struct row_delete_job own;
     enum err err = store_get_delete_job(sink->store, NULL, sink->slot, row->number, &sink->value, &own);
-    if (err == OK && own.changed_index >= row->delete_job.changed_index)
-        return OK;
     if (err != OK && err != ERR_NOT_FOUND)
         return sink_fault(sink, err, "delete jobs", why);
-    if (err == OK && own.state == DELETE_JOB_RUNNING && row->delete_job.state == DELETE_JOB_DONE) {
-        err = remove_user_channels(sink, &own, why);
+    bool is_known = err == OK;
+    if (is_known && own.changed_index >= received->changed_index)
+        return OK;
+    bool has_missed_end = received->state == DELETE_JOB_DONE && (!is_known || own.state == DELETE_JOB_RUNNING);
+    bool has_removed = false;
+    if (has_missed_end && (received->selection.withheld & SELECTION_FROM_UID) != 0) {
+        err = remove_user_channels(sink, &has_removed, why);
         if (err != OK)
             return err;
     }
-    if (err == OK)
+    if (is_known)
         sink_sub(sink, row_delete_job_hash(sink->slot, &own));
     sink_add(sink, user_row_hash(row));
-    store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
-    return OK;
+    store_put_delete_job(sink->batch, sink->slot, is_known ? &own : NULL, received);
+    return has_removed ? sink_write(sink, why) : OK; /* later reads must see the removal */
 }
 
 static enum err merge_user_channel(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
@@ -451,7 +457,7 @@ enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const st
     case STORE_DEDUP:
         return merge_dedup(sink, row, raw, why);
     case STORE_USERS:
-        return row->from_uid.len == 0 ? merge_delete_job(sink, row, raw, why) : merge_user_channel(sink, row, raw, why);
+        return row->from_uid.len == 0 ? merge_delete_job(sink, row, why) : merge_user_channel(sink, row, raw, why);
     case STORE_DEFAULT:
     case STORE_FAMILIES:
     default:

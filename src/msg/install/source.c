@@ -16,7 +16,7 @@
 #include <string.h>
 
 #include "msg/install/installing.h"
-#include "msg/apply/users.h"
+#include "store/jobs.h"
 
 enum err source_fault(const struct msg_source *source, enum err err, const char *what, struct why *why)
 {
@@ -25,22 +25,20 @@ enum err source_fault(const struct msg_source *source, enum err err, const char 
     return why_set(why, err, "cannot read the %s of slot %u for an install", what, source->slot);
 }
 
-/* Finds the lowest base from which a delta is possible. The receiver must have applied the BEGIN of each finished
- * delete job. It has to remove the job's users from the index of users, and their names are only in the row that BEGIN
- * wrote. */
+static bool note_job_change(void *last_change, const struct job_entry *entry)
+{
+    *(uint64_t *)last_change = entry->number;
+    return true;
+}
+
+/* Finds the lowest base from which a delta is possible, and the last change of an ended job after that base. */
 static enum err find_first_base(struct msg_source *source, struct why *why)
 {
-    /*
-     * A delta needs the delete records since the base, and cannot express a FORGET, because no row names the channel.
-     */
+    /* A delta needs the delete records since the base, and cannot express a FORGET, because no row names the channel. */
     source->first_base = MAX(source->state.floor.index, source->state.forgotten);
-    struct store_iter *iter = store_iter_delete_jobs(source->store, source->snapshot, source->slot);
-    while (store_iter_next(iter)) {
-        const struct row_delete_job *row = store_iter_delete_job(iter);
-        if (row->state == DELETE_JOB_DONE && row->log_index > source->first_base)
-            source->first_base = row->log_index;
-    }
-    enum err err = store_iter_done(iter);
+    const struct job_range ended = jobs_changed_after(source->first_base);
+    enum err err = store_visit_jobs(source->store, source->snapshot, source->slot, ended, note_job_change,
+                                    &source->last_job_change);
     return err == OK ? OK : source_fault(source, err, "delete jobs", why);
 }
 

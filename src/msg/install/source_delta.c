@@ -12,8 +12,9 @@
  *      PART_ROW             the channel row
  *      PART_DEDUP_SCAN      A deleted message does not lead to its dedup row. So if a message stored after A may have
  *                           been deleted, PART_MESSAGES sends no dedup rows, and this part finds them by a scan.
- * 3. STEP_CHANGED_USERS: the user rows and the rows of delete jobs written after A, found by a scan. User rows that a
- *    job has removed are not listed: the receiver removes them itself when it receives the changed row of the job.
+ * 3. STEP_CHANGED_USERS: the user rows and the rows of delete jobs written after A, found by a scan. No row says which
+ *    user rows a job has removed, because that would keep their names. So if a job has ended after A, all user rows are
+ *    sent, and the receiver removes its own first.
  *
  * A channel has changed if its row or its last message was written after A. Testing this takes one seek per channel.
  * Within a channel, seqs are in log order, so the messages after A are the last ones. An exponential search from the
@@ -335,14 +336,17 @@ static enum err add_messages(struct chunk_writer *writer, struct channel channel
     return err != OK || done == OK ? err : source_fault(source, done, "messages", why);
 }
 
-static uint64_t changed_index(enum store_family family, const struct store_row *row)
+/* Whether the receiver needs a dedup row, a user row or the row of a job. */
+static bool is_needed(const struct msg_source *source, const struct store_row *row)
 {
-    return family == STORE_DEDUP   ? row->dedup.log_index
-           : row->from_uid.len > 0 ? row->user_channel.log_index
-                                   : row->delete_job.changed_index;
+    if (row->family == STORE_DEDUP)
+        return row->dedup.log_index > source->base;
+    if (row->from_uid.len == 0)
+        return row->delete_job.changed_index > source->base;
+    return row->user_channel.log_index > source->base || source->last_job_change > source->base;
 }
 
-/* Adds the rows of `range` after the cursor that were written after the base. *ret_more: it has stopped early, so that
+/* Adds the rows of `range` after the cursor that the receiver needs. *ret_more: it has stopped early, so that
  * no iterator stays open for long; call it again. */
 static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range range, const char *what, bool *ret_more,
                           struct why *why)
@@ -357,8 +361,8 @@ static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range ra
         struct store_row row;
         seen++;
         err = store_row_decode(range.family, store_raw_key(raw), store_raw_value(raw), NULL, &row);
-        if (err != OK || (changed_index(range.family, &row) > source->base &&
-                          !source_add(writer, range.family, store_raw_key(raw), store_raw_value(raw))))
+        if (err != OK ||
+            (is_needed(source, &row) && !source_add(writer, range.family, store_raw_key(raw), store_raw_value(raw))))
             break;
         cursor_set_key(&writer->at, store_raw_key(raw));
     }

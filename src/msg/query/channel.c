@@ -107,6 +107,7 @@ enum err msg_get_slot_state(struct msg *msg, uint32_t slot, struct msg_slot_stat
         .requested_floor = row.floor.requested,
         .above_floor_count = row.delete_records - row.floor.kept_count,
         .erase = row.erase,
+        .proven = row.proven,
         .seq_base = row.seq_base,
         .forgotten = row.forgotten,
         .delete_log_count = row.delete_records,

@@ -15,6 +15,7 @@
  * the check continues, so that the caller gets both the digest and the first inconsistency. */
 #include "msg/apply/users.h"
 #include "store/forgotten.h"
+#include "store/jobs.h"
 #include "store/raw.h"
 #include "store/ttl.h"
 
@@ -466,13 +467,42 @@ static enum err check_dedup(struct check *check, const struct slot_state *state,
     return OK;
 }
 
+static bool count_job_entry(void *count, const struct job_entry *entry)
+{
+    (void)entry;
+    ++*(uint64_t *)count;
+    return true;
+}
+
+static enum err check_jobs(struct check *check, struct why *why)
+{
+    uint64_t expected = 0, entries = 0;
+    enum err err = OK;
+    struct store_iter *iter = store_iter_delete_jobs(check->store, check->snapshot, check->slot);
+    while (err == OK && store_iter_next(iter)) {
+        add_hash(check, row_delete_job_hash(check->slot, store_iter_delete_job(iter)));
+        expected += store_count_job_entries(store_iter_delete_job(iter));
+        err = count_bytes(check, 0, why);
+    }
+    enum err done = store_iter_done(iter);
+    if (err != OK)
+        return err;
+    for (enum job_index index = JOB_INDEX_BLOCKING; done == OK && index <= JOB_INDEX_LAST; index++)
+        done =
+            store_visit_jobs(check->store, check->snapshot, check->slot, jobs_all_of(index), count_job_entry, &entries);
+    if (done != OK)
+        return fault(check, done, "delete jobs", why);
+    if (entries != expected)
+        report_inconsistency(check, (struct channel){0}, "the indexes of jobs have %" PRIu64 " rows, not %" PRIu64,
+                             entries, expected);
+    return OK;
+}
+
 static enum err check_users(struct check *check, struct why *why)
 {
-    struct store_iter *iter = store_iter_delete_jobs(check->store, check->snapshot, check->slot);
-    while (store_iter_next(iter))
-        add_hash(check, row_delete_job_hash(check->slot, store_iter_delete_job(iter)));
-    enum err err = store_iter_done(iter);
-    iter = store_iter_user_channels(check->store, check->snapshot, check->slot, BYTES_NONE, (struct channel){0});
+    enum err err = OK;
+    struct store_iter *iter =
+        store_iter_user_channels(check->store, check->snapshot, check->slot, BYTES_NONE, (struct channel){0});
     while (err == OK && store_iter_next(iter)) {
         struct bytes from_uid;
         const struct row_user_channel *row = store_iter_user_channel_row(iter, &from_uid);
@@ -546,6 +576,8 @@ static enum err run_check(struct check *check, struct why *why)
                           check->delete_blocks, "index of deleted seqs", why);
     if (err == OK)
         err = check_dedup(check, &state, why);
+    if (err == OK)
+        err = check_jobs(check, why);
     if (err == OK)
         err = check_users(check, why);
     if (err == OK)

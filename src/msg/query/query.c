@@ -66,10 +66,11 @@ static enum err ask(struct msg *msg, const struct msg_query *query, struct arena
         ret->applied_index = ret->selected.applied_index;
         return err;
     case MSG_QUERY_DELETE_JOBS:
-        err = msg_list_delete_jobs(msg, query->slot, query->names_count == 0 ? BYTES_NONE : query->names[0], arena,
-                                   &ret->delete_jobs, why);
+        err = msg_list_delete_jobs(msg, &query->jobs, arena, &ret->delete_jobs, why);
         ret->applied_index = ret->delete_jobs.applied_index;
         return err;
+    case MSG_QUERY_BLOCKS:
+        return msg_list_blocks(msg, query->slot, query->from_uid, query->number, arena, &ret->blocks, why);
     case MSG_QUERY_CONSUMERS:
         return msg_list_consumers(msg, arena, &ret->consumers, why);
     case MSG_QUERY_LAGS:

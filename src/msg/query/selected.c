@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Finds the messages of a selection (base/selection.h), and reads the jobs that delete them.
+ * Finds the messages of a selection (base/selection.h).
  *
  * If the selection names users, the index of users gives their channels, and each channel is read from the first
  * message of these users on. Otherwise all channels that match are read. Log indexes and timestamps ascend with the
@@ -8,8 +8,7 @@
  */
 #include <stdlib.h>
 
-#include "msg/apply/users.h"
-#include "msg/jobs.h"
+#include "msg/apply/jobs.h"
 #include "msg/query/view.h"
 
 enum { ROWS_DEFAULT = 2000 };
@@ -292,13 +291,20 @@ enum err view_list_selected(const struct view *view, const struct msg_selection_
                                         .wants_names = true});
 }
 
-static enum err read_block(const struct msg *msg, const struct walk *walk)
+static bool set_blocked(void *selected, const struct job_entry *entry)
 {
-    struct job_rows jobs;
-    struct job_filter filter = {.kind = JOBS_BLOCKING, .name = walk->query->selection.from_uid};
-    enum err err = delete_jobs_find(msg, walk->snapshot, walk->query->slot, filter, walk->arena, &jobs, NULL);
-    walk->ret->is_blocked = jobs.count > 0;
-    return err;
+    (void)entry;
+    ((struct msg_selected *)selected)->is_blocked = true;
+    return false;
+}
+
+static enum err read_block(const struct walk *walk)
+{
+    const struct selection *selection = &walk->query->selection;
+    if (selection_count_users(selection) != 1 || selection->from_uid.len > MESSAGE_FROM_UID_MAX_BYTES)
+        return OK;
+    return store_visit_jobs(walk->store, walk->snapshot, walk->query->slot, jobs_blocking(selection->from_uid),
+                            set_blocked, walk->ret);
 }
 
 enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *query, struct arena *arena,
@@ -310,7 +316,7 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
     struct walk walk = {.query = query, .store = msg->store, .snapshot = snapshot, .arena = arena, .ret = &found};
     enum err err = store_get_applied(msg->store, walk.snapshot, query->slot, &applied);
     if (err == OK && query->wants == MSG_SELECTED_COUNTS)
-        err = read_block(msg, &walk);
+        err = read_block(&walk);
     if (err == OK)
         err = walk_channels(&walk);
     store_snapshot_free(msg->store, snapshot);
@@ -319,118 +325,4 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
     found.applied_index = applied.index;
     *ret = found;
     return OK;
-}
-
-/* ---- jobs ------------------------------------------------------------------------------------- */
-
-/* A delete that the leader had proposed before it applied a CANCEL can follow the CANCEL in the log. A list of jobs
- * looks for such deletes until it has passed this many records of others. */
-enum { OTHERS_AFTER_CANCEL_MAX = 16 };
-
-/* Adds to *item those deletes of the job that its row does not count yet, by reading the delete log. For a running job,
- * it also raises last_index to the latest delete of anyone since the job began. Such a delete may have removed selected
- * messages before the job found them, so consumers must confirm it too. Reads all records up to the log index
- * `cancelled`, but few after it; UINT64_MAX: reads all. */
-static enum err count_deletes(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, uint64_t cancelled,
-                              struct msg_delete_job *item)
-{
-    uint64_t counted = delete_job_counted(item->log_index, item->last_index);
-    struct store_iter *iter = store_iter_delete_log(msg->store, snapshot, slot, NULL, counted + 1, UINT64_MAX);
-    for (uint32_t others = 0; others < OTHERS_AFTER_CANCEL_MAX && store_iter_next(iter);) {
-        const struct row_delete_record *record = store_iter_delete_record(iter);
-        bool is_own = bytes_is_equal(record->origin.request_id, item->job);
-        others += !is_own && record->log_index > cancelled;
-        if (is_own && !record->trace.is_last) {
-            item->deletes++;
-            item->messages += record->deleted_count;
-            item->last_index = record->log_index;
-        } else if (item->state == DELETE_JOB_RUNNING) {
-            item->last_index = record->log_index;
-        }
-    }
-    enum err err = store_iter_done(iter);
-    struct slot_state state;
-    if (err == OK)
-        err = slot_read_state(msg->store, snapshot, slot, &state, NULL);
-    if (err == OK && state.floor.index > item->log_index) /* some of the job's delete records may be gone */
-        item->last_index = MAX(item->last_index, state.floor.index);
-    return err;
-}
-
-static struct msg_delete_job item_of(uint32_t slot, const struct row_delete_job *row)
-{
-    return (struct msg_delete_job){.slot = slot,
-                                   .log_index = row->log_index,
-                                   .state = row->state,
-                                   .job = row->job,
-                                   .selection = row->selection,
-                                   .blocks = row->blocks,
-                                   .erases = row->erases,
-                                   .origin = row->origin,
-                                   .began_ms = row->began_ms,
-                                   .ended_ms = row->ended_ms,
-                                   .deletes = row->deletes,
-                                   .messages = row->messages,
-                                   .last_index = row->last_index,
-                                   .changed_index = row->changed_index};
-}
-
-enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index, bool counts_deletes,
-                             struct arena *arena, struct msg_delete_job *ret, struct why *why)
-{
-    struct row_delete_job row;
-    struct store_snapshot *snapshot = store_snapshot_new(msg->store);
-    enum err err = delete_job_read(msg->store, snapshot, slot, log_index, arena, &row, why);
-    if (err == OK && row.state != DELETE_JOB_RUNNING)
-        err = why_set(why, ERR_NOT_FOUND, "the job has ended");
-    if (err == OK) {
-        *ret = item_of(slot, &row);
-        err = counts_deletes ? count_deletes(msg, snapshot, slot, UINT64_MAX, ret) : OK;
-        if (err != OK)
-            why_set(why, err, "cannot read the delete log of slot %u", slot);
-    }
-    store_snapshot_free(msg->store, snapshot);
-    return err;
-}
-
-uint64_t msg_last_job_end(struct msg *msg, uint32_t slot, uint64_t before_ms, uint64_t max_index)
-{
-    return job_index_last_end(msg->jobs, slot, before_ms, max_index);
-}
-
-static enum err list_jobs(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, struct bytes job,
-                          struct arena *arena, struct msg_delete_jobs *ret, struct why *why)
-{
-    struct row_applied applied;
-    struct job_filter filter = {.kind = job.len > 0 ? JOBS_WITH_ID : JOBS_ALL, .name = job};
-    struct job_rows deletions = {0};
-    struct msg_delete_job *items = NULL;
-    uint32_t count = 0;
-    enum err err = store_get_applied(msg->store, snapshot, slot, &applied);
-    if (err == OK)
-        err = delete_jobs_find(msg, snapshot, slot, filter, arena, &deletions, why);
-    if (err == OK)
-        items = arena_alloc(arena, deletions.count * sizeof(*items) + 1);
-    for (uint32_t i = 0; err == OK && i < deletions.count; i++) {
-        const struct row_delete_job *row = &deletions.rows[i];
-        items[count] = item_of(slot, row);
-        /* A list stops soon after a CANCEL, because the delete log after it grows without a limit. */
-        bool stops = row->state == DELETE_JOB_CANCELLED && job.len == 0;
-        if (row->state != DELETE_JOB_DONE)
-            err = count_deletes(msg, snapshot, slot, stops ? row->ended_index : UINT64_MAX, &items[count]);
-        count++;
-    }
-    if (err != OK)
-        return why_set(why, err, "cannot read the delete jobs of slot %u", slot);
-    *ret = (struct msg_delete_jobs){items, count, applied.index};
-    return OK;
-}
-
-enum err msg_list_delete_jobs(struct msg *msg, uint32_t slot, struct bytes job, struct arena *arena,
-                              struct msg_delete_jobs *ret, struct why *why)
-{
-    struct store_snapshot *snapshot = store_snapshot_new(msg->store);
-    enum err err = list_jobs(msg, snapshot, slot, job, arena, ret, why);
-    store_snapshot_free(msg->store, snapshot);
-    return err;
 }

@@ -16,6 +16,7 @@
 
 #include "msg/snapshot/rows.h"
 #include "store/forgotten.h"
+#include "store/jobs.h"
 #include "store/ttl.h"
 
 enum { BATCH_BYTES = 1 << 20 };
@@ -148,6 +149,8 @@ static void put_row(struct msg_merge *merge, const struct store_row *row, const 
     if (row->family == STORE_DELETE_LOG) {
         store_put_delete_record(merge->batch, row->slot, &row->record); /* also writes its index rows */
         merge->state.delete_records++;
+    } else if (row->family == STORE_USERS && row->from_uid.len == 0) {
+        store_put_delete_job(merge->batch, row->slot, NULL, &row->delete_job); /* likewise */
     } else {
         store_batch_put_raw(merge->batch, row->family, raw->key, raw->value);
     }
@@ -167,18 +170,20 @@ static void put_dedup(struct msg_merge *merge, const struct store_row *row, cons
     }
 }
 
-/* Copies a slot value (enum store_slot_key) to the new slot. MEMBERS is dropped, because the new cluster has other
- * members. msg_merge_end writes STATE and SEQ_BASE. */
+/* Copies a slot value (enum store_slot_key) to the new slot. The values about the old cluster's nodes are dropped.
+ * msg_merge_end writes STATE and SEQ_BASE. */
 static enum err take_value(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw,
                            struct why *why)
 {
     uint64_t key = row->number;
     struct reader reader = reader_of(row->small);
+    bool is_about_nodes =
+        key == STORE_SLOT_MEMBERS || key == STORE_SLOT_APPLIED_EVERYWHERE || key == STORE_SLOT_PURGED_EVERYWHERE;
     if (key == STORE_SLOT_FLOOR && !floor_decode(row->small, &merge->state.floor))
         return why_set(why, ERR_CORRUPT, "malformed floor of slot %u", row->slot);
     if (key == STORE_SLOT_SEQ_BASE)
         merge->state.seq_base = reader_le64(&reader);
-    else if (key != STORE_SLOT_STATE && key != STORE_SLOT_MEMBERS)
+    else if (key != STORE_SLOT_STATE && !is_about_nodes)
         put_row(merge, row, raw);
     return key == STORE_SLOT_GENERATIONS ? slot_decode_generations(row->slot, row->small, &merge->state, why) : OK;
 }

@@ -10,8 +10,9 @@
 #include <stdlib.h>
 
 #include "msg/apply/expiry.h"
-#include "msg/apply/users.h"
+#include "msg/apply/jobs.h"
 #include "msg/snapshot.h"
+#include "store/jobs.h"
 
 /*
  * The request that begins a job reaches all slots within this time. If a slot was read later and lacks the job, the job
@@ -61,10 +62,26 @@ static void note_job(struct spread *spread, const struct row_delete_job *row)
     }
     if (is_new || (has_selection(row) && !has_selection(&job->row))) {
         job->row = *row;
-        delete_job_keep(&spread->arena, &job->row);
+        job_keep(&spread->arena, &job->row);
     }
     job->is_cancelled |= row->state == DELETE_JOB_CANCELLED;
     job->blocks &= row->blocks;
+}
+
+/* Reads all jobs of a slot, in the order in which they began. */
+static enum err read_jobs(struct store *store, uint32_t slot, struct arena *arena, struct job_rows *ret,
+                          struct why *why)
+{
+    *ret = (struct job_rows){0};
+    struct store_iter *iter = store_iter_delete_jobs(store, NULL, slot);
+    while (store_iter_next(iter)) {
+        if (ret->count == ret->capacity)
+            ret->rows = arena_grow(arena, ret->rows, ret->count, &ret->capacity, sizeof(*ret->rows));
+        ret->rows[ret->count] = *store_iter_delete_job(iter);
+        job_keep(arena, &ret->rows[ret->count++]);
+    }
+    enum err err = store_iter_done(iter);
+    return err == OK ? OK : why_set(why, err, "cannot read the delete jobs of slot %u", slot);
 }
 
 static enum err note_slot(struct spread *spread, uint32_t slot, struct arena *scratch, struct why *why)
@@ -78,7 +95,7 @@ static enum err note_slot(struct spread *spread, uint32_t slot, struct arena *sc
     if (err == OK && rules.revision > spread->rules.revision)
         err = rules_read(spread->store, NULL, slot, &spread->arena, &spread->rules, why);
     if (err == OK)
-        err = delete_jobs_read(spread->store, NULL, slot, scratch, &jobs, why);
+        err = read_jobs(spread->store, slot, scratch, &jobs, why);
     if (err != OK)
         return err;
     spread->result.seq_base = MAX(spread->result.seq_base, state.seq_base);
@@ -91,6 +108,7 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
 {
     struct hash128 *digest = &spread->applied.digest;
     row.changed_index = ++spread->applied.index;
+    row.changed_ms = spread->now_ms;
     if (old == NULL)
         row.log_index = row.changed_index;
     else
@@ -98,10 +116,10 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
     if (row.state != DELETE_JOB_RUNNING) {
         row.ended_index = row.ended_index != 0 ? row.ended_index : row.changed_index;
         row.ended_ms = row.ended_ms != 0 ? row.ended_ms : spread->now_ms;
-        delete_job_withhold(&row);
+        job_withhold(&row);
     }
     *digest = hash128_add(*digest, row_delete_job_hash(spread->slot, &row));
-    store_put_delete_job(spread->batch, spread->slot, &row);
+    store_put_delete_job(spread->batch, spread->slot, old, &row);
 }
 
 /* Applies to this slot's row of a job the changes that other slots have: its cancellation, or the end of its block. */
@@ -173,7 +191,7 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
     enum err err = store_get_applied(spread->store, NULL, spread->slot, &spread->applied);
     if (err != OK)
         return why_set(why, err, "cannot read the applied index of slot %u", spread->slot);
-    err = delete_jobs_read(spread->store, NULL, spread->slot, scratch, &jobs, why);
+    err = read_jobs(spread->store, spread->slot, scratch, &jobs, why);
     if (err == OK)
         err = put_values(spread, why);
     if (err != OK)

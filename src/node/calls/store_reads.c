@@ -52,8 +52,10 @@ static uint32_t query_slot(const struct node *node, const struct msg_query *quer
         return query->channels.slot;
     case MSG_QUERY_DELETES:
         return query->deletes.slot;
-    case MSG_QUERY_DELETE:
     case MSG_QUERY_DELETE_JOBS:
+        return query->jobs.slot;
+    case MSG_QUERY_DELETE:
+    case MSG_QUERY_BLOCKS:
     case MSG_QUERY_LAGS:
     case MSG_QUERY_RULES:
         return query->slot;

@@ -73,6 +73,7 @@ struct node {
     struct upkeep *upkeep;         /* upkeep/ */
     struct purge *purge;           /* erasure/, like the next field */
     struct delete_jobs_work *delete_jobs;
+    struct proofs *proofs;
     struct subscriptions *subscriptions; /* engine/subscriptions.c */
     struct jobs *job_table;              /* jobs/. Any thread may use this field and the next two */
     struct compaction *compaction;

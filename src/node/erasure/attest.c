@@ -9,6 +9,7 @@
 #include "node/calls/calls.h"
 #include "node/engine/engine.h"
 #include "node/erasure/erasure.h"
+#include "store/jobs.h"
 
 /* Returns the voters and learners of the slot's Raft configuration, including those that are about to be removed. */
 static struct certificate_replicas replicas_of(const struct group *group)
@@ -85,7 +86,7 @@ struct job_view {
 };
 
 /* Adds the job's totals in one slot to the statement. The first slot also supplies the description of the job. */
-static void add_slot(struct job_view *view, const struct group *group, const struct row_delete_job *row)
+static void add_slot(struct job_view *view, const struct group *group, const struct msg_delete_job *row)
 {
     struct certificate_statement *statement = &view->statement;
     if (statement->slots_count == 0) {
@@ -110,7 +111,7 @@ static void add_slot(struct job_view *view, const struct group *group, const str
 
 /* Adds the slot to the statement if the job is done and purged there, and returns NULL. Otherwise returns the reason
  * why this node cannot sign yet. */
-static const char *try_add_slot(struct job_view *view, struct group *group, const struct row_delete_job *row)
+static const char *try_add_slot(struct job_view *view, struct group *group, const struct msg_delete_job *row)
 {
     if (row->state == DELETE_JOB_RUNNING)
         return "running";
@@ -124,11 +125,18 @@ static const char *try_add_slot(struct job_view *view, struct group *group, cons
     return NULL;
 }
 
+static enum err find_job(struct node *node, slot_id slot, struct bytes job, struct arena *arena,
+                         struct msg_delete_jobs *ret)
+{
+    const struct msg_jobs_query query = {.slot = slot, .list = MSG_JOBS_WITH_IDS, .ids = &job, .ids_count = 1};
+    return msg_list_delete_jobs(node->msg, &query, arena, ret, NULL);
+}
+
 /* Looks up the job in one slot, and adds the slot to the statement. Sets *ret_reason if the slot keeps this node
  * from signing yet. */
 static enum err collect_slot(struct job_view *view, struct group *group, struct bytes job, const char **ret_reason)
 {
-    bool holds = atomic_load(&group->holds), is_known = false;
+    bool holds = atomic_load(&group->holds);
     if (!holds) {
         view->leftover = view->leftover == NULL ? purge_find_leftover(group) : view->leftover;
         return OK;
@@ -137,17 +145,12 @@ static enum err collect_slot(struct job_view *view, struct group *group, struct 
         *ret_reason = "installing";
         return OK;
     }
-    struct store_iter *iter = store_iter_delete_jobs(view->node->store, NULL, group->slot);
-    /* Search from the newest job: most certificates are for recent jobs, and the search blocks the node loop. */
-    store_iter_newest_first(iter);
-    while (!is_known && store_iter_next(iter)) {
-        const struct row_delete_job *row = store_iter_delete_job(iter);
-        is_known = bytes_is_equal(row->job, job);
-        if (is_known)
-            *ret_reason = try_add_slot(view, group, row);
-    }
-    view->unknown += !is_known;
-    return store_iter_done(iter);
+    struct msg_delete_jobs found;
+    enum err err = find_job(view->node, group->slot, job, view->arena, &found);
+    if (err == OK && found.count > 0)
+        *ret_reason = try_add_slot(view, group, &found.items[0]);
+    view->unknown += err == OK && found.count == 0;
+    return err;
 }
 
 /* Builds the statement from all slots of this node. Errors: as purge_attest_job, and those of reading the store. */
@@ -187,28 +190,35 @@ static void sign(struct job_view *view, struct buf *out)
     attested_encode(out, &part);
 }
 
-uint64_t purge_hash_job(struct bytes job)
+static bool take_log_index(void *log_index, const struct job_entry *entry)
 {
-    return hash128_of(job, 0).low;
+    *(uint64_t *)log_index = entry->log_index;
+    return false;
 }
 
-void purge_read_for_job(struct node *node, slot_id slot, uint64_t job_hash)
+void purge_read_for_job(struct node *node, slot_id slot, uint64_t id_hash)
 {
-    (void)slot;
-    for (uint32_t i = 0; i < node->groups_count && !store_would_have_waited(); i++) {
-        if (!atomic_load(&node->groups[i].holds))
+    struct store_value value;
+    struct arena arena;
+    store_value_init(&value);
+    arena_init(&arena);
+    for (slot = 0; slot < node->groups_count && !store_would_have_waited(); slot++) {
+        struct row_delete_job row;
+        uint64_t log_index = 0;
+        if (!atomic_load(&node->groups[slot].holds))
             continue;
-        struct store_iter *iter = store_iter_delete_jobs(node->store, NULL, i);
-        store_iter_newest_first(iter);
-        raft_index end = 0;
-        while (end == 0 && store_iter_next(iter))
-            if (purge_hash_job(store_iter_delete_job(iter)->job) == job_hash)
-                end = MAX(store_iter_delete_job(iter)->ended_index, 1);
-        enum err err = store_iter_done(iter); /* purge_attest_job repeats the read, and reports errors */
+        enum err err =
+            store_visit_jobs(node->store, NULL, slot, jobs_with_id_hash(id_hash), take_log_index, &log_index);
         if (err == OK)
-            err = store_find_purge_time(node->store, i, end, &(struct row_purge_marker){0});
-        (void)err;
+            err = store_get_delete_job(node->store, NULL, slot, log_index, &value, &row);
+        if (err == OK)
+            err = find_job(node, slot, row.job, &arena, &(struct msg_delete_jobs){0});
+        if (err == OK)
+            err = store_find_purge_time(node->store, slot, MAX(row.ended_index, 1), &(struct row_purge_marker){0});
+        (void)err; /* purge_attest_job repeats the reads, and reports errors */
     }
+    arena_done(&arena);
+    store_value_done(&value);
 }
 
 enum err purge_attest_job(struct node *node, struct bytes job, struct buf *out, struct why *why)

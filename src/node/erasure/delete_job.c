@@ -26,15 +26,15 @@
 #include "sys/log.h"
 #include "wire/command.h"
 
-/* The most END commands that may be proposed but not yet applied, for all slots together. Jobs cannot end while a
- * member is down. Without this limit, all of them would end at once when the member returns. */
+/* The most END commands that may be proposed but not yet applied, for all slots together. Without this limit, a backlog of
+ * jobs would end at once, and delay sends. */
 enum { ENDS_MAX = 256 };
 
 /* A job passes through these states in order. It is freed when its END is applied. */
 enum job_state {
     JOB_DELETING,   /* its sweeps find messages, and propose DELETE */
     JOB_FORGETTING, /* only with forget_channels: its sweeps find empty channels, and propose FORGET */
-    JOB_CLEAN,      /* nothing is left; it waits until every member, even one that is down, has applied the commands */
+    JOB_CLEAN,      /* nothing is left; its END is due */
     JOB_ENDING,     /* its END is proposed */
 };
 
@@ -68,7 +68,6 @@ struct job {
     uint64_t damage_retry_ms; /* if damaged rows hold the job up, its next step waits until this time; else 0 */
 
     uint64_t deletes, messages, last_index; /* after DELETING: the totals for its END */
-    raft_index clean_index;                 /* from CLEAN on: the applied index at which the last sweep found nothing */
 };
 
 struct led_slot {
@@ -202,13 +201,12 @@ static bool end_step(struct sweep *sweep, bool has_more, struct channel next, ui
     return is_empty;
 }
 
-/* Moves a job to its next state after an empty sweep, which has seen the log up to `applied`. */
-static void advance(struct group *group, struct job *job, raft_index applied)
+/* Moves a job to its next state after an empty sweep. */
+static void advance(struct group *group, struct job *job)
 {
     job->state = job->state == JOB_DELETING && job->wants_forget ? JOB_FORGETTING : JOB_CLEAN;
     if (job->state != JOB_CLEAN)
         return;
-    job->clean_index = applied;
     list_remove(&job->link);
     list_append(&led_slot_of(group)->clean, &job->link);
     group->node->delete_jobs->next = (group->slot + 1) % group->node->groups_count;
@@ -233,7 +231,8 @@ static bool propose(struct group *group, struct command *command)
 static enum err list_jobs_run(const struct group *group, struct task *task)
 {
     task->listed = (struct msg_delete_jobs){0};
-    return msg_list_delete_jobs(group->node->msg, task->slot, BYTES_NONE, &task->arena, &task->listed, &task->why);
+    const struct msg_jobs_query query = {.slot = task->slot, .list = MSG_JOBS_RUNNING};
+    return msg_list_delete_jobs(group->node->msg, &query, &task->arena, &task->listed, &task->why);
 }
 
 /* Replaces the jobs in memory by those read from the store. Jobs that began after task->applied stay as they are. */
@@ -245,7 +244,7 @@ static void list_jobs_done(struct group *group, struct task *task)
     struct list *later = slot->searching.next; /* the listed jobs are inserted before this link */
     for (uint32_t i = 0; i < task->listed.count; i++) {
         const struct msg_delete_job *row = &task->listed.items[i];
-        if (row->state == DELETE_JOB_RUNNING && row->log_index <= task->applied)
+        if (row->log_index <= task->applied)
             list_append(later, &job_new(row->job, &row->selection, row->log_index, row->began_ms)->link);
     }
 }
@@ -298,7 +297,7 @@ static enum err find_messages_run(const struct group *group, struct task *task)
 }
 
 /* Proposes a DELETE for each channel found. If the job erases, the last DELETE of each sweep has COMMAND_ERASE,
- * which starts a purge. So the purge does not wait for the job's END, which a member that is down would delay. */
+ * which starts a purge. So the purge does not wait for the job's END. */
 static void find_messages_done(struct group *group, struct task *task)
 {
     struct job *job = task->job;
@@ -325,7 +324,7 @@ static void find_messages_done(struct group *group, struct task *task)
         job->deletes = task->stored.deletes;
         job->messages = task->stored.messages;
         job->last_index = task->stored.last_index;
-        advance(group, job, found->applied_index);
+        advance(group, job);
     }
 }
 
@@ -376,7 +375,7 @@ static void find_channels_done(struct group *group, struct task *task)
         job->plan = task->plan;
         task->plan = NULL;
     } else if (end_step(&job->sweep, forgets->more, forgets->last, 0)) {
-        advance(group, job, forgets->applied_index);
+        advance(group, job);
     }
 }
 
@@ -409,7 +408,7 @@ static void task_clear(struct node_background_job *background)
 enum task_outcome {
     TASK_USABLE,       /* uses its result */
     TASK_OBSOLETE,     /* ignores it: its job has ended meanwhile */
-    TASK_JOB_GONE,     /* frees its job, which has no running row: it has just ended, or its BEGIN was a repetition */
+    TASK_JOB_GONE,     /* frees its job, which has no running row: it has ended, or its BEGIN was refused */
     TASK_JOB_DAMAGED,  /* pauses its job, which has met a damaged row; the other jobs of the slot continue */
     TASK_SLOT_DAMAGED, /* pauses the slot, whose rows are damaged or incomplete, and then lists its jobs again */
     TASK_OLD_TERM,     /* lists the jobs again when this node next leads the slot */
@@ -509,17 +508,6 @@ static bool needs_list(const struct group *group)
     return led_slot_of(group)->must_list || led_slot_of(group)->listed_term != group->term;
 }
 
-/* Whether every member of the slot has applied the log up to index. */
-static bool is_applied_everywhere(const struct group *group, raft_index index)
-{
-    struct raft_status status;
-    raft_status(group->raft, &status);
-    bool ret = group->applied >= index;
-    for (uint32_t i = 0; i < status.peers_count; i++)
-        ret = ret && status.peers[i].applied >= index;
-    return ret;
-}
-
 /* Whether two values of from_uid have a name in common. Both are sorted. */
 static bool share_a_user(struct bytes these, struct bytes those)
 {
@@ -567,8 +555,6 @@ static void end_clean_jobs(struct group *group, const struct task *task)
             return;
         }
         if (job->state == JOB_CLEAN) {
-            if (!is_applied_everywhere(group, job->clean_index))
-                return;
             if (are_rows_needed(slot, job))
                 continue;
             if (propose_end(group, job) != OK)
@@ -627,16 +613,20 @@ void delete_jobs_second(struct node *node)
     node->delete_jobs->is_active = node->delete_jobs->is_time_to_end = true;
 }
 
+/* Returns what keeps a job from going on, or NULL. */
+static const char *blocker_of(const struct group *group, const struct job *job)
+{
+    if (replica_is_halted(group) || job->damage_retry_ms != 0)
+        return "damaged";
+    return group->is_undecided ? "undecided" : NULL;
+}
+
 static void offer_overdue(const struct group *group, const struct list *jobs, struct node_metrics *ret)
 {
     for (struct list *at = jobs->next; at != jobs; at = at->next) {
         const struct job *job = job_at(at);
-        const char *blocked_by = replica_is_halted(group) || job->damage_retry_ms != 0 ? "damaged"
-                                 : group->is_undecided                                 ? "undecided"
-                                 : job->state >= JOB_CLEAN                             ? "replica_behind"
-                                                                                       : NULL;
         overdue_offer(ret, NODE_WORK_JOB, (int32_t)group->slot, (int64_t)(node_time_ms(group->node) - job->began_ms),
-                      blocked_by);
+                      blocker_of(group, job));
     }
 }
 
@@ -647,6 +637,11 @@ void delete_jobs_get_overdue(const struct group *group, struct node_metrics *ret
         offer_overdue(group, &slot->clean, ret);
         offer_overdue(group, &slot->searching, ret);
     }
+}
+
+static bool ends_job(uint8_t step)
+{
+    return step == DELETE_JOB_END || step == DELETE_JOB_CANCEL;
 }
 
 void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded)
@@ -663,7 +658,7 @@ void delete_job_changed(struct group *group, raft_index index, const struct blob
         slot->must_list = true;
     else if (change->step == DELETE_JOB_BEGIN)
         list_append(&slot->searching, &job_new(change->job, &change->selection, index, command.time_ms)->link);
-    else if (change->step != DELETE_JOB_UNBLOCK && !free_job_with_id(&work->task, &slot->clean, change->job))
+    else if (ends_job(change->step) && !free_job_with_id(&work->task, &slot->clean, change->job))
         (void)free_job_with_id(&work->task, &slot->searching, change->job);
 }
 

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Erases messages, and proves it:
  *
- *   delete_job.c  deletes the messages that a selector matches
+ *   delete_job.c     deletes the messages that a selector matches
  *   purge.c          removes the bytes of deleted messages from all files. purge_due.c decides when, purge_keys.c finds
  *                    their keys, purge_position.c stores how far each slot is purged, and purge_counts.c counts the
  *                    pending deletes for the metrics
+ *   proof.c          records in each slot how far all nodes have applied and purged its deletes
  *   attest.c         signs a statement that a purge is done; attest_codec.c encodes the statement
  *
  * Thread: loop. */
@@ -50,9 +51,8 @@ void purge_attest(struct group *group, raft_index delete_index, struct node_admi
  * (engine/reads.h). Thread: any */
 void purge_read_for_status(struct node *node, slot_id slot, uint64_t delete_index);
 /* Loads into the cache the rows of all slots that purge_attest_job needs. A callback for prefetches
- * (engine/reads.h); job_hash comes from purge_hash_job. Thread: any */
-void purge_read_for_job(struct node *node, slot_id slot, uint64_t job_hash);
-uint64_t purge_hash_job(struct bytes job);
+ * (engine/reads.h); id_hash comes from job_id_hash. Thread: any */
+void purge_read_for_job(struct node *node, slot_id slot, uint64_t id_hash);
 /* Signs that this node has purged everything that a job deleted (NODE_JOB_ASK_ATTEST). Appends the signed statement
  * to out, for node_attested_decode.
  * Errors: ERR_NOT_FOUND if no slot knows the job; ERR_CONFLICT if the node cannot sign yet, with the reason in why. */
@@ -72,6 +72,18 @@ struct purge_part {
  * if there are about `max` ranges or more. Thread: any */
 void purge_add_keys(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
                     struct store_purge *files);
+
+/* ---- what all nodes have applied and purged --------------------------------------------------- */
+struct proofs *proofs_new(uint32_t slots);
+void proofs_free(struct proofs *proofs);                           /* no call and no background work may be open */
+void proofs_second(struct node *node);                             /* call it once a second */
+void proof_reread(struct group *group);                            /* the slot may have something new to prove */
+void proof_applied(struct group *group, struct msg_proven proven); /* a PROOF command was applied, with this result */
+/* Ends a NODE_CALL_REPLICAS call whose answers are in call->admin, and which began in the term call->priv.term. If the
+ * answers prove something new, the call ends only when the slot has recorded that. */
+void proof_finish_call(struct group *group, struct node_call *call);
+/* For a slot that this node leads: reports to *ret if a job waits for a replica. */
+void proof_get_overdue(const struct group *group, struct node_metrics *ret);
 
 /* ---- jobs that delete the messages of a selector ---------------------------------------------- */
 struct delete_jobs_work *delete_jobs_new(uint32_t slots);

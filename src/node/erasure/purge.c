@@ -52,6 +52,7 @@ struct purge {
     struct purge_part *parts; /* owned: what the pass does for each of its slots; has room for all slots */
     uint32_t parts_count;
     struct store_purge files;
+    bool has_keys; /* files has the keys of the pass; there may be none */
     /* kept_by, err and why are the results of store_purge. kept_by says what prevents the deletion of old tables;
      * NULL: nothing. */
     const char *kept_by;
@@ -115,6 +116,7 @@ static void end_pass(struct node *node)
         purge->slots[i].part = NULL;
     }
     store_purge_done(&purge->files);
+    purge->has_keys = false;
     enter(node, PASS_IDLE, NULL);
 }
 
@@ -229,10 +231,10 @@ static void rewrite_run(struct node_background_job *job)
 {
     struct node *node = job->node;
     struct purge *purge = node->purge;
-    bool is_retry = purge->files.ranges_count > 0; /* the first run has found the keys */
-    for (uint32_t i = 0; i < purge->parts_count && !is_retry; i++)
+    for (uint32_t i = 0; i < purge->parts_count && !purge->has_keys; i++)
         purge_add_keys(node->store, node->msg, &purge->parts[i], NODE_PURGE_RANGES_MAX / purge->parts_count,
                        &purge->files);
+    purge->has_keys = true;
     purge->err = store_purge(node->store, &purge->files, &purge->kept_by, &purge->why);
 }
 

@@ -16,6 +16,7 @@
 void purge_reread(struct group *group)
 {
     purge_slot_of(group)->due.is_read = false;
+    proof_reread(group); /* what must be purged must also be proven */
 }
 
 void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time_ms)

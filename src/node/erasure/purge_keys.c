@@ -3,6 +3,7 @@
  * much was deleted, and not on the size of the slot. */
 #include "node/engine/engine.h"
 #include "node/erasure/erasure.h"
+#include "store/jobs.h"
 
 /* If a delete has more ranges than this, they are purged as one range, from its first to its last seq. */
 enum { RECORD_RANGES_MAX = 16 };
@@ -35,7 +36,7 @@ static bool is_marked(struct store *store, const struct purge_part *part, enum s
     return store_get_purge_marker(store, part->slot, kind, &marker) != OK || marker.log_index > part->purged;
 }
 
-/* Adds the key ranges to purge: those of the new delete records, or the whole slot if records may be missing or a
+/* Adds the key ranges to purge: those of the new delete records and ended jobs, or the whole slot if records may be missing or a
  * row cannot be read (the node loop reports the damage). The floor and the purge marker STORE_SLOT_REPLACED, which a
  * full install writes, tell whether records are missing. They must be read after the records, because the node may
  * remove records while this function runs. */
@@ -44,15 +45,13 @@ void purge_add_keys(struct store *store, struct msg *msg, const struct purge_par
 {
     struct msg_slot_state state;
     bool is_known = !part->is_dropped && add_deletes(store, part, max, files) &&
+                    store_purge_add_jobs(store, files, part->slot, part->purged) == OK &&
                     msg_get_slot_state(msg, part->slot, &state, NULL) == OK && state.floor <= part->purged &&
                     !is_marked(store, part, STORE_SLOT_REPLACED);
     if (!is_known) {
         store_purge_add_slot(files, part->slot);
         return;
     }
-    /* A job may have deleted user rows, whose keys contain the user's name. A finished job no longer stores that
-     * name, so the keys are unknown: purge the whole index of users. */
-    store_purge_add_family(files, part->slot, STORE_USERS);
     if (is_marked(store, part, STORE_SLOT_EXPIRED))
         store_purge_add_family(files, part->slot, STORE_DEDUP);
 }

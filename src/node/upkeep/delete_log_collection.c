@@ -108,8 +108,10 @@ static enum err pass_old(struct group *group, const struct bounds *bounds, struc
             plan->has_more = seen == NODE_COLLECT_MAX_RECORDS;
         }
     }
-    raft_index job_end =
-        msg_last_job_end(group->node->msg, group->slot, bounds->young_ms, MIN(unneeded, must_stay - 1));
+    raft_index job_end = 0;
+    if (err == OK)
+        err = msg_find_old_jobs(group->node->msg, group->slot, plan->requested_before, MIN(unneeded, must_stay - 1),
+                                bounds->young_ms, node_time_ms(group->node), &job_end);
     plan->requested_after = MAX(plan->requested_after, job_end);
     plan->floor_after = MAX(plan->floor_after, plan->requested_after);
     enum err done = store_iter_done(iter);
@@ -209,6 +211,8 @@ static void read_old_records(struct node *node, slot_id slot, uint64_t young_ms)
             break;
     }
     enum err err = store_iter_done(iter);
+    if (err == OK)
+        err = msg_find_old_jobs(node->msg, slot, state.requested_floor, UINT64_MAX, young_ms, UINT64_MAX, &old_to);
     (void)err; /* make_plan repeats the read, and reports the error */
 }
 

@@ -456,8 +456,6 @@ END_TEST
 
 START_TEST(the_issuer_signs_the_consumers)
 {
-    const struct certificate_consumer consumers[] = {{bytes_of_string("archive"), true},
-                                                     {bytes_of_string("search"), false}};
     struct sample sample;
     struct arena arena;
     struct certificate read;
@@ -465,12 +463,12 @@ START_TEST(the_issuer_signs_the_consumers)
     arena_init(&arena);
     sample_init(&sample);
     sample_sign(&sample);
-    sample.certificate.consumers = consumers;
-    sample.certificate.consumers_count = 2;
+    sample.certificate.consumers_confirmed = 3;
+    sample.certificate.consumers_pending = 1;
     certificate_write(&sample.certificate, sample.keys[2], &document);
     ck_assert_int_eq(certificate_verify(buf_bytes(&document), &arena, &read, NULL), OK);
-    ck_assert(read.consumers_count == 2 && read.consumers[0].is_confirmed && !read.consumers[1].is_confirmed);
-    memcpy(strstr(buf_string(&document), "\"search\""), "\"church", 7);
+    ck_assert(read.consumers_confirmed == 3 && read.consumers_pending == 1);
+    memcpy(strstr(buf_string(&document), "\"pending\": 1"), "\"pending\": 0", 12);
     ck_assert_int_eq(certificate_verify(buf_bytes(&document), &arena, &read, NULL), ERR_BAD_FORMAT);
     buf_done(&document);
     sample_done(&sample);

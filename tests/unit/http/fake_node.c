@@ -827,6 +827,12 @@ uint64_t node_lag_threshold(const struct node *node)
     return 1000;
 }
 
+uint64_t node_kept_from_ms(const struct node *node)
+{
+    (void)node;
+    return 0;
+}
+
 uint32_t node_slot_count(const struct node *node)
 {
     (void)node;
@@ -1280,17 +1286,23 @@ static enum err get_user(struct node *node, const struct msg_selection_query *qu
     return OK;
 }
 
-static enum err list_delete_jobs(struct node *node, const struct msg_query *query, struct arena *arena,
+static bool is_listed(const struct msg_jobs_query *query, const struct msg_delete_job *part)
+{
+    if (query->list == MSG_JOBS_WITH_IDS)
+        return bytes_is_equal(part->job, query->ids[0]);
+    return msg_job_place_is_below(msg_job_place_of(query->list, part), query->below);
+}
+
+/* Every list has all jobs, and a query by ids may have only one. */
+static enum err list_delete_jobs(struct node *node, const struct msg_jobs_query *query, struct arena *arena,
                                  struct msg_delete_jobs *ret)
 {
-    uint32_t count = 0;
+    struct msg_delete_job *items = arena_alloc(arena, MSG_JOBS_PAGE_MAX * sizeof(*items));
+    assert(query->ids_count <= 1);
     mutex_lock(&node->lock);
-    for (struct fake_job *at = node->delete_jobs; at != NULL; at = at->next)
-        count++;
-    struct msg_delete_job *items = arena_alloc(arena, (count + 1) * sizeof(*items));
     *ret = (struct msg_delete_jobs){.items = items};
-    for (struct fake_job *at = node->delete_jobs; at != NULL; at = at->next)
-        if (at->part.slot == query->slot && (query->names_count == 0 || bytes_is_equal(at->part.job, query->names[0])))
+    for (struct fake_job *at = node->delete_jobs; at != NULL && ret->count < MSG_JOBS_PAGE_MAX; at = at->next)
+        if (at->part.slot == query->slot && is_listed(query, &at->part))
             items[ret->count++] = at->part;
     mutex_unlock(&node->lock);
     return OK;
@@ -1323,7 +1335,10 @@ static enum err ask(struct node *node, const struct msg_query *query, struct are
     case MSG_QUERY_SELECTED:
         return get_user(node, &query->selected, arena, &ret->selected);
     case MSG_QUERY_DELETE_JOBS:
-        return list_delete_jobs(node, query, arena, &ret->delete_jobs);
+        return list_delete_jobs(node, &query->jobs, arena, &ret->delete_jobs);
+    case MSG_QUERY_BLOCKS:
+        ret->blocks = (struct msg_blocks){0};
+        return OK;
     case MSG_QUERY_CHANGES:
         ret->changes.applied_index = atomic_load(&node->published_applied);
         return fake_changes(ask, node, &query->changes, arena, &ret->changes, why);

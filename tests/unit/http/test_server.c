@@ -384,7 +384,7 @@ START_TEST(lists_jobs)
     start();
     fake_node_fail(node, NODE_CALL_PLACEMENT, ERR_NO_LEADER, 0);
     ck_assert_int_eq(ask("GET", "/v1/jobs", NULL, NULL), 200);
-    ck_assert_str_eq(client.body, "{\"jobs\":[],\"more\":false,\"unknown\":\"told to fail\"}\n");
+    ck_assert_str_eq(client.body, "{\"jobs\":[],\"more\":false,\"next_cursor\":null,\"unknown\":\"told to fail\"}\n");
     ck_assert_int_eq(post("/v1/admin/checks", "{\"slot\":16}"), 404);
     ck_assert_int_eq(post("/v1/admin/checks", "{\"slot\":1.5}"), 400);
     ck_assert_int_eq(post("/v1/admin/checks", "{}"), 202);

@@ -128,7 +128,7 @@ START_TEST(begins_a_job_in_all_slots)
     take_job(job);
     snprintf(text, sizeof(text), "Location: %s\r\n", job);
     ck_assert(client_has(&client, text));
-    ck_assert_uint_eq(fake_node_commands(node), before + FAKE_SLOTS);
+    ck_assert_uint_eq(fake_node_commands(node), before + FAKE_SLOTS + 1); /* slot 0 also learns that all have it */
     ck_assert_int_eq(ask("GET", job), 200);
     ck_assert(client_has(&client, "\"kind\":\"delete_messages\",\"state\":\"running\",\"node\":null,"));
     ck_assert(client_has(&client, "\"from_uid\":\"" UID "\","));

@@ -9,6 +9,7 @@ Suite *suite_edit(void);
 Suite *suite_expiry(void);
 Suite *suite_feed(void);
 Suite *suite_forget(void);
+Suite *suite_jobs(void);
 Suite *suite_original(void);
 Suite *suite_page(void);
 Suite *suite_history(void);
@@ -27,5 +28,5 @@ Suite *suite_remote(void);
 #endif
 
 UNIT_MAIN(suite_aged, suite_append, suite_delete, suite_dedup, suite_edit, suite_expiry, suite_feed, suite_forget,
-          suite_page, suite_history, suite_delta, suite_install, suite_threads, suite_remote,
+          suite_jobs, suite_page, suite_history, suite_delta, suite_install, suite_threads, suite_remote,
           suite_original MEASUREMENTS)

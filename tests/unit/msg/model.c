@@ -444,6 +444,7 @@ void model_apply(struct model *model, uint32_t slot, uint64_t index, const struc
         apply_floor(&model->slots[slot], index, command, result);
         break;
     case COMMAND_CHECK:
+    case COMMAND_PROOF:
         break;
     case COMMAND_SET_RETENTION:
         apply_retention(model, command);

@@ -320,8 +320,7 @@ static void compare_user(const struct model *model, struct rig *rig, uint32_t sl
 static void compare_jobs(const struct model *model, struct rig *rig, uint32_t slot)
 {
     const struct model_slot *want = &model->slots[slot];
-    struct msg_delete_jobs got;
-    ck_assert_ok(msg_list_delete_jobs(rig->msg, slot, BYTES_NONE, &rig->arena, &got, why));
+    struct msg_delete_jobs got = all_jobs(rig->msg, slot, &rig->arena);
     ck_assert_uint_eq(got.count, want->jobs_count);
     for (uint32_t i = 0; i < got.count; i++) {
         const struct model_job *job = &want->jobs[i];

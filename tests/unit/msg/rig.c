@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/alloc.h"
+#include "store/jobs.h"
 #include "unit.h"
 
 static void open_store(struct rig *rig)
@@ -365,4 +366,26 @@ void rig_dump(struct rig *rig, uint32_t slot, struct buf *ret)
     dump_deletes(rig, slot, ret);
     dump_dedup(rig, slot, ret);
     dump_users(rig, slot, ret);
+}
+
+struct msg_delete_jobs all_jobs(struct msg *msg, uint32_t slot, struct arena *arena)
+{
+    struct msg_jobs_query query = {.slot = slot, .list = MSG_JOBS_NEWEST, .below = {UINT64_MAX, 0}};
+    struct msg_delete_jobs page, one;
+    struct msg_delete_job *jobs = NULL;
+    uint32_t count = 0, capacity = 0;
+    do {
+        ck_assert_int_eq(msg_list_delete_jobs(msg, &query, arena, &page, NULL), OK);
+        for (uint32_t i = 0; i < page.count; i++) {
+            const struct msg_jobs_query by_id = {slot, MSG_JOBS_WITH_IDS, &page.items[i].job, .ids_count = 1};
+            ck_assert_int_eq(msg_list_delete_jobs(msg, &by_id, arena, &one, NULL), OK);
+            ck_assert_uint_eq(one.count, 1);
+            if (count == capacity)
+                jobs = arena_grow(arena, jobs, count, &capacity, sizeof(*jobs));
+            memmove(jobs + 1, jobs, count++ * sizeof(*jobs));
+            jobs[0] = one.items[0];
+        }
+        query.below = page.last;
+    } while (page.more);
+    return (struct msg_delete_jobs){.items = jobs, .count = count};
 }

@@ -76,5 +76,7 @@ void rig_dump(struct rig *rig, uint32_t slot, struct buf *ret);
         enum err err_ = (expr);                                                                                        \
         ck_assert_msg(err_ == OK, "%s: %s (%s)", #expr, err_slug(err_), why->text);                                    \
     } while (0)
+/* Returns all jobs of a slot, in the order in which they began, as a query by their ids does. */
+struct msg_delete_jobs all_jobs(struct msg *msg, uint32_t slot, struct arena *arena);
 
 #endif

@@ -234,7 +234,8 @@ static void run_cheaply(const char *what, uint32_t slot, struct command command)
 {
     struct blob *encoded = command_encode(&command);
     ck_assert_ok(msg_check_needed(rig.msg, slot, blob_bytes(encoded), why));
-    ck_assert_ok(msg_read_missing(rig.msg, slot, blob_bytes(encoded), &(struct msg_missing){0}, 0, 1, why));
+    ck_assert_ok(
+        msg_read_missing(rig.msg, slot, blob_bytes(encoded), &(struct msg_missing){.is_slot_open = true}, 0, 1, why));
     blob_unref(encoded);
     msg_result_free(rig_apply(&rig, slot, &command));
     assert_cheap(what);
@@ -264,17 +265,24 @@ START_TEST(a_job_reads_no_other_job)
         step_job(slot, DELETE_JOB_BEGIN, user);
         step_job(slot, DELETE_JOB_END, user);
     }
-    ask("a job", (struct msg_query){MSG_QUERY_DELETE_JOBS, .slot = slot, .names = &user, .names_count = 1}, OK);
+    ask("a job", (struct msg_query){MSG_QUERY_DELETE_JOBS, .jobs = {slot, MSG_JOBS_WITH_IDS, &user, .ids_count = 1}},
+        OK);
     struct msg_selected found;
     const struct msg_selection_query query = {.slot = slot, .selection.from_uid = user};
     ck_assert_ok(msg_get_selected(rig.msg, &query, &rig.arena, &found, why));
     ck_assert(found.is_blocked);
     assert_cheap("a user");
+    /* The floor passes each job once, and the tombstones in the index of running jobs until the next purge. */
+    store_snapshot_free(rig.store, pin);
+    msg_result_free(
+        rig_apply(&rig, slot, &(struct command){.kind = COMMAND_RAISE_FLOOR, .raise_floor.floor = rig.index[slot]}));
+    rig_flush(&rig);
+    ck_assert_ok(store_flush(rig.store, why));
+    pin = store_snapshot_new(rig.store);
+    steps = memdisk_steps(rig.disk);
     step_job(slot, DELETE_JOB_UNBLOCK, user);
     run_cheaply("the floor", slot, (struct command){.kind = COMMAND_RAISE_FLOOR, .raise_floor.floor = rig.index[slot]});
-    struct msg_delete_jobs jobs;
-    ck_assert_ok(msg_list_delete_jobs(rig.msg, slot, BYTES_NONE, &rig.arena, &jobs, why));
-    ck_assert_uint_eq(jobs.count, BLOCKED - 1);
+    ck_assert_uint_eq(all_jobs(rig.msg, slot, &rig.arena).count, BLOCKED - 1);
     finish();
 }
 END_TEST

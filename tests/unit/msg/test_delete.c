@@ -604,76 +604,45 @@ START_TEST(a_list_counts_the_deletes_of_a_cancelled_job)
         msg_result_free(rig_apply(&rig, slot, &delete_));
     }
     rig_flush(&rig);
-    ck_assert_ok(msg_list_delete_jobs(rig.msg, slot, BYTES_NONE, &rig.arena, &listed, why));
+    const struct bytes ids[] = {job.delete_job.job, bytes_of_string("other")};
+    const struct msg_jobs_query query = {slot, MSG_JOBS_WITH_IDS, ids, .ids_count = ARRAY_LEN(ids)};
+    ck_assert_ok(msg_list_delete_jobs(rig.msg, &query, &rig.arena, &listed, why));
     ck_assert_uint_eq(listed.items[0].state, DELETE_JOB_CANCELLED);
     ck_assert_uint_eq(listed.items[0].messages, 45);
     rig_close(&rig);
 }
 END_TEST
 
-/* Creates the job or the consumer `number` of a token, or removes it. Returns whether that was accepted. */
-static bool own(struct rig *rig, uint32_t slot, uint8_t kind, const char *token, uint16_t flags, int number, bool ends)
+/* Creates the consumer `number` of a token, or removes it. Returns whether that was accepted. */
+static bool own(struct rig *rig, const char *token, uint16_t flags, int number, enum consumer_action action)
 {
-    char text[32];
-    (void)snprintf(text, sizeof(text), "%s-%d", token, number);
-    struct bytes name = bytes_of_string(text), owner = bytes_of_string(token);
-    struct command command = {.kind = kind, .flags = flags};
-    if (kind == COMMAND_CONSUMER)
-        command.consumer = (struct command_consumer){.stated = {.name = name, .owner = owner},
-                                                     .action = ends ? CONSUMER_REMOVE : CONSUMER_CREATE};
-    else if (ends)
-        command.delete_job = (struct command_delete_job){.step = DELETE_JOB_END, .job = name};
-    else
-        command.delete_job = (struct command_delete_job){
-            .step = DELETE_JOB_BEGIN, .job = name, .selection.from_uid = name, .origin.operator_name = owner};
-    struct msg_result *result = rig_apply(rig, slot, &command);
+    char name[32];
+    (void)snprintf(name, sizeof(name), "%s-%d", token, number);
+    const struct command command = {
+        .kind = COMMAND_CONSUMER,
+        .flags = flags,
+        .consumer = {action, .stated = {.name = bytes_of_string(name), .owner = bytes_of_string(token)}}};
+    struct msg_result *result = rig_apply(rig, 0, &command);
     ck_assert(result->consumer_outcome == CONSUMER_ACCEPTED || result->consumer_outcome == CONSUMER_TOO_MANY);
-    bool ret = result->consumer_outcome == CONSUMER_ACCEPTED && result->job_outcome == JOB_ACCEPTED;
+    bool ret = result->consumer_outcome == CONSUMER_ACCEPTED;
     msg_result_free(result);
     return ret;
 }
 
-static void assert_token_limit(uint32_t slot, uint8_t kind, int most)
+START_TEST(a_limited_token_has_few_consumers)
 {
     struct rig rig = {0};
+    const int most = LIMITED_CONSUMERS_MAX;
     rig_open_memory(&rig);
     for (int i = 0; i <= most; i++) {
-        ck_assert(own(&rig, slot, kind, "root", 0, i, false));
-        ck_assert_int_eq(own(&rig, slot, kind, "guest", COMMAND_LIMITED, i, false), i < most);
+        ck_assert(own(&rig, "root", 0, i, CONSUMER_CREATE));
+        ck_assert_int_eq(own(&rig, "guest", COMMAND_LIMITED, i, CONSUMER_CREATE), i < most);
     }
-    ck_assert(own(&rig, slot, kind, "guest", COMMAND_LIMITED, 0, false)); /* a retry */
-    ck_assert(own(&rig, slot, kind, "other", COMMAND_LIMITED, 0, false));
-    ck_assert(own(&rig, slot, kind, "guest", 0, 0, true));
-    ck_assert(own(&rig, slot, kind, "guest", COMMAND_LIMITED, most, false));
-    ck_assert(!own(&rig, slot, kind, "guest", COMMAND_LIMITED, most + 1, false));
-    (void)rig_check(&rig, slot);
-    rig_close(&rig);
-}
-
-START_TEST(a_limited_token_has_few_jobs_and_consumers)
-{
-    assert_token_limit(0, COMMAND_CONSUMER, LIMITED_CONSUMERS_MAX);
-    assert_token_limit(0, COMMAND_DELETE_JOB, LIMITED_RUNNING_JOBS_MAX);
-    assert_token_limit(1, COMMAND_DELETE_JOB, LIMITED_JOBS_ELSEWHERE_FACTOR * LIMITED_RUNNING_JOBS_MAX);
-}
-END_TEST
-
-START_TEST(the_ended_jobs_of_a_limited_token_count_until_they_are_removed)
-{
-    struct rig rig = {0};
-    const uint8_t kind = COMMAND_DELETE_JOB;
-    rig_open_memory(&rig);
-    for (int i = 0; i < LIMITED_KEPT_JOBS_MAX; i++)
-        ck_assert(own(&rig, 0, kind, "guest", COMMAND_LIMITED, i, false) && own(&rig, 0, kind, "guest", 0, i, true));
-    ck_assert(!own(&rig, 0, kind, "guest", COMMAND_LIMITED, -1, false));
-    ck_assert(own(&rig, 0, kind, "other", COMMAND_LIMITED, 0, false));
-
-    uint64_t first_end = rig.index[0] - 2 * LIMITED_KEPT_JOBS_MAX;
-    ck_assert_uint_eq(msg_last_job_end(rig.msg, 0, UINT64_MAX, first_end + 1), first_end);
-    ck_assert_uint_eq(msg_last_job_end(rig.msg, 0, 0, UINT64_MAX), 0);
-    msg_result_free(rig_apply(&rig, 0, &(struct command){.kind = COMMAND_RAISE_FLOOR, .raise_floor = {first_end}}));
-    ck_assert(own(&rig, 0, kind, "guest", COMMAND_LIMITED, -1, false));
-    ck_assert(!own(&rig, 0, kind, "guest", COMMAND_LIMITED, -2, false));
+    ck_assert(own(&rig, "guest", COMMAND_LIMITED, 0, CONSUMER_CREATE)); /* a retry */
+    ck_assert(own(&rig, "other", COMMAND_LIMITED, 0, CONSUMER_CREATE));
+    ck_assert(own(&rig, "guest", 0, 0, CONSUMER_REMOVE));
+    ck_assert(own(&rig, "guest", COMMAND_LIMITED, most, CONSUMER_CREATE));
+    ck_assert(!own(&rig, "guest", COMMAND_LIMITED, most + 1, CONSUMER_CREATE));
     (void)rig_check(&rig, 0);
     rig_close(&rig);
 }
@@ -681,12 +650,12 @@ END_TEST
 
 Suite *suite_delete(void)
 {
-    return UNIT_SUITE(
-        "delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete, repeating_a_delete_is_harmless,
-        beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete, long_deletes_take_several_commands,
-        a_wide_delete_writes_what_it_changes, a_deleted_seq_names_its_delete, previews_resolve_every_form,
-        the_delete_log_lists_and_filters, skipped_seqs_are_not_deleted_messages, deletes_above_an_index_are_counted,
-        retention_is_kept_in_the_row, a_job_covers_its_collected_deletes, a_job_counts_its_collected_deletes,
-        a_job_covers_the_deletes_of_others, a_list_counts_the_deletes_of_a_cancelled_job,
-        a_limited_token_has_few_jobs_and_consumers, the_ended_jobs_of_a_limited_token_count_until_they_are_removed);
+    return UNIT_SUITE("delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete,
+                      repeating_a_delete_is_harmless, beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete,
+                      long_deletes_take_several_commands, a_wide_delete_writes_what_it_changes,
+                      a_deleted_seq_names_its_delete, previews_resolve_every_form, the_delete_log_lists_and_filters,
+                      skipped_seqs_are_not_deleted_messages, deletes_above_an_index_are_counted,
+                      retention_is_kept_in_the_row, a_job_covers_its_collected_deletes,
+                      a_job_counts_its_collected_deletes, a_job_covers_the_deletes_of_others,
+                      a_list_counts_the_deletes_of_a_cancelled_job, a_limited_token_has_few_consumers);
 }

@@ -23,19 +23,6 @@ static uint64_t floor_of(struct rig *rig, uint32_t slot)
     return state.floor;
 }
 
-/* The lowest base of a delta: the floor of the delete log, or the beginning of the last delete job that is done. */
-static uint64_t first_base_of(struct rig *rig, uint32_t slot)
-{
-    uint64_t first = floor_of(rig, slot);
-    struct msg_delete_jobs jobs;
-    ck_assert_ok(msg_list_delete_jobs(rig->msg, slot, BYTES_NONE, &rig->arena, &jobs, why));
-    for (uint32_t i = 0; i < jobs.count; i++) {
-        const struct msg_delete_job *job = &jobs.items[i];
-        first = job->state == 1 && job->log_index > first ? job->log_index : first;
-    }
-    return first;
-}
-
 /* Repeats the last chunk, and sends one in the wrong order. */
 static void disturb(struct transfer *transfer, const struct chunk *written)
 {
@@ -68,7 +55,7 @@ static void run_disturbed(struct transfer *transfer, struct rng *rng, bool crash
 
 static void random_delta(struct pair *pair, uint32_t slot, struct rng *rng, struct met *met)
 {
-    uint64_t floor = first_base_of(&pair->leader, slot), applied = pair->follower.index[slot];
+    uint64_t floor = floor_of(&pair->leader, slot), applied = pair->follower.index[slot];
     uint32_t max_rows = (uint32_t)rng_between(rng, 1, 12);
     if (floor > applied) {
         struct msg_source *source;
@@ -92,7 +79,7 @@ static void random_delta(struct pair *pair, uint32_t slot, struct rng *rng, stru
             transfer_step(&transfer);
         transfer_drop(&transfer);
         pair_run(pair, (uint32_t)rng_below(rng, 60), false);
-        if (first_base_of(&pair->leader, slot) > base) {
+        if (floor_of(&pair->leader, slot) > base) {
             pair_transfer(pair, slot, MSG_INSTALL_FULL, 0, max_rows);
             met->refused++;
             return;

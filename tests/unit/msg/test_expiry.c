@@ -26,7 +26,7 @@ static void begin(struct rig *rig)
 static bool set_rule(struct rig *rig, uint64_t revision, struct retention limits, uint64_t restored_ms)
 {
     const struct retention_rule rule = {bytes_of_string("r"), type_filter_of(CHANNEL_TYPE_ANY), bytes_of_string("ro"),
-                                        limits};
+                                        limits, false};
     const struct command command = {.kind = COMMAND_RULES,
                                     .rules = {{revision, restored_ms, &rule, !retention_is_none(&limits)}, true}};
     struct msg_result *result = rig_apply(rig, room_slot(), &command);

@@ -87,7 +87,14 @@ static const struct msg_query queries[] = {
                   .selection.channel_prefix = {(const uint8_t *)"ro", 2},
                   .next = {.type = 9, .id = {(const uint8_t *)"room", 4}},
                   .next_seq = 9}},
-    {.kind = MSG_QUERY_DELETE_JOBS, .slot = 17, .names = names, .names_count = 1},
+    {.kind = MSG_QUERY_DELETE_JOBS,
+     .jobs = {.slot = 17,
+              .list = MSG_JOBS_OPEN,
+              .ids = names,
+              .ids_count = 1,
+              .operator_name = {(const uint8_t *)"op", 2},
+              .below = {MANY, 3}}},
+    {.kind = MSG_QUERY_BLOCKS, .slot = 17, .from_uid = {(const uint8_t *)"who", 3}, .number = 7},
     {.kind = MSG_QUERY_CHANGES,
      .changes = {.slot = 3,
                  .readers = readers,
@@ -187,6 +194,13 @@ static void same_lists(const struct msg_query *got, const struct msg_query *want
         SAME_BYTES(selected.selection.channel_prefix);
         SAME_CHANNEL(selected.next);
         SAME(selected.next_seq);
+    } else if (want->kind == MSG_QUERY_DELETE_JOBS) {
+        SAME(jobs.slot);
+        SAME(jobs.list);
+        SAME_BYTES(jobs.ids[0]);
+        SAME_BYTES(jobs.operator_name);
+        SAME(jobs.below.major);
+        SAME(jobs.below.minor);
     }
 }
 
@@ -505,6 +519,10 @@ static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struc
         SAME(delete_jobs.applied_index);
         for (uint32_t i = 0; i < want->delete_jobs.count; i++)
             same_delete_job(&got->delete_jobs.items[i], &want->delete_jobs.items[i]);
+    } else if (kind == MSG_QUERY_BLOCKS) {
+        SAME(blocks.count);
+        SAME(blocks.more);
+        SAME_BYTES(blocks.users[0]);
     } else if (kind == MSG_QUERY_RULES) {
         SAME(rules.rules.revision);
         SAME(rules.messages);
@@ -553,6 +571,7 @@ static struct msg_answer whole_answer(void)
         .stated = {.name = {(const uint8_t *)"search", 6}, .cluster = 5, .indexes = numbers, .slots_count = 2},
         .since_index = 3};
     answer.consumers = (struct consumers){&consumer, 1, 8, 9};
+    answer.blocks = (struct msg_blocks){names, 1, true};
     answer.lags = (struct msg_lags){numbers, 2, 9};
     answer.rules = (struct msg_rules){.rules.revision = 3, .messages = 4, .channels = 5};
     return answer;
@@ -651,18 +670,15 @@ END_TEST
 
 START_TEST(outcomes_are_sent_as_themselves)
 {
-    for (int i = 0; i <= CONSUMER_OUTCOMES + JOB_OUTCOMES + 1; i++) {
+    for (int i = 0; i <= CONSUMER_OUTCOMES; i++) {
         struct msg_result want = {.kind = COMMAND_CONSUMER, .consumer_outcome = i};
-        if (i > CONSUMER_OUTCOMES)
-            want = (struct msg_result){.kind = COMMAND_DELETE_JOB, .job_outcome = i - CONSUMER_OUTCOMES - 1};
         struct buf buf = BUF_INIT;
         msg_encode_result(&buf, &want);
         struct msg_result *got = msg_decode_result(buf_bytes(&buf));
-        if (want.consumer_outcome == CONSUMER_OUTCOMES || want.job_outcome == JOB_OUTCOMES)
+        if (want.consumer_outcome == CONSUMER_OUTCOMES)
             ck_assert_ptr_null(got);
         else
-            ck_assert(got != NULL && got->consumer_outcome == want.consumer_outcome &&
-                      got->job_outcome == want.job_outcome);
+            ck_assert(got != NULL && got->consumer_outcome == want.consumer_outcome);
         msg_result_free(got);
         buf_done(&buf);
     }

@@ -55,8 +55,8 @@ static void rig_free(struct rig *rig)
     free(rig->folder);
 }
 
-/* Begins the job in a slot, or cancels it. */
-static void step_in(struct rig *rig, slot_id slot, enum delete_job_step step, bool erases)
+/* Proposes a step of the job in a slot. */
+static void start_step(struct rig *rig, struct test_call *call, slot_id slot, enum delete_job_step step, bool erases)
 {
     struct command command = {.kind = COMMAND_DELETE_JOB,
                               .delete_job = {.step = (uint8_t)step, .job = bytes_of_string(rig->job)}};
@@ -69,8 +69,13 @@ static void step_in(struct rig *rig, slot_id slot, enum delete_job_step step, bo
         command.delete_job.job = BYTES_NONE;
         command.delete_job.selection.from_uid = bytes_of_string("u1");
     }
+    ck_assert_int_eq(test_call_command(rig->world, rig->leader, call, slot, command_encode(&command), 9000), OK);
+}
+
+static void step_in(struct rig *rig, slot_id slot, enum delete_job_step step, bool erases)
+{
     struct test_call call;
-    ck_assert_int_eq(test_call_command(rig->world, rig->leader, &call, slot, command_encode(&command), 9000), OK);
+    start_step(rig, &call, slot, step, erases);
     test_wait(rig->world, &call, 9000);
     ck_assert_msg(call.call.err == OK, "%s", call.call.why.text);
     test_call_done(&call);
@@ -129,25 +134,20 @@ static enum err certify(struct rig *rig, struct arena *arena, struct certificate
     return err;
 }
 
-/* While a node is down, the job cannot end in any slot. */
 START_TEST(nodes_sign_a_job_when_it_has_ended_in_all_slots)
 {
     struct rig rig = rig_new();
     struct certificate found;
     struct arena arena;
     arena_init(&arena);
-    node_id down = rig.leader % NODES + 1;
+    node_id follower = rig.leader % NODES + 1;
     expect_refusal(&rig, rig.leader, ERR_NOT_FOUND, NULL);
     ck_assert_uint_eq(test_send(rig.world, rig.leader, "text"), 1);
     step_in(&rig, 0, DELETE_JOB_BEGIN, true);
     world_run(rig.world, PURGE_MS);
-    expect_refusal(&rig, down, ERR_CONFLICT, "3 slots do not know the job");
-    world_crash(rig.world, down, MEMDISK_KEEP_ALL);
-    world_run(rig.world, 5000);
+    expect_refusal(&rig, follower, ERR_CONFLICT, "3 slots do not know the job");
     step_everywhere(&rig, DELETE_JOB_BEGIN, true); /* repeated in slot 0 */
-    world_run(rig.world, PURGE_MS);
     expect_refusal(&rig, rig.leader, ERR_CONFLICT, "running");
-    test_start(rig.world, down);
     world_run(rig.world, PURGE_MS);
     ck_assert_int_eq(certify(&rig, &arena, &found), OK);
     const struct certificate_statement *statement = &found.parts[1].statement;
@@ -215,7 +215,7 @@ static unsigned count_reads_of_loop(struct rig *rig)
     struct why why = {0};
     atomic_uint reads = 0;
     store_count_reads(&reads);
-    purge_read_for_job(node, 0, purge_hash_job(job));
+    purge_read_for_job(node, 0, job_id_hash(job));
     ck_assert_msg(purge_attest_job(node, job, &out, &why) == OK, "%s", why.text);
     for (slot_id slot = 0; slot < SLOTS; slot++)
         purge_reread(&node->groups[slot]);
@@ -590,11 +590,11 @@ END_TEST
 START_TEST(a_cancelled_job_is_not_signed)
 {
     struct rig rig = rig_new();
-    node_id down = rig.leader % NODES + 1;
-    world_crash(rig.world, down, MEMDISK_KEEP_ALL);
-    world_run(rig.world, 5000);
+    struct test_call begin;
+    start_step(&rig, &begin, 0, DELETE_JOB_BEGIN, true);
+    step_in(&rig, 0, DELETE_JOB_CANCEL, true);
+    test_call_done(&begin);
     step_everywhere(&rig, DELETE_JOB_BEGIN, true);
-    step_everywhere(&rig, DELETE_JOB_CANCEL, true);
     world_run(rig.world, PURGE_MS);
     expect_refusal(&rig, rig.leader, ERR_CONFLICT, "cancelled");
     rig_free(&rig);

@@ -65,7 +65,7 @@ static uint64_t count_of(struct world *world, node_id id, const char *user)
 static struct msg_delete_job job_of(struct world *world, node_id id, struct arena *arena)
 {
     const struct bytes name = bytes_of_string("job-1");
-    struct msg_query query = {.kind = MSG_QUERY_DELETE_JOBS, .names = &name, .names_count = 1};
+    struct msg_query query = {.kind = MSG_QUERY_DELETE_JOBS, .jobs = {.ids = &name, .ids_count = 1}};
     struct msg_answer answer;
     ck_assert_int_eq(node_ask(world_node(world, id), &query, arena, &answer, NULL), OK);
     ck_assert_uint_eq(answer.delete_jobs.count, 1);
@@ -82,8 +82,8 @@ static void fill(struct world *world, node_id id)
     ck_assert_uint_eq(count_of(world, id, "bob"), 105);
 }
 
-/* While a member is down, the messages are gone on the others, but the job has not ended. */
-START_TEST(a_job_ends_when_every_member_has_deleted)
+/* While a member is down, the messages and the name are gone on the others, but the job is not proven. */
+START_TEST(a_job_is_proven_when_every_member_has_deleted)
 {
     struct arena arena;
     arena_init(&arena);
@@ -99,19 +99,15 @@ START_TEST(a_job_ends_when_every_member_has_deleted)
     ck_assert_uint_eq(count_of(world, leader, "bob"), 1);
     ck_assert_uint_eq(count_of(world, leader, "ann"), 15);
     struct msg_delete_job job = job_of(world, leader, &arena);
-    ck_assert_uint_eq(job.state, 0);
+    ck_assert(job.state == DELETE_JOB_DONE && !job.is_applied_everywhere && !job.is_purged_everywhere);
     ck_assert_uint_eq(job.messages, 105);
-    struct msg_query all = {.kind = MSG_QUERY_DELETE_JOBS};
-    struct msg_answer listed;
-    ck_assert_int_eq(node_ask(world_node(world, leader), &all, &arena, &listed, NULL), OK);
-    ck_assert_uint_eq(listed.delete_jobs.items[0].messages, 105);
     ck_assert_uint_gt(test_state(world, leader).erase, 0); /* the others purge their files now */
-    ck_assert_uint_eq(job.selection.from_uid.len, 3);
+    ck_assert_uint_eq(job.selection.from_uid.len, 0);
     test_start(world, down);
     world_run(world, 10000);
     for (node_id id = 1; id <= 3; id++) {
         job = job_of(world, id, &arena);
-        ck_assert_uint_eq(job.state, 1);
+        ck_assert(job.state == DELETE_JOB_DONE && job.is_applied_everywhere && job.is_purged_everywhere);
         ck_assert_uint_eq(job.messages, 105);
         ck_assert_uint_eq(job.selection.from_uid.len, 0); /* the name is forgotten */
         ck_assert_uint_eq(count_of(world, id, "bob"), 1);
@@ -336,7 +332,8 @@ static uint32_t count_jobs(struct world *world, node_id id)
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
-    const struct msg_query all = {.kind = MSG_QUERY_DELETE_JOBS};
+    const struct msg_query all = {.kind = MSG_QUERY_DELETE_JOBS,
+                                  .jobs = {.list = MSG_JOBS_NEWEST, .below = {UINT64_MAX, 0}}};
     ck_assert_int_eq(node_ask(world_node(world, id), &all, &arena, &answer, NULL), OK);
     arena_done(&arena);
     return answer.delete_jobs.count;
@@ -421,8 +418,7 @@ START_TEST(a_backlog_ends_in_steps)
     char name[32];
     node_id leader;
     struct world *world = test_world(3, &leader);
-    node_id down = leader % 3 + 1;
-    world_crash(world, down, MEMDISK_KEEP_ALL);
+    world->machines[leader].is_background_stalled = true;
     for (int i = 0; i < JOBS; i++) {
         snprintf(name, sizeof(name), "job-%d", i);
         step(world, leader,
@@ -433,7 +429,7 @@ START_TEST(a_backlog_ends_in_steps)
     const struct group *group = &world_node(world, leader)->groups[0];
     raft_index before = group->applied;
     world->weather.delay_ms = 20;
-    test_start(world, down);
+    world->machines[leader].is_background_stalled = false;
     for (int ms = 0; ms < 10000 && group->applied < before + JOBS; ms++) {
         world_run(world, 1);
         ck_assert_uint_lt(group->last.index - group->applied, JOBS / 2);
@@ -445,10 +441,11 @@ END_TEST
 
 Suite *suite_delete_job(void)
 {
-    return UNIT_SUITE("delete_job", 60, a_job_ends_when_every_member_has_deleted, a_job_deletes_only_what_it_selects,
-                      a_cancelled_job_deletes_nothing_more, a_restart_does_not_continue_a_cancelled_job,
-                      a_blocked_user_cannot_send, a_job_that_meets_damage_does_not_stop_others,
-                      a_job_that_waits_for_a_member_becomes_overdue, a_job_without_progress_becomes_overdue,
-                      blocked_work_is_reported_until_it_is_done, an_old_job_is_removed_from_a_slot_without_deletes,
+    return UNIT_SUITE("delete_job", 60, a_job_is_proven_when_every_member_has_deleted,
+                      a_job_deletes_only_what_it_selects, a_cancelled_job_deletes_nothing_more,
+                      a_restart_does_not_continue_a_cancelled_job, a_blocked_user_cannot_send,
+                      a_job_that_meets_damage_does_not_stop_others, a_job_that_waits_for_a_member_becomes_overdue,
+                      a_job_without_progress_becomes_overdue, blocked_work_is_reported_until_it_is_done,
+                      an_old_job_is_removed_from_a_slot_without_deletes,
                       a_consumer_that_does_not_confirm_becomes_overdue, a_backlog_ends_in_steps);
 }

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "past.h"
+#include "store/jobs.h"
 
 static struct past *past;
 static struct channel room; /* in slot 0 */

@@ -49,7 +49,10 @@ static struct bytes user_of(struct run *run, uint64_t number)
 static struct msg_delete_jobs jobs_of(struct run *run, const struct state *state, uint32_t slot, struct bytes id)
 {
     struct msg_delete_jobs ret;
-    ck_assert_ok(msg_list_delete_jobs(state->msg, slot, id, &run->arena, &ret, why));
+    const struct msg_jobs_query query = {slot, id.len > 0 ? MSG_JOBS_WITH_IDS : MSG_JOBS_NEWEST, &id, .ids_count = 1,
+                                         .below = {UINT64_MAX, 0}};
+    ck_assert_ok(msg_list_delete_jobs(state->msg, &query, &run->arena, &ret, why));
+    ck_assert(!ret.more);
     return ret;
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Raw rows: a row that is read and written raw is unchanged, and invalid rows are refused. */
 #include "fixture.h"
+#include "store/jobs.h"
 #include <stdio.h>
 
 #include "base/check.h"
@@ -28,7 +29,7 @@ static void put_state(struct fixture *f, uint32_t slot)
                                    &(struct row_user_channel){.log_index = i, .first_seq = 1});
         else
             store_put_delete_job(
-                f->batch, slot,
+                f->batch, slot, NULL,
                 &(struct row_delete_job){.log_index = i, .job = TEXT("j"), .selection.from_uid = TEXT("u")});
     }
     fixture_write(f, false);

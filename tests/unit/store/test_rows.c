@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Every kind of row can be written and read, with both engines. */
 #include "fixture.h"
+#include "store/jobs.h"
 #include "store/layout.h"
 
 static const struct bytes every_byte = {(const uint8_t *)"\0\1\377\n\0x", 6};
@@ -341,7 +342,7 @@ START_TEST(removing_a_slots_state_keeps_its_log)
         store_put_deleted(f.batch, slot, channel, &deleted);
         store_put_delete_record(f.batch, slot, &record);
         store_put_dedup(f.batch, slot, 1, channel, row_dedup_id(channel, TEXT("u"), TEXT("n")), &dedup);
-        store_put_delete_job(f.batch, slot, &(struct row_delete_job){.log_index = 8});
+        store_put_delete_job(f.batch, slot, NULL, &(struct row_delete_job){.log_index = 8});
         store_put_entry(f.batch, slot, &entry);
         store_put_slot_value(f.batch, slot, STORE_SLOT_FLOOR, TEXT("f"));
         store_put_slot_value(f.batch, slot, STORE_SLOT_INSTALLING, TEXT("i"));

@@ -77,6 +77,11 @@ static void write_raise_floor(struct buf *buf)
     put_command(buf, &command);
 }
 
+static void write_proof(struct buf *buf)
+{
+    put_command(buf, &(struct command){.kind = COMMAND_PROOF, .proof = {.applied = 1000, .purged = 7}});
+}
+
 static void write_check(struct buf *buf)
 {
     put_command(buf, &(struct command){.kind = COMMAND_CHECK, .check = {77}});
@@ -394,8 +399,9 @@ static const struct sample {
      "067261636b2d31016102040088ef99abc5e88c911100000000000101010102050102e80700000101"
      "0201010002010200"},
     {"delete_job", write_delete_job, probe_command,
-     "0108000066cba93609000000000000000106757365722d3101000f03616e6ee80703017204046764"
-     "7072000000"},
+     "01080000da8d997109000000000000000106757365722d3101000f03616e6ee80703017204046764"
+     "707200000000"},
+    {"proof", write_proof, probe_command, "010e00009c402dce0000000000000000e80707"},
     {"fetch", write_fetch, probe_known_frames, "4c4554480107000011000000e0e963690111818080805009030406637572736f72"},
     {"rows", write_rows, probe_known_frames,
      "4c4554480107000025000000f04cf9ed021181808080500903a193dbbe0606637572736f72020103"

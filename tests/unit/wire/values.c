@@ -253,6 +253,10 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
     case COMMAND_CHECK:
         ret->check.id = gen_number(rng);
         break;
+    case COMMAND_PROOF:
+        ret->proof.applied = gen_number(rng);
+        ret->proof.purged = ret->proof.applied / 2;
+        break;
     case COMMAND_MEMBERS:
         ret->members.expected_revision = gen_number(rng);
         ret->members.table = gen_table(rng, arena);
@@ -285,7 +289,8 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         *rule = (struct retention_rule){bytes_of_string("all"),
                                         {(uint32_t)rng_below(rng, UINT8_MAX + 2)},
                                         gen_channel(rng, arena).id,
-                                        {1, gen_number(rng), gen_number(rng), 2}};
+                                        {1, gen_number(rng), gen_number(rng), 2},
+                                        gen_bool(rng)};
         ret->rules.rules = (struct retention_rules){1 + rng_below(rng, 1000), gen_number(rng), rule, gen_bool(rng)};
         ret->rules.is_copy = gen_bool(rng);
         break;

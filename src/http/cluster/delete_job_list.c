@@ -1,0 +1,235 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Lists delete jobs, newest first, in pages. The cluster can keep hundreds of thousands, so the list works in rounds:
+ *
+ *   1. The slots offer candidates from an index. Unfinished jobs can be in any slot. For other lists slot 0 is enough,
+ *      because every job begins there.
+ *   2. All slots are asked for their parts of the candidates. These decide whether a job is listed. */
+#include <stdlib.h>
+
+#include "http/cluster/delete_job_parts.h"
+#include "http/request/access.h"
+#include "http/request/confirmations.h"
+#include "http/request/reply.h"
+#include "sys/clock.h"
+
+/* A page ends early after this many rounds, or after this many candidates. */
+enum { ROUNDS_MAX = 200, EXAMINED_MAX = 1000 };
+
+struct candidate {
+    struct msg_job_place place;
+    struct bytes id; /* in the arena */
+};
+
+struct listing {
+    struct job_reading reading; /* must be the first member. Step 1 uses its `scan` too */
+    struct job_list *list;
+    uint8_t source; /* enum msg_jobs_list */
+    struct consumers consumers;
+    bool has_consumers; /* false: slot 0 could not be read */
+    uint32_t rounds, examined, listed;
+
+    /* The current round. The candidates descend, and are complete from list->below down to `horizon`. */
+    struct candidate candidates[2 * MSG_JOBS_PAGE_MAX];
+    uint32_t count;
+    bool has_horizon; /* false: they are complete to the end of the list */
+    struct msg_job_place horizon;
+    struct bytes ids[MSG_JOBS_PAGE_MAX];
+};
+
+static void begin_round(struct request *req);
+
+static void note_unknown(struct request *req, struct listing *listing, const char *why)
+{
+    if (listing->list->unknown == NULL)
+        listing->list->unknown = arena_string(&req->arena, bytes_of_string(why));
+}
+
+/* ---- step 1: candidates ----------------------------------------------------------------------- */
+
+static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+{
+    const struct listing *listing = (const struct listing *)scan;
+    struct request *req = listing->reading.req;
+    (void)limit;
+    *ret = (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
+                              .jobs = {.slot = slot, .list = listing->source, .below = listing->list->below}};
+    if (!access_is_unlimited(req))
+        ret->jobs.operator_name = bytes_of_string(req->caller.name);
+    if (listing->source == MSG_JOBS_OPEN) {
+        ret->jobs.consumers = job_parts_positions(req, &listing->consumers, slot);
+        ret->jobs.consumers_count = listing->consumers.count;
+    }
+}
+
+static void raise_horizon(struct listing *listing, struct msg_job_place place)
+{
+    if (!listing->has_horizon || msg_job_place_is_below(listing->horizon, place))
+        listing->horizon = place;
+    listing->has_horizon = true;
+}
+
+static int highest_first(const void *a, const void *b)
+{
+    const struct candidate *one = a, *other = b;
+    return msg_job_place_is_below(one->place, other->place) - msg_job_place_is_below(other->place, one->place);
+}
+
+/* Merges one slot's page into the candidates, and keeps the highest. */
+static void add_candidates(struct request *req, struct listing *listing, const struct msg_delete_jobs *page)
+{
+    uint32_t sorted = listing->count;
+    for (uint32_t i = 0; i < MIN(page->count, (uint32_t)MSG_JOBS_PAGE_MAX); i++) {
+        struct candidate candidate = {.place = msg_job_place_of(listing->source, &page->items[i])};
+        if (bsearch(&candidate, listing->candidates, sorted, sizeof(candidate), highest_first) != NULL)
+            continue;
+        candidate.id = arena_copy(&req->arena, page->items[i].job);
+        listing->candidates[listing->count++] = candidate;
+    }
+    qsort(listing->candidates, listing->count, sizeof(*listing->candidates), highest_first);
+    if (page->more)
+        raise_horizon(listing, page->last);
+    if (listing->count > MSG_JOBS_PAGE_MAX)
+        raise_horizon(listing, listing->candidates[MSG_JOBS_PAGE_MAX - 1].place);
+    while (listing->has_horizon && listing->count > 0 &&
+           (listing->count > MSG_JOBS_PAGE_MAX ||
+            msg_job_place_is_below(listing->candidates[listing->count - 1].place, listing->horizon)))
+        listing->count--;
+}
+
+static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
+{
+    struct listing *listing = (struct listing *)scan;
+    const struct node_call *call = slot_scan_call(scan);
+    if (call->err != OK) {
+        note_unknown(req, listing, call->why.text);
+        return OK;
+    }
+    struct msg_answer answer;
+    struct arena arena;
+    arena_init(&arena);
+    enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
+    if (err == OK)
+        add_candidates(req, listing, &answer.delete_jobs);
+    arena_done(&arena);
+    return err;
+}
+
+/* ---- step 2: the jobs ------------------------------------------------------------------------- */
+
+static bool is_confirmed(const struct listing *listing, const struct job_sum *job)
+{
+    return job->parts[DELETE_JOB_DONE] == listing->reading.scan.end && job->unconfirmed == 0;
+}
+
+/* Adds a job to the page if the filter selects it. */
+static void offer(struct request *req, struct listing *listing, const struct job_sum *job)
+{
+    const struct job_reading *reading = &listing->reading;
+    if (!job_sum_exists(reading, job))
+        return;
+    struct job_view view = job_sum_view(reading, job);
+    bool is_settled = job_sum_is_purged(reading, job) && listing->has_consumers && is_confirmed(listing, job);
+    view.is_unsettled = view.state != NODE_JOB_CANCELLED && !is_settled;
+    json_object_set_new(view.details, "confirmed_everywhere",
+                        listing->has_consumers ? json_boolean(is_confirmed(listing, job)) : json_null());
+    listing->listed += job_list_add(req, listing->list, &view);
+}
+
+/* Ends a round that has examined this many of its candidates. */
+static void end_round(struct request *req, struct listing *listing, uint32_t examined)
+{
+    struct job_list *list = listing->list;
+    listing->examined += examined;
+    list->has_more = examined < listing->count || listing->has_horizon;
+    list->below = examined < listing->count ? listing->candidates[examined - 1].place : listing->horizon;
+    bool is_spent = ++listing->rounds == ROUNDS_MAX || listing->examined >= EXAMINED_MAX;
+    if (!list->has_more || listing->listed == list->limit || is_spent || list->unknown != NULL)
+        job_list_continue(req, list);
+    else
+        request_yield(req, begin_round);
+}
+
+static void jobs_read(struct request *req)
+{
+    struct listing *listing = req->state;
+    uint32_t examined = 0;
+    if (listing->reading.unread > 0)
+        note_unknown(req, listing, listing->reading.fault.why.text);
+    while (examined < listing->count && listing->listed < listing->list->limit)
+        offer(req, listing, &listing->reading.sums[examined++]);
+    end_round(req, listing, examined);
+}
+
+static void candidates_found(struct request *req)
+{
+    struct listing *listing = req->state;
+    if (listing->count == 0) {
+        end_round(req, listing, 0);
+        return;
+    }
+    for (uint32_t i = 0; i < listing->count; i++)
+        listing->ids[i] = listing->candidates[i].id;
+    listing->reading.ids = listing->ids;
+    listing->reading.count = listing->count;
+    listing->reading.consumers = &listing->consumers;
+    req->timed_from_ms = clock_mono_ms();
+    job_parts_read(req, jobs_read);
+}
+
+static void begin_round(struct request *req)
+{
+    struct listing *listing = req->state;
+    bool needs_all_slots = listing->source == MSG_JOBS_OPEN || listing->source == MSG_JOBS_UNAPPLIED;
+    listing->count = 0;
+    listing->has_horizon = false;
+    listing->reading.scan = (struct slot_scan){.end = needs_all_slots ? node_slot_count(http_node(req->http)) : 1,
+                                               .consistency = NODE_LINEARIZABLE,
+                                               .left = 1,
+                                               .ask = ask,
+                                               .visit = visit,
+                                               .finish = candidates_found,
+                                               .takes_errors = true,
+                                               .is_unbounded = true};
+    req->timed_from_ms = clock_mono_ms();
+    slot_scan_start(req);
+}
+
+/* ---- the start -------------------------------------------------------------------------------- */
+
+static void consumers_read(struct request *req)
+{
+    struct listing *listing = req->state;
+    struct why why = req->call.why;
+    struct msg_answer answer;
+    listing->has_consumers = req->call.err == OK && request_answer(req, &req->call, 0, &answer, &why) == OK;
+    if (listing->has_consumers)
+        listing->consumers = answer.consumers;
+    else
+        note_unknown(req, listing, why.text);
+    begin_round(req);
+}
+
+/* Returns the list of the slots that has every job which the filter selects. */
+static uint8_t source_for(const struct job_list *list)
+{
+    if (list->filter == JOB_FILTER_OPEN)
+        return MSG_JOBS_OPEN;
+    if (list->filter == JOB_FILTER_STATE && list->state == NODE_JOB_RUNNING)
+        return MSG_JOBS_UNAPPLIED;
+    if (list->filter == JOB_FILTER_STATE && list->state == NODE_JOB_FAILED)
+        return MSG_JOBS_PARTIAL;
+    return MSG_JOBS_NEWEST;
+}
+
+void delete_jobs_list(struct request *req, struct job_list *list)
+{
+    if (list->filter == JOB_FILTER_STATE && list->state == NODE_JOB_QUEUED) { /* a delete job begins at once */
+        job_list_continue(req, list);
+        return;
+    }
+    struct listing *listing = req->state = arena_zero(&req->arena, sizeof(*listing));
+    listing->reading.req = req;
+    listing->list = list;
+    listing->source = source_for(list);
+    confirmations_ask(req, consumers_read);
+}

@@ -1,0 +1,236 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reads each slot's part of delete jobs, and adds the parts up (delete_job_parts.h). */
+#include "http/cluster/delete_job_parts.h"
+
+#include <stdio.h>
+
+#include "http/request/access.h"
+
+/* ---- reading ---------------------------------------------------------------------------------- */
+
+const struct consumer_position *job_parts_positions(struct request *req, const struct consumers *consumers,
+                                                    uint32_t slot)
+{
+    struct consumer_position *positions = arena_alloc(&req->arena, consumers->count * sizeof(*positions) + 1);
+    for (uint32_t i = 0; i < consumers->count; i++)
+        positions[i] = consumer_position_in(&consumers->items[i].stated, node_history(http_node(req->http)), slot);
+    return positions;
+}
+
+static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+{
+    const struct job_reading *reading = (const struct job_reading *)scan;
+    (void)limit;
+    *ret = (struct msg_query){
+        .kind = MSG_QUERY_DELETE_JOBS,
+        .jobs = {.slot = slot, .list = MSG_JOBS_WITH_IDS, .ids = reading->ids, .ids_count = reading->count}};
+    if (reading->consumers != NULL) {
+        ret->jobs.consumers = job_parts_positions(reading->req, reading->consumers, slot);
+        ret->jobs.consumers_count = reading->consumers->count;
+    }
+}
+
+uint32_t job_sum_slots(const struct job_sum *job)
+{
+    return job->parts[DELETE_JOB_RUNNING] + job->parts[DELETE_JOB_DONE] + job->parts[DELETE_JOB_CANCELLED];
+}
+
+static void add_part(struct request *req, struct job_sum *job, const struct msg_delete_job *part)
+{
+    assert(part->state < DELETE_JOB_STATES);
+    /* A part drops the selector's user and channel names when it ends, so take them from a running part. */
+    bool has_more_names = part->state == DELETE_JOB_RUNNING && job->parts[DELETE_JOB_RUNNING] == 0;
+    if (job_sum_slots(job) == 0 || has_more_names) {
+        job->first = *part;
+        job->first.job = arena_copy(&req->arena, part->job);
+        fields_keep(&req->arena, delete_origin_fields(&job->first.origin));
+        fields_keep(&req->arena, selection_fields(&job->first.selection));
+    }
+    job->parts[part->state]++;
+    if (part->state == DELETE_JOB_DONE) {
+        job->unapplied += !part->is_applied_everywhere;
+        job->unpurged += !part->is_purged_everywhere;
+        job->unconfirmed += !part->is_confirmed;
+    }
+    job->deletes += part->deletes;
+    job->messages += part->messages;
+    job->ended_ms = MAX(job->ended_ms, part->ended_ms);
+}
+
+/* Returns whether the caller may see the job. A token that is limited to some channels sees only jobs that it has
+ * started itself, within its channels, and that do not block a user. */
+static bool is_visible(struct request *req, const struct msg_delete_job *part)
+{
+    if (access_is_unlimited(req))
+        return true;
+    bool has_channels = (part->selection.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) == 0;
+    return bytes_is_equal(part->origin.operator_name, bytes_of_string(req->caller.name)) && !part->blocks &&
+           (!has_channels || access_check_selection(req, &part->selection, NULL) == OK);
+}
+
+static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
+{
+    struct job_reading *reading = (struct job_reading *)scan;
+    const struct node_call *call = slot_scan_call(scan);
+    if (call->err != OK) {
+        if (reading->unread++ == 0)
+            reading->fault = *call;
+        return OK;
+    }
+    struct msg_answer answer;
+    struct arena arena;
+    arena_init(&arena);
+    enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
+    /* The answer has the jobs that the slot knows, in the order of the ids. */
+    for (uint32_t i = 0, found = 0; err == OK && i < reading->count && found < answer.delete_jobs.count; i++) {
+        const struct msg_delete_job *part = &answer.delete_jobs.items[found];
+        if (!bytes_is_equal(part->job, reading->ids[i]))
+            continue;
+        found++;
+        if (!is_visible(req, part))
+            continue;
+        add_part(req, &reading->sums[i], part);
+        if (reading->on_part != NULL)
+            reading->on_part(reading, part);
+    }
+    arena_done(&arena);
+    return err;
+}
+
+void job_parts_read(struct request *req, request_handler *next)
+{
+    struct job_reading *reading = req->state;
+    assert(reading->count >= 1 && reading->count <= MSG_JOBS_PAGE_MAX);
+    reading->req = req;
+    reading->unread = 0;
+    reading->sums = arena_zero(&req->arena, reading->count * sizeof(*reading->sums));
+    reading->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
+                                       .consistency = NODE_LINEARIZABLE,
+                                       .left = 1,
+                                       .ask = ask,
+                                       .visit = visit,
+                                       .finish = next,
+                                       .takes_errors = true};
+    slot_scan_start(req);
+}
+
+/* ---- what the parts add up to ----------------------------------------------------------------- */
+
+static bool is_in_all_slots(const struct job_reading *reading, const struct job_sum *job)
+{
+    return job_sum_slots(job) == reading->scan.end;
+}
+
+/* A slot removes its record of an old job a little earlier or later than the others. Such a job would be shown as
+ * failed. The records of a job that blocks a user do not expire. */
+bool job_sum_exists(const struct job_reading *reading, const struct job_sum *job)
+{
+    if (job_sum_slots(job) == 0)
+        return false;
+    if (reading->unread > 0 || is_in_all_slots(reading, job) || job->parts[DELETE_JOB_RUNNING] > 0 || job->first.blocks)
+        return true;
+    return job->first.began_ms >= node_kept_from_ms(http_node(reading->req->http));
+}
+
+/* Whether the request that has begun the job in slot 0 may still be on its way to the other slots. */
+static bool may_be_beginning(const struct job_reading *reading, const struct job_sum *job)
+{
+    struct http_shared *http = reading->req->http;
+    return node_time_ms(http_node(http)) < job->first.began_ms + HTTP_TUNED(http, request_timeout_ms);
+}
+
+enum node_job_state job_sum_state(const struct job_reading *reading, const struct job_sum *job)
+{
+    if (job->parts[DELETE_JOB_RUNNING] > 0 || reading->unread > 0)
+        return NODE_JOB_RUNNING;
+    if (job->parts[DELETE_JOB_CANCELLED] > 0)
+        return NODE_JOB_CANCELLED;
+    if (!is_in_all_slots(reading, job))
+        return may_be_beginning(reading, job) ? NODE_JOB_RUNNING : NODE_JOB_FAILED;
+    return job->unapplied > 0 ? NODE_JOB_RUNNING : NODE_JOB_DONE;
+}
+
+bool job_sum_is_purged(const struct job_reading *reading, const struct job_sum *job)
+{
+    return job->parts[DELETE_JOB_DONE] == reading->scan.end && job->unpurged == 0;
+}
+
+/* Returns why the job's state is incomplete, or NULL: slots cannot be read, or have no record of the job. The latter
+ * happens if the request that began the job did not reach a slot, or if the record has expired. */
+static const char *detail_of(const struct job_reading *reading, const struct job_sum *job)
+{
+    char text[sizeof(reading->fault.why.text) + 128];
+    if (reading->unread > 0)
+        snprintf(text, sizeof(text), "%u %s slot %u: %s", reading->unread,
+                 reading->unread == 1 ? "slot cannot be read, namely" : "slots cannot be read, such as",
+                 reading->fault.slot, reading->fault.why.text);
+    else if (!is_in_all_slots(reading, job))
+        snprintf(text, sizeof(text),
+                 "there is no record of the job in %u of %u slots: it did not begin there, or the record "
+                 "has expired",
+                 reading->scan.end - job_sum_slots(job), reading->scan.end);
+    else
+        return NULL;
+    return arena_string(&reading->req->arena, bytes_of_string(text));
+}
+
+/* Returns the selected users as JSON: null, one name, or a list of names. */
+static json_t *users_json(const struct selection *selected)
+{
+    if (selection_count_users(selected) < 2)
+        return selected->from_uid.len > 0 ? jtree_bytes(selected->from_uid) : json_null();
+    json_t *list = json_array();
+    for (struct bytes users = selected->from_uid, name; selection_next_user(&users, &name);)
+        json_array_append_new(list, jtree_bytes(name));
+    return list;
+}
+
+/* Returns a name as JSON. Returns JSON null if the name was removed when the job ended, and NULL, which omits the
+ * member, if there never was one. */
+static json_t *name_json(struct bytes name, bool is_withheld)
+{
+    if (name.len > 0)
+        return jtree_bytes(name);
+    return is_withheld ? json_null() : NULL;
+}
+
+static json_t *details_of(const struct job_sum *job)
+{
+    const struct selection *selected = &job->first.selection;
+    bool has_users = selected->from_uid.len > 0 || (selected->withheld & SELECTION_FROM_UID) != 0;
+    struct fields given = delete_origin_given(&job->first.origin);
+    json_t *ret = JTREE_OBJECT(
+        {selection_count_users(selected) > 1 ? "from_uids" : "from_uid", has_users ? users_json(selected) : NULL},
+        {"messages", jtree_u64(job->messages)}, {"deletes", jtree_u64(job->deletes)},
+        {"before", selected->before_ms != 0 ? jtree_u64(selected->before_ms) : NULL},
+        {"channel_type", type_filter_is_set(selected->channel_type)
+                             ? jtree_u64((uint64_t)type_filter_get(selected->channel_type))
+                             : NULL},
+        {"channel_id", name_json(selected->channel_id, selected->withheld & SELECTION_CHANNEL_ID)},
+        {"channel_prefix", name_json(selected->channel_prefix, selected->withheld & SELECTION_CHANNEL_PREFIX)},
+        {"forget_channels", selected->forget_channels ? json_true() : NULL});
+    for (uint32_t i = 0; i < given.count; i++)
+        json_object_set_new(ret, given.table[i].name, jtree_bytes(*fields_bytes(given, i)));
+    return ret;
+}
+
+struct job_view job_sum_view(const struct job_reading *reading, const struct job_sum *job)
+{
+    enum node_job_state state = job_sum_state(reading, job);
+    json_t *details = details_of(job);
+    json_object_set_new(details, "purged_everywhere", json_boolean(job_sum_is_purged(reading, job)));
+    return (struct job_view){.id = arena_string(&reading->req->arena, job->first.job),
+                             .kind = "delete_messages",
+                             .state = state,
+                             .is_past_cancelling = job->parts[DELETE_JOB_RUNNING] == 0 && reading->unread == 0,
+                             .slot = -1,
+                             .done = job->parts[DELETE_JOB_DONE] - job->unapplied,
+                             .total = reading->scan.end,
+                             .created_ms = job->first.began_ms,
+                             .started_ms = job->first.began_ms,
+                             .ended_ms = state == NODE_JOB_RUNNING ? 0 : job->ended_ms,
+                             .detail = detail_of(reading, job),
+                             .details = details,
+                             .items_count =
+                                 state == NODE_JOB_RUNNING ? job->parts[DELETE_JOB_RUNNING] + job->unapplied : 0};
+}

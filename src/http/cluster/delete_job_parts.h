@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reads delete jobs from all slots. Each slot has its own *part* of a job, and the parts add up to what clients see.
+ * Private to this directory. Thread: the request's. */
+#ifndef HTTP_DELETE_JOB_PARTS_H
+#define HTTP_DELETE_JOB_PARTS_H
+
+#include "http/cluster/job_view.h"
+#include "http/request/slot_scan.h"
+
+/* One job, with the totals of its parts. */
+struct job_sum {
+    /* the first part that was found, or the first running one; its strings are in the request's arena */
+    struct msg_delete_job first;
+    uint32_t parts[DELETE_JOB_STATES]; /* the number of slots, by the state of their part */
+    /* the done parts that are not applied everywhere, not purged everywhere, and not confirmed */
+    uint32_t unapplied, unpurged, unconfirmed;
+    uint64_t deletes, messages, ended_ms;
+};
+
+/* The state of job_parts_read. It must be the first member of req->state. The caller sets the fields up to `unread`. */
+struct job_reading {
+    struct slot_scan scan;   /* must be the first member; job_parts_read sets it */
+    const struct bytes *ids; /* 1 to MSG_JOBS_PAGE_MAX */
+    uint32_t count;
+    const struct consumers *consumers; /* for job_sum.unconfirmed; may be NULL */
+    /* Called for each part that the caller's token may see; may be NULL. The part is valid during the call. */
+    void (*on_part)(struct job_reading *reading, const struct msg_delete_job *part);
+
+    uint32_t unread;        /* the slots that could not be read */
+    struct node_call fault; /* the call of the first such slot */
+    struct job_sum *sums;   /* in the arena; one for each id */
+    struct request *req;
+};
+
+/* Reads the jobs with the ids in the struct job_reading at req->state, and then runs next. */
+void job_parts_read(struct request *req, request_handler *next);
+/* Returns the positions of the consumers in one slot, for a query. They are in the request's arena. */
+const struct consumer_position *job_parts_positions(struct request *req, const struct consumers *consumers,
+                                                    uint32_t slot);
+
+uint32_t job_sum_slots(const struct job_sum *job); /* the number of slots that have the job */
+/* Whether clients see the job. They do not if no slot has it, if their token does not allow it, or if it has expired in
+ * some slots. */
+bool job_sum_exists(const struct job_reading *reading, const struct job_sum *job);
+enum node_job_state job_sum_state(const struct job_reading *reading, const struct job_sum *job);
+/* Whether every slot has done its part, and every node has purged it. */
+bool job_sum_is_purged(const struct job_reading *reading, const struct job_sum *job);
+/* Returns the job without items. The caller owns view.details. */
+struct job_view job_sum_view(const struct job_reading *reading, const struct job_sum *job);
+
+#endif

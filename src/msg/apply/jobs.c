@@ -1,0 +1,392 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Applies DELETE_JOB, the command that begins, ends or cancels a job that deletes the messages of a selection.
+ *
+ * A job covers the messages of the log entries before its BEGIN. The leader proposes ordinary deletes for them, and then
+ * END. END removes the job's users from the index of users (users.c), and their names from the job's own row, unless
+ * the user stays blocked. It does not wait for replicas that are down: the slot's proof (proof.c) tells when all have
+ * applied it.
+ *
+ * Only running jobs and blocked users take memory. Everything else is found through the indexes of store/jobs.h.
+ */
+#include "msg/apply/jobs.h"
+
+#include "msg/apply/users.h"
+
+/* ---- reading ---------------------------------------------------------------------------------- */
+
+void job_keep(struct arena *arena, struct row_delete_job *row)
+{
+    row->job = arena_copy(arena, row->job);
+    fields_keep(arena, delete_origin_fields(&row->origin));
+    fields_keep(arena, selection_fields(&row->selection));
+}
+
+enum err jobs_read_one(struct job_source source, uint64_t log_index, struct row_delete_job *ret, struct why *why)
+{
+    struct store_value value;
+    store_value_init(&value);
+    enum err err = store_get_delete_job(source.store, source.snapshot, source.slot, log_index, &value, ret);
+    if (err == OK)
+        job_keep(source.arena, ret);
+    store_value_done(&value);
+    return err == OK ? OK : why_set(why, err, "cannot read a delete job of slot %u", source.slot);
+}
+
+struct search {
+    struct job_source source;
+    struct job_range range;
+    uint64_t last_number; /* the search ends at the first entry with a higher number */
+    struct job_rows found;
+    enum err err;
+};
+
+static bool add_found(void *arg, const struct job_entry *entry)
+{
+    struct search *search = arg;
+    struct job_rows *found = &search->found;
+    if (entry->number > search->last_number)
+        return false;
+    if (found->count == found->capacity)
+        found->rows =
+            arena_grow(search->source.arena, found->rows, found->count, &found->capacity, sizeof(*found->rows));
+    search->err = jobs_read_one(search->source, entry->log_index, &found->rows[found->count], NULL);
+    found->count += search->err == OK;
+    return search->err == OK;
+}
+
+static enum err run_search(struct search *search, struct job_rows *ret, struct why *why)
+{
+    struct job_source source = search->source;
+    enum err err = store_visit_jobs(source.store, source.snapshot, source.slot, search->range, add_found, search);
+    if (err == OK)
+        err = search->err;
+    if (err == ERR_NOT_FOUND)
+        err = ERR_CORRUPT; /* a row and its index entries are written and removed in one batch */
+    *ret = search->found;
+    return err == OK ? OK : why_set(why, err, "cannot read the delete jobs of slot %u", source.slot);
+}
+
+enum err jobs_find(struct job_source source, struct job_range range, struct job_rows *ret, struct why *why)
+{
+    return run_search(&(struct search){source, range, .last_number = UINT64_MAX}, ret, why);
+}
+
+enum err jobs_find_id(struct job_source source, struct bytes id, struct job_rows *ret, struct why *why)
+{
+    struct job_rows found;
+    enum err err = jobs_find(source, jobs_with_id_hash(job_id_hash(id)), &found, why);
+    *ret = (struct job_rows){0};
+    for (uint32_t i = 0; err == OK && i < found.count && ret->count == 0; i++)
+        if (bytes_is_equal(found.rows[i].job, id))
+            *ret = (struct job_rows){&found.rows[i], 1, 1};
+    return err;
+}
+
+enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_t floor, struct job_rows *ret,
+                           struct why *why)
+{
+    struct search search = {source, jobs_changed_after(old_floor), .last_number = floor};
+    enum err err = run_search(&search, ret, why);
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < ret->count; i++)
+        if (!ret->rows[i].blocks)
+            ret->rows[kept++] = ret->rows[i];
+    ret->count = kept;
+    return err;
+}
+
+static struct job_source source_of(struct msg *msg, uint32_t slot)
+{
+    return (struct job_source){msg->store, msg->snapshot, slot, &msg->arena};
+}
+
+/* ---- the state in memory ---------------------------------------------------------------------- */
+
+/* Returns about how much memory the names of a running job take in one slot. */
+static uint64_t names_bytes(const struct row_delete_job *row)
+{
+    enum { BYTES_PER_USER = 64 };
+    return row->selection.from_uid.len + (uint64_t)selection_count_users(&row->selection) * BYTES_PER_USER;
+}
+
+static void add_running(struct slot *slot, const struct row_delete_job *row)
+{
+    slot->running_jobs++;
+    slot->running_names_bytes += names_bytes(row);
+    users_begin_job(slot, row);
+}
+
+/* `row` must still have its names. */
+static void remove_running(struct slot *slot, const struct row_delete_job *row)
+{
+    slot->running_jobs--;
+    slot->running_names_bytes -= names_bytes(row);
+    users_end_job(slot, row);
+}
+
+/* slot NULL: the entry is only read. */
+static bool load_block(void *slot_or_null, const struct job_entry *entry)
+{
+    struct slot *slot = slot_or_null;
+    if (slot != NULL)
+        blocks_set(slot->blocks, slot->id, entry->name, true);
+    return true;
+}
+
+static enum err load(struct job_source source, struct slot *slot, struct why *why)
+{
+    struct job_rows running;
+    enum err err = jobs_find(source, jobs_all_of(JOB_INDEX_RUNNING), &running, why);
+    if (err != OK)
+        return err;
+    for (uint32_t i = 0; slot != NULL && i < running.count; i++)
+        add_running(slot, &running.rows[i]);
+    err =
+        store_visit_jobs(source.store, source.snapshot, source.slot, jobs_all_of(JOB_INDEX_BLOCKING), load_block, slot);
+    return err == OK ? OK : why_set(why, err, "cannot read the blocked users of slot %u", source.slot);
+}
+
+enum err jobs_load(struct msg *msg, struct slot *slot, struct why *why)
+{
+    struct arena arena;
+    arena_init(&arena);
+    slot->blocks = msg->blocks;
+    enum err err = load((struct job_source){msg->store, NULL, slot->id, &arena}, slot, why);
+    arena_done(&arena);
+    return err;
+}
+
+enum err jobs_check_load(struct msg *reader, uint32_t slot, struct why *why)
+{
+    return load(source_of(reader, slot), NULL, why);
+}
+
+/* ---- commands --------------------------------------------------------------------------------- */
+
+/* Writes a job's row to the open batch, and updates the digest. old: NULL for a new job. */
+static void put_job(struct msg *msg, struct slot *slot, const struct entry *entry, const struct row_delete_job *old,
+                    struct row_delete_job *row)
+{
+    row->changed_index = entry->index;
+    row->changed_ms = entry->command->time_ms;
+    if (old != NULL)
+        slot_sub(slot, row_delete_job_hash(slot->id, old));
+    slot_add(slot, row_delete_job_hash(slot->id, row));
+    store_put_delete_job(msg->batch, slot->id, old, row);
+}
+
+static bool has_room_for_job(const struct slot *slot)
+{
+    uint64_t factor = slot->id == 0 ? 1 : RUNNING_ELSEWHERE_FACTOR;
+    return slot->running_jobs < factor * RUNNING_JOBS_MAX &&
+           slot->running_names_bytes < factor * RUNNING_NAMES_MAX_BYTES;
+}
+
+/* Applies BEGIN. `known` has the job if the command is a repetition, which changes nothing. */
+static struct msg_job_result begin(struct msg *msg, struct slot *slot, const struct entry *entry,
+                                   const struct job_rows *known)
+{
+    const struct command_delete_job *command = &entry->command->delete_job;
+    if (known->count > 0)
+        return (struct msg_job_result){.began_ms = known->rows[0].began_ms};
+    if (!has_room_for_job(slot))
+        return (struct msg_job_result){.is_busy = true};
+    struct row_delete_job row = {.log_index = entry->index,
+                                 .job = command->job,
+                                 .selection = command->selection,
+                                 .blocks = command->blocks,
+                                 .has_blocked = command->blocks,
+                                 .erases = command->erases,
+                                 .is_partial = slot->id == 0,
+                                 .origin = command->origin,
+                                 .began_ms = command->began_ms != 0 ? command->began_ms : entry->command->time_ms};
+    put_job(msg, slot, entry, NULL, &row);
+    add_running(slot, &row);
+    if (row.blocks)
+        blocks_set(msg->blocks, slot->id, row.selection.from_uid, true);
+    return (struct msg_job_result){.began_ms = row.began_ms};
+}
+
+void job_withhold(struct row_delete_job *row)
+{
+    struct bytes from_uid = row->selection.from_uid;
+    selection_withhold(&row->selection);
+    if (row->blocks)
+        row->selection.from_uid = from_uid;
+}
+
+/* Returns the state of a job after a command. A job ends once, and then keeps its state: an END can be repeated, and a
+ * CANCEL can arrive after the job has finished in this slot. */
+static uint8_t next_state(uint8_t state, uint8_t step)
+{
+    if (state == DELETE_JOB_RUNNING && step == DELETE_JOB_END)
+        return DELETE_JOB_DONE;
+    if (state == DELETE_JOB_RUNNING && step == DELETE_JOB_CANCEL)
+        return DELETE_JOB_CANCELLED;
+    return state;
+}
+
+/* Ends a job. `row` already has its final state, and still has its names. */
+static enum err end(struct msg *msg, struct slot *slot, const struct entry *entry, struct row_delete_job *row,
+                    struct why *why)
+{
+    const struct command_delete_job *command = &entry->command->delete_job;
+    if (row->state == DELETE_JOB_DONE) {
+        struct hash128 gone;
+        enum err err = user_channels_remove(msg->store, msg->batch, slot->id, row, &gone, why);
+        if (err != OK) {
+            store_batch_clear(msg->batch); /* the batch has only this entry's changes */
+            return err;
+        }
+        slot_sub(slot, gone);
+    }
+    row->ended_index = entry->index;
+    row->ended_ms = entry->command->time_ms;
+    row->deletes = command->deletes;
+    row->messages = command->messages;
+    row->last_index = command->last_index;
+    remove_running(slot, row);
+    /* For an erase, purge even if the job has deleted nothing in this slot: messages that the users had deleted
+     * themselves may still be in the files. */
+    if (row->erases)
+        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
+    return OK;
+}
+
+/* Applies any step but BEGIN to one job. CANCEL and UNBLOCK lift its block in every state. */
+static enum err change_job(struct msg *msg, struct slot *slot, const struct entry *entry,
+                           const struct row_delete_job *old, struct why *why)
+{
+    uint8_t step = entry->command->delete_job.step;
+    struct row_delete_job row = *old;
+    row.state = next_state(old->state, step);
+    row.blocks = old->blocks && step != DELETE_JOB_CANCEL && step != DELETE_JOB_UNBLOCK;
+    row.is_partial = old->is_partial && step != DELETE_JOB_SPREAD;
+    if (row.state == old->state && row.blocks == old->blocks && row.is_partial == old->is_partial)
+        return OK;
+    enum err err = row.state == old->state ? OK : end(msg, slot, entry, &row, why);
+    if (err != OK)
+        return err;
+    if (row.state != DELETE_JOB_RUNNING)
+        job_withhold(&row);
+    put_job(msg, slot, entry, old, &row);
+    return OK;
+}
+
+/* The rows that a command needs. */
+struct concerned {
+    struct job_rows jobs;   /* the jobs that it changes; for BEGIN, the job if it is known */
+    struct bytes unblocked; /* the user whose last block it lifts; empty: none */
+};
+
+static enum err read_concerned(struct job_source source, const struct command_delete_job *command,
+                               struct concerned *ret, struct why *why)
+{
+    *ret = (struct concerned){0};
+    if (command->step == DELETE_JOB_UNBLOCK) {
+        ret->unblocked = command->selection.from_uid;
+        return jobs_find(source, jobs_blocking(ret->unblocked), &ret->jobs, why);
+    }
+    enum err err = jobs_find_id(source, command->job, &ret->jobs, why);
+    if (err != OK || command->step != DELETE_JOB_CANCEL || ret->jobs.count == 0 || !ret->jobs.rows[0].blocks)
+        return err;
+    struct bytes user = ret->jobs.rows[0].selection.from_uid;
+    struct job_rows blocking;
+    err = jobs_find(source, jobs_blocking(user), &blocking, why);
+    if (blocking.count == 1)
+        ret->unblocked = user;
+    return err;
+}
+
+enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
+{
+    const struct command_delete_job *command = &entry->command->delete_job;
+    struct concerned concerned;
+    enum err err = msg_apply_flush(msg, why); /* the rows to read may be in the open batch */
+    if (err == OK)
+        err = read_concerned(source_of(msg, slot->id), command, &concerned, why);
+    if (err != OK)
+        return err;
+    if (command->step == DELETE_JOB_BEGIN) {
+        struct msg_job_result result = begin(msg, slot, entry, &concerned.jobs);
+        if (entry->result != NULL)
+            entry->result->job = result;
+    } else {
+        for (uint32_t i = 0; err == OK && i < concerned.jobs.count; i++)
+            err = change_job(msg, slot, entry, &concerned.jobs.rows[i], why);
+    }
+    if (err != OK)
+        return err;
+    if (concerned.unblocked.len > 0)
+        blocks_set(msg->blocks, slot->id, concerned.unblocked, false);
+    /* The command leaves names in the Raft log or in old rows, and has no delete record. So schedule a purge. */
+    store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
+                           (struct row_purge_marker){entry->index, entry->command->time_ms});
+    users_forget(msg);
+    msg->users_removed_batch_no = msg->batch_no;
+    return OK;
+}
+
+enum err job_check(struct msg *reader, uint32_t slot, const struct command_delete_job *command, struct why *why)
+{
+    struct concerned concerned;
+    enum err err = read_concerned(source_of(reader, slot), command, &concerned, why);
+    if (err != OK || command->step != DELETE_JOB_END || concerned.jobs.count == 0 ||
+        concerned.jobs.rows[0].state != DELETE_JOB_RUNNING)
+        return err;
+    struct store_batch *batch = store_batch_new(reader->store); /* this batch is never written */
+    err = user_channels_remove(reader->store, batch, slot, &concerned.jobs.rows[0], &(struct hash128){0}, why);
+    store_batch_free(batch);
+    return err;
+}
+
+/* ---- raising the floor of the delete log ------------------------------------------------------ */
+
+struct hash128 jobs_remove(struct store_batch *batch, uint32_t slot, const struct job_rows *jobs)
+{
+    struct hash128 gone = {0};
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        gone = hash128_add(gone, row_delete_job_hash(slot, &jobs->rows[i]));
+        store_remove_delete_job(batch, slot, &jobs->rows[i]);
+    }
+    return gone;
+}
+
+static const struct row_delete_job *find_by_id(const struct job_rows *jobs, struct bytes id)
+{
+    for (uint32_t i = 0; i < jobs->count; i++)
+        if (bytes_is_equal(jobs->rows[i].job, id))
+            return &jobs->rows[i];
+    return NULL;
+}
+
+void jobs_count_record(struct msg *msg, const struct job_rows *running, const struct row_delete_record *record,
+                       struct map *counted)
+{
+    /* The jobs are in the order in which they began, and most records are older than all of them. */
+    if (running->count == 0 || record->log_index < running->rows[0].log_index || record->trace.is_last)
+        return;
+    const struct row_delete_job *old = find_by_id(running, record->origin.request_id);
+    if (old == NULL || record->log_index <= job_counted_index(old->log_index, old->last_index))
+        return;
+    struct row_delete_job *row = map_find_u64(counted, old->log_index);
+    if (row == NULL) {
+        row = arena_alloc(&msg->arena, sizeof(*row));
+        *row = *old;
+        map_put_u64(counted, old->log_index, row);
+    }
+    row->deletes++;
+    row->messages += record->deleted_count;
+    row->last_index = record->log_index;
+}
+
+void jobs_put_counts(struct msg *msg, struct slot *slot, const struct job_rows *running, const struct map *counted,
+                     const struct entry *entry)
+{
+    for (uint32_t i = 0; i < running->count; i++) {
+        struct row_delete_job *row = map_find_u64(counted, running->rows[i].log_index);
+        if (row != NULL)
+            put_job(msg, slot, entry, &running->rows[i], row);
+    }
+}

@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Private header of src/msg: the delete jobs of a slot (jobs.c). A delete job deletes the messages that match a
+ * selector. The functions that read return the errors of the store. Thread: as state.h; those that take a snapshot:
+ * any. */
+#ifndef MSG_APPLY_JOBS_H
+#define MSG_APPLY_JOBS_H
+
+#include "msg/apply/state.h"
+#include "store/jobs.h"
+
+struct job_rows {
+    struct row_delete_job *rows; /* in an arena, with their strings */
+    uint32_t count, capacity;
+};
+
+/* Where rows are read. All members are borrowed. */
+struct job_source {
+    struct store *store;
+    const struct store_snapshot *snapshot; /* NULL: the newest rows; then no other thread may change them */
+    uint32_t slot;
+    struct arena *arena; /* for the results */
+};
+
+/* Reads the row of the job that began at log_index. Errors: also ERR_NOT_FOUND */
+MUST_USE enum err jobs_read_one(struct job_source source, uint64_t log_index, struct row_delete_job *ret,
+                                struct why *why);
+/* Reads the jobs that a part of an index lists, in its order. */
+MUST_USE enum err jobs_find(struct job_source source, struct job_range range, struct job_rows *ret, struct why *why);
+/* Reads the job with this id, if there is one. Rows from another node or a backup may repeat an id: the first wins. */
+MUST_USE enum err jobs_find_id(struct job_source source, struct bytes id, struct job_rows *ret, struct why *why);
+/* Reads the jobs that go when the floor of requested deletes rises from old_floor to floor: those that have ended,
+ * block no user, and last changed in between. */
+MUST_USE enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_t floor, struct job_rows *ret,
+                                    struct why *why);
+/* Removes the rows of these jobs, and returns the sum of their hashes. */
+struct hash128 jobs_remove(struct store_batch *batch, uint32_t slot, const struct job_rows *jobs);
+void job_keep(struct arena *arena, struct row_delete_job *row); /* copies its strings to arena */
+/* Clears the user and channel names in *row, which is of an ended job. The name of a blocked user stays. */
+void job_withhold(struct row_delete_job *row);
+
+/* Loads what a slot keeps of its jobs in memory: the running ones, and the blocked users. */
+MUST_USE enum err jobs_load(struct msg *msg, struct slot *slot, struct why *why);
+MUST_USE enum err jobs_check_load(struct msg *reader, uint32_t slot, struct why *why); /* makes the same reads */
+MUST_USE enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
+/* Reads the rows that job_apply would read. */
+MUST_USE enum err job_check(struct msg *reader, uint32_t slot, const struct command_delete_job *command,
+                            struct why *why);
+
+/* Returns the log index up to which the counts in the row of a running job include the job's deletes. Later deletes
+ * must be counted from the delete log. The arguments are the fields of that row. */
+static inline uint64_t job_counted_index(uint64_t log_index, uint64_t last_index)
+{
+    return last_index != 0 ? last_index : log_index;
+}
+/* Adds a delete record that is about to be removed to the counts of its job, if that is one of `running`. `counted`
+ * collects the changed rows, and jobs_put_counts writes them. */
+void jobs_count_record(struct msg *msg, const struct job_rows *running, const struct row_delete_record *record,
+                       struct map *counted);
+void jobs_put_counts(struct msg *msg, struct slot *slot, const struct job_rows *running, const struct map *counted,
+                     const struct entry *entry);
+
+#endif

@@ -1,0 +1,462 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reads the delete jobs of a slot and its blocked users, and finds what the slot has not proven yet. A slot can keep
+ * hundreds of thousands of jobs, so every query goes through an index (store/jobs.h), or reads a limited number. */
+#include <stdlib.h>
+
+#include "msg/apply/jobs.h"
+#include "msg/jobs.h"
+
+/* The most jobs that are read for one page, whether they are returned or not, and for one rise of the floor. */
+enum { EXAMINED_MAX = 2000 };
+
+/* ---- one job ---------------------------------------------------------------------------------- */
+
+/* A delete that the leader had proposed before it applied a CANCEL can follow the CANCEL in the log. A list of jobs
+ * looks for such deletes until it has passed this many records of others. */
+enum { OTHERS_AFTER_CANCEL_MAX = 16 };
+
+/* Adds to *item those deletes of the job that its row does not count yet, by reading the delete log. For a running job,
+ * it also raises last_index to the latest delete of anyone since the job began. Such a delete may have removed selected
+ * messages before the job found them, so consumers must confirm it too. Reads all records up to the log index
+ * `cancelled`, but few after it; UINT64_MAX: reads all. */
+static enum err count_deletes(struct job_source source, uint64_t cancelled, struct msg_delete_job *item)
+{
+    uint64_t counted = job_counted_index(item->log_index, item->last_index);
+    struct store_iter *iter =
+        store_iter_delete_log(source.store, source.snapshot, source.slot, NULL, counted + 1, UINT64_MAX);
+    for (uint32_t others = 0; others < OTHERS_AFTER_CANCEL_MAX && store_iter_next(iter);) {
+        const struct row_delete_record *record = store_iter_delete_record(iter);
+        bool is_own = bytes_is_equal(record->origin.request_id, item->job);
+        others += !is_own && record->log_index > cancelled;
+        if (is_own && !record->trace.is_last) {
+            item->deletes++;
+            item->messages += record->deleted_count;
+            item->last_index = record->log_index;
+        } else if (item->state == DELETE_JOB_RUNNING) {
+            item->last_index = record->log_index;
+        }
+    }
+    enum err err = store_iter_done(iter);
+    struct slot_state state;
+    if (err == OK)
+        err = slot_read_state(source.store, source.snapshot, source.slot, &state, NULL);
+    if (err == OK && state.floor.index > item->log_index) /* some of the job's delete records may be gone */
+        item->last_index = MAX(item->last_index, state.floor.index);
+    return err;
+}
+
+static struct msg_delete_job item_of(uint32_t slot, const struct row_delete_job *row)
+{
+    return (struct msg_delete_job){.slot = slot,
+                                   .log_index = row->log_index,
+                                   .state = row->state,
+                                   .job = row->job,
+                                   .selection = row->selection,
+                                   .blocks = row->blocks,
+                                   .has_blocked = row->has_blocked,
+                                   .erases = row->erases,
+                                   .origin = row->origin,
+                                   .began_ms = row->began_ms,
+                                   .ended_ms = row->ended_ms,
+                                   .deletes = row->deletes,
+                                   .messages = row->messages,
+                                   .last_index = row->last_index,
+                                   .ended_index = row->ended_index,
+                                   .changed_index = row->changed_index};
+}
+
+enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index, bool counts_deletes,
+                             struct arena *arena, struct msg_delete_job *ret, struct why *why)
+{
+    struct row_delete_job row;
+    struct store_snapshot *snapshot = store_snapshot_new(msg->store);
+    const struct job_source source = {msg->store, snapshot, slot, arena};
+    enum err err = jobs_read_one(source, log_index, &row, why);
+    if (err == OK && row.state != DELETE_JOB_RUNNING)
+        err = why_set(why, ERR_NOT_FOUND, "the job has ended");
+    if (err == OK) {
+        *ret = item_of(slot, &row);
+        err = counts_deletes ? count_deletes(source, UINT64_MAX, ret) : OK;
+        if (err != OK)
+            why_set(why, err, "cannot read the delete log of slot %u", slot);
+    }
+    store_snapshot_free(msg->store, snapshot);
+    return err;
+}
+
+/* ---- lists of jobs ---------------------------------------------------------------------------- */
+
+/* A job that an index offers for a page. */
+struct candidate {
+    struct msg_job_place place;
+    uint64_t log_index;
+};
+
+struct listing {
+    struct job_source source;
+    const struct msg_jobs_query *query;
+    struct msg_proven proven;
+    struct msg_delete_jobs *ret;
+    struct msg_delete_job *items; /* in the arena; becomes ret->items */
+    uint32_t capacity, examined;
+    struct candidate *candidates; /* owned */
+    uint32_t candidates_count, candidates_capacity;
+};
+
+/* Consumers must also confirm the entry that began the job, even if the job has deleted nothing in this slot. */
+static bool is_confirmed(const struct msg_jobs_query *query, const struct row_delete_job *row)
+{
+    for (uint32_t i = 0; i < query->consumers_count; i++) {
+        const struct consumer_position *consumer = &query->consumers[i];
+        const struct selection filter = {.channel_type = consumer->channel_type,
+                                         .channel_prefix = consumer->channel_prefix};
+        if (consumer->confirmed < MAX(row->log_index, row->last_index) &&
+            consumer_filter_meets(filter, &row->selection))
+            return false;
+    }
+    return true;
+}
+
+static struct msg_delete_job describe(const struct listing *listing, const struct row_delete_job *row)
+{
+    struct msg_delete_job item = item_of(listing->source.slot, row);
+    if (row->state != DELETE_JOB_RUNNING) {
+        item.is_applied_everywhere = row->ended_index <= listing->proven.applied;
+        item.is_purged_everywhere = row->ended_index <= listing->proven.purged;
+        item.is_confirmed = is_confirmed(listing->query, row);
+    }
+    return item;
+}
+
+static struct msg_delete_job *add_item(struct listing *listing, const struct row_delete_job *row)
+{
+    struct msg_delete_jobs *ret = listing->ret;
+    if (ret->count == listing->capacity)
+        listing->items =
+            arena_grow(listing->source.arena, listing->items, ret->count, &listing->capacity, sizeof(*listing->items));
+    ret->items = listing->items;
+    listing->items[ret->count] = describe(listing, row);
+    return &listing->items[ret->count++];
+}
+
+static enum err list_with_ids(struct listing *listing)
+{
+    const struct msg_jobs_query *query = listing->query;
+    enum err err = OK;
+    for (uint32_t i = 0; err == OK && i < query->ids_count; i++) {
+        struct job_rows found;
+        err = jobs_find_id(listing->source, query->ids[i], &found, NULL);
+        if (err != OK || found.count == 0)
+            continue;
+        const struct row_delete_job *row = &found.rows[0];
+        struct msg_delete_job *item = add_item(listing, row);
+        /* A list stops soon after a CANCEL, because the delete log after it grows without a limit. */
+        bool stops = row->state == DELETE_JOB_CANCELLED && query->ids_count > 1;
+        if (row->state != DELETE_JOB_DONE)
+            err = count_deletes(listing->source, stops ? row->ended_index : UINT64_MAX, item);
+    }
+    return err;
+}
+
+static enum err list_running(struct listing *listing)
+{
+    struct job_rows found;
+    enum err err = jobs_find(listing->source, jobs_all_of(JOB_INDEX_RUNNING), &found, NULL);
+    for (uint32_t i = 0; err == OK && i < found.count; i++)
+        add_item(listing, &found.rows[i]);
+    return err;
+}
+
+/* Whether a job belongs to a list that comes in pages. */
+static bool is_listed(const struct listing *listing, const struct row_delete_job *row)
+{
+    const struct msg_jobs_query *query = listing->query;
+    if (query->operator_name.len > 0 && !bytes_is_equal(query->operator_name, row->origin.operator_name))
+        return false;
+    struct msg_delete_job item = describe(listing, row);
+    bool is_running = row->state == DELETE_JOB_RUNNING, is_done = row->state == DELETE_JOB_DONE;
+    switch (query->list) {
+    case MSG_JOBS_UNAPPLIED:
+        return !item.is_applied_everywhere && (is_running || is_done);
+    case MSG_JOBS_OPEN:
+        return is_running || row->is_partial || (is_done && !(item.is_purged_everywhere && item.is_confirmed));
+    default:
+        return true;
+    }
+}
+
+/* Returns whether the page can take another job. If not, notes that the list continues. */
+static bool has_room(struct listing *listing)
+{
+    listing->ret->more = listing->ret->count == MSG_JOBS_PAGE_MAX || listing->examined == EXAMINED_MAX;
+    return !listing->ret->more;
+}
+
+static void examine(struct listing *listing, struct row_delete_job row, struct msg_job_place place)
+{
+    listing->examined++;
+    listing->ret->last = place;
+    if (is_listed(listing, &row)) {
+        job_keep(listing->source.arena, &row);
+        add_item(listing, &row);
+    }
+}
+
+static enum err list_newest(struct listing *listing)
+{
+    struct job_source source = listing->source;
+    struct store_iter *iter =
+        store_iter_delete_jobs_before(source.store, source.snapshot, source.slot, listing->query->below.major);
+    while (store_iter_next(iter) && has_room(listing)) {
+        const struct row_delete_job *row = store_iter_delete_job(iter);
+        examine(listing, *row, (struct msg_job_place){row->log_index, 0});
+    }
+    return store_iter_done(iter);
+}
+
+static bool add_candidate(void *arg, const struct job_entry *entry)
+{
+    struct listing *listing = arg;
+    const struct candidate candidate = {{entry->began_ms, entry->id_hash}, entry->log_index};
+    if (msg_job_place_is_below(candidate.place, listing->query->below)) {
+        listing->candidates = alloc_grow(listing->candidates, listing->candidates_count, &listing->candidates_capacity,
+                                         sizeof(candidate));
+        listing->candidates[listing->candidates_count++] = candidate;
+    }
+    return true;
+}
+
+static enum err add_candidates(struct listing *listing, struct job_range range)
+{
+    struct job_source source = listing->source;
+    return store_visit_jobs(source.store, source.snapshot, source.slot, range, add_candidate, listing);
+}
+
+/* Returns a log index such that every job which has ended up to it is missing from the list. */
+static uint64_t settled_index(const struct listing *listing)
+{
+    const struct msg_jobs_query *query = listing->query;
+    if (query->list == MSG_JOBS_UNAPPLIED)
+        return listing->proven.applied;
+    uint64_t ret = listing->proven.purged;
+    for (uint32_t i = 0; i < query->consumers_count; i++)
+        ret = MIN(ret, query->consumers[i].confirmed);
+    return ret;
+}
+
+static enum err find_candidates(struct listing *listing)
+{
+    uint8_t list = listing->query->list;
+    enum err err = OK;
+    if (list != MSG_JOBS_UNAPPLIED)
+        err = add_candidates(listing, jobs_all_of(JOB_INDEX_PARTIAL));
+    if (err != OK || list == MSG_JOBS_PARTIAL)
+        return err;
+    err = add_candidates(listing, jobs_all_of(JOB_INDEX_RUNNING));
+    if (err == OK)
+        err = add_candidates(listing, jobs_changed_after(settled_index(listing)));
+    return err;
+}
+
+static int highest_first(const void *a, const void *b)
+{
+    const struct candidate *one = a, *other = b;
+    return msg_job_place_is_below(one->place, other->place) - msg_job_place_is_below(other->place, one->place);
+}
+
+/* Lists unfinished jobs. The cost grows with their number, not with that of the finished ones. */
+static enum err list_unfinished(struct listing *listing)
+{
+    struct job_source source = listing->source;
+    struct store_value value;
+    enum err err = find_candidates(listing);
+    if (listing->candidates_count > 0)
+        qsort(listing->candidates, listing->candidates_count, sizeof(*listing->candidates), highest_first);
+    store_value_init(&value);
+    for (uint32_t i = 0; err == OK && i < listing->candidates_count; i++) {
+        const struct candidate *candidate = &listing->candidates[i];
+        struct row_delete_job row;
+        if (i > 0 && candidate->log_index == candidate[-1].log_index)
+            continue; /* two indexes have offered the job */
+        if (!has_room(listing))
+            break;
+        err = store_get_delete_job(source.store, source.snapshot, source.slot, candidate->log_index, &value, &row);
+        if (err == OK)
+            examine(listing, row, candidate->place);
+    }
+    store_value_done(&value);
+    free(listing->candidates);
+    return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+}
+
+static enum err list_jobs(struct listing *listing)
+{
+    switch (listing->query->list) {
+    case MSG_JOBS_WITH_IDS:
+        return list_with_ids(listing);
+    case MSG_JOBS_RUNNING:
+        return list_running(listing);
+    case MSG_JOBS_NEWEST:
+        return list_newest(listing);
+    default:
+        return list_unfinished(listing);
+    }
+}
+
+enum err msg_list_delete_jobs(struct msg *msg, const struct msg_jobs_query *query, struct arena *arena,
+                              struct msg_delete_jobs *ret, struct why *why)
+{
+    struct row_applied applied;
+    struct msg_delete_jobs found = {0};
+    struct store_snapshot *snapshot = store_snapshot_new(msg->store);
+    struct listing listing = {{msg->store, snapshot, query->slot, arena}, query, .ret = &found};
+    enum err err = store_get_applied(msg->store, snapshot, query->slot, &applied);
+    if (err == OK)
+        err = slot_read_proven(msg->store, snapshot, query->slot, &listing.proven, NULL);
+    if (err == OK)
+        err = list_jobs(&listing);
+    store_snapshot_free(msg->store, snapshot);
+    if (err != OK)
+        return why_set(why, err, "cannot read the delete jobs of slot %u", query->slot);
+    found.applied_index = applied.index;
+    *ret = found;
+    return OK;
+}
+
+/* ---- blocks ----------------------------------------------------------------------------------- */
+
+struct blocks_page {
+    struct arena *arena;
+    struct bytes *users; /* in the arena; has room for `limit` */
+    uint32_t count, limit;
+    bool more;
+};
+
+static bool add_blocked(void *arg, const struct job_entry *entry)
+{
+    struct blocks_page *page = arg;
+    if (page->count > 0 && bytes_is_equal(page->users[page->count - 1], entry->name))
+        return true; /* several jobs block this user */
+    page->more = page->count == page->limit;
+    if (!page->more)
+        page->users[page->count++] = arena_copy(page->arena, entry->name);
+    return !page->more;
+}
+
+enum err msg_list_blocks(struct msg *msg, uint32_t slot, struct bytes after, uint64_t limit, struct arena *arena,
+                         struct msg_blocks *ret, struct why *why)
+{
+    if (limit == 0 || limit > MSG_BLOCKS_PAGE_MAX || after.len > MESSAGE_FROM_UID_MAX_BYTES)
+        return why_set(why, ERR_BAD_PARAMETER, "invalid page of blocked users");
+    struct blocks_page page = {arena, arena_alloc(arena, limit * sizeof(*page.users)), .limit = (uint32_t)limit};
+    enum err err = store_visit_jobs(msg->store, NULL, slot, jobs_blocking_after(after), add_blocked, &page);
+    if (err != OK)
+        return why_set(why, err, "cannot read the blocked users of slot %u", slot);
+    *ret = (struct msg_blocks){page.users, page.count, page.more};
+    return OK;
+}
+
+/* ---- for the leader --------------------------------------------------------------------------- */
+
+/* A walk over the ended jobs of a slot, in the order of their last change. */
+struct ended_walk {
+    struct job_source source;                                   /* without an arena */
+    bool (*visit)(void *arg, const struct row_delete_job *row); /* returns false to stop */
+    void *arg;
+    struct store_value value;
+    enum err err;
+};
+
+static bool visit_ended(void *arg, const struct job_entry *entry)
+{
+    struct ended_walk *walk = arg;
+    struct job_source source = walk->source;
+    struct row_delete_job row;
+    walk->err = store_get_delete_job(source.store, source.snapshot, source.slot, entry->log_index, &walk->value, &row);
+    return walk->err == OK && walk->visit(walk->arg, &row);
+}
+
+static enum err walk_ended(struct ended_walk walk, uint64_t changed_after)
+{
+    store_value_init(&walk.value);
+    enum err err = store_visit_jobs(walk.source.store, walk.source.snapshot, walk.source.slot,
+                                    jobs_changed_after(changed_after), visit_ended, &walk);
+    store_value_done(&walk.value);
+    if (err == OK)
+        err = walk.err;
+    return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+}
+
+struct old_jobs {
+    uint64_t max_index, young_ms, now_ms;
+    uint64_t last_old;
+    uint32_t examined;
+};
+
+/* A job that is dated in the future, because a clock was wrong, counts as old once a later one is old. */
+static bool pass_if_old(void *arg, const struct row_delete_job *row)
+{
+    struct old_jobs *old = arg;
+    bool is_young = row->changed_ms >= old->young_ms && row->changed_ms <= old->now_ms;
+    if (is_young || row->changed_index > old->max_index)
+        return false;
+    if (row->changed_ms < old->young_ms)
+        old->last_old = row->changed_index;
+    return ++old->examined < EXAMINED_MAX;
+}
+
+enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index, uint64_t young_ms,
+                           uint64_t now_ms, uint64_t *ret)
+{
+    struct old_jobs old = {.max_index = max_index, .young_ms = young_ms, .now_ms = now_ms};
+    struct store_snapshot *snapshot = store_snapshot_new(msg->store);
+    enum err err = walk_ended((struct ended_walk){{msg->store, snapshot, slot, NULL}, pass_if_old, .arg = &old}, floor);
+    store_snapshot_free(msg->store, snapshot);
+    *ret = old.last_old;
+    return err;
+}
+
+/* The first delete record or change of an ended job above a log index. */
+struct first_entry {
+    uint64_t index;  /* 0: there is none */
+    uint64_t job_ms; /* when that job began; 0: there is no such job */
+};
+
+static bool take_first_job(void *arg, const struct job_entry *entry)
+{
+    *(struct first_entry *)arg = (struct first_entry){entry->number, MAX(entry->began_ms, 1)};
+    return false;
+}
+
+static enum err find_first_above(struct job_source source, uint64_t index, struct first_entry *ret)
+{
+    *ret = (struct first_entry){0};
+    if (index == UINT64_MAX)
+        return OK;
+    enum err err =
+        store_visit_jobs(source.store, source.snapshot, source.slot, jobs_changed_after(index), take_first_job, ret);
+    if (err != OK)
+        return err;
+    uint64_t end = ret->index != 0 ? ret->index : UINT64_MAX;
+    struct store_iter *iter = store_iter_delete_log(source.store, source.snapshot, source.slot, NULL, index + 1, end);
+    if (store_iter_next(iter))
+        ret->index = store_iter_seq(iter);
+    return store_iter_done(iter);
+}
+
+enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *ret)
+{
+    struct first_entry unapplied = {0}, unpurged = {0};
+    struct store_snapshot *snapshot = store_snapshot_new(msg->store);
+    const struct job_source source = {msg->store, snapshot, slot, NULL};
+    enum err err = slot_read_proven(msg->store, snapshot, slot, &ret->proven, NULL);
+    if (err == OK)
+        err = find_first_above(source, ret->proven.applied, &unapplied);
+    if (err == OK)
+        err = find_first_above(source, ret->proven.purged, &unpurged);
+    store_snapshot_free(msg->store, snapshot);
+    ret->unapplied = unapplied.index;
+    ret->unpurged = unpurged.index;
+    ret->job_ms = unapplied.job_ms;
+    return err;
+}

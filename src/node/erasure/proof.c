@@ -1,0 +1,216 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Records in each slot how far all nodes have applied its deletes, and how far they have purged them.
+ *
+ * The leader learns both from a NODE_CALL_REPLICAS call, which asks every node that has, or may have had, a replica. It
+ * then commits a PROOF command. From then on any replica can tell, with no other node, and a node that is down later
+ * takes nothing back.
+ *
+ * The leader makes such a call once a second while its slot has something to prove, and the call can succeed. A client
+ * that asks for the state of a delete makes the same call, and so need not wait for that second. */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "base/list.h"
+#include "msg/jobs.h"
+#include "node/calls/calls.h"
+#include "node/engine/engine.h"
+#include "node/engine/limits.h"
+#include "node/engine/overdue.h"
+#include "node/erasure/erasure.h"
+#include "node/upkeep/upkeep.h"
+#include "wire/command.h"
+
+/* Time for the nodes to answer the leader's own call, and for the command to be applied. */
+enum { CALL_MS = 5000 };
+
+struct slot_proof {
+    struct msg_unproven known; /* as last read. Its `proven` may be lower than what the slot has recorded */
+    raft_term read_term;       /* the term in which `known` was read; 0: it must be read again */
+    struct reads_gate gate;
+    struct node_call call; /* the leader's own call */
+    bool is_calling;
+};
+
+struct proofs {
+    struct slot_proof *slots; /* owned; one for each slot */
+};
+
+static struct slot_proof *proof_of(const struct group *group)
+{
+    return &group->node->proofs->slots[group->slot];
+}
+
+struct proofs *proofs_new(uint32_t slots)
+{
+    struct proofs *proofs = alloc_zero(sizeof(*proofs));
+    proofs->slots = alloc_array(slots, sizeof(*proofs->slots));
+    return proofs;
+}
+
+void proofs_free(struct proofs *proofs)
+{
+    free(proofs->slots);
+    free(proofs);
+}
+
+void proof_reread(struct group *group)
+{
+    proof_of(group)->read_term = 0;
+}
+
+void proof_applied(struct group *group, struct msg_proven proven)
+{
+    proof_of(group)->known.proven = proven;
+    proof_reread(group);
+}
+
+/* ---- what the answers prove ------------------------------------------------------------------- */
+
+static bool has_item(const struct node_admin *answers, node_id id)
+{
+    for (uint32_t i = 0; i < answers->items_count; i++)
+        if (answers->items[i].node == id)
+            return true;
+    return false;
+}
+
+/* Whether the answers cover every node concerned. They do not if the list is full, so that former replicas may be
+ * missing, or if the slot has got a new member since the call began. */
+static bool are_complete(const struct group *group, const struct node_admin *answers)
+{
+    node_id members[GROUP_NODES_MAX];
+    uint8_t count = group_list_nodes(group, members);
+    for (uint8_t i = 0; i < count; i++)
+        if (!has_item(answers, members[i]))
+            return false;
+    return answers->items_count < ARRAY_LEN(answers->items);
+}
+
+/* The answers prove nothing above the index in question, because they omit the former replicas that have reached it. */
+static struct command_proof proof_from(const struct node_admin *answers, raft_index in_question)
+{
+    struct command_proof ret = {.applied = in_question, .purged = in_question};
+    for (uint32_t i = 0; i < answers->items_count; i++) {
+        ret.applied = MIN(ret.applied, answers->items[i].applied);
+        ret.purged = MIN(ret.purged, answers->items[i].purged);
+    }
+    ret.purged = MIN(ret.purged, ret.applied);
+    return ret;
+}
+
+/* Whether `proven` newly covers the log index `wanted`, which is 0 if nothing is wanted. */
+static bool newly_covers(raft_index proven, raft_index recorded, raft_index wanted)
+{
+    return wanted > recorded && wanted <= proven;
+}
+
+/* Whether the proof is worth a log entry: it covers the delete that a client has asked about, or for the leader's own
+ * call the oldest unproven one. */
+static bool is_news(const struct group *group, const struct node_call *call, struct command_proof proof)
+{
+    const struct msg_unproven *known = &proof_of(group)->known;
+    bool is_own = call == &proof_of(group)->call;
+    return newly_covers(proof.applied, known->proven.applied,
+                        is_own ? known->unapplied : call->replicas.delete_index) ||
+           newly_covers(proof.purged, known->proven.purged, is_own ? known->unpurged : call->replicas.delete_index);
+}
+
+void proof_finish_call(struct group *group, struct node_call *call)
+{
+    const struct command command = {.kind = COMMAND_PROOF,
+                                    .proof = proof_from(call->admin, call->replicas.delete_index)};
+    bool has_led_throughout =
+        raft_role(group->raft) == RAFT_LEADER && raft_current_term(group->raft) == call->priv.term;
+    bool may_propose =
+        has_led_throughout && replica_is_complete(group) && !replica_is_halted(group) && !group->is_undecided;
+    struct raft_pos pos;
+    if (!may_propose || !are_complete(group, call->admin) || !is_news(group, call, command.proof) ||
+        route_propose_own(group, &command, &pos) != OK) {
+        waiter_finish(group->node, call, OK, NULL);
+        return;
+    }
+    list_remove(&call->priv.link); /* from the calls that wait for other nodes */
+    call->priv.index = pos.index;
+    waiter_add_command(group, call);
+}
+
+/* ---- the leader's own calls ------------------------------------------------------------------- */
+
+static void read_ahead(struct node *node, slot_id slot, uint64_t unused)
+{
+    (void)unused;
+    enum err err = msg_find_unproven(node->msg, slot, &(struct msg_unproven){0});
+    (void)err; /* this only fills the cache; read_unproven reports the error */
+}
+
+/* Brings proof->known up to date. Returns false if that is not possible now. */
+static bool read_unproven(struct group *group, struct slot_proof *proof)
+{
+    struct msg_unproven found;
+    if (proof->read_term == group->term)
+        return true;
+    if (!reads_pass(&proof->gate, group, read_ahead, 0))
+        return false;
+    enum err err = msg_find_unproven(group->node->msg, group->slot, &found);
+    if (err == ERR_CORRUPT)
+        damage_found(group->node, group->slot);
+    else if (err != OK)
+        node_fail(group->node, err, "cannot read which deletes are proven");
+    if (err != OK)
+        return false;
+    proof->known = found;
+    proof->read_term = group->term;
+    return true;
+}
+
+/* Whether a call would probably prove something, as far as the leader can tell without asking. */
+static bool is_promising(struct group *group, const struct msg_unproven *known)
+{
+    bool may_be_applied = known->unapplied != 0;
+    bool may_be_purged = known->unpurged != 0 && purge_get(group) >= known->unpurged;
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    for (uint32_t i = 0; i < status.peers_count; i++) {
+        may_be_applied &= status.peers[i].applied >= known->unapplied;
+        may_be_purged &= node_peer_is_up(group->node, status.peers[i].peer);
+    }
+    return may_be_applied || may_be_purged;
+}
+
+/* After an error, the next second tries again. */
+static void call_done(struct node_call *call, void *arg)
+{
+    struct slot_proof *proof = arg;
+    node_call_free_result(call);
+    proof->is_calling = false;
+}
+
+static void prove_slot(struct group *group, struct slot_proof *proof)
+{
+    if (group->role != RAFT_LEADER || !replica_is_complete(group) || proof->is_calling)
+        return;
+    if (!read_unproven(group, proof) || !is_promising(group, &proof->known))
+        return;
+    proof->call = (struct node_call){.kind = NODE_CALL_REPLICAS,
+                                     .slot = group->slot,
+                                     .replicas.delete_index = group->applied,
+                                     .deadline_ms = group->node->now_ms + CALL_MS,
+                                     .on_done = call_done,
+                                     .arg = proof};
+    proof->is_calling = true;
+    route_call(group->node, &proof->call);
+}
+
+void proofs_second(struct node *node)
+{
+    for (uint32_t i = 0; i < node->groups_count && !node->is_failed && !node->was_drained && !node->is_ending; i++)
+        prove_slot(&node->groups[i], &node->proofs->slots[i]);
+}
+
+void proof_get_overdue(const struct group *group, struct node_metrics *ret)
+{
+    const struct slot_proof *proof = proof_of(group);
+    if (proof->known.job_ms != 0)
+        overdue_offer(ret, NODE_WORK_JOB, (int32_t)group->slot,
+                      (int64_t)(node_time_ms(group->node) - proof->known.job_ms), "replica_behind");
+}

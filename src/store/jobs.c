@@ -1,0 +1,164 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Writes the rows of delete jobs together with their index entries, and reads the indexes (jobs.h). */
+#include "store/jobs.h"
+
+#include "store/internal.h"
+
+static bool has_entry(const struct row_delete_job *row, enum job_index index)
+{
+    switch (index) {
+    case JOB_INDEX_BLOCKING:
+        return row->blocks;
+    case JOB_INDEX_RUNNING:
+        return row->state == DELETE_JOB_RUNNING;
+    case JOB_INDEX_ENDED:
+        return row->state != DELETE_JOB_RUNNING;
+    case JOB_INDEX_PARTIAL:
+        return row->is_partial;
+    case JOB_INDEX_ID:
+        break;
+    }
+    return true;
+}
+
+/* Builds the key of a job's entry in an index. Returns false if the index does not list the job, or row is NULL. */
+static bool entry_key(uint32_t slot, const struct row_delete_job *row, enum job_index index, struct store_key *ret)
+{
+    if (row == NULL || !has_entry(row, index))
+        return false;
+    struct bytes name = index == JOB_INDEX_BLOCKING ? row->selection.from_uid : BYTES_NONE;
+    uint64_t number = 0;
+    if (index == JOB_INDEX_ID)
+        number = job_id_hash(row->job);
+    else if (index == JOB_INDEX_ENDED)
+        number = row->changed_index;
+    key_job_entry(ret, slot, (uint8_t)index, name, number, row->log_index);
+    return true;
+}
+
+static void put_entry(struct store_batch *batch, const struct store_key *key, const struct row_delete_job *row)
+{
+    struct buf fields = BUF_INIT;
+    buf_put_varint(&fields, row->began_ms);
+    buf_put_le64(&fields, job_id_hash(row->job));
+    record_opaque_encode(&batch->value, STORE_USERS, key_bytes(key), buf_bytes(&fields));
+    store_batch_put(batch, STORE_USERS, key);
+    buf_done(&fields);
+}
+
+/* Replaces the index entries of `old` by those of `row`. Either may be NULL. */
+static void replace_entries(struct store_batch *batch, uint32_t slot, const struct row_delete_job *old,
+                            const struct row_delete_job *row)
+{
+    for (enum job_index index = JOB_INDEX_BLOCKING; index <= JOB_INDEX_LAST; index++) {
+        struct store_key old_key, key;
+        bool had = entry_key(slot, old, index, &old_key), has = entry_key(slot, row, index, &key);
+        if (had && has && bytes_is_equal(key_bytes(&old_key), key_bytes(&key)))
+            continue;
+        if (had)
+            store_batch_remove(batch, STORE_USERS, &old_key);
+        if (has)
+            put_entry(batch, &key, row);
+    }
+}
+
+void store_put_delete_job(struct store_batch *batch, uint32_t slot, const struct row_delete_job *old,
+                          const struct row_delete_job *row)
+{
+    struct store_key key;
+    assert(old == NULL || old->log_index == row->log_index);
+    key_delete_job(&key, slot, row->log_index);
+    record_delete_job_encode(&batch->value, key_bytes(&key), row);
+    store_batch_put(batch, STORE_USERS, &key);
+    replace_entries(batch, slot, old, row);
+}
+
+void store_remove_delete_job(struct store_batch *batch, uint32_t slot, const struct row_delete_job *row)
+{
+    struct store_key key;
+    key_delete_job(&key, slot, row->log_index);
+    store_batch_remove(batch, STORE_USERS, &key);
+    replace_entries(batch, slot, row, NULL);
+}
+
+uint32_t store_count_job_entries(const struct row_delete_job *row)
+{
+    uint32_t count = 0;
+    for (enum job_index index = JOB_INDEX_BLOCKING; index <= JOB_INDEX_LAST; index++)
+        count += has_entry(row, index);
+    return count;
+}
+
+static enum err decode_entry(struct bytes key, struct bytes value, struct job_entry *ret)
+{
+    struct reader reader;
+    enum err err = record_open(STORE_USERS, key, value, &reader);
+    if (err != OK)
+        return err;
+    ret->began_ms = reader_varint(&reader);
+    ret->id_hash = reader_le64(&reader);
+    bool is_valid = reader_is_done(&reader) && key_job_entry_parse(key, &ret->name, &ret->number, &ret->log_index);
+    return is_valid ? OK : ERR_CORRUPT;
+}
+
+static void set_bounds(uint32_t slot, struct job_range range, struct store_key *lower, struct store_key *upper)
+{
+    uint8_t index = (uint8_t)range.index;
+    key_job_index(lower, slot, index);
+    *upper = *lower;
+    key_end_of_prefix(upper);
+    if (range.extent == JOB_RANGE_WHOLE)
+        return;
+    struct store_key *after = range.extent == JOB_RANGE_AT ? upper : lower;
+    key_job_entry(lower, slot, index, range.name, range.number, 0);
+    key_job_entry(after, slot, index, range.name, range.number, UINT64_MAX);
+    key_step(after);
+}
+
+enum err store_visit_jobs(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                          struct job_range range, store_job_visitor *visit, void *arg)
+{
+    const struct engine_ops *ops = store->engine->ops;
+    struct store_key lower, upper;
+    set_bounds(slot, range, &lower, &upper);
+    struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_USERS,
+                                             key_bytes(&lower), key_bytes(&upper), false);
+    enum err err = OK;
+    for (ops->iter_first(iter); iter->valid; ops->iter_next(iter)) {
+        struct job_entry entry;
+        err = decode_entry(iter->key, iter->value, &entry);
+        if (err != OK || !visit(arg, &entry))
+            break;
+    }
+    enum err closed = ops->iter_close(iter);
+    return err == OK ? closed : err;
+}
+
+/* Widens a range of log indexes to include the job. */
+static bool include_job(void *arg, const struct job_entry *entry)
+{
+    struct range *jobs = arg;
+    jobs->start = MIN(jobs->start, entry->log_index);
+    jobs->end = MAX(jobs->end, entry->log_index);
+    return true;
+}
+
+enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, uint32_t slot, uint64_t purged)
+{
+    struct range jobs = {UINT64_MAX, 0};
+    struct store_key start, end;
+    enum err err = store_visit_jobs(store, NULL, slot, jobs_changed_after(purged), include_job, &jobs);
+    if (err != OK || jobs.start > jobs.end)
+        return err;
+    key_delete_job(&start, slot, jobs.start);
+    key_delete_job(&end, slot, jobs.end);
+    key_step(&end);
+    store_purge_add_range(purge, STORE_USERS, &start, &end);
+    /* An ended job no longer has the names of its users, so their keys are unknown. The indexes of jobs directly
+     * follow the index of users. The one of blocks has names, and the others have tombstones, which slow down scans. */
+    key_user(&start, slot, BYTES_NONE);
+    key_job_index(&end, slot, JOB_INDEX_LAST);
+    key_end_of_prefix(&end);
+    store_purge_add_range(purge, STORE_USERS, &start, &end);
+    return OK;
+}

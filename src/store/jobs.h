@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The rows of delete jobs, and their indexes. A slot keeps every job for weeks, so no lookup may read all of them.
+ * The indexes are derived from the rows: they are written with them, and are in no digest, install or backup.
+ * Thread: as store.h. */
+#ifndef STORE_JOBS_H
+#define STORE_JOBS_H
+
+#include "store/store.h"
+
+/* Each index lists some of a slot's jobs. Entries with the same name or number are in the order in which the jobs
+ * began. */
+enum job_index {
+    JOB_INDEX_BLOCKING = 1, /* jobs that block a user, by the name of the user */
+    JOB_INDEX_ID,           /* all jobs, by job_id_hash */
+    JOB_INDEX_RUNNING,      /* running jobs */
+    JOB_INDEX_ENDED,        /* ended jobs, by changed_index */
+    JOB_INDEX_PARTIAL,      /* jobs with is_partial */
+    JOB_INDEX_LAST = JOB_INDEX_PARTIAL
+};
+
+/* A part of one index. Entries are ordered by name and number. Use the functions below. */
+struct job_range {
+    enum job_index index;
+    enum { JOB_RANGE_WHOLE, JOB_RANGE_AT, JOB_RANGE_AFTER } extent;
+    struct bytes name; /* at most MESSAGE_FROM_UID_MAX_BYTES */
+    uint64_t number;
+};
+
+static inline struct job_range jobs_all_of(enum job_index index)
+{
+    return (struct job_range){.index = index, .extent = JOB_RANGE_WHOLE};
+}
+static inline struct job_range jobs_with_id_hash(uint64_t id_hash)
+{
+    return (struct job_range){JOB_INDEX_ID, JOB_RANGE_AT, .number = id_hash};
+}
+static inline struct job_range jobs_blocking(struct bytes from_uid)
+{
+    return (struct job_range){JOB_INDEX_BLOCKING, JOB_RANGE_AT, .name = from_uid};
+}
+static inline struct job_range jobs_blocking_after(struct bytes from_uid)
+{
+    return (struct job_range){JOB_INDEX_BLOCKING, JOB_RANGE_AFTER, .name = from_uid};
+}
+/* The ended jobs with a changed_index above this one. */
+static inline struct job_range jobs_changed_after(uint64_t log_index)
+{
+    return (struct job_range){JOB_INDEX_ENDED, JOB_RANGE_AFTER, .number = log_index};
+}
+
+struct job_entry {
+    uint64_t log_index;         /* the key of the job's row */
+    struct bytes name;          /* BLOCKING: the user. Valid during the visit */
+    uint64_t number;            /* ENDED: the job's changed_index. ID: id_hash */
+    uint64_t began_ms, id_hash; /* these two let a list sort jobs without reading their rows */
+};
+
+/* Writes the row of a job, and updates the indexes. old: the row that it replaces, or NULL. */
+void store_put_delete_job(struct store_batch *batch, uint32_t slot, const struct row_delete_job *old,
+                          const struct row_delete_job *row);
+void store_remove_delete_job(struct store_batch *batch, uint32_t slot, const struct row_delete_job *row);
+/* Returns how many index entries a job has. */
+uint32_t store_count_job_entries(const struct row_delete_job *row);
+
+typedef bool store_job_visitor(void *arg, const struct job_entry *entry); /* returns false to stop */
+/* Calls visit for each entry in range, in the order of the index.
+ * Errors: ERR_CORRUPT, ERR_DISK_FAILED, ERR_WOULD_WAIT */
+MUST_USE enum err store_visit_jobs(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                   struct job_range range, store_job_visitor *visit, void *arg);
+
+/* The slot's delete jobs, oldest first. */
+struct store_iter *store_iter_delete_jobs(struct store *store, const struct store_snapshot *snapshot, uint32_t slot);
+/* The jobs that began before this log index, newest first. */
+struct store_iter *store_iter_delete_jobs_before(struct store *store, const struct store_snapshot *snapshot,
+                                                 uint32_t slot, uint64_t log_index);
+
+/* Adds to a purge the keys under which the jobs that have changed after the log index `purged` have left names: their
+ * own rows, the index of users, and the index of blocks. Adds nothing if no job has ended or changed since.
+ * Errors: as store_visit_jobs */
+MUST_USE enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, uint32_t slot, uint64_t purged);
+
+#endif

@@ -1,0 +1,172 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Many delete jobs in one slot: backpressure, lists in pages, blocks, and what the slot has proven. */
+#include <stdio.h>
+
+#include "msg/jobs.h"
+#include "rig.h"
+#include "unit.h"
+
+Suite *suite_jobs(void);
+
+static struct rig rig;
+
+static struct bytes name_of(const char *kind, int number)
+{
+    char text[32];
+    (void)snprintf(text, sizeof(text), "%s-%04d", kind, number);
+    return arena_copy(&rig.arena, bytes_of_string(text));
+}
+
+static struct msg_job_result apply(uint32_t slot, struct command_delete_job job)
+{
+    struct msg_result *result = rig_apply(&rig, slot, &(struct command){.kind = COMMAND_DELETE_JOB, .delete_job = job});
+    struct msg_job_result ret = result->job;
+    msg_result_free(result);
+    return ret;
+}
+
+/* Job N belongs to the operator "op-0" or "op-1", by its last bit, and begins at the time N + 1. */
+static struct msg_job_result begin(uint32_t slot, int number, struct bytes users, bool blocks)
+{
+    return apply(slot, (struct command_delete_job){.step = DELETE_JOB_BEGIN,
+                                                   .job = name_of("job", number),
+                                                   .selection.from_uid = users,
+                                                   .origin.operator_name = name_of("op", number % 2),
+                                                   .blocks = blocks,
+                                                   .began_ms = (uint64_t)number + 1});
+}
+
+static void step(uint32_t slot, enum delete_job_step what, int number)
+{
+    apply(slot, (struct command_delete_job){.step = (uint8_t)what, .job = name_of("job", number)});
+}
+
+static void prove(uint32_t slot, uint64_t applied, uint64_t purged)
+{
+    msg_result_free(rig_apply(&rig, slot, &(struct command){.kind = COMMAND_PROOF, .proof = {applied, purged}}));
+}
+
+/* Counts the jobs on all pages of a list, and checks that they descend. */
+static uint32_t count_listed(struct msg_jobs_query query)
+{
+    struct msg_delete_jobs page;
+    struct msg_job_place previous = query.below = (struct msg_job_place){UINT64_MAX, UINT64_MAX};
+    uint32_t count = 0;
+    rig_flush(&rig);
+    do {
+        ck_assert_ok(msg_list_delete_jobs(rig.msg, &query, &rig.arena, &page, why));
+        for (uint32_t i = 0; i < page.count; i++, count++) {
+            ck_assert(msg_job_place_is_below(msg_job_place_of(query.list, &page.items[i]), previous));
+            previous = msg_job_place_of(query.list, &page.items[i]);
+        }
+        query.below = page.last;
+    } while (page.more);
+    return count;
+}
+
+START_TEST(only_running_jobs_take_a_place)
+{
+    rig_open_memory(&rig);
+    for (int i = 0; i < RUNNING_JOBS_MAX; i++)
+        ck_assert(!begin(0, i, name_of("user", i), false).is_busy);
+    ck_assert(begin(0, RUNNING_JOBS_MAX, BYTES_NONE, false).is_busy);
+    ck_assert_uint_eq(begin(0, 7, BYTES_NONE, false).began_ms, 8); /* a retry */
+    step(0, DELETE_JOB_END, 0);
+    rig_flush(&rig);
+    rig_reopen(&rig);
+    ck_assert(!begin(0, RUNNING_JOBS_MAX, BYTES_NONE, false).is_busy);
+    ck_assert(begin(0, RUNNING_JOBS_MAX + 1, BYTES_NONE, false).is_busy);
+    (void)rig_check(&rig, 0);
+    rig_close(&rig);
+}
+END_TEST
+
+START_TEST(the_names_of_running_jobs_are_limited)
+{
+    struct bytes names[SELECTION_USERS_MAX];
+    int begun = 0;
+    rig_open_memory(&rig);
+    for (int i = 0; i < SELECTION_USERS_MAX; i++)
+        names[i] = name_of("user", i);
+    struct bytes users = selection_join_users(names, SELECTION_USERS_MAX, &rig.arena);
+    while (begun < 100 && !begin(0, begun, users, false).is_busy)
+        begun++;
+    ck_assert_int_eq(begun, 15);
+    step(0, DELETE_JOB_CANCEL, 3);
+    ck_assert(!begin(0, begun, users, false).is_busy);
+    rig_close(&rig);
+}
+END_TEST
+
+/* Job 0 keeps running, and job 1 has not reached all slots. */
+START_TEST(lists_have_the_unfinished_jobs)
+{
+    enum { JOBS = 250 };
+    uint64_t ended[JOBS];
+    rig_open_memory(&rig);
+    for (int i = 0; i < JOBS; i++) {
+        begin(0, i, name_of("user", i), false);
+        if (i != 1)
+            step(0, DELETE_JOB_SPREAD, i);
+        if (i != 0)
+            step(0, DELETE_JOB_END, i);
+        ended[i] = rig.index[0];
+    }
+    ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_OPEN}), JOBS);
+    prove(0, ended[239], ended[129]);
+    prove(0, ended[10], ended[5]);    /* a proof never goes back */
+    prove(0, UINT64_MAX, UINT64_MAX); /* and never beyond the log */
+    ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_NEWEST}), JOBS);
+    ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_PARTIAL}), 1);
+    ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_UNAPPLIED}), 10 + 1);
+    ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_OPEN}), 120 + 2);
+    ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_OPEN, .operator_name = name_of("op", 0)}),
+                      60 + 1);
+    const struct consumer_position late = {.confirmed = ended[99]};
+    ck_assert_uint_eq(
+        count_listed((struct msg_jobs_query){.list = MSG_JOBS_OPEN, .consumers = &late, .consumers_count = 1}),
+        150 + 2);
+    struct msg_unproven unproven;
+    ck_assert_int_eq(msg_find_unproven(rig.msg, 0, &unproven), OK);
+    ck_assert(unproven.unapplied == ended[240] && unproven.unpurged == ended[130] && unproven.job_ms == 241);
+    (void)rig_check(&rig, 0);
+    rig_close(&rig);
+}
+END_TEST
+
+static bool is_refused(int user)
+{
+    struct message_body message = message_from("text", "", "");
+    message.from_uid = name_of("user", user);
+    return rig_append(&rig, "room", message).err == ERR_USER_BLOCKED;
+}
+
+START_TEST(a_block_ends_with_the_last_job_that_has_it)
+{
+    uint32_t slot = rig_slot(channel_of("room"));
+    struct msg_blocks page;
+    rig_open_memory(&rig);
+    for (int i = 0; i < 4; i++)
+        begin(slot, i, name_of("user", MAX(i, 1)), true);
+    rig_flush(&rig);
+    ck_assert_ok(msg_list_blocks(rig.msg, slot, BYTES_NONE, 2, &rig.arena, &page, why));
+    ck_assert(page.count == 2 && page.more && bytes_is_equal(page.users[1], name_of("user", 2)));
+    ck_assert_ok(msg_list_blocks(rig.msg, slot, page.users[1], 2, &rig.arena, &page, why));
+    ck_assert(page.count == 1 && !page.more && bytes_is_equal(page.users[0], name_of("user", 3)));
+    step(slot, DELETE_JOB_CANCEL, 0);
+    ck_assert(is_refused(1));
+    step(slot, DELETE_JOB_CANCEL, 1);
+    ck_assert(!is_refused(1));
+    rig_flush(&rig);
+    rig_reopen(&rig);
+    ck_assert(!is_refused(1) && is_refused(2));
+    (void)rig_check(&rig, slot);
+    rig_close(&rig);
+}
+END_TEST
+
+Suite *suite_jobs(void)
+{
+    return UNIT_SUITE("jobs", 60, only_running_jobs_take_a_place, the_names_of_running_jobs_are_limited,
+                      lists_have_the_unfinished_jobs, a_block_ends_with_the_last_job_that_has_it);
+}
