@@ -33,8 +33,8 @@ static bool may_begin(struct group *group, const struct raft_packet *packet)
 {
     bool is_delta = packet->kind == RAFT_INSTALL && packet->install.kind == RAFT_DELTA;
     bool is_applying = !replica_is_halted(group) && group->applying != group->applied;
-    /* A replica that is installing or not fit (raft_is_fit) needs no flush: the core will refuse the delta anyway */
-    if (!is_delta || group->state == REPLICA_INSTALLING || !raft_is_fit(group->raft) ||
+    /* A replica that is installing has no such rows, and one that is quarantined refuses every delta. */
+    if (!is_delta || group->state == REPLICA_INSTALLING || group_is_quarantined(group) ||
         (!is_applying && group->applied == group->durable_applied)) {
         return true;
     }
