@@ -10,13 +10,15 @@
 #include "text/jtree.h"
 
 #include <curl/curl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum {
     CONNECT_TIMEOUT_MS = 3000,
     TIMEOUT_MS = 30000,
-    SILENCE_MAX_S = 45, /* a stream fails after this time without data; servers send an event every 15 s */
+    SILENCE_MAX_S = 45,  /* a stream fails after this time without data; servers send an event every 15 s */
+    GATEWAY_RETRIES = 2, /* how often a request is repeated after a 502, if that is harmless */
     BODY_MAX_BYTES = 256 * 1024 * 1024
 };
 
@@ -278,6 +280,23 @@ static CURLcode try_server(struct client *client, const char *server, struct att
     return code;
 }
 
+/* Like try_server, for a server that may be a proxy. Only a proxy replies with 502: its node has not answered, and may
+ * have applied the request. That counts as no reply. The proxy gives a repeated request to another node. */
+static CURLcode try_gateway(struct client *client, const char *server, struct attempt *attempt, bool *ret_not_sent)
+{
+    for (int retries = attempt->request->may_repeat ? GATEWAY_RETRIES : 0; retries >= 0; retries--) {
+        reply_clear(attempt->reply);
+        attempt->sent = 0;
+        CURLcode code = try_server(client, server, attempt, ret_not_sent);
+        if (code != CURLE_OK || attempt->reply->status != 502)
+            return code;
+    }
+    reply_clear(attempt->reply);
+    attempt->reply->server = server;
+    (void)snprintf(client->error, sizeof(client->error), "502: the proxy got no reply from its node");
+    return CURLE_GOT_NOTHING;
+}
+
 /* Adds the server's error to the faults of the reply. Returns err. */
 static enum err fault(struct client *client, struct client_reply *reply, enum err err, CURLcode code, struct why *why)
 {
@@ -313,8 +332,7 @@ static enum err try_servers(struct client *client, const struct client_request *
         struct attempt attempt = {.request = request, .reply = reply, .curl = client->curl};
         struct why here = {0};
         bool not_sent = false;
-        reply_clear(reply);
-        CURLcode code = try_server(client, client->servers[index], &attempt, &not_sent);
+        CURLcode code = try_gateway(client, client->servers[index], &attempt, &not_sent);
         if ((code == CURLE_OK && reply->status != 503) || reply->is_ended || attempt.is_begun)
             client->current = index;
         if ((code == CURLE_OK && reply->status != 503) || reply->is_ended)
