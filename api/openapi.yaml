@@ -1313,6 +1313,11 @@ paths:
       - cluster
       summary: Returns the state of the cluster, as this node sees it.
       parameters:
+      - name: reports
+        in: query
+        description: Also asks each node for its `report`, and lists those that are `unreachable`. This takes at most a second.
+        schema:
+          type: boolean
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -1977,7 +1982,7 @@ paths:
         Lists jobs without their results, newest first.
       description: >-
         Jobs that delete messages come in pages. A token for some channels sees those that it has begun. For `admin`, the first
-        page also has the last nine changes of the cluster's nodes, and the checks and compactions of this node, which are lost
+        page also has the last nine changes of the cluster's nodes, and the checks and compactions of each node, which are lost
         when it restarts. A page can have fewer jobs than `limit`, or none, although `more` is true.
       parameters:
       - name: state
@@ -2421,12 +2426,12 @@ paths:
       operationId: listAlarms
       tags:
       - admin
-      summary: Lists the alarms of this node.
+      summary: Lists the alarms of all nodes.
       description: >-
         `nospace`, `slow_disk`, `stale_credentials`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
         `clock_jumped` confirms the new time for all nodes, and expiry continues. `diverged`, `corrupt`, `other_cluster` and
         `node_replaced` remain until they are cleared, also after a restart.
-        `overdue` has the oldest item of each kind of background work that is late.
+        `overdue` has the oldest item of each kind of background work that is late, for each node.
       parameters:
       - $ref: '#/components/parameters/pretty'
       responses:
@@ -2450,7 +2455,7 @@ paths:
       - admin
       summary: Clears an alarm whose cause is gone.
       description: >-
-        The request must be sent to the node that reports the alarm. The reply is 409 while the cause remains.
+        Any node passes the request to the node of the alarm. The reply is 409 while the cause remains.
       parameters:
       - name: alarm_id
         in: path
@@ -4189,6 +4194,24 @@ components:
         refused:
           type: string
           description: reason why the last handshake with the node failed; absent if it succeeded
+        report:
+          type: object
+          description: What the node says about itself. Only with `reports=true`, and only if the node has answered.
+          properties:
+            ready:
+              type: boolean
+              description: whether its `/readyz` succeeds
+            detail:
+              type: string
+              description: why it is not ready
+            certificate_key:
+              type: string
+              description: >-
+                As in its `/version`. The node that replies could change it, so compare it with the key on the node
+                itself.
+          required:
+          - ready
+          - certificate_key
       required:
       - id
       - name
@@ -4385,6 +4408,8 @@ components:
           format: int64
         version:
           type: string
+        unreachable:
+          $ref: '#/components/schemas/Unreachable'
       required:
       - cluster_id
       - nodes
@@ -4919,11 +4944,14 @@ components:
           - string
           - 'null'
           description: why jobs of the cluster are missing or not up to date; null if none is
+        unreachable:
+          $ref: '#/components/schemas/Unreachable'
       required:
       - jobs
       - more
       - next_cursor
       - unknown
+      - unreachable
     Job:
       allOf:
       - $ref: '#/components/schemas/JobSummary'
@@ -5048,10 +5076,27 @@ components:
             $ref: '#/components/schemas/Overdue'
         more:
           type: boolean
+        unreachable:
+          $ref: '#/components/schemas/Unreachable'
       required:
       - alarms
       - overdue
       - more
+      - unreachable
+    Unreachable:
+      type: array
+      description: The nodes that are down, or did not answer within a second. The reply lacks what only they know.
+      items:
+        type: object
+        properties:
+          node:
+            type: integer
+            format: int64
+          detail:
+            type: string
+        required:
+        - node
+        - detail
     Overdue:
       type: object
       properties:

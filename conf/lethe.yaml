@@ -35,7 +35,7 @@ http:
   # Separate address and port for requests that need the role admin. If set, http.listen refuses them.
   # Must be a string. Applied by a restart.
   #admin_listen: ""
-  # Host and port at which clients reach this node. lethectl finds the other nodes by it. Empty: http.listen. If that is 0.0.0.0 or [::]: the host of this node in cluster.members, with the port of http.listen.
+  # Host and port at which clients reach this node. Backups and rolling-restart use it. Empty: http.listen. If that is 0.0.0.0 or [::]: the host of this node in cluster.members, with the port of http.listen.
   # Must be a string. Applied by a restart.
   #advertise: ""
   # Number of threads that serve client connections. Unless it is set, a larger machine gets one for every two processors and 256 MiB, up to 32.

@@ -61,7 +61,7 @@ struct config_list {
     HTTP(admin_listen, "http.admin_listen", TEXT, "", 0, 255, "", RESTART, \
       "Separate address and port for requests that need the role admin. If set, http.listen refuses them.") \
     MAIN(http_advertise, "http.advertise", TEXT, "", 0, 255, "", RESTART, \
-      "Host and port at which clients reach this node. lethectl finds the other nodes by it. Empty: http.listen. If that is 0.0.0.0 or [::]: the host of this node in cluster.members, with the port of http.listen.") \
+      "Host and port at which clients reach this node. Backups and rolling-restart use it. Empty: http.listen. If that is 0.0.0.0 or [::]: the host of this node in cluster.members, with the port of http.listen.") \
     HTTP(threads, "http.threads", NUMBER, 2, 1, 128, "threads", RESTART, \
       "Number of threads that serve client connections. Unless it is set, a larger machine gets one for every two processors and 256 MiB, up to 32.") \
     HTTP(max_connections, "http.max_connections", NUMBER, 16000, 1, 64000, "connections", RELOAD, \

@@ -117,7 +117,7 @@ const struct route routes[] = {
      .offers = JSON},
     {"GET", "/v1/consumers", "consumers", consumers_run, SEES_CONSUMER, .offers = JSON},
 
-    {"GET", "/v1/cluster", "cluster", cluster_run, SEES_STATE, .offers = JSON},
+    {"GET", "/v1/cluster", "cluster", cluster_run, SEES_STATE, .offers = JSON, .parameters = "reports"},
     {"GET", "/v1/slots", "slots", slots_run, SEES_STATE, .offers = JSON},
     {"GET", "/v1/slots/{slot}", "slot", slot_run, SEES_STATE, .offers = JSON},
     {"GET", "/v1/slots/{slot}/local", "slot_local", slot_local_run, SEES_STATE, .offers = JSON},

@@ -5,12 +5,13 @@
  *
  * Request: u8 kind (enum node_job_ask), then a text with a length prefix (a job's id, or the name of a column family).
  * Response: the job as jobs_encode writes it, or the id of the job that was started, or the node's part of a
- * certificate of erasure. */
+ * certificate of erasure. The same call fetches the report of a node, and clears one of its alarms. */
 #include <stdio.h>
 #include <string.h>
 
 #include "node/engine/engine.h"
 #include "node/internal.h"
+#include "node/report.h"
 
 enum { REQUEST_TEXT_MAX = 255 };
 
@@ -43,8 +44,24 @@ static enum err start_compaction(struct node *node, struct bytes text, char *ret
     return node_start_compaction(node, text.len == 0 ? NULL : family, ret_id, why);
 }
 
+static enum err clear_alarm(struct node *node, struct bytes slug, struct why *why)
+{
+    for (enum node_alarm_kind kind = 0; kind < NODE_ALARM_KINDS; kind++)
+        if (bytes_is_equal(slug, bytes_of_string(node_alarm_slug(kind))))
+            return node_clear_alarm(node, kind, why);
+    return why_set(why, ERR_NOT_FOUND, "unknown kind of alarm");
+}
+
 static enum err carry_out(struct node *node, uint8_t kind, struct bytes text, struct buf *out, struct why *why)
 {
+    if (kind == NODE_JOB_ASK_CLEAR_ALARM)
+        return clear_alarm(node, text, why);
+    if (kind == NODE_JOB_ASK_REPORT) {
+        struct node_report report;
+        node_get_report(node, &node->scratch, &report);
+        node_report_encode(out, &report);
+        return OK;
+    }
     if (kind == NODE_JOB_ASK_COMPACT) {
         char id[NODE_JOB_ID_BYTES];
         enum err err = start_compaction(node, text, id, why);

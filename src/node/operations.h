@@ -92,6 +92,8 @@ enum node_job_ask {
     /* text: id of a delete job. Decode the answer with node_attested_decode. Also
      * ERR_CONFLICT: the node cannot sign yet that it has purged them; why.text has the reason */
     NODE_JOB_ASK_ATTEST,
+    NODE_JOB_ASK_REPORT,      /* no text. Decode the answer with node_report_decode (report.h) */
+    NODE_JOB_ASK_CLEAR_ALARM, /* text: the slug of the alarm. The answer is empty. Errors: as node_clear_alarm */
     NODE_JOB_ASKS
 };
 /* Encodes a request for call.command. The caller owns the returned reference. */
@@ -160,6 +162,8 @@ struct node_alarm {
 const char *node_alarm_slug(enum node_alarm_kind kind); /* static text */
 /* Copies the raised alarms of this node, and returns their number. */
 uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KINDS]);
+/* Copies the most overdue item of each kind of background work. */
+void node_get_overdue(struct node *node, struct node_overdue ret[NODE_WORKS]);
 /* Clears an alarm whose cause no longer exists.
  * Errors: ERR_NOT_FOUND  it is not raised
  *         ERR_CONFLICT   the cause still exists */

@@ -614,6 +614,13 @@ static void metrics_queues(struct node *node, struct node_metrics *ret)
     ret->peer_queued_bytes = links.queued_bytes;
 }
 
+void node_get_overdue(struct node *node, struct node_overdue ret[NODE_WORKS])
+{
+    mutex_lock(&node->view_lock);
+    memcpy(ret, node->driver->views->gauges.overdue, NODE_WORKS * sizeof(*ret));
+    mutex_unlock(&node->view_lock);
+}
+
 void node_get_metrics(struct node *node, struct node_metrics *ret)
 {
     mutex_lock(&node->view_lock);

@@ -159,7 +159,7 @@ def test_alarms(daemon):
     """A new node has no alarms, and an invalid alarm id is refused."""
     client = Client(daemon)
     equal(client.get("/v1/alarms", expect=200).json | {"alarms": alarms_of(client)},
-          {"alarms": [], "overdue": [], "more": False})
+          {"alarms": [], "overdue": [], "more": False, "unreachable": []})
     for name in ["1-nospace", "1-nothing", "2-nospace", "nospace", "x-nospace", "1-"]:
         equal(client.ask("POST", f"/v1/alarms/{name}:clear", expect=404).json["code"], "not_found")
     text = client.get("/metrics", expect=200).body.decode()

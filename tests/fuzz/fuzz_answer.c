@@ -9,6 +9,7 @@
 
 #include "base/arena.h"
 #include "node/jobs/jobs.h"
+#include "node/report.h"
 #include "node/members/placement.h"
 #include "wire/limits.h"
 
@@ -92,6 +93,21 @@ static void probe_change(struct bytes bytes)
     blob_unref(again);
 }
 
+static void probe_report(struct bytes bytes)
+{
+    struct arena arena;
+    struct node_report report;
+    arena_init(&arena);
+    if (node_report_decode(bytes, &arena, &report)) {
+        demand(report.alarms_count <= NODE_ALARM_KINDS && report.jobs_count <= NODE_JOBS_MAX);
+        for (uint32_t i = 0; i < report.alarms_count; i++)
+            demand(report.alarms[i].kind < NODE_ALARM_KINDS && report.alarms[i].slots_count <= NODE_ALARM_SLOTS_MAX);
+        for (size_t work = 0; work < NODE_WORKS; work++)
+            demand(report.overdue[work].ms == 0 || report.overdue[work].blocked_by != NULL);
+    }
+    arena_done(&arena);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     if (size == 0)
@@ -101,7 +117,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         probe_job(bytes);
     else if (data[0] % 4 == 1)
         probe_placement(bytes);
-    else
+    else if (data[0] % 4 == 2)
         probe_change(bytes);
+    else
+        probe_report(bytes);
     return 0;
 }

@@ -118,28 +118,33 @@ def test_no_server():
     check(code == 3 and "127.0.0.1:1,127.0.0.1:2" in err, f"{code} {err}")
 
 
-VERSION = (200, {})  # the first request of rolling-restart to each server
-
-
 def test_refusals():
     """any reply but 2xx and 503 ends the script, with the problem on standard error"""
     problem = {"code": "some_code", "title": "t", "detail": 'say \\"why\\"'}
     for status in (400, 401, 404, 500):
-        with Scripted(VERSION, (status, problem)) as server:
+        with Scripted((status, problem)) as server:
             code, _, err = ops("rolling-restart", "--command", "true", server=server.name)
             check(code == 1 and f"{status} some_code: say" in err, f"{status}: {code} {err}")
 
 
 def test_other_servers():
     """a server that is down, closes the connection or replies with 503 is skipped; the token is sent"""
-    with Scripted(*[VERSION, (503, {"code": "no_leader"})] * 2) as refusing, \
-            Scripted(VERSION, (None, "")) as closing, Scripted(VERSION, (403, {"code": "forbidden"})) as last:
+    with Scripted(*[(503, {"code": "no_leader"})] * 2) as refusing, \
+            Scripted((None, "")) as closing, Scripted((403, {"code": "forbidden"})) as last:
         code, _, err = ops("rolling-restart", "--command", "true", token="s3cret",
                            server=f"127.0.0.1:1,{refusing.name},{closing.name},http://{last.name}/")
         check(code == 1 and "403 forbidden" in err, f"{code} {err}")
-        check(last.requests[1:] == [("GET", "/v1/cluster", "", "Bearer s3cret")], f"{last.requests}")
+        check(last.requests == [("GET", "/v1/cluster", "", "Bearer s3cret")], f"{last.requests}")
         code, _, err = ops("rolling-restart", "--command", "true", server=refusing.name)
         check(code == 1 and "503 no_leader" in err, f"{code} {err}")
+
+
+def nodes_at(*addresses):
+    return 200, {"nodes": [{"id": number, "http_address": address} for number, address in enumerate(addresses, 1)]}
+
+
+def said_by(node, status=200):
+    return status, {}, {"Lethe-Node": str(node)}
 
 
 def test_servers_with_tls():
@@ -148,25 +153,33 @@ def test_servers_with_tls():
         run([os.path.join(ROOT, "scripts", "make-certs"), folder, "ops", "1"])
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(f"{folder}/node-1.crt", f"{folder}/node-1.key")
-        ready = [(200, {})] * 2
-        with Scripted(*ready, tls=tls) as second, Scripted(
-                (200, {"name": "lethe", "node": 1}), (200, {"nodes": [{"id": 2, "http_address": second.name}]}), *ready,
-                tls=tls) as first:
+        with Scripted(*[said_by(2)] * 2, tls=tls) as second, Scripted(tls=tls) as first:
+            first.answers = [nodes_at(first.name, second.name), *[said_by(1)] * 2]
             code, _, err = ops("rolling-restart", "--wait", "0", "--command", 'echo "$SERVER" >&2',
                                server=f"https://{first.name}", LETHE_CACERT=f"{folder}/ca.crt")
             check(code == 0 and err.split() == [first.name, second.name], f"{code} {err}")
 
 
-def test_a_list_names_the_nodes_that_refuse():
-    """as they do at the announced address if they have http.admin_listen"""
-    def node(number, jobs):
-        return [(200, {"node": number}), (200, {}), jobs]
+def test_only_the_node_itself_says_that_it_can_stop():
+    """behind a proxy, the replies of other nodes do not count, and the command gets the node's own address"""
+    def restart(*answers):
+        with Scripted(nodes_at("127.0.0.1:1", "127.0.0.1:2"), *answers) as proxy:
+            return ops("rolling-restart", "--wait", "0", "--command", 'echo "ran $SERVER" >&2', "2", server=proxy.name)
 
-    with Scripted(*node(2, (403, {}))) as second, Scripted(
-            (200, {"nodes": [{"id": 1}, {"id": 2, "http_address": second.name}]}),
-            *node(1, (200, {"jobs": []}))) as first:
-        code, _, err = run([LETHECTL, "job", "list", "--server", first.name], 60, True)
-        check(code == 1 and "node 2: /v1/jobs: status 403" in err, f"{code} {err}")
+    code, _, err = restart(said_by(1), said_by(1))
+    check(code == 1 and "no answer from it" in err and "ran" not in err, f"{code} {err}")
+    code, _, err = restart(said_by(1), said_by(2, 412))
+    check(code == 1 and "not safe to stop" in err and "ran" not in err, f"{code} {err}")
+    code, _, err = restart(said_by(1, 412), said_by(2), said_by(2))
+    check(code == 0 and err == "ran 127.0.0.1:2\n", f"{code} {err}")
+
+
+def test_a_502_is_no_reply():
+    """lethectl repeats a read, and says that the outcome of a write is unknown"""
+    with Scripted((502, ""), (200, {"alarms": []}), (502, "")) as proxy:
+        run([LETHECTL, "alarm", "list", "--server", proxy.name])
+        code, _, err = run([LETHECTL, "alarm", "clear", "1-corrupt", "--server", proxy.name], 60, True)
+        check(code != 0 and "outcome unknown" in err and len(proxy.requests) == 3, f"{code} {err} {proxy.requests}")
 
 
 def test_failed_up_leaves_nothing_running():

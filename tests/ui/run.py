@@ -433,6 +433,22 @@ def test_unreachable(nodes, browser):
     soon(browser, "no banner", "return document.querySelector('#banner').hidden")
 
 
+def test_proxy(nodes, browser):
+    """Behind a proxy, the charts have the metrics of one node. A node that cannot be asked is named."""
+    browser.go(nodes.node(1), "/ui/")
+    shows(browser, "#sampled", "of node 1")
+    sampled = browser.run("""
+        const count = state.samples.length, next = (ms) => ({ ...state.samples.at(-1), at: state.samples.at(-1).at + ms });
+        remember(next(POLL_MS), "2");
+        const soon = [state.sampled, state.samples.length - count];
+        remember(next(SAMPLED_SILENT_MS + 1), "2");
+        return [...soon, state.sampled, state.samples.length]""")
+    check(sampled == ["1", 0, "2", 1], sampled)
+    kill_third(nodes)
+    shows(browser, "#alarms", "Node 3 is left out")
+    nodes.node(3).start().wait_ready()
+
+
 def test_no_leader(nodes, browser):
     """With one node of three, the page says that no slot has a leader, and shows what the node has."""
     browser.go(nodes.node(1), "/")
@@ -449,7 +465,7 @@ def test_no_leader(nodes, browser):
 
 TESTS = (test_overview, test_slots, test_addresses, test_times, test_gaps, test_strip, test_growth, test_channels, test_audit,
          test_deletes, test_rules, test_user_job, test_edit, test_theme_and_jobs, test_silence, test_phone,
-         test_unreachable, test_no_leader) + ((test_picture,) if SHOTS else ())
+         test_unreachable, test_proxy, test_no_leader) + ((test_picture,) if SHOTS else ())
 
 
 if __name__ == "__main__":

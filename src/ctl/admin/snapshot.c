@@ -4,9 +4,13 @@
  *
  * A snapshot is fetched one slot at a time, from any node that holds the slot. Only whole frames with a correct
  * checksum are written, and the format allows a slot to start over: its new frames replace the incomplete ones. So
- * after a broken stream the download continues in the same output, even in a pipe. */
+ * after a broken stream the download continues in the same output, even in a pipe.
+ *
+ * No address is taken for a particular node: each may be that of a proxy. The given servers are asked first, and then
+ * the addresses that the nodes announce. */
+#include "base/alloc.h"
+#include "client/url.h"
 #include "ctl/common/show.h"
-#include "ctl/common/survey.h"
 #include "snapshot/snapshot.h"
 #include "sys/clock.h"
 #include "sys/file.h"
@@ -21,6 +25,7 @@
 enum {
     BREAKS_MAX = 5, /* how often the download of one slot may break off */
     RETRY_PAUSE_MS = 250,
+    CONNECT_TIMEOUT_MS = 1000,
     SILENT_MS = 1000 /* progress is shown only after this time */
 };
 
@@ -87,9 +92,10 @@ int ctl_run_backup_verify(struct ctl *ctl)
 
 struct download {
     struct ctl *ctl;
-    struct ctl_survey *survey; /* owned */
+    struct client *client; /* owned; has the given servers, and then the announced ones */
+    size_t nodes_count;
     bool is_journal;
-    const char *identity;               /* identity of the cluster; borrowed from the survey */
+    const char *identity;               /* identity of the cluster; borrowed */
     struct file_output output;          /* used only with --file */
     struct snapshot_reader *reader;     /* owned; validates each frame before it is written */
     const struct snapshot_state *state; /* borrowed from the reader */
@@ -145,8 +151,9 @@ static bool on_data(struct bytes data, void *arg)
     return false;
 }
 
-/* Asks one server for the current slot. Returns false if the slot is not complete afterwards. */
-static bool fetch_from(struct download *download, size_t server)
+/* Asks one server for the current slot. Returns false if the slot is not complete afterwards. *ret_is_refused: the
+ * server has replied with an error. */
+static bool fetch_from(struct download *download, size_t server, bool *ret_is_refused)
 {
     uint32_t slot = download->state->slots_done;
     char path[64];
@@ -164,7 +171,7 @@ static bool fetch_from(struct download *download, size_t server)
     struct buf problem = BUF_INIT;
     client_reply_init(&reply);
     why_set(&download->fault, ERR_IO, "the reply is incomplete");
-    enum err err = client_call(download->survey->client, &request, &reply, &download->fault);
+    enum err err = client_call(download->client, &request, &reply, &download->fault);
     bool is_done = download->state->slots_done > slot, is_refused = err == OK && reply.status >= 300;
     if (is_refused) {
         client_print_problem(reply.status, buf_bytes(&reply.body), &problem);
@@ -180,14 +187,27 @@ static bool fetch_from(struct download *download, size_t server)
     snapshot_discard(download->reader);
     client_reply_done(&reply);
     buf_done(&problem);
+    *ret_is_refused = is_refused;
     return is_done;
+}
+
+/* Like fetch_from, but asks a given server again after an error reply. If it is a proxy, the next request reaches
+ * another node, which may hold the slot. */
+static bool fetch_through(struct download *download, size_t server, uint64_t deadline_ms)
+{
+    bool is_given = server < download->ctl->access.servers.count, is_refused = false;
+    size_t tries = is_given ? 2 * download->nodes_count : 1;
+    while (!fetch_from(download, server, &is_refused))
+        if (!is_refused || tries-- <= 1 || download->code != CTL_OK || clock_mono_ms() >= deadline_ms)
+            return false;
+    return true;
 }
 
 /* Returns the server with the fewest failures among those not asked yet, or the number of servers if all were asked.
  * Ties are broken differently for each slot, to spread the load. */
 static size_t next_server(const struct download *download, const bool *was_asked)
 {
-    size_t count = client_servers_count(download->survey->client), best = count;
+    size_t count = client_servers_count(download->client), best = count;
     for (size_t i = 0; i < count; i++) {
         size_t server = (download->state->slots_done + i) % count;
         if (!was_asked[server] && (best == count || download->failures[server] < download->failures[best]))
@@ -201,7 +221,7 @@ static size_t next_server(const struct download *download, const bool *was_asked
 static int fetch_slot(struct download *download)
 {
     uint32_t slot = download->state->slots_done, breaks = 0;
-    size_t count = client_servers_count(download->survey->client);
+    size_t count = client_servers_count(download->client);
     uint64_t deadline_ms = clock_mono_ms() + download->ctl->flags.timeout_ms;
     struct buf faults = BUF_INIT;
     bool is_done = false, was_asked[CLIENT_SERVERS_MAX] = {false};
@@ -210,7 +230,7 @@ static int fetch_slot(struct download *download)
         uint64_t bytes = download->state->bytes;
         if (server < count) {
             was_asked[server] = true;
-            is_done = fetch_from(download, server);
+            is_done = fetch_through(download, server, deadline_ms);
             buf_printf(&faults, "\n  %s", download->fault.text);
         } else if (clock_mono_ms() < deadline_ms && breaks < BREAKS_MAX) {
             memset(was_asked, 0, sizeof(was_asked));
@@ -253,13 +273,7 @@ static int check_replaced(const struct download *download, const char *path)
 
 static int fetch_all(struct download *download)
 {
-    const struct ctl_survey *survey = download->survey;
     int code = CTL_OK;
-    for (size_t i = 0; i < survey->servers.count; i++)
-        download->failures[i] = 1;
-    for (size_t i = 0; i < survey->nodes_count; i++)
-        if (survey->nodes[i].has_server)
-            download->failures[survey->nodes[i].server] = 0;
     client_line_start(&download->progress, download->ctl->flags.is_quiet);
     while (code == CTL_OK && !snapshot_is_complete(download->reader))
         code = fetch_slot(download);
@@ -285,22 +299,59 @@ static int fetch_to_file(struct download *download, const char *path)
                                                                        : code;
 }
 
+static void add_server(struct flag_list *servers, const char *url)
+{
+    for (size_t i = 0; i < servers->count; i++)
+        if (strcmp(servers->items[i], url) == 0)
+            return;
+    if (servers->count < CLIENT_SERVERS_MAX)
+        servers->items[servers->count++] = alloc_string(url);
+}
+
+/* Creates download->client. An announced address begins with one failure, so that the given ones are preferred. */
+static void connect_to_all(struct download *download, const json_t *nodes)
+{
+    const struct client_access *access = &download->ctl->access;
+    struct flag_list servers = {.count = 0};
+    for (size_t i = 0; i < access->servers.count; i++)
+        add_server(&servers, access->servers.items[i]);
+    size_t given = servers.count;
+    JTREE_EACH (node, nodes) {
+        struct client_server server;
+        char url[CLIENT_URL_SERVER_MAX_BYTES];
+        const char *address = jtree_get_text(node, "http_address", "");
+        if (address[0] == '\0' || client_url_parse_server(address, &server, NULL) != OK ||
+            strcmp(server.host, "0.0.0.0") == 0 || strcmp(server.host, "::") == 0)
+            continue;
+        server.is_tls = strncmp(servers.items[0], "https:", 6) == 0;
+        client_url_print_server(&server, url);
+        add_server(&servers, url);
+    }
+    for (size_t i = given; i < servers.count; i++)
+        download->failures[i] = 1;
+    download->nodes_count = json_array_size(nodes);
+    download->client = client_access_connect_to(access, &servers, CONNECT_TIMEOUT_MS);
+    flag_list_done(&servers);
+}
+
 static int run_download(struct ctl *ctl, bool is_journal)
 {
     struct download download = {.ctl = ctl, .is_journal = is_journal, .began_ms = clock_mono_ms()};
     if (ctl->flags.file == NULL && isatty(STDOUT_FILENO) == 1)
         return ctl_fail(CTL_USAGE, "a %s is binary: use --file, or redirect the output", kind_of(is_journal));
-    int code = ctl_survey_take(ctl, &download.survey);
+    json_t *cluster = NULL;
+    int code = ctl_get(ctl, "/v1/cluster", &cluster);
     if (code != CTL_OK)
         return code;
-    const json_t *cluster = download.survey->cluster;
+    connect_to_all(&download, json_object_get(cluster, "nodes"));
     download.identity = jtree_get_text(cluster, "identity", "");
     download.slot_count = (uint32_t)MAX(jtree_get_u64(json_object_get(cluster, "slots"), "total", 1), 1);
     download.reader = snapshot_reader_new();
     download.state = snapshot_reader_state(download.reader);
     code = ctl->flags.file == NULL ? fetch_all(&download) : fetch_to_file(&download, ctl->flags.file);
     snapshot_reader_free(download.reader);
-    ctl_survey_free(download.survey);
+    client_free(download.client);
+    json_decref(cluster);
     return code;
 }
 

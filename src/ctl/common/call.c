@@ -121,8 +121,14 @@ int ctl_get_messages(struct ctl *ctl, const char *path, struct jvalue **ret_node
 
 int ctl_ask(struct ctl *ctl, const char *path, json_t **ret_node)
 {
+    return ctl_ask_within(ctl, path, 0, ret_node);
+}
+
+int ctl_ask_within(struct ctl *ctl, const char *path, uint32_t timeout_ms, json_t **ret_node)
+{
     struct client_reply reply;
-    const struct client_request request = {.method = CLIENT_GET, .path = path, .may_repeat = true};
+    const struct client_request request = {
+        .method = CLIENT_GET, .path = path, .may_repeat = true, .timeout_ms = timeout_ms};
     client_reply_init(&reply);
     int status = 0;
     if (client_call(ctl->client, &request, &reply, NULL) == OK) {
@@ -132,6 +138,26 @@ int ctl_ask(struct ctl *ctl, const char *path, json_t **ret_node)
     }
     client_reply_done(&reply);
     return status;
+}
+
+int ctl_check_reached(const json_t *root)
+{
+    int code = CTL_OK;
+    JTREE_EACH (item, json_object_get(root, "unreachable"))
+        code = ctl_fail(CTL_UNREACHABLE, "node %llu is left out: %s",
+                        (unsigned long long)jtree_get_u64(item, "node", 0), jtree_get_text(item, "detail", ""));
+    return code;
+}
+
+const char *ctl_node_problem(const json_t *cluster, const json_t *node)
+{
+    const json_t *report = json_object_get(node, "report");
+    if (jtree_get_bool(report, "ready", false))
+        return NULL;
+    JTREE_EACH (item, json_object_get(cluster, "unreachable"))
+        if (jtree_get_u64(item, "node", 0) == jtree_get_u64(node, "id", 0))
+            return jtree_get_text(item, "detail", "no answer");
+    return jtree_get_text(report, "detail", "no report");
 }
 
 int ctl_send(struct ctl *ctl, enum client_method method, const char *path, json_t *body, struct buf *ret_location,

@@ -152,6 +152,14 @@ int ctl_get_messages(struct ctl *ctl, const char *path, struct jvalue **ret_node
 /* Like ctl_get, but prints no errors. Returns the HTTP status, or 0 if there was no valid reply. *ret_node is set
  * only with status 200. */
 int ctl_ask(struct ctl *ctl, const char *path, json_t **ret_node);
+/* Like ctl_ask, with another time limit for each server than --timeout. */
+int ctl_ask_within(struct ctl *ctl, const char *path, uint32_t timeout_ms, json_t **ret_node);
+/* Prints a line for each node that a reply lists as `unreachable`. Returns CTL_UNREACHABLE if there is one. */
+int ctl_check_reached(const json_t *root);
+/* Returns why a node is not ready or has sent no report, or NULL if it is ready. `cluster` is the reply to
+ * CTL_CLUSTER_REPORTS, and `node` one of its nodes. The text is borrowed from them. */
+const char *ctl_node_problem(const json_t *cluster, const json_t *node);
+#define CTL_CLUSTER_REPORTS "/v1/cluster?reports=true"
 /* Sends a write with a JSON body (NULL: none), and never repeats it. Frees the body. The caller frees *ret_node, the
  * JSON of the reply. *ret_location (may be NULL) gets the header Location. Prints errors. */
 int ctl_send(struct ctl *ctl, enum client_method method, const char *path, json_t *body, struct buf *ret_location,

@@ -4,7 +4,6 @@
 
 #include "client/url.h"
 #include "ctl/common/show.h"
-#include "ctl/common/survey.h"
 #include "sys/clock.h"
 
 #include <string.h>
@@ -320,28 +319,18 @@ static void add_job(struct client_table *table, const json_t *job)
     buf_done(&started);
 }
 
-/* Adds the jobs of a page that `jobs` does not have yet. The first page repeats those that the nodes have listed. */
-static void add_new_jobs(const json_t *page, json_t *jobs, bool is_first)
-{
-    JTREE_EACH (job, json_object_get(page, "jobs")) {
-        bool is_known = false;
-        for (size_t i = 0; is_first && !is_known && i < json_array_size(jobs); i++)
-            is_known = json_equal(json_object_get(json_array_get(jobs, i), "id"), json_object_get(job, "id"));
-        if (!is_known)
-            json_array_append_new(jobs, json_deep_copy(job));
-    }
-}
-
 /* Follows the cursor of the list at path, until `jobs` has at least `limit`. */
 static int add_pages(struct ctl *ctl, const char *path, uint64_t limit, json_t *jobs)
 {
     struct buf next = BUF_INIT;
-    int code = CTL_OK;
+    int code = CTL_OK, reached = CTL_OK;
     buf_append_string(&next, path);
-    for (bool is_first = true; code == CTL_OK && next.len > 0 && json_array_size(jobs) < limit; is_first = false) {
+    while (code == CTL_OK && next.len > 0 && json_array_size(jobs) < limit) {
         json_t *page = NULL;
         code = ctl_get(ctl, buf_string(&next), &page);
-        add_new_jobs(page, jobs, is_first);
+        json_array_extend(jobs, json_object_get(page, "jobs"));
+        if (ctl_check_reached(page) != CTL_OK) /* the later pages do not depend on that node */
+            reached = CTL_UNREACHABLE;
         buf_clear(&next);
         if (jtree_get_bool(page, "more", false)) {
             buf_append_string(&next, path);
@@ -352,7 +341,7 @@ static int add_pages(struct ctl *ctl, const char *path, uint64_t limit, json_t *
         json_decref(page);
     }
     buf_done(&next);
-    return code;
+    return code != CTL_OK ? code : reached;
 }
 
 /* Reads the jobs that the flags select into *ret_root, which may be set even after an error. */
@@ -367,13 +356,15 @@ static int read_jobs(struct ctl *ctl, json_t **ret_root)
         client_url_append_query(&path, "state", flags->state);
     if (flags->has_limit)
         limit = flags->limit;
-    int code = ctl_survey_list(ctl, buf_string(&path), "jobs", ret_root);
-    json_t *jobs = json_object_get(*ret_root, "jobs");
-    int paged = jobs == NULL ? CTL_OK : add_pages(ctl, buf_string(&path), limit, jobs);
+    json_t *jobs = json_array();
+    int code = add_pages(ctl, buf_string(&path), limit, jobs);
     while (flags->has_limit && json_array_size(jobs) > limit)
         json_array_remove(jobs, json_array_size(jobs) - 1);
     buf_done(&path);
-    return code == CTL_OK ? paged : code;
+    if (code == CTL_OK || json_array_size(jobs) > 0)
+        *ret_root = JTREE_OBJECT({"jobs", json_incref(jobs)});
+    json_decref(jobs);
+    return code;
 }
 
 int ctl_run_job_list(struct ctl *ctl)

@@ -7,7 +7,6 @@
 
 #include "client/url.h"
 #include "ctl/common/show.h"
-#include "ctl/common/survey.h"
 #include "ctl/deletes/summary.h"
 #include "sys/file.h"
 #include "text/jwrite.h"
@@ -38,71 +37,56 @@ int ctl_run_certificate_get(struct ctl *ctl)
 /* ---- keys --------------------------------------------------------------------------------------- */
 
 /* Returns the number of replicas per slot: the configured number, or the number of voting nodes if that is smaller. */
-static uint64_t count_replicas(const struct ctl_survey *survey)
+static uint64_t count_replicas(const json_t *cluster)
 {
-    uint64_t holders = 0, wanted = jtree_get_u64(survey->cluster, "replica_count", 0);
-    for (size_t i = 0; i < survey->nodes_count; i++)
-        holders += !jtree_get_bool(survey->nodes[i].info, "learner", false);
+    uint64_t holders = 0, wanted = jtree_get_u64(cluster, "replica_count", 0);
+    JTREE_EACH (node, json_object_get(cluster, "nodes"))
+        holders += !jtree_get_bool(node, "learner", false);
     return MIN(holders, wanted);
 }
 
-/* Asks a node for its public key, and adds the key to both the table and the JSON array `keys`. */
-static int add_key(struct ctl_survey *survey, const struct ctl_node *node, struct client_table *table, json_t *keys)
+/* Returns the output of `certificate keys -o json`, which the caller frees. */
+static json_t *keys_json(const json_t *cluster)
 {
-    struct client_reply reply;
-    json_t *version = NULL;
-    struct why why = {.text = ""};
-    int code = CTL_UNREACHABLE;
-    client_reply_init(&reply);
-    if (node->has_server && ctl_survey_get(survey, node, "/version", NULL, &reply, &why) == OK &&
-        jtree_parse(buf_bytes(&reply.body), &version, &why) == OK &&
-        json_object_get(version, "certificate_key") != NULL) {
-        ctl_add_text(table, survey->cluster, "identity");
-        ctl_add_number(table, count_replicas(survey));
-        ctl_add_number(table, node->id);
-        ctl_add_text(table, version, "certificate_key");
-        const char *key = jtree_get_text(version, "certificate_key", "");
-        json_array_append_new(keys, JTREE_OBJECT({"node", jtree_u64(node->id)}, {"key", jtree_text(key)}));
-        code = CTL_OK;
-    } else {
-        ctl_fail(code, "the key of node %llu is missing: %s", (unsigned long long)node->id,
-                 node->has_server ? why.text : buf_string((struct buf *)&node->problem));
+    json_t *keys = json_array();
+    JTREE_EACH (node, json_object_get(cluster, "nodes")) {
+        const char *key = jtree_get_text(json_object_get(node, "report"), "certificate_key", NULL);
+        if (key != NULL)
+            json_array_append_new(
+                keys, JTREE_OBJECT({"node", jtree_u64(jtree_get_u64(node, "id", 0))}, {"key", jtree_text(key)}));
     }
-    json_decref(version);
-    client_reply_done(&reply);
-    return code;
+    return JTREE_OBJECT({"cluster", jtree_text(jtree_get_text(cluster, "identity", ""))},
+                        {"replicas", jtree_u64(count_replicas(cluster))}, {"keys", keys});
+}
+
+static int show_keys(const json_t *root)
+{
+    static const char *const heads[] = {"CLUSTER", "REPLICAS", "NODE", "KEY"};
+    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    JTREE_EACH (key, json_object_get(root, "keys")) {
+        ctl_add_text(table, root, "cluster");
+        ctl_add_u64(table, root, "replicas");
+        ctl_add_u64(table, key, "node");
+        ctl_add_text(table, key, "key");
+    }
+    return ctl_write_table_take(table);
 }
 
 int ctl_run_certificate_keys(struct ctl *ctl)
 {
-    static const char *const heads[] = {"CLUSTER", "REPLICAS", "NODE", "KEY"};
-    struct ctl_survey *survey = NULL;
-    int code = ctl_survey_take(ctl, &survey);
-    if (code != CTL_OK)
-        return code;
-    const char *identity = jtree_get_text(survey->cluster, "identity", NULL);
-    if (identity == NULL) {
-        ctl_survey_free(survey);
-        return ctl_fail(CTL_UNREACHABLE, "the node is not part of a cluster yet");
+    json_t *cluster = NULL;
+    int code = ctl_get(ctl, CTL_CLUSTER_REPORTS, &cluster);
+    if (code == CTL_OK && jtree_get_text(cluster, "identity", NULL) == NULL)
+        code = ctl_fail(CTL_UNREACHABLE, "the node is not part of a cluster yet");
+    if (code == CTL_OK) {
+        json_t *root = keys_json(cluster);
+        code = ctl->is_json ? ctl_write_tree(ctl, root, "keys") : show_keys(root);
+        json_decref(root);
     }
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
-    json_t *keys = json_array();
-    json_t *root = JTREE_OBJECT({"cluster", jtree_text(identity)}, {"replicas", jtree_u64(count_replicas(survey))},
-                                {"keys", keys});
-    for (size_t i = 0; i < survey->nodes_count; i++) {
-        int one = add_key(survey, &survey->nodes[i], table, keys);
-        code = code == CTL_OK ? one : code;
-    }
-    int written = CTL_OK;
-    if (ctl->is_json) {
-        written = ctl_write_tree(ctl, root, "keys");
-        client_table_free(table);
-    } else {
-        written = ctl_write_table_take(table);
-    }
-    json_decref(root);
-    ctl_survey_free(survey);
-    return code == CTL_OK ? written : code;
+    if (code == CTL_OK)
+        code = ctl_check_reached(cluster);
+    json_decref(cluster);
+    return code;
 }
 
 /* A node's public key, from one line of a file that `certificate keys` wrote. */

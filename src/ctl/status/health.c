@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The command `health`: checks that servers are alive or ready, or waits until the cluster is healthy. */
 #include "ctl/common/show.h"
-#include "ctl/common/survey.h"
+#include "ctl/status/replicas.h"
 #include "sys/clock.h"
 
 enum { POLL_MS = 200, ASK_TIMEOUT_MS = 3000 };
@@ -62,7 +62,21 @@ static void count_unknown(const struct ctl_replica *replica, void *arg)
     *count += !replica->is_known;
 }
 
-/* Returns whether all servers are ready, and every slot has a leader and all its replicas. Writes a summary, or the
+/* Returns whether every member is ready. If not, writes the first problem to *why. */
+static bool are_nodes_ready(const json_t *cluster, struct buf *why)
+{
+    JTREE_EACH (node, json_object_get(cluster, "nodes")) {
+        const char *problem = ctl_node_problem(cluster, node);
+        if (problem != NULL) {
+            buf_clear(why);
+            buf_printf(why, "node %llu: %s", (unsigned long long)jtree_get_u64(node, "id", 0), problem);
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Returns whether all servers and members are ready, and every slot has a leader and all its replicas. Writes a summary, or the
  * first problem, to *why. */
 static bool is_healthy(struct ctl *ctl, struct buf *why)
 {
@@ -77,7 +91,11 @@ static bool is_healthy(struct ctl *ctl, struct buf *why)
     client_reply_done(&reply);
     if (!is_ready)
         return false;
-    int status = ctl_ask(ctl, "/v1/cluster", &cluster);
+    int status = ctl_ask(ctl, CTL_CLUSTER_REPORTS, &cluster);
+    if (!are_nodes_ready(cluster, why)) {
+        json_decref(cluster);
+        return false;
+    }
     const json_t *slots = json_object_get(cluster, "slots");
     uint64_t total = jtree_get_u64(slots, "total", 0);
     uint64_t led = jtree_get_u64(slots, "with_leader", 0);

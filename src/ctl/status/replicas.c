@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The command `replicas`: lists every replica of every slot, as known to the slot leaders. Also has the functions
- * for replicas that survey.h declares. */
+ * for replicas that replicas.h declares. */
 #include <string.h>
 
 #include "ctl/common/show.h"
-#include "ctl/common/survey.h"
+#include "ctl/status/replicas.h"
 
 struct rows {
     const struct ctl_flags *flags;

@@ -2,7 +2,7 @@
 /* The command `status`: shows the state of the whole cluster, once or repeatedly. */
 #include "base/alloc.h"
 #include "ctl/common/show.h"
-#include "ctl/common/survey.h"
+#include "ctl/status/replicas.h"
 #include "sys/clock.h"
 #include "text/times.h"
 
@@ -14,7 +14,8 @@
 
 #define CLEAR "\033[H\033[2J\033[3J"
 
-enum { LAGGING_ROWS = 10 };
+/* Without a majority, a node cannot list all jobs, and waits long for it. The state is shown without them. */
+enum { LAGGING_ROWS = 10, LIST_TIMEOUT_MS = 3000 };
 
 /* Counts over all replicas. */
 struct totals {
@@ -25,12 +26,10 @@ struct totals {
 
 struct overview {
     struct ctl *ctl;
-    struct ctl_survey *survey; /* owned */
-    json_t *slots;             /* owned: the reply to /v1/slots */
-    json_t *alarms, *jobs;     /* owned; NULL: unknown */
-    json_t *overdue;           /* owned; background work that is late; NULL: unknown */
-    int alarms_status, jobs_status, overdue_status;
-    size_t alarms_silent, jobs_silent; /* number of nodes that did not send their list */
+    json_t *cluster, *slots; /* owned: the replies to CTL_CLUSTER_REPORTS and /v1/slots */
+    json_t *nodes;           /* borrowed from cluster */
+    json_t *alarms, *jobs;   /* owned: the replies to /v1/alarms and /v1/jobs; NULL: unknown */
+    int alarms_status, jobs_status;
     struct totals totals;
     size_t ready, alarms_count;
     uint64_t slots_total, led, degraded;
@@ -67,32 +66,25 @@ static int compare_lagging(const void *a, const void *b)
 
 static void judge(struct overview *overview)
 {
-    const struct ctl_survey *survey = overview->survey;
-    const json_t *slots = json_object_get(survey->cluster, "slots");
+    const json_t *slots = json_object_get(overview->cluster, "slots");
     overview->slots_total = jtree_get_u64(slots, "total", 0);
     overview->led = jtree_get_u64(slots, "with_leader", 0);
     uint64_t here = jtree_get_u64(slots, "degraded", 0);
     uint64_t everywhere = ctl_count_degraded(overview->slots);
     overview->degraded = MAX(here, everywhere);
-    for (size_t i = 0; i < survey->nodes_count; i++)
-        overview->ready += survey->nodes[i].is_ready;
+    JTREE_EACH (node, overview->nodes)
+        overview->ready += ctl_node_problem(overview->cluster, node) == NULL;
     overview->alarms_count = json_array_size(json_object_get(overview->alarms, "alarms"));
-    overview->is_healthy = overview->ready == survey->nodes_count && overview->led == overview->slots_total &&
-                           overview->degraded == 0 && overview->alarms_count == 0;
-}
-
-static size_t count_silent(const struct ctl_survey *survey)
-{
-    size_t ret = 0;
-    for (size_t i = 0; i < survey->nodes_count; i++)
-        ret += survey->nodes[i].status != 200;
-    return ret;
+    overview->is_healthy = overview->ready == json_array_size(overview->nodes) &&
+                           overview->led == overview->slots_total && overview->degraded == 0 &&
+                           overview->alarms_count == 0 &&
+                           json_array_size(json_object_get(overview->alarms, "unreachable")) == 0;
 }
 
 static int overview_take(struct ctl *ctl, struct overview *overview)
 {
     *overview = (struct overview){.ctl = ctl};
-    int code = ctl_survey_take(ctl, &overview->survey);
+    int code = ctl_get(ctl, CTL_CLUSTER_REPORTS, &overview->cluster);
     if (code == CTL_OK)
         code = ctl_get(ctl, "/v1/slots", &overview->slots);
     if (code != CTL_OK)
@@ -101,22 +93,19 @@ static int overview_take(struct ctl *ctl, struct overview *overview)
     if (overview->totals.lagging_count > 0)
         qsort(overview->totals.lagging, overview->totals.lagging_count, sizeof(*overview->totals.lagging),
               compare_lagging);
-    overview->alarms_status = ctl_survey_collect(overview->survey, "/v1/alarms", "alarms", &overview->alarms);
-    overview->alarms_silent = count_silent(overview->survey);
-    overview->jobs_status = ctl_survey_collect(overview->survey, "/v1/jobs", "jobs", &overview->jobs);
-    overview->jobs_silent = count_silent(overview->survey);
-    overview->overdue_status = ctl_survey_collect(overview->survey, "/v1/alarms", "overdue", &overview->overdue);
+    overview->nodes = json_object_get(overview->cluster, "nodes");
+    overview->alarms_status = ctl_ask_within(ctl, "/v1/alarms", LIST_TIMEOUT_MS, &overview->alarms);
+    overview->jobs_status = ctl_ask_within(ctl, "/v1/jobs?state=running", LIST_TIMEOUT_MS, &overview->jobs);
     judge(overview);
     return CTL_OK;
 }
 
 static void overview_done(struct overview *overview)
 {
-    ctl_survey_free(overview->survey);
+    json_decref(overview->cluster);
     json_decref(overview->slots);
     json_decref(overview->alarms);
     json_decref(overview->jobs);
-    json_decref(overview->overdue);
     free(overview->totals.lagging);
 }
 
@@ -151,11 +140,11 @@ static void print_replicas(const struct totals *totals, struct buf *out)
 }
 
 /* Appends a line for each alarm or job in the list `name`, or "none". If state is not NULL, only items in this state
- * are shown. `silent` is the number of nodes that did not answer. */
-static void print_list(const char *name, int status, const json_t *root, const char *state, size_t silent,
-                       struct buf *out)
+ * are shown. */
+static void print_list(const char *name, int status, const json_t *root, const char *state, struct buf *out)
 {
     const json_t *list = json_object_get(root, name);
+    size_t silent = json_array_size(json_object_get(root, "unreachable"));
     bool is_first = true;
     buf_printf(out, "%-9s ", name);
     if (status != 200) {
@@ -185,10 +174,10 @@ static void print_list(const char *name, int status, const json_t *root, const c
 /* One line for each kind of background work that is late on a node. */
 static void print_overdue(const struct overview *overview, struct buf *out)
 {
-    const json_t *list = json_object_get(overview->overdue, "overdue");
+    const json_t *list = json_object_get(overview->alarms, "overdue");
     const char *head = "overdue   ";
-    if (overview->overdue_status != 200)
-        buf_printf(out, "%sunknown: status %d\n", head, overview->overdue_status);
+    if (overview->alarms_status != 200)
+        buf_printf(out, "%sunknown: status %d\n", head, overview->alarms_status);
     else if (json_array_size(list) == 0)
         buf_printf(out, "%snone\n", head);
     JTREE_EACH (item, list) {
@@ -224,34 +213,35 @@ static void print_nodes(const struct overview *overview, struct buf *out)
     static const char *const heads[] = {">NODE",    "NAME", "READY",   "STATE", ">SLOTS",
                                         ">LEADERS", ">LAG", "VERSION", "HTTP",  ">CONTACT"};
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
-    const struct ctl_survey *survey = overview->survey;
-    for (size_t i = 0; i < survey->nodes_count; i++) {
-        const struct ctl_node *node = &survey->nodes[i];
+    JTREE_EACH (node, overview->nodes) {
+        uint64_t id = jtree_get_u64(node, "id", 0);
+        const char *problem = ctl_node_problem(overview->cluster, node);
         struct buf contact = BUF_INIT;
-        uint64_t contact_ms = jtree_get_u64(node->info, "last_contact_ms", UINT64_MAX);
+        uint64_t contact_ms = jtree_get_u64(node, "last_contact_ms", UINT64_MAX);
         if (contact_ms == UINT64_MAX)
             buf_append_string(&contact, "never");
         else
             ctl_print_duration(contact_ms, &contact);
-        ctl_add_number(table, node->id);
-        ctl_add_text(table, node->info, "name");
-        client_table_addf(table, "%s", node->is_ready ? "yes" : "NO");
-        ctl_add_text(table, node->info, "state");
-        ctl_add_u64(table, node->info, "slots");
-        ctl_add_u64(table, node->info, "leaders");
-        add_lag(table, &overview->totals, node->id);
-        client_table_addf(table, "%s", node->version[0] != '\0' ? node->version : "-");
-        ctl_add_text(table, node->info, "http_address");
+        ctl_add_number(table, id);
+        ctl_add_text(table, node, "name");
+        client_table_addf(table, "%s", problem == NULL ? "yes" : "NO");
+        ctl_add_text(table, node, "state");
+        ctl_add_u64(table, node, "slots");
+        ctl_add_u64(table, node, "leaders");
+        add_lag(table, &overview->totals, id);
+        ctl_add_text(table, node, "version");
+        ctl_add_text(table, node, "http_address");
         client_table_add(table, buf_bytes(&contact));
         buf_done(&contact);
     }
     client_table_print(table, out);
     client_table_free(table);
-    for (size_t i = 0; i < survey->nodes_count; i++) {
-        const struct ctl_node *node = &survey->nodes[i];
-        if (!node->is_ready) {
-            buf_printf(out, "node %llu: ", (unsigned long long)node->id);
-            client_append_plain(buf_bytes(&node->problem), out);
+    JTREE_EACH (node, overview->nodes) {
+        uint64_t id = jtree_get_u64(node, "id", 0);
+        const char *problem = ctl_node_problem(overview->cluster, node);
+        if (problem != NULL) {
+            buf_printf(out, "node %llu: ", (unsigned long long)id);
+            client_append_plain(bytes_of_string(problem), out);
             buf_append_string(out, "\n");
         }
     }
@@ -286,18 +276,18 @@ static void print_lagging(const struct overview *overview, struct buf *out)
 
 static void print_overview(const struct overview *overview, struct buf *out)
 {
-    const struct ctl_survey *survey = overview->survey;
     char time[CLOCK_TEXT_SIZE];
     clock_format(clock_wall_ms(), time);
-    buf_printf(out, "cluster   %s, version %s, %s: %s\n", jtree_get_text(survey->cluster, "cluster_id", "-"),
-               jtree_get_text(survey->cluster, "version", "-"), time, overview->is_healthy ? "healthy" : "NOT HEALTHY");
-    buf_printf(out, "nodes     %zu: %zu ready\n", survey->nodes_count, overview->ready);
+    buf_printf(out, "cluster   %s, version %s, %s: %s\n", jtree_get_text(overview->cluster, "cluster_id", "-"),
+               jtree_get_text(overview->cluster, "version", "-"), time,
+               overview->is_healthy ? "healthy" : "NOT HEALTHY");
+    buf_printf(out, "nodes     %zu: %zu ready\n", json_array_size(overview->nodes), overview->ready);
     buf_printf(out, "slots     %llu: %llu with a leader, %llu degraded\n", (unsigned long long)overview->slots_total,
                (unsigned long long)overview->led, (unsigned long long)overview->degraded);
     print_replicas(&overview->totals, out);
     print_sums(overview->slots, out);
-    print_list("alarms", overview->alarms_status, overview->alarms, NULL, overview->alarms_silent, out);
-    print_list("jobs", overview->jobs_status, overview->jobs, "running", overview->jobs_silent, out);
+    print_list("alarms", overview->alarms_status, overview->alarms, NULL, out);
+    print_list("jobs", overview->jobs_status, overview->jobs, "running", out);
     print_overdue(overview, out);
     buf_append_string(out, "\n");
     print_nodes(overview, out);
@@ -314,14 +304,14 @@ static json_t *list_or_null(const json_t *root, const char *name)
 static json_t *overview_json(const struct overview *overview)
 {
     const struct totals *totals = &overview->totals;
-    const struct ctl_survey *survey = overview->survey;
     size_t unknown = totals->leaderless + totals->unseen;
     json_t *nodes = json_array(), *lagging = json_array();
-    for (size_t i = 0; i < survey->nodes_count; i++) {
-        const struct ctl_node *node = &survey->nodes[i];
-        json_array_append_new(nodes, JTREE_OBJECT({"id", jtree_u64(node->id)}, {"ready", json_boolean(node->is_ready)},
-                                                  {"problem", jtree_bytes(buf_bytes(&node->problem))},
-                                                  {"known_as", json_incref(node->info)}));
+    JTREE_EACH (node, overview->nodes) {
+        uint64_t id = jtree_get_u64(node, "id", 0);
+        const char *problem = ctl_node_problem(overview->cluster, node);
+        json_array_append_new(nodes, JTREE_OBJECT({"id", jtree_u64(id)}, {"ready", json_boolean(problem == NULL)},
+                                                  {"problem", jtree_text(problem != NULL ? problem : "")},
+                                                  {"known_as", json_incref(node)}));
     }
     for (size_t i = 0; i < totals->lagging_count; i++)
         json_array_append_new(lagging, ctl_replica_json(&totals->lagging[i]));
@@ -331,10 +321,10 @@ static json_t *overview_json(const struct overview *overview)
         JTREE_OBJECT({"total", jtree_u64(totals->replicas - unknown)}, {"up_to_date", jtree_u64(totals->up_to_date)},
                      {"max_lag", jtree_known(unknown == 0, totals->max_lag)});
     return JTREE_OBJECT({"healthy", json_boolean(overview->is_healthy)},
-                        {"cluster_id", jtree_text(jtree_get_text(survey->cluster, "cluster_id", ""))}, {"slots", slots},
-                        {"replicas", replicas}, {"nodes", nodes}, {"lagging", lagging},
+                        {"cluster_id", jtree_text(jtree_get_text(overview->cluster, "cluster_id", ""))},
+                        {"slots", slots}, {"replicas", replicas}, {"nodes", nodes}, {"lagging", lagging},
                         {"alarms", list_or_null(overview->alarms, "alarms")},
-                        {"overdue", list_or_null(overview->overdue, "overdue")},
+                        {"overdue", list_or_null(overview->alarms, "overdue")},
                         {"jobs", list_or_null(overview->jobs, "jobs")});
 }
 

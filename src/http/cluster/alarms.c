@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes below /v1/alarms, and the metrics of alarms. Each node lists and clears only its own alarms; their ids
- * begin with the node's id. Overdue background work is listed together with them. */
+/* The routes below /v1/alarms, and the metrics of alarms. An alarm belongs to one node, and its id begins with
+ * that node's id. Any node lists and clears the alarms of all. Overdue background work is listed together with them. */
 #include <stdio.h>
 
 #include "http/cluster/handlers.h"
 #include "text/jtree.h"
+#include "http/cluster/jobs.h"
 #include "http/cluster/metrics.h"
+#include "http/cluster/reports.h"
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
 #include "text/number.h"
@@ -53,39 +55,39 @@ void metrics_write_overdue(struct buf *out, const char *prefix, const struct nod
     }
 }
 
-void alarms_run(struct request *req)
+static void list_alarms(struct request *req, const struct reports *reports)
 {
-    struct node *node = http_node(req->http);
-    struct node_alarm *alarms = arena_alloc(&req->arena, NODE_ALARM_KINDS * sizeof(*alarms));
-    struct node_metrics *metrics = arena_alloc(&req->arena, sizeof(*metrics));
-    uint32_t count = node_get_alarms(node, alarms);
-    node_get_metrics(node, metrics);
     json_t *raised = json_array(), *overdue = json_array();
-    for (uint32_t i = 0; i < count; i++)
-        json_array_append_new(raised, alarm_json(node_self(node), &alarms[i]));
-    for (int work = 0; work < NODE_WORKS; work++) {
-        const struct node_overdue *item = &metrics->overdue[work];
-        if (item->ms != 0)
-            json_array_append_new(overdue, overdue_json(node_self(node), work_names[work], item));
+    for (uint32_t at = 0; at < reports->count; at++) {
+        const struct reported *one = &reports->nodes[at];
+        if (one->failure != NULL)
+            continue;
+        for (uint32_t i = 0; i < one->report.alarms_count; i++)
+            json_array_append_new(raised, alarm_json(one->node, &one->report.alarms[i]));
+        for (int work = 0; work < NODE_WORKS; work++)
+            if (one->report.overdue[work].ms != 0)
+                json_array_append_new(overdue, overdue_json(one->node, work_names[work], &one->report.overdue[work]));
     }
-    reply_json_take(req, 200, JTREE_OBJECT({"alarms", raised}, {"overdue", overdue}, {"more", json_false()}));
+    reply_json_take(req, 200,
+                    JTREE_OBJECT({"alarms", raised}, {"overdue", overdue}, {"more", json_false()},
+                                 {"unreachable", reports_unreachable_json(reports)}));
 }
 
-/* Parses the alarm id "<node>-<kind>" of the path. Fails if the alarm belongs to another node. */
-static enum err read_alarm_id(struct request *req, enum node_alarm_kind *ret_kind, struct why *why)
+void alarms_run(struct request *req)
+{
+    reports_collect(req, list_alarms, NULL);
+}
+
+/* Parses the alarm id "<node>-<kind>" of the path. */
+static enum err read_alarm_id(struct request *req, node_id *ret_node, enum node_alarm_kind *ret_kind, struct why *why)
 {
     struct bytes text = req->name;
     size_t dash = 0;
-    uint64_t id = 0;
     while (dash < text.len && text.data[dash] != '-')
         dash++;
-    if (dash == text.len || !number_parse(bytes_of(text.data, dash), UINT16_MAX, &id))
+    if (dash == text.len || !number_parse(bytes_of(text.data, dash), UINT16_MAX, ret_node) || *ret_node == 0)
         return why_set(why, ERR_NOT_FOUND, "an alarm id must have the form <node>-<kind>");
     struct bytes slug = bytes_of(text.data + dash + 1, text.len - dash - 1);
-    if (id != node_self(http_node(req->http)))
-        return why_set(why, ERR_NOT_FOUND,
-                       "this alarm belongs to node %llu, but this is node %llu; send the request to that node",
-                       (unsigned long long)id, (unsigned long long)node_self(http_node(req->http)));
     for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
         if (bytes_is_equal(slug, bytes_of_string(node_alarm_slug((enum node_alarm_kind)kind)))) {
             *ret_kind = (enum node_alarm_kind)kind;
@@ -95,21 +97,40 @@ static enum err read_alarm_id(struct request *req, enum node_alarm_kind *ret_kin
     return why_set(why, ERR_NOT_FOUND, "unknown kind of alarm");
 }
 
+static void reply_cleared(struct request *req)
+{
+    reply_json_take(req, 200, JTREE_OBJECT({"id", jtree_bytes(req->name)}, {"cleared", json_true()}));
+}
+
+static void owner_cleared(struct request *req)
+{
+    if (reply_calls_error(req))
+        return;
+    node_call_free_result(&req->call);
+    reply_cleared(req);
+}
+
 void alarm_clear_run(struct request *req)
 {
     struct why why = {.err = OK};
+    struct node *node = http_node(req->http);
+    node_id owner = 0;
     enum node_alarm_kind kind = NODE_ALARM_NOSPACE;
     const struct jvalue *body = NULL; /* must be an object or absent; no members are defined */
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
-        err = read_alarm_id(req, &kind, &why);
-    if (err == OK)
-        err = node_clear_alarm(http_node(req->http), kind, &why);
-    if (err != OK) {
-        reply_problem(req, err, &why);
+        err = read_alarm_id(req, &owner, &kind, &why);
+    if (err == OK && owner != node_self(node)) {
+        jobs_prepare_ask(req, &req->call, owner, NODE_JOB_ASK_CLEAR_ALARM, bytes_of_string(node_alarm_slug(kind)));
+        request_wait_calls(req, &req->call, 1, owner_cleared);
         return;
     }
-    reply_json_take(req, 200, JTREE_OBJECT({"id", jtree_bytes(req->name)}, {"cleared", json_true()}));
+    if (err == OK)
+        err = node_clear_alarm(node, kind, &why);
+    if (err != OK)
+        reply_problem(req, err, &why);
+    else
+        reply_cleared(req);
 }
 
 bool metrics_is_disk_slow(struct request *req)

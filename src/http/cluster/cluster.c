@@ -4,9 +4,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "certificate/certificate.h"
 #include "http/request/json_fields.h"
 #include "http/cluster/handlers.h"
 #include "http/cluster/metrics.h"
+#include "http/cluster/reports.h"
 #include "text/jtree.h"
 #include "http/request/reply.h"
 #include "sys/clock.h"
@@ -48,18 +50,48 @@ static json_t *peers_json(const struct node_cluster *cluster)
     return peers;
 }
 
-void cluster_run(struct request *req)
+static json_t *cluster_json(const struct node_cluster *cluster)
 {
-    const struct node_cluster *cluster = get_cluster(req);
     json_t *slots =
         JTREE_OBJECT({"total", jtree_u64(cluster->slots_total)}, {"with_leader", jtree_u64(cluster->slots_with_leader)},
                      {"degraded", jtree_u64(cluster->slots_degraded)});
-    reply_json_take(req, 200,
-                    JTREE_OBJECT({"cluster_id", jtree_text(cluster->cluster_id)},
-                                 {"identity", jtree_nonempty(cluster->identity)},
-                                 {"replica_count", jtree_u64(cluster->replica_count)}, {"nodes", peers_json(cluster)},
-                                 {"slots", slots}, {"feature_level", jtree_u64(cluster->feature_level)},
-                                 {"served_by", jtree_u64(cluster->self)}, {"version", jtree_text(LETHE_VERSION)}));
+    return JTREE_OBJECT({"cluster_id", jtree_text(cluster->cluster_id)},
+                        {"identity", jtree_nonempty(cluster->identity)},
+                        {"replica_count", jtree_u64(cluster->replica_count)}, {"nodes", peers_json(cluster)},
+                        {"slots", slots}, {"feature_level", jtree_u64(cluster->feature_level)},
+                        {"served_by", jtree_u64(cluster->self)}, {"version", jtree_text(LETHE_VERSION)});
+}
+
+static json_t *report_json(const struct node_report *report)
+{
+    char key[CERTIFICATE_KEY_TEXT_SIZE];
+    bool is_ready = report->readiness.err == OK;
+    certificate_key_format(report->public_key, key);
+    return JTREE_OBJECT({"ready", json_boolean(is_ready)},
+                        {"detail", is_ready ? NULL : jtree_text(report->readiness.text)},
+                        {"certificate_key", jtree_text(key)});
+}
+
+static void send_with_reports(struct request *req, const struct reports *reports)
+{
+    json_t *root = cluster_json(reports->cluster), *nodes = json_object_get(root, "nodes");
+    for (uint32_t i = 0; i < reports->count; i++)
+        if (reports->nodes[i].failure == NULL)
+            json_object_set_new(json_array_get(nodes, i), "report", report_json(&reports->nodes[i].report));
+    json_object_set_new(root, "unreachable", reports_unreachable_json(reports));
+    reply_json_take(req, 200, root);
+}
+
+void cluster_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    bool wants_reports = false;
+    if (query_bool(&req->query, "reports", &wants_reports, &why) != OK)
+        reply_problem(req, why.err, &why);
+    else if (wants_reports)
+        reports_collect(req, send_with_reports, NULL);
+    else
+        reply_json_take(req, 200, cluster_json(get_cluster(req)));
 }
 
 /* ---- slots ---------------------------------------------------------------------------------------- */

@@ -6,6 +6,7 @@
 #include "http/cluster/handlers.h"
 #include "text/jtree.h"
 #include "http/request/reply.h"
+#include "node/report.h"
 #include "openapi_json.h" /* made from api/openapi.yaml */
 
 void livez_run(struct request *req)
@@ -18,14 +19,11 @@ void livez_run(struct request *req)
 }
 
 /* ---- readyz --------------------------------------------------------------------------------------- */
-enum check_id { CHECK_STORE, CHECK_CLUSTER, CHECK_LEADERS, CHECK_REPLICAS, CHECK_DRAINING, CHECKS };
-
-static const char *const check_names[CHECKS] = {"store", "cluster", "leaders", "replicas", "draining"};
+static const char *const check_names[NODE_READY_CHECKS] = {"store", "cluster", "leaders", "replicas", "draining"};
 
 struct check {
     bool is_excluded;
-    enum err err;
-    char text[NODE_NOTICE_MAX_BYTES];
+    struct node_ready_result result;
 };
 
 static enum err read_excluded(struct request *req, struct check *checks, struct why *why)
@@ -38,9 +36,9 @@ static enum err read_excluded(struct request *req, struct check *checks, struct 
         while (end < text.len && text.data[end] != ',')
             end++;
         struct bytes name = bytes_of(text.data + start, end - start);
-        while (i < CHECKS && !bytes_is_equal(name, bytes_of_string(check_names[i])))
+        while (i < NODE_READY_CHECKS && !bytes_is_equal(name, bytes_of_string(check_names[i])))
             i++;
-        if (i == CHECKS)
+        if (i == NODE_READY_CHECKS)
             return why_set(why, ERR_BAD_PARAMETER,
                            "'exclude' must be a list of 'store', 'cluster', 'leaders', 'replicas' and 'draining'");
         checks[i].is_excluded = true;
@@ -49,52 +47,13 @@ static enum err read_excluded(struct request *req, struct check *checks, struct 
     return OK;
 }
 
-static void fill_checks(struct request *req, const struct node_cluster *cluster, struct check *checks)
+static void fill_checks(struct request *req, struct node_cluster *cluster, struct check *checks)
 {
-    if (cluster->draining || http_is_stopping(req->http)) {
-        checks[CHECK_DRAINING].err = ERR_DRAINING;
-        snprintf(checks[CHECK_DRAINING].text, sizeof(checks->text), "the server is stopping");
-    }
-    if (cluster->rejection != OK) {
-        checks[CHECK_CLUSTER].err = cluster->rejection;
-        snprintf(checks[CHECK_CLUSTER].text, sizeof(checks->text), "%s",
-                 cluster->rejection == ERR_NEW_DIRECTORY && cluster->notice[0] != '\0'
-                     ? cluster->notice
-                     : err_sentence(cluster->rejection));
-    } else if (cluster->notice[0] != '\0') {
-        checks[CHECK_CLUSTER].err = ERR_UNREADY;
-        snprintf(checks[CHECK_CLUSTER].text, sizeof(checks->text), "%s", cluster->notice);
-    }
-    if (cluster->slots_total == 0) {
-        checks[CHECK_STORE].err = ERR_STARTING;
-        snprintf(checks[CHECK_STORE].text, sizeof(checks->text), "the store is not open yet");
-    } else if (cluster->is_stalled) {
-        checks[CHECK_STORE].err = ERR_UNREADY;
-        snprintf(checks[CHECK_STORE].text, sizeof(checks->text), "the disk does not respond");
-    } else if (cluster->slots_halted == cluster->slots_total) { /* while other slots work, it is only a warning */
-        checks[CHECK_STORE].err = ERR_UNREADY;
-        snprintf(checks[CHECK_STORE].text, sizeof(checks->text), "damaged rows have halted all slots: see /v1/alarms");
-    } else if (cluster->slots_replaying > 0) {
-        checks[CHECK_STORE].err = ERR_STARTING;
-        snprintf(checks[CHECK_STORE].text, sizeof(checks->text), "the log is still being applied in %u of %u slots",
-                 cluster->slots_replaying, cluster->slots_total);
-    }
-    if (cluster->readiness.slots_unled > 0) {
-        checks[CHECK_LEADERS].err = ERR_NO_LEADER;
-        snprintf(checks[CHECK_LEADERS].text, sizeof(checks->text),
-                 "there is no leader in %u of %u slots; nodes that are down: %s", cluster->readiness.slots_unled,
-                 cluster->slots_total, cluster->down);
-    }
-    if (cluster->readiness.slots_behind > 0) {
-        checks[CHECK_REPLICAS].err = ERR_UNREADY;
-        snprintf(checks[CHECK_REPLICAS].text, sizeof(checks->text),
-                 "this node is not known to be up to date in %u of %u slots, the first is slot %u; nodes that are "
-                 "down: %s",
-                 cluster->readiness.slots_behind, cluster->slots_total, cluster->readiness.first_behind, cluster->down);
-    } else if (cluster->readiness.is_joining) {
-        checks[CHECK_REPLICAS].err = ERR_UNREADY;
-        snprintf(checks[CHECK_REPLICAS].text, sizeof(checks->text), "this node is still being added to the cluster");
-    }
+    struct node_ready_result results[NODE_READY_CHECKS];
+    cluster->draining |= http_is_stopping(req->http);
+    node_check_ready(cluster, results);
+    for (size_t i = 0; i < NODE_READY_CHECKS; i++)
+        checks[i].result = results[i];
 }
 
 /* Returns the warnings of /readyz: problems that do not keep the node from serving requests. */
@@ -127,8 +86,8 @@ static json_t *warnings_json(const struct node_cluster *cluster)
 
 static const struct check *first_failed(const struct check *checks)
 {
-    for (size_t i = 0; i < CHECKS; i++)
-        if (checks[i].err != OK && !checks[i].is_excluded)
+    for (size_t i = 0; i < NODE_READY_CHECKS; i++)
+        if (checks[i].result.err != OK && !checks[i].is_excluded)
             return &checks[i];
     return NULL;
 }
@@ -136,22 +95,22 @@ static const struct check *first_failed(const struct check *checks)
 static json_t *checks_json(const struct check *checks)
 {
     json_t *list = json_array();
-    for (size_t i = 0; i < CHECKS; i++) {
-        bool is_ok = checks[i].err == OK;
+    for (size_t i = 0; i < NODE_READY_CHECKS; i++) {
+        bool is_ok = checks[i].result.err == OK;
         json_array_append_new(list, JTREE_OBJECT({"name", jtree_text(check_names[i])}, {"ok", json_boolean(is_ok)},
                                                  {"excluded", json_boolean(checks[i].is_excluded)},
-                                                 {"detail", is_ok ? NULL : jtree_text(checks[i].text)}));
+                                                 {"detail", is_ok ? NULL : jtree_text(checks[i].result.text)}));
     }
     return list;
 }
 
 static void write_checks_text(struct buf *out, const struct check *checks)
 {
-    for (size_t i = 0; i < CHECKS; i++)
-        buf_printf(out, "[%s]%s %s\n", checks[i].err == OK ? "+" : "-", check_names[i],
-                   checks[i].is_excluded ? "excluded: ok"
-                   : checks[i].err == OK ? "ok"
-                                         : checks[i].text);
+    for (size_t i = 0; i < NODE_READY_CHECKS; i++)
+        buf_printf(out, "[%s]%s %s\n", checks[i].result.err == OK ? "+" : "-", check_names[i],
+                   checks[i].is_excluded        ? "excluded: ok"
+                   : checks[i].result.err == OK ? "ok"
+                                                : checks[i].result.text);
 }
 
 static void write_ready(struct request *req, const struct node_cluster *cluster, const struct check *checks,
@@ -177,8 +136,8 @@ static void write_ready(struct request *req, const struct node_cluster *cluster,
 static void write_unready(struct request *req, const struct check *failed, const struct check *checks)
 {
     struct why why;
-    why_set(&why, failed->err, "%s", failed->text);
-    reply_problem_begin(req, failed->err, &why);
+    why_set(&why, failed->result.err, "%s", failed->result.text);
+    reply_problem_begin(req, failed->result.err, &why);
     buf_append_string(&req->out, ",\"checks\":");
     jtree_append_take(&req->out, checks_json(checks));
     reply_problem_end(req);
@@ -189,7 +148,7 @@ static void readyz_when_safe(struct request *req);
 static void readyz_answer(struct request *req, bool is_safe)
 {
     struct why why = {.err = OK};
-    struct check checks[CHECKS] = {{.err = OK}};
+    struct check checks[NODE_READY_CHECKS] = {{.is_excluded = false}};
     bool is_verbose = false, maintenance = false;
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     enum err err = query_bool(&req->query, "verbose", &is_verbose, &why);
@@ -204,7 +163,7 @@ static void readyz_answer(struct request *req, bool is_safe)
     node_get_cluster(http_node(req->http), cluster);
     fill_checks(req, cluster, checks);
     /* `maintenance` asks whether this node can be stopped, and a node that is behind can */
-    checks[CHECK_REPLICAS].is_excluded |= maintenance;
+    checks[NODE_READY_REPLICAS].is_excluded |= maintenance;
     const struct check *failed = first_failed(checks);
     if (failed != NULL)
         write_unready(req, failed, checks);

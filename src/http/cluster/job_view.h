@@ -7,6 +7,8 @@
 #include "http/request/request.h"
 #include "text/jtree.h"
 
+struct reports;
+
 /* A job as it is shown to clients. Pointers are borrowed, except details. */
 struct job_view {
     const char *id, *kind;
@@ -33,6 +35,8 @@ struct job_list {
     enum node_job_state state; /* for JOB_FILTER_STATE */
     uint32_t next, end;        /* the providers from `next` to end - 1 have not run yet */
     const char *unknown;       /* why some jobs could not be listed; NULL: all could */
+    /* The reports of all nodes, with their own jobs; NULL: the page has no such jobs */
+    const struct reports *reports;
     /* Only delete jobs come in pages. The others are few, and all are on the first page. */
     uint32_t limit;
     struct msg_job_place below; /* where the page begins; afterwards, with has_more, where the next one does */

@@ -9,6 +9,7 @@
 #include "http/cluster/job_view.h"
 #include "http/cluster/node_operations.h"
 #include "http/cluster/delete_jobs.h"
+#include "http/cluster/reports.h"
 #include "http/request/access.h"
 #include "http/request/cursor.h"
 #include "http/request/json_fields.h"
@@ -143,6 +144,8 @@ void job_list_continue(struct request *req, struct job_list *list)
     }
     buf_append_string(&req->out, ",\"unknown\":");
     jtree_append_take(&req->out, jtree_nonempty(list->unknown));
+    buf_append_string(&req->out, ",\"unreachable\":");
+    jtree_append_take(&req->out, list->reports != NULL ? reports_unreachable_json(list->reports) : json_array());
     buf_put_u8(&req->out, '}');
     reply_send(req, 200, MEDIA_JSON);
 }

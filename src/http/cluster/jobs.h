@@ -17,8 +17,8 @@ void jobs_accept(struct request *req, const char *id);
  * and why. */
 bool jobs_begin_elsewhere(struct request *req, const struct jvalue *body, enum node_job_ask what, struct bytes text,
                           enum err *ret_err, struct why *why);
-/* Initialises call as a JOB call, which asks a node to start, show, or cancel a job, or to sign its statement for the
- * job's certificate of erasure. */
+/* Initialises call as a JOB call, which asks a node to start, show, or cancel a job, or for anything else
+ * that enum node_job_ask lists. */
 void jobs_prepare_ask(struct request *req, struct node_call *call, node_id node, enum node_job_ask what,
                       struct bytes text);
 

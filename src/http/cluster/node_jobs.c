@@ -4,6 +4,7 @@
 #include "http/cluster/handlers.h"
 #include "http/cluster/job_view.h"
 #include "http/cluster/jobs.h"
+#include "http/cluster/reports.h"
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
 
@@ -126,16 +127,23 @@ void node_jobs_cancel(struct request *req, uint64_t owner)
         node_jobs_show(req, owner);
 }
 
-void node_jobs_list(struct request *req, struct job_list *list)
+static void list_reported(struct request *req, const struct reports *reports)
 {
-    struct node *node = http_node(req->http);
-    struct node_job *jobs;
-    uint32_t count = node_list_jobs(node, &req->arena, &jobs);
-    for (uint32_t i = 0; i < count; i++) {
-        struct job_view view = view_of(node_self(node), &jobs[i]);
-        job_list_add(req, list, &view);
+    struct job_list *list = reports->arg;
+    list->reports = reports;
+    for (uint32_t at = 0; at < reports->count; at++) {
+        const struct reported *one = &reports->nodes[at];
+        for (uint32_t i = 0; one->failure == NULL && i < one->report.jobs_count; i++) {
+            struct job_view view = view_of(one->node, &one->report.jobs[i]);
+            job_list_add(req, list, &view);
+        }
     }
     job_list_continue(req, list);
+}
+
+void node_jobs_list(struct request *req, struct job_list *list)
+{
+    reports_collect(req, list_reported, list);
 }
 
 /* ---- starting jobs --------------------------------------------------------------------------- */

@@ -6,12 +6,14 @@
 
 const POLL_MS = 2000;
 const HISTORY = 90; // points per chart
-const MINUTE = 31; // samples of the metrics that span a minute
+const SAMPLES_MS = 61000; // how long samples of the metrics are kept
+const SAMPLED_SILENT_MS = 20000; // after this time without a sample, the charts begin again with another node
 const $ = (id) => document.getElementById(id);
 const state = {
   view: "overview", words: [], paused: false, timer: 0, // words: the URL fragment's parts after the view
   cluster: null, slots: [], alarms: [], updated: 0, problem: null, isLocal: false, asksConsumers: false,
-  samples: [], history: {}, sent: new Map(),
+  unreachable: [], sampled: null, samples: [], history: {}, // sampled: the node that the samples are from
+  sent: new Map(),
   totals: null, totalsDue: 0, purged: new Map(), progress: new Map(),
 };
 
@@ -38,7 +40,7 @@ async function ask(path, options) {
     const isJson = (reply.headers.get("Content-Type") || "").includes("json");
     const body = isJson ? await reply.json() : await reply.text();
     if (!reply.ok) throw new Problem(reply.status, isJson ? body : null);
-    return body;
+    return options && options.withNode ? { body, node: reply.headers.get("Lethe-Node") } : body;
   } finally {
     clearTimeout(timer);
   }
@@ -171,9 +173,15 @@ function mean(name, scale) {
   };
 }
 
-function remember(metrics) {
+// Adds a sample. Behind a proxy, each reply can come from another node, and the counters of two nodes must not be mixed.
+function remember(metrics, node) {
+  if (node !== state.sampled) {
+    if (state.sampled !== null && metrics.at - state.samples.at(-1).at < SAMPLED_SILENT_MS) return;
+    Object.assign(state, { sampled: node, samples: [], history: {} });
+    $("sampled").textContent = node === null ? "" : "of node " + node;
+  }
   state.samples.push(metrics);
-  if (state.samples.length > MINUTE) state.samples.shift();
+  while (state.samples.length > 2 && metrics.at - state.samples[0].at > SAMPLES_MS) state.samples.shift();
   if (state.samples.length < 2) return;
   for (const chart of CHARTS) {
     const points = state.history[chart.key] || (state.history[chart.key] = []);
@@ -246,6 +254,7 @@ function drawHealth() {
   const [text, level] = slots.with_leader < slots.total ? [plural(slots.total - slots.with_leader, "slot") + " without a leader", "bad"]
     : odd ? [plural(odd, "slot") + " with different replicas", "bad"]
     : alarms ? [plural(alarms, "alarm"), "bad"] : down ? [plural(down, "node") + " down", "warn"]
+    : state.unreachable.length ? [plural(state.unreachable.length, "node") + " not answering", "warn"]
     : degraded ? [plural(degraded, "slot") + " degraded", "warn"]
     : draining ? [plural(draining, "node") + " draining", "warn"] : ["healthy", "ok"];
   $("health").textContent = text;
@@ -375,15 +384,18 @@ function drawNode() {
     ], rows, "Its replicas are unknown.")));
 }
 
+// Names the nodes whose items a list lacks.
+const leftOut = (unreachable) => unreachable.map((one) => empty("Node " + one.node + " is left out: " + one.detail + "."));
+
 async function drawAlarms() {
   try {
-    const { alarms } = await ask("/v1/alarms");
+    const { alarms, unreachable } = await ask("/v1/alarms");
     fill("alarms", table([
       { name: "Alarm", of: (a) => a.id },
       { name: "Slots", of: (a) => a.slots.join(", ") },
       { name: "Since (UTC)", of: (a) => a.raised_at || a.since ? time(a.raised_at || a.since) : "" },
       { name: "Detail", class: "wrap", of: (a) => a.detail || a.text || "" },
-    ], alarms, "No alarms."));
+    ], alarms, unreachable.length ? "The nodes that answered have no alarms." : "No alarms."), leftOut(unreachable));
   } catch (problem) {
     fill("alarms", empty(problem.code === "not_supported" ? "This version has no alarms." : problem.message));
   }
@@ -551,7 +563,7 @@ function filesText() {
   if (state.samples.length === 0) return "";
   const now = state.samples.at(-1), messages = now.get("erasure_pending_messages"), size = now.get("erasure_pending_bytes");
   if (messages === 0) return "";
-  return " The files of this node still have " + (messages === undefined ? "an unknown number of deleted messages" :
+  return " The files of node " + state.sampled + " still have " + (messages === undefined ? "an unknown number of deleted messages" :
     plural(messages, "deleted message") + (size === undefined ? "" : " (" + bytes(size) + ")")) + ", which it removes by erasure.deadline.";
 }
 
@@ -766,7 +778,7 @@ async function drawAudit() {
 
 async function drawJobs() {
   try {
-    const { jobs } = await ask("/v1/jobs");
+    const { jobs, unreachable } = await ask("/v1/jobs");
     const progressById = await progressOfAll(jobs.filter((job) => job.kind === "delete_messages" && ["queued", "running", "done"].includes(job.state)),
       (job) => job.id, progressOfJob);
     const detailOf = (job, progress) => [job.kind === "delete_messages" ? plural(progress?.messages ?? job.messages, "message") + " deleted" : "",
@@ -779,7 +791,7 @@ async function drawJobs() {
       { name: "Started (UTC)", of: (j) => j.started_at ? time(j.started_at) : "" },
       { name: "Detail", class: "wrap", of: (j) => detailOf(j, progressById.get(j.id)) },
       { name: "Certificate", of: (j) => progressById.has(j.id) ? certificateButton("/v1/jobs/", j.id, progressById.get(j.id)) : "" },
-    ], jobs, "No jobs."));
+    ], jobs, "No jobs."), leftOut(unreachable));
   } catch (problem) {
     fill("jobs", empty(problem.code === "not_supported" ? "This version has no jobs." : problem.message));
   }
@@ -816,15 +828,16 @@ function loseContact(problem) {
 
 async function getState() {
   const [cluster, slots, metrics, alarms] = await Promise.all([ask("/v1/cluster"), ask("/v1/slots"),
-    ask("/metrics", { accept: "text/plain" }).catch((problem) => { // not every token may read it
+    ask("/metrics", { accept: "text/plain", withNode: true }).catch((problem) => { // not every token may read it
       if (problem.status !== 401 && problem.status !== 403) throw problem;
-      return "";
+      return { body: "", node: null };
     }), ask("/v1/alarms")]);
   state.cluster = cluster;
   state.slots = slots.slots;
   state.alarms = alarms.alarms.filter((alarm) => alarm.active);
+  state.unreachable = alarms.unreachable;
   state.updated = Date.now();
-  remember(parseMetrics(metrics));
+  remember(parseMetrics(metrics.body), metrics.node);
 }
 
 async function drawView() {

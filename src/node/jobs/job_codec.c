@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes requests about jobs, and their responses (job_requests.c). The functions have no side effects. */
+/* Encodes and decodes the requests of job_requests.c, and their responses. The functions have no side effects. */
 #include <string.h>
 
 #include "base/codec.h"
 #include "node/jobs/jobs.h"
+#include "node/report.h"
 #include "wire/limits.h"
 
 struct blob *node_job_ask_encode(enum node_job_ask what, struct bytes text)
@@ -54,7 +55,7 @@ static void item_fields(struct codec *codec, struct node_job_item *item)
     CODEC_NUMBERS(codec, &item->before_bytes, &item->after_bytes);
 }
 
-static void job_fields(struct codec *codec, struct node_job *job)
+static void summary_fields(struct codec *codec, struct node_job *job)
 {
     codec_string(codec, job->id, sizeof(job->id));
     codec_u8(codec, &job->kind, NODE_JOB_KINDS - 1);
@@ -63,6 +64,11 @@ static void job_fields(struct codec *codec, struct node_job *job)
     codec_u32(codec, &job->progress, NODE_JOB_PROGRESS_MAX);
     codec_string(codec, job->text, sizeof(job->text));
     codec_u32(codec, &job->items_left_out, UINT32_MAX);
+}
+
+static void job_fields(struct codec *codec, struct node_job *job)
+{
+    summary_fields(codec, job);
     CODEC_ARRAY(codec, job->items, job->items_count, NODE_JOB_ITEMS_MAX, item_fields);
     for (uint32_t i = 0; i < job->items_count && job->kind == NODE_JOB_COMPACTION; i++)
         codec_check(codec, job->items[i].family != NULL);
@@ -84,4 +90,61 @@ bool node_job_answer_decode(struct bytes answer, struct arena *arena, struct nod
         return true;
     }
     return false;
+}
+
+/* ---- reports --------------------------------------------------------------------------------- */
+
+static void listed_job_fields(struct codec *codec, struct node_job *job)
+{
+    summary_fields(codec, job);
+    codec_u32(codec, &job->items_count, NODE_JOB_ITEMS_MAX);
+}
+
+static void alarm_fields(struct codec *codec, struct node_alarm *alarm)
+{
+    codec_u8(codec, &alarm->kind, NODE_ALARM_KINDS - 1);
+    codec_bool(codec, &alarm->active);
+    CODEC_NUMBERS(codec, &alarm->since_ms, &alarm->last_ms, &alarm->count);
+    codec_u32(codec, &alarm->slots_count, NODE_ALARM_SLOTS_MAX);
+    for (uint32_t i = 0; i < alarm->slots_count; i++)
+        codec_u32(codec, &alarm->slots[i], SLOTS_MAX - 1);
+    codec_string(codec, alarm->detail, sizeof(alarm->detail));
+}
+
+static void overdue_fields(struct codec *codec, struct node_overdue *item)
+{
+    codec_u64(codec, &item->ms, UINT64_MAX);
+    if (item->ms == 0)
+        return;
+    uint32_t slot_from_1 = (uint32_t)(item->slot + 1);
+    codec_u32(codec, &slot_from_1, SLOTS_MAX);
+    if (codec_is_reading(codec))
+        item->slot = (int32_t)slot_from_1 - 1;
+    text_field(codec, &item->blocked_by);
+    codec_check(codec, item->blocked_by != NULL);
+}
+
+static void report_fields(struct codec *codec, struct node_report *report)
+{
+    codec_fixed(codec, report->public_key, sizeof(report->public_key));
+    codec_err(codec, &report->readiness.err);
+    codec_string(codec, report->readiness.text, sizeof(report->readiness.text));
+    CODEC_ARRAY(codec, report->alarms, report->alarms_count, NODE_ALARM_KINDS, alarm_fields);
+    CODEC_ARRAY(codec, report->jobs, report->jobs_count, NODE_JOBS_MAX, listed_job_fields);
+    for (size_t work = 0; work < NODE_WORKS; work++)
+        overdue_fields(codec, &report->overdue[work]);
+}
+
+void node_report_encode(struct buf *out, const struct node_report *report)
+{
+    struct codec codec = codec_writer(out);
+    report_fields(&codec, (struct node_report *)report);
+}
+
+bool node_report_decode(struct bytes answer, struct arena *arena, struct node_report *ret)
+{
+    struct codec codec = codec_reader(answer, arena);
+    *ret = (struct node_report){.alarms = NULL};
+    report_fields(&codec, ret);
+    return codec_is_done(&codec);
 }

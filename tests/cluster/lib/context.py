@@ -118,7 +118,7 @@ class Context:
 
         def are_clear():
             left = [f"node {node.id}: {alarm['kind']}: {alarm['detail']}" for node in cluster.nodes
-                    for alarm in node.ask("GET", "/v1/alarms").json["alarms"] if alarm["kind"] not in provoked]
+                    for alarm in node.alarms() if alarm["kind"] not in provoked]
             expect(not left, "unexpected alarms: " + "; ".join(left))
             return True
         wait_until(are_clear, PATIENCE, "no alarm", pause=0.5, ignore=Failure)

@@ -146,6 +146,11 @@ class Node:
             reply = connection.exchange(method, path, body, self.with_token(headers))
         return reply.status, reply.headers, reply.body
 
+    def alarms(self):
+        """The alarms of this node, without those of the others."""
+        reply = self.insist("GET", "/v1/alarms", expect=200)
+        return [alarm for alarm in reply.json["alarms"] if alarm["node"] == int(reply.headers["Lethe-Node"])]
+
     def kill(self):
         """Sends SIGKILL and waits for the end of the process."""
         if self.is_running():

@@ -83,7 +83,7 @@ class Planted:
             self.refusals.add(problem["detail"])
         if state["replica_state"] != "normal" and state["leader"] == self.third.id:
             self.hands_over(channel, state, status)
-        for alarm in self.third.ask("GET", "/v1/alarms").json["alarms"]:
+        for alarm in self.third.alarms():
             self.raised |= {alarm["kind"]} if self.slot(channel) in alarm["slots"] else set()
         self.read_sound(channel)
         return status == 200 and state["replica_state"] == "normal" and self.copies() > 0
@@ -119,7 +119,7 @@ class Planted:
                 expect(bool(one.get("reason")) or not is_third, f"slot {slot} without a reason: {item}")
 
     def alarms(self):
-        return [alarm for node in self.cluster.nodes for alarm in node.ask("GET", "/v1/alarms").json["alarms"]
+        return [alarm for node in self.cluster.nodes for alarm in node.alarms()
                 if alarm["kind"] != "slow_disk"]  # the machine may be slow
 
     def clear(self):

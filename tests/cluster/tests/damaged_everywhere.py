@@ -88,7 +88,7 @@ def one_round(context, cluster, client, number):
     job = checked(cluster, slot)
     expect("diverged" in json.dumps(job) or "damaged" in json.dumps(job) or "corrupt" in json.dumps(job),
            f"the check found nothing: {job}")
-    alarms = [ask(node, "GET", "/v1/alarms")[1]["alarms"] for node in cluster.nodes]
+    alarms = [node.alarms() for node in cluster.nodes]
     expect(all(any(alarm["kind"] == "corrupt" for alarm in own) for own in alarms), f"alarms: {alarms}")
     for node in cluster.nodes:
         refused(client, node, channel, stored[channel], seq)

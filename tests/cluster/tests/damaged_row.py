@@ -65,12 +65,9 @@ class Rotted:
         expect(record["status"] == 200, f"a local read after the repair: {record}")
         seqs = [message[0] for message in record["messages"]]
         expect(seqs == [seq for seq in range(1, COUNT + 1) if seq not in gone], f"after the repair: {seqs}")
-        alarms = [alarm["kind"] for alarm in self.node_alarms()]
+        alarms = [alarm["kind"] for alarm in self.node.alarms()]
         expect("corrupt" in alarms and "diverged" in alarms, f"alarms: {alarms}")
         return spent
-
-    def node_alarms(self):
-        return json.loads(self.node.get("/v1/alarms")[2])["alarms"]
 
 
 def by_reader(rotted):
@@ -109,7 +106,7 @@ def alone(context):
         damaged = json.loads(body).get("damaged")
         expect(status == 200 and damaged == [{"start_seq": START - 1, "end_seq": START - 1}],
                f"a read of the channel returned {status} {body[:200]}")
-        expect("corrupt" in [alarm["kind"] for alarm in rotted.node_alarms()], "no alarm")
+        expect("corrupt" in [alarm["kind"] for alarm in rotted.node.alarms()], "no alarm")
         expect(rotted.local(channel, 1)[0] == 200, "an undamaged message cannot be read")
         if attempt == 0:
             expect(rotted.node.stop() == 0, "the node did not exit cleanly")

@@ -76,7 +76,7 @@ class Spoilt:
 
 def asks_for_replacement(node):
     """Returns the id of the alarm, or None."""
-    alarms = ask(node, "GET", "/v1/alarms")[1]["alarms"]
+    alarms = node.alarms()
     return next((one["id"] for one in alarms if one["kind"] == "corrupt" and "replace this node" in one["detail"]), None)
 
 

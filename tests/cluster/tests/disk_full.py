@@ -3,7 +3,6 @@
 free. If not a single byte is free, the ballast file is removed, so that deletes still work, also after a
 start. It is created again later. A write that meets a full disk may stop the node, but acknowledged data
 is never lost."""
-import json
 import os
 import time
 
@@ -16,12 +15,6 @@ SECONDS = 60
 MIB = 1 << 20
 STORAGE = {"memory_bytes": "8MiB", "soft_free_bytes": "24MiB", "hard_free_bytes": "8MiB",
            "ballast_bytes": "24MiB"}
-
-
-def alarms_of(node):
-    status, _, body = node.get("/v1/alarms")
-    expect(status == 200, f"alarms give {status}")
-    return json.loads(body)["alarms"]
 
 
 def below_the_soft_mark(context, cluster, client, node, disk, channels):
@@ -56,7 +49,7 @@ def without_a_byte(context, client, node, disk, channels):
     wait_until(lambda: client.append(node, (2, "full"))["status"] == 507, 10, "sends get 507 without free space")
     gone = client.delete(node, channels[1], {"keep": 1}, "without free space")
     expect(gone["status"] == 200, f"deletes give {gone['status']} {gone['code']} without free space")
-    alarms = alarms_of(node)
+    alarms = node.alarms()
     expect(any(a["kind"] == "nospace" and "ballast" in a["detail"] for a in alarms), f"alarms: {alarms}")
 
 
@@ -67,7 +60,7 @@ def comes_back(client, node, disk):
     ballast = os.path.join(node.data_dir, "ballast")
     wait_until(lambda: os.path.exists(ballast) and os.path.getsize(ballast) == 24 * MIB, 10,
                "the ballast is created again")
-    expect(alarms_of(node) == [], "the alarm was not cleared")
+    expect(node.alarms() == [], "the alarm was not cleared")
 
 
 def starts_on_a_full_disk(client, node, disk, channels):

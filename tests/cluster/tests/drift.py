@@ -82,7 +82,7 @@ class Faults:
     def refuse_damage(self):
         """A replica that differs is repaired, so the end of the run would not show it."""
         for node in self.cluster.nodes:
-            alarms = [one for one in node.insist("GET", "/v1/alarms", expect=200).json["alarms"]
+            alarms = [one for one in node.alarms()
                       if one["kind"] not in ("slow_disk", "clock_wrong", "clock_unconfirmed", *ALARMS)]
             expect(not alarms, f"node {node.id} has the alarms {alarms}")
 

@@ -22,7 +22,7 @@ def replace(cluster, node, new_id):
     node.wait_ready()
     nodes = {item["name"]: item["id"] for item in served(node, "GET", "/v1/cluster")["nodes"]}
     expect(nodes == {one.settings["node"]["name"]: one.id for one in cluster.nodes}, f"the nodes are {nodes}")
-    alarms = ask(node, "GET", "/v1/alarms")[1]["alarms"]
+    alarms = node.alarms()
     expect("node_replaced" in [alarm["kind"] for alarm in alarms], f"the alarms are {alarms}")
 
 

@@ -28,7 +28,7 @@ def count(node, channel):
 
 
 def alarms(node):
-    return {alarm["kind"]: alarm["active"] for alarm in ask(node, "GET", "/v1/alarms")[1]["alarms"]}
+    return {alarm["kind"]: alarm["active"] for alarm in node.alarms()}
 
 
 def wait_for_alarm(node, kind, active):

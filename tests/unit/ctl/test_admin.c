@@ -144,19 +144,16 @@ START_TEST(test_leader_balance)
 }
 END_TEST
 
-#define CLUSTER                                                                                                        \
-    {"GET /v1/cluster", "{\"nodes\":[{\"id\":1,\"http_address\":\"%URL%\"}],\"slots\":{"                               \
-                        "\"total\":1,\"with_leader\":1}}"}
-#define VERSION {"GET /version", "{\"node\":1}"}
-
 START_TEST(test_alarms)
 {
-    struct probe none = {.rows = {CLUSTER, VERSION, {"GET /v1/alarms", "{\"alarms\":[]}"}}};
+    struct probe none = {.rows = {{"GET /v1/alarms", "{\"alarms\":[]}"}}};
     ck_assert_int_eq(PROBE(&none, "alarm", "list"), CTL_OK);
     ck_assert_str_eq(none.out, "no alarms\n");
-    struct probe some = {.rows = {CLUSTER,
-                                  VERSION,
-                                  {"GET /v1/alarms", "{\"alarms\":[{\"id\":\"1-nospace\",\"kind\":"
+    struct probe partial = {
+        .rows = {{"GET /v1/alarms", "{\"alarms\":[],\"unreachable\":[{\"node\":2,\"detail\":\"d\"}]}"}}};
+    ck_assert_int_eq(PROBE(&partial, "alarm", "list"), CTL_UNREACHABLE);
+    ck_assert(probe_told(&partial, "node 2 is left out: d") && !probe_said(&partial, "no alarms"));
+    struct probe some = {.rows = {{"GET /v1/alarms", "{\"alarms\":[{\"id\":\"1-nospace\",\"kind\":"
                                                      "\"nospace\",\"node\":1}]}"},
                                   {"POST /v1/alarms/no:clear", "{\"code\":\"not_found\"}", 404},
                                   {"POST /v1/alarms/1-nospace:clear", "{}"}}};

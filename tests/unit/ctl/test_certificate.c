@@ -28,14 +28,13 @@ END_TEST
 
 START_TEST(keys_are_those_that_nodes_report)
 {
-    struct probe probe = {.rows = {{"GET /v1/cluster", "{\"identity\":\"" CLUSTER "\",\"replica_count\":3,"
-                                                       "\"nodes\":[{\"id\":1,\"http_address\":\"%URL%\"},"
-                                                       "{\"id\":2,\"http_address\":\"127.0.0.1:1\"}]}"},
-                                   {"GET /version", "{\"node\":1,\"certificate_key\":\"" KEY "\"}"},
-                                   {"GET /readyz", "ok"}}};
+    struct probe probe = {
+        .rows = {{"GET /v1/cluster", "{\"identity\":\"" CLUSTER "\",\"replica_count\":3,"
+                                     "\"nodes\":[{\"id\":1,\"report\":{\"certificate_key\":\"" KEY "\"}},{\"id\":2}],"
+                                     "\"unreachable\":[{\"node\":2,\"detail\":\"no answer\"}]}"}}};
     ck_assert_int_eq(PROBE(&probe, "certificate", "keys"), CTL_UNREACHABLE);
     ck_assert_str_eq(probe.out, "CLUSTER           REPLICAS  NODE  KEY\n" CLUSTER "  2         1     " KEY "\n");
-    ck_assert(probe_told(&probe, "the key of node 2 is missing: no answer at 127.0.0.1:1"));
+    ck_assert(probe_told(&probe, "node 2 is left out: no answer"));
 }
 END_TEST
 

@@ -12,8 +12,6 @@
         "{\"id\":2,\"state\":\"down\",\"http_address\":\"127.0.0.1:1\",\"slots\":2}],"                                 \
         "\"slots\":{\"total\":2,\"with_leader\":2,\"degraded\":1}}",                                                   \
     }
-#define VERSION {"GET /version", "{\"node\":1}"}
-#define READY {"GET /readyz", "ok"}
 #define SLOTS                                                                                                          \
     {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":1,\"view\":\"leader\","                                     \
                        "\"replicas\":[{\"node\":1,\"role\":\"leader\",\"state\":\"replicate\",\"match_"                \
@@ -32,16 +30,16 @@ static bool has(const char *text, const char *part)
 
 START_TEST(test_replicas)
 {
-    struct probe probe = {.rows = {CLUSTER, VERSION, READY, SLOTS}};
+    struct probe probe = {.rows = {CLUSTER, SLOTS}};
     ck_assert_int_eq(PROBE(&probe, "replicas"), CTL_OK);
     ck_assert(probe_said(&probe, "   0     1  leader    replicate     90       90    0"));
     ck_assert(probe_said(&probe, "   0     3  follower  down           -        -    -"));
     ck_assert(probe_said(&probe, "25 % of 2.0 KiB (512 B), 12 s left"));
     ck_assert(probe_said(&probe, "   1     2  leader    unseen"));
-    struct probe lagging = {.rows = {CLUSTER, VERSION, READY, SLOTS}};
+    struct probe lagging = {.rows = {CLUSTER, SLOTS}};
     ck_assert_int_eq(PROBE(&lagging, "replicas", "--lagging", "-o", "json"), CTL_OK);
     ck_assert(has(lagging.out, "\"node\": 2,") && !has(lagging.out, "\"node\": 1,"));
-    struct probe level = {.rows = {CLUSTER, VERSION, READY, SLOTS}};
+    struct probe level = {.rows = {CLUSTER, SLOTS}};
     ck_assert_int_eq(PROBE(&level, "replicas", "--slot", "2"), CTL_REFUSED);
     ck_assert(probe_told(&level, "there is no slot 2: the cluster has slots 0 to 1"));
 }
@@ -170,15 +168,14 @@ END_TEST
 START_TEST(test_jobs)
 {
     struct probe probe = {.rows = {CLUSTER,
-                                   VERSION,
-                                   READY,
                                    {"GET /v1/jobs ", "{\"jobs\":[{\"id\":\"1-2-3\",\"kind\":\"check\","
-                                                     "\"state\":\"done\",\"progress\":1}]}"},
+                                                     "\"state\":\"done\",\"progress\":1}],"
+                                                     "\"unreachable\":[{\"node\":2,\"detail\":\"no answer\"}]}"},
                                    {"POST /v1/jobs/1-2-3:cancel", "{\"id\":\"1-2-3\",\"state\":\"cancelled\"}"},
                                    {"GET /v1/jobs/no", "{\"code\":\"not_found\",\"detail\":\"there is none\"}", 404},
                                    {"GET /v1/jobs/1-2-3", "{\"id\":\"1-2-3\",\"state\":\"done\",\"progress\":1}"}}};
     ck_assert_int_eq(PROBE(&probe, "job", "list"), CTL_UNREACHABLE); /* of node 2 */
-    ck_assert(probe_told(&probe, "node 2: no answer at 127.0.0.1:1"));
+    ck_assert(probe_told(&probe, "node 2 is left out: no answer"));
     ck_assert(probe_said(&probe, "1-2-3  check  done      100 %"));
     ck_assert_int_eq(PROBE(&probe, "job", "show", "1-2-3"), CTL_OK);
     ck_assert_int_eq(PROBE(&probe, "job", "wait", "1-2-3"), CTL_OK);

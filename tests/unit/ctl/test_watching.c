@@ -8,12 +8,11 @@
 
 #define NODES(state)                                                                                                   \
     "\"nodes\":[{\"id\":1,\"state\":\"" state "\",\"http_address\":\"%URL%\",\"slots\":1,"                             \
-    "\"leaders\":1,\"last_contact_ms\":7}]"
+    "\"leaders\":1,\"last_contact_ms\":7,\"version\":\"9.8\",\"report\":{\"ready\":true}}]"
 #define CLUSTER(led, degraded)                                                                                         \
     {"GET /v1/cluster", "{\"cluster_id\":\"c\",\"version\":\"9\"," NODES("up") ",\"slots\":{"                          \
                                                                                "\"total\":1,\"with_leader\":" led      \
                                                                                ",\"degraded\":" degraded "}}"}
-#define VERSION {"GET /version", "{\"node\":1,\"version\":\"9.8\"}"}
 #define READY {"GET /readyz", "ok"}
 #define SLOTS                                                                                                          \
     {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":1,\"view\":\"leader\","                                     \
@@ -28,7 +27,7 @@
 
 START_TEST(test_status)
 {
-    struct probe well = {.rows = {CLUSTER("1", "0"), VERSION, READY, SLOTS, {"GET /v1/alarms", "{\"alarms\":[]}"}}};
+    struct probe well = {.rows = {CLUSTER("1", "0"), SLOTS, {"GET /v1/alarms", "{\"alarms\":[]}"}}};
     ck_assert_int_eq(PROBE(&well, "status"), CTL_OK);
     ck_assert(probe_said(&well, "c, version 9, ") &&
               probe_said(&well, ": healthy\nnodes     1: 1 ready\n"
@@ -37,19 +36,17 @@ START_TEST(test_status)
                                 "logs      1,234 entries in 2.0 KiB; 5 delete records; 3 channels\n"
                                 "alarms    none\n"));
     ck_assert(probe_said(&well, "   1  -     yes    up         1        1    0  9.8"));
-    struct probe degraded = {.rows = {CLUSTER("1", "1"), VERSION, READY, SLOTS}};
+    struct probe degraded = {.rows = {CLUSTER("1", "1"), SLOTS}};
     ck_assert_int_eq(PROBE(&degraded, "status"), CTL_REFUSED);
     ck_assert(probe_said(&degraded, "NOT HEALTHY"));
-    struct probe behind = {.rows = {CLUSTER("1", "0"), VERSION, READY, DEGRADED}};
+    struct probe behind = {.rows = {CLUSTER("1", "0"), DEGRADED}};
     ck_assert_int_eq(PROBE(&behind, "status"), CTL_REFUSED);
     ck_assert(probe_said(&behind, "1 with a leader, 1 degraded\n"));
-    struct probe leaderless = {.rows = {CLUSTER("0", "0"), VERSION, READY, SLOTS}};
+    struct probe leaderless = {.rows = {CLUSTER("0", "0"), SLOTS}};
     ck_assert_int_eq(PROBE(&leaderless, "status", "-o", "json"), CTL_REFUSED);
     ck_assert(probe_said(&leaderless, "\"healthy\": false,"));
     /* Only the leader of a slot knows how far its replicas are behind. */
     struct probe unknown = {.rows = {CLUSTER("0", "1"),
-                                     VERSION,
-                                     READY,
                                      {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":0,\"view\":\"local\","
                                                         "\"replicas\":[{\"node\":1,\"lag\":0}]}]}"}}};
     ck_assert_int_eq(PROBE(&unknown, "status"), CTL_REFUSED);
@@ -57,8 +54,6 @@ START_TEST(test_status)
     ck_assert(probe_said(&unknown, "   0     -  -     leaderless    -  -"));
     struct probe alarmed = {
         .rows = {CLUSTER("1", "0"),
-                 VERSION,
-                 READY,
                  SLOTS,
                  {"GET /v1/alarms", "{\"alarms\":[{\"id\":\"1-nospace\",\"kind\":\"nospace\",\"node\":1,"
                                     "\"detail\":\"2 % free\"}]}"},
@@ -70,29 +65,26 @@ START_TEST(test_status)
                                    "jobs      check 1-2, 25 %\n"));
     static const char overdue[] = "{\"alarms\":[],\"overdue\":[{\"id\":\"1-purge\",\"work\":\"purge\",\"node\":1,"
                                   "\"slot\":3,\"overdue_ms\":5000,\"blocked_by\":\"snapshot\"}]}";
-    struct probe late = {.rows = {CLUSTER("1", "0"), VERSION, READY, SLOTS, {"GET /v1/alarms", overdue}}};
+    struct probe late = {.rows = {CLUSTER("1", "0"), SLOTS, {"GET /v1/alarms", overdue}}};
     ck_assert_int_eq(PROBE(&late, "status"), CTL_OK);
     ck_assert(probe_said(&late, "overdue   purge, node 1, slot 3: 5"));
     ck_assert(probe_said(&late, " late, blocked by snapshot\n"));
     /* A problem is shown whole: what to do is at its end. */
     struct probe unready = {
-        .rows = {CLUSTER("1", "0"),
-                 VERSION,
-                 {"GET /readyz",
-                  "{\"code\":\"unready\",\"detail\":\"node 2 is a member of this cluster, but the data "
-                  "directory of this node is from a time before that, and so it may lack messages "
-                  "that were acknowledged: replace this node (lethectl node replace)\"}",
-                  503},
+        .rows = {{"GET /v1/cluster", "{\"nodes\":[{\"id\":1,\"report\":{\"ready\":false,\"detail\":\"node 2 is a "
+                                     "member of this cluster, but the data "
+                                     "directory of this node is from a time before that, and so it may lack messages "
+                                     "that were acknowledged: replace this node (lethectl node replace)\"}}]}"},
                  SLOTS}};
     ck_assert_int_eq(PROBE(&unready, "status"), CTL_REFUSED);
-    ck_assert(probe_said(&unready, "node 1: 503 unready: node 2 is a member") &&
+    ck_assert(probe_said(&unready, "node 1: node 2 is a member") &&
               probe_said(&unready, "replace this node (lethectl node replace)\n"));
 }
 END_TEST
 
 START_TEST(test_watch)
 {
-    struct probe probe = {.rows = {CLUSTER("1", "0"), VERSION, READY, SLOTS}};
+    struct probe probe = {.rows = {CLUSTER("1", "0"), SLOTS}};
     ck_assert_int_eq(PROBE(&probe, "status", "--watch=100ms", "--count", "3"), CTL_OK);
     const char *second = strstr(probe.out + 1, "\n\ncluster ");
     ck_assert(second != NULL && strstr(second + 2, "\n\ncluster ") != NULL);
@@ -227,6 +219,10 @@ START_TEST(test_exit_when_healthy)
     ck_assert_int_eq(PROBE(&behind, "health", "--exit-when-healthy", "--timeout", "400ms"), CTL_NOT_YET);
     struct probe unknown = {.rows = {READY, CLUSTER("1", "0"), {"GET /v1/slots ", "{\"slots\":[{\"leader\":0}]}"}}};
     ck_assert_int_eq(PROBE(&unknown, "health", "--exit-when-healthy", "--timeout", "400ms"), CTL_NOT_YET);
+    struct probe other = {
+        .rows = {READY, {"GET /v1/cluster", "{\"nodes\":[{\"id\":2,\"report\":{\"detail\":\"behind\"}}]}"}}};
+    ck_assert_int_eq(PROBE(&other, "health", "--exit-when-healthy", "--timeout", "400ms"), CTL_NOT_YET);
+    ck_assert(probe_told(&other, "not healthy: node 2: behind"));
     struct probe silent = {.rows = {{"GET /readyz", NULL}}};
     ck_assert_int_eq(PROBE(&silent, "health", "--exit-when-healthy", "--timeout", "300ms"), CTL_NOT_YET);
 }

@@ -11,6 +11,7 @@
 #include "certificate/certificate.h"
 #include "fake_changes.h"
 #include "node/jobs/jobs.h"
+#include "node/report.h"
 #include "sys/clock.h"
 #include "sys/thread.h"
 #include "unit.h"
@@ -360,7 +361,9 @@ static struct blob *answer_of_owner(const struct node_call *call)
     struct buf out = BUF_INIT;
     if (question.data[0] == NODE_JOB_ASK_CANCEL)
         job.state = NODE_JOB_CANCELLED;
-    if (question.data[0] == NODE_JOB_ASK_GET || question.data[0] == NODE_JOB_ASK_CANCEL)
+    if (question.data[0] == NODE_JOB_ASK_REPORT)
+        node_report_encode(&out, &(struct node_report){.jobs = &job, .jobs_count = 1});
+    else if (question.data[0] == NODE_JOB_ASK_GET || question.data[0] == NODE_JOB_ASK_CANCEL)
         jobs_encode(&out, &job);
     else
         buf_append_string(&out, job.id);
@@ -955,6 +958,12 @@ const char *node_alarm_slug(enum node_alarm_kind kind)
 #undef X
     };
     return slugs[kind];
+}
+
+void node_get_overdue(struct node *node, struct node_overdue ret[NODE_WORKS])
+{
+    (void)node;
+    memset(ret, 0, NODE_WORKS * sizeof(*ret));
 }
 
 void node_get_metrics(struct node *node, struct node_metrics *ret)

@@ -379,12 +379,33 @@ START_TEST(admin_requests)
 }
 END_TEST
 
+START_TEST(names_the_nodes_without_a_report)
+{
+    static const char *const paths[] = {"/v1/cluster?reports=true", "/v1/alarms", "/v1/jobs"};
+    start();
+    fake_node_set_follower(node, 1);
+    for (size_t i = 0; i < ARRAY_LEN(paths); i++) {
+        ck_assert_int_eq(ask("GET", paths[i], NULL, NULL), 200);
+        ck_assert(client_has(&client, "\"unreachable\":[]"));
+    }
+    ck_assert(client_has(&client, "\"kind\":\"compaction\",\"state\":\"running\",\"node\":2,"));
+    fake_node_fail(node, NODE_CALL_JOB, ERR_OUTCOME_UNKNOWN, 0);
+    for (size_t i = 0; i < ARRAY_LEN(paths); i++) {
+        ck_assert_int_eq(ask("GET", paths[i], NULL, NULL), 200);
+        ck_assert(client_has(&client, "\"unreachable\":[{\"node\":2,\"detail\":\"no answer in time\"}]"));
+    }
+    stop();
+}
+END_TEST
+
 START_TEST(lists_jobs)
 {
     start();
     fake_node_fail(node, NODE_CALL_PLACEMENT, ERR_NO_LEADER, 0);
     ck_assert_int_eq(ask("GET", "/v1/jobs", NULL, NULL), 200);
-    ck_assert_str_eq(client.body, "{\"jobs\":[],\"more\":false,\"next_cursor\":null,\"unknown\":\"told to fail\"}\n");
+    ck_assert_str_eq(
+        client.body,
+        "{\"jobs\":[],\"more\":false,\"next_cursor\":null,\"unknown\":\"told to fail\",\"unreachable\":[]}\n");
     ck_assert_int_eq(post("/v1/admin/checks", "{\"slot\":16}"), 404);
     ck_assert_int_eq(post("/v1/admin/checks", "{\"slot\":1.5}"), 400);
     ck_assert_int_eq(post("/v1/admin/checks", "{}"), 202);
@@ -404,8 +425,8 @@ START_TEST(lists_jobs)
     ck_assert_int_eq(ask("POST", "/v1/jobs/1-7-1:cancel", NULL, NULL), 409);
     ck_assert_int_eq(ask("GET", "/v1/jobs/1-6-1", NULL, NULL), 404);
     ck_assert_int_eq(ask("GET", "/v1/jobs", NULL, NULL), 200);
-    ck_assert(client_has(&client, "\"items_count\":5}],\"more\":false,"
-                                  "\"unknown\":\"told to fail\"}"));
+    ck_assert(client_has(&client, "\"items_count\":5}],\"more\":false,\"next_cursor\":null,"
+                                  "\"unknown\":\"told to fail\",\"unreachable\":[]}"));
     stop();
 }
 END_TEST
@@ -910,6 +931,7 @@ static const TTest *const *all_tests(size_t *ret_count)
                                  balances_leaders,
                                  admin_requests,
                                  operations_on_nodes,
+                                 names_the_nodes_without_a_report,
                                  lists_jobs,
                                  jobs_of_other_nodes,
                                  failed_admin_requests,

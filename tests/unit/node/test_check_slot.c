@@ -7,6 +7,7 @@
 #include "node/catchup/state.h"
 #include "node/engine/rates.h"
 #include "node/jobs/jobs.h"
+#include "node/report.h"
 #include "wire/frame.h"
 
 Suite *suite_check(void);
@@ -562,6 +563,24 @@ START_TEST(any_node_starts_shows_and_cancels_a_job)
     for (size_t len = 0; len < answer.len; len++)
         ck_assert(!node_job_answer_decode(bytes_of(answer.data, len), &arena, &job));
     test_call_done(&call);
+    /* The report of a node has its jobs and alarms. */
+    struct node_report report, at_owner;
+    node_set_stale_credentials(world->machines[owner].node, "old files");
+    call = ask(world, other, owner, NODE_JOB_ASK_REPORT, "");
+    answer = blob_bytes(call.call.answer);
+    for (size_t len = 0; len < answer.len; len++)
+        ck_assert(!node_report_decode(bytes_of(answer.data, len), &arena, &report));
+    ck_assert(node_report_decode(answer, &arena, &report));
+    node_get_report(world->machines[owner].node, &arena, &at_owner);
+    ck_assert_int_eq(report.readiness.err, at_owner.readiness.err);
+    ck_assert_str_eq(report.readiness.text, at_owner.readiness.text);
+    ck_assert_uint_eq(report.jobs_count, 1);
+    ck_assert_uint_eq(report.alarms_count, 1);
+    ck_assert_str_eq(report.jobs[0].id, id);
+    ck_assert_str_eq(report.alarms[0].detail, "old files");
+    test_call_done(&call);
+    expect_err(ask(world, other, owner, NODE_JOB_ASK_CLEAR_ALARM, "stale_credentials"), ERR_CONFLICT, "old files");
+    expect_err(ask(world, other, owner, NODE_JOB_ASK_CLEAR_ALARM, "nonsense"), ERR_NOT_FOUND, "unknown kind");
     expect_err(ask(world, other, owner, NODE_JOB_ASK_CANCEL, id), ERR_CONFLICT, "has ended");
     expect_err(ask(world, other, owner, NODE_JOB_ASK_GET, "1-1-99"), ERR_NOT_FOUND, "1-1-99");
     expect_err(ask(world, other, 9, NODE_JOB_ASK_GET, "9-1-1"), ERR_NOT_FOUND, "no node 9");

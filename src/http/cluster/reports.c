@@ -1,0 +1,92 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Implements reports.h. */
+#include "http/cluster/reports.h"
+
+#include <stdio.h>
+
+#include "http/cluster/jobs.h"
+#include "sys/clock.h"
+
+struct collection {
+    struct reports reports;
+    reports_handler *next;
+};
+
+/* Returns why the peer is not asked, or NULL if it is. */
+static const char *obstacle_of(struct request *req, const struct node_cluster *cluster, const struct node_peer *peer)
+{
+    if (cluster->is_stalled) /* calls need the loop */
+        return "not asked, because the node that replies is stalled";
+    if (peer->up)
+        return NULL;
+    char text[sizeof(peer->refusal) + sizeof(peer->address) + 64];
+    if (peer->refusal[0] != '\0')
+        (void)snprintf(text, sizeof(text), "no connection to it: %s", peer->refusal);
+    else
+        (void)snprintf(text, sizeof(text), "no answer at %s", peer->address);
+    return arena_string(&req->arena, bytes_of_string(text));
+}
+
+static void take_answer(struct request *req, struct node_call *call, struct reported *ret)
+{
+    if (call->err == ERR_OUTCOME_UNKNOWN)
+        ret->failure = "no answer in time";
+    else if (call->err != OK)
+        ret->failure = call->why.text;
+    else if (!node_report_decode(blob_bytes(call->answer), &req->arena, &ret->report))
+        ret->failure = "it runs another version, and its answer cannot be read";
+    node_call_free_result(call);
+}
+
+static void answered(struct request *req)
+{
+    struct collection *collection = req->state;
+    struct reports *reports = &collection->reports;
+    for (uint32_t i = 0; i < req->calls_count; i++)
+        for (uint32_t at = 0; at < reports->count; at++)
+            if (reports->nodes[at].node == req->calls[i].job.node)
+                take_answer(req, &req->calls[i], &reports->nodes[at]);
+    collection->next(req, reports);
+}
+
+void reports_collect(struct request *req, reports_handler *next, void *arg)
+{
+    struct node *node = http_node(req->http);
+    struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
+    node_get_cluster(node, cluster);
+    struct collection *collection = req->state = arena_alloc(&req->arena, sizeof(*collection));
+    struct reported *nodes = arena_zero(&req->arena, cluster->peers_count * sizeof(*nodes));
+    struct node_call *calls = arena_alloc(&req->arena, cluster->peers_count * sizeof(*calls));
+    uint32_t asked = 0;
+    *collection = (struct collection){{cluster, nodes, cluster->peers_count, arg}, next};
+    for (uint32_t i = 0; i < cluster->peers_count; i++) {
+        const struct node_peer *peer = &cluster->peers[i];
+        nodes[i].node = peer->id;
+        if (peer->self) {
+            node_get_report(node, &req->arena, &nodes[i].report);
+            continue;
+        }
+        nodes[i].failure = obstacle_of(req, cluster, peer);
+        if (nodes[i].failure != NULL)
+            continue;
+        jobs_prepare_ask(req, &calls[asked], peer->id, NODE_JOB_ASK_REPORT, BYTES_NONE);
+        /* Not the request's deadline, which earlier calls may have used up. */
+        calls[asked++].deadline_ms = clock_mono_ms() + REPORTS_WAIT_MS;
+    }
+    if (asked == 0)
+        next(req, &collection->reports);
+    else
+        request_wait_calls(req, calls, asked, answered);
+}
+
+json_t *reports_unreachable_json(const struct reports *reports)
+{
+    json_t *list = json_array();
+    for (uint32_t i = 0; i < reports->count; i++) {
+        const struct reported *one = &reports->nodes[i];
+        if (one->failure != NULL)
+            json_array_append_new(list,
+                                  JTREE_OBJECT({"node", jtree_u64(one->node)}, {"detail", jtree_text(one->failure)}));
+    }
+    return list;
+}
