@@ -10,7 +10,7 @@ client-check: $(BUILD)/bin/lethed ## generate Go clients from api/openapi.yaml, 
 clients-check: $(BUILD)/bin/lethed ## test the Python and the TypeScript client with three nodes
 	$(Q)$(RUN_SUITE).clients.run
 
-proxy-check: all ## test the nginx and HAProxy configurations of docs/guides/proxy.md (T=nginx)
+proxy-check: all ## test docs/guides/proxy.md, and lethectl and other guides through its proxy (T=test_frozen)
 	$(Q)$(RUN_SUITE).proxies.run $(T)
 
 .PHONY: assistant assistant-check
