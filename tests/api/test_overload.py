@@ -167,3 +167,14 @@ def test_requests_without_a_token_take_no_memory(_daemon):
                 node.ask("GET", "/v1/channels/2/guest-1/messages", headers=bearer(tokens["guest"]), expect=200)
                 for path in ("/ui/", "/openapi.json", "/readyz"):
                     node.ask("GET", path, expect=200)
+
+
+def test_a_wait_for_a_job_does_not_grow(_daemon):
+    """Each wait reads all 64 slots about ten times. If it kept the memory of each reading, these would get 503."""
+    with Daemon("--http-max-inflight-bytes", "8MiB") as node, contextlib.ExitStack() as stack:
+        node.ask("PUT", "/v1/consumers/index", MINE, expect=200)
+        job = node.ask("POST", "/v1/messages:delete", MINE, expect=202).json["id"]
+        request = head(f"/v1/jobs/{job}?wait_for=confirmed&wait=3s")
+        for sock in [stack.enter_context(connect(node, "127.0.0.1", request)) for _ in range(40)]:
+            sock.settimeout(PATIENCE)
+            equal(sock.recv(12), b"HTTP/1.1 200", "the reply to a wait")

@@ -182,16 +182,16 @@ static void begin_round(struct request *req)
     bool needs_all_slots = listing->source == MSG_JOBS_OPEN || listing->source == MSG_JOBS_UNAPPLIED;
     listing->count = 0;
     listing->has_horizon = false;
-    listing->reading.scan = (struct slot_scan){.end = needs_all_slots ? node_slot_count(http_node(req->http)) : 1,
-                                               .consistency = NODE_LINEARIZABLE,
-                                               .left = 1,
-                                               .ask = ask,
-                                               .visit = visit,
-                                               .finish = candidates_found,
-                                               .takes_errors = true,
-                                               .is_unbounded = true};
+    const struct slot_scan scan = {.end = needs_all_slots ? node_slot_count(http_node(req->http)) : 1,
+                                   .consistency = NODE_LINEARIZABLE,
+                                   .left = 1,
+                                   .ask = ask,
+                                   .visit = visit,
+                                   .finish = candidates_found,
+                                   .takes_errors = true,
+                                   .is_unbounded = true};
     req->timed_from_ms = clock_mono_ms();
-    slot_scan_start(req);
+    slot_scan_restart(req, &listing->reading.scan, scan);
 }
 
 /* ---- the start -------------------------------------------------------------------------------- */

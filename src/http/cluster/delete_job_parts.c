@@ -104,14 +104,14 @@ void job_parts_read(struct request *req, request_handler *next)
     reading->req = req;
     reading->unread = 0;
     reading->sums = arena_zero(&req->arena, reading->count * sizeof(*reading->sums));
-    reading->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
-                                       .consistency = NODE_LINEARIZABLE,
-                                       .left = 1,
-                                       .ask = ask,
-                                       .visit = visit,
-                                       .finish = next,
-                                       .takes_errors = true};
-    slot_scan_start(req);
+    const struct slot_scan scan = {.end = node_slot_count(http_node(req->http)),
+                                   .consistency = NODE_LINEARIZABLE,
+                                   .left = 1,
+                                   .ask = ask,
+                                   .visit = visit,
+                                   .finish = next,
+                                   .takes_errors = true};
+    slot_scan_restart(req, &reading->scan, scan);
 }
 
 /* ---- what the parts add up to ----------------------------------------------------------------- */

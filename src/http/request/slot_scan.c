@@ -3,6 +3,8 @@
  * (slot_scan.h). */
 #include "http/request/slot_scan.h"
 
+#include <string.h>
+
 #include "http/request/read_options.h"
 #include "http/request/reply.h"
 #include "sys/clock.h"
@@ -87,8 +89,12 @@ void slot_scan_start(struct request *req)
     }
     if (count > HTTP_LIST_SLOTS_AT_ONCE)
         count = HTTP_LIST_SLOTS_AT_ONCE;
-    scan->calls = arena_alloc(&req->arena, count * sizeof(*scan->calls));
-    scan->queries = arena_zero(&req->arena, count * sizeof(*scan->queries));
+    if (count > scan->capacity) {
+        scan->calls = arena_alloc(&req->arena, count * sizeof(*scan->calls));
+        scan->queries = arena_alloc(&req->arena, count * sizeof(*scan->queries));
+        scan->capacity = count;
+    }
+    memset(scan->queries, 0, count * sizeof(*scan->queries));
     /* the handlers read the store, so they must run on a disk-read thread, even after request_yield */
     req->is_long = true;
     scan->group = scan->at;
@@ -96,6 +102,15 @@ void slot_scan_start(struct request *req)
     for (uint32_t slot = scan->at; slot < scan->group_end; slot++)
         prepare(req, scan, slot);
     request_wait_calls(req, scan->calls, count, group_asked);
+}
+
+void slot_scan_restart(struct request *req, struct slot_scan *scan, struct slot_scan next)
+{
+    next.calls = scan->calls;
+    next.queries = scan->queries;
+    next.capacity = scan->capacity;
+    *scan = next;
+    slot_scan_start(req);
 }
 
 const struct node_call *slot_scan_call(const struct slot_scan *scan)

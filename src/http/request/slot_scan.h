@@ -17,6 +17,7 @@ struct slot_scan {
     bool more;
     struct node_call *calls;   /* in arena; calls of the current group */
     struct msg_query *queries; /* in arena; their queries */
+    uint32_t capacity;         /* of `calls` and `queries`, which every group uses again */
     /* Sets the query for at most limit items of a slot. For slot `at` it continues where the list
      * stopped, for later slots it starts at the beginning. */
     void (*ask)(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret);
@@ -36,6 +37,9 @@ const struct node_call *slot_scan_call(const struct slot_scan *scan); /* the cal
 
 /* Starts the scan, or its next group of slots. req->state must begin with the struct slot_scan. */
 void slot_scan_start(struct request *req);
+/* Replaces *scan, which has ended or is zeroed, by `next`, and starts it. The memory of the calls is used again, so a
+ * request that scans many times does not grow. */
+void slot_scan_restart(struct request *req, struct slot_scan *scan, struct slot_scan next);
 /* Reads the parameters limit and consistency. */
 MUST_USE enum err slot_scan_parse(struct request *req, struct slot_scan *scan, struct why *why);
 /* Ends the page and sends it. In JSON, the caller has closed the list. next is used only if the list has more items. */
