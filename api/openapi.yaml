@@ -3000,7 +3000,7 @@ components:
         node_removed: '503: this node was removed from the cluster'
         new_data_directory: '503: the cluster knows this node with a different data directory'
         old_data_directory: '503: this node''s data directory is an outdated copy'
-        too_stale: '503: this node has not applied the requested log index yet'
+        too_stale: '503: this node''s replica is behind, or may have missed deletes'
         proven_lost: '503: another leader replaced the command before it was committed'
         unready: '503: this replica is not ready to serve requests'
         disk_full: '507: the disk is nearly full'
@@ -3396,10 +3396,8 @@ components:
         staleness_ms:
           description: >-
             Age of the data: the reply includes everything that was acknowledged before this time. 0 for a
-            linearizable read; null if the node has not received a heartbeat of a leader since its start.
-          type:
-          - integer
-          - 'null'
+            linearizable read.
+          type: integer
           format: int64
       required:
       - consistency
@@ -6757,7 +6755,9 @@ components:
     consistency:
       name: consistency
       in: query
-      description: How fresh the read must be. The default is linearizable.
+      description: >-
+        How fresh the read must be. The default is linearizable. A local read can be up to 5 seconds behind, and has
+        every delete from before its node started. If the node cannot ensure that, it returns 503 `too_stale`.
       schema:
         type: string
         enum:
@@ -6767,8 +6767,8 @@ components:
       name: max_staleness
       in: query
       description: >-
-        With `consistency=local`: maximum age of the data. Returns 503 if this node's data may be older, or if the
-        age is unknown.
+        With `consistency=local`: maximum age of the data, if 5 seconds are too much. Returns 503 at once if this
+        node's data may be older, or if the age is unknown.
       schema:
         type: string
       example: 2s

@@ -16,7 +16,6 @@
 #include "node/engine/space.h"
 #include "node/internal.h"
 #include "sys/log.h"
-#include "wire/command.h"
 #include "wire/config.h"
 
 struct boot_run {
@@ -29,8 +28,7 @@ struct boot_run {
     uint32_t configs_count, configs_capacity;
     struct raft_config_at *later; /* configurations in log entries that are not applied yet */
     uint32_t later_count, later_capacity;
-    raft_index last_delete; /* index of the last delete or edit that is not applied yet; 0: none */
-    bool is_removed;        /* boot.install is the marker of a removed replica */
+    bool is_removed; /* boot.install is the marker of a removed replica */
     struct store_value value;
 };
 
@@ -116,9 +114,6 @@ static enum err boot_sizes(struct node *node, slot_id slot, struct boot_run *run
     while (bad == OK && store_iter_next(iter)) {
         const struct raftlog_entry *row = store_iter_entry(iter);
         bad = boot_later_config(run, row, why);
-        uint8_t kind = row->kind == RAFT_ENTRY_DATA ? command_kind_of(row->payload) : 0;
-        if (kind == COMMAND_DELETE || kind == COMMAND_EDIT)
-            run->last_delete = next;
         run->sizes = alloc_grow(run->sizes, run->sizes_count, &run->sizes_capacity, sizeof(uint32_t));
         run->sizes[run->sizes_count++] = (uint32_t)row->payload.len;
         next++;
@@ -356,11 +351,6 @@ static void boot_raft(struct node *node, struct group *group, const struct node_
     group->term = status.term;
     group->vote = status.vote;
     group->commit = status.commit;
-    /* Local reads wait until every delete that may have been visible before the restart is applied again. The stored
-     * commit index can be two seconds old, so this includes deletes above it. */
-    group->readable_from = MAX(run->last_delete, status.commit);
-    if (status.amnesia && run->boot.promised_last.index > group->readable_from)
-        group->readable_from = run->boot.promised_last.index; /* a lost entry may be a delete */
     group->last_at_start = status.last.index;
     group->applying = group->applied = group->durable_applied = run->boot.applied;
     notifications_applied(group);

@@ -241,7 +241,7 @@ struct node_admin {
 enum node_consistency {
     NODE_LINEARIZABLE, /* sees every write and delete that was acknowledged before the call */
     NODE_LEADER,       /* a leader asks no majority, so it is stale if just replaced; on a follower: linearizable */
-    NODE_LOCAL         /* does not ask the leader, so it may return deleted messages; max_staleness_ms limits the lag */
+    NODE_LOCAL         /* asks no other node if node_is_current; otherwise as linearizable, but never forwarded */
 };
 
 /* The node's own state for an open call. Callers leave it 0. */
@@ -287,8 +287,7 @@ struct node_call {
              * member answers these queries; a call without queries then ends with ERR_UNREADY. */
             const struct msg_query *queries;
             uint32_t queries_count;
-            /* Set before on_done: the data includes everything that was acknowledged more than staleness_ms
-             * ago. 0: linearizable. May be NODE_UNKNOWN */
+            /* Set before on_done: the data has all that was acknowledged longer ago than this. 0: linearizable */
             uint64_t staleness_ms;
         } read;
         struct {
@@ -343,6 +342,8 @@ MUST_USE enum err node_call_start(struct node *node, struct node_call *call, str
 /* Returns the id of the cluster's current history (msg/changes.h), which changes with each restore. Returns 0 while
  * the node is in no cluster; no read succeeds until then. */
 uint64_t node_history(const struct node *node);
+/* Whether the replica here was up to date a moment ago (calls/read.c). If not, return no message without a READ. */
+bool node_is_current(struct node *node, uint32_t slot);
 /* Answers a query from this node's own store, which may be out of date. Returns ret->err. Errors: those of the
  * query; ERR_UNREADY  the replica here is being replaced, or there is none */
 MUST_USE enum err node_ask(struct node *node, const struct msg_query *query, struct arena *arena,
@@ -355,10 +356,9 @@ MUST_USE enum err node_try_ask(struct node *node, const struct msg_query *query,
  * reads of the store calls this before each piece of work, with its own number below NODE_READ_THREADS_MAX. */
 enum { NODE_READ_THREADS_MAX = 64 };
 void node_watch_read_thread(struct node *node, uint32_t number);
-/* Answers call->read.queries[at] after a READ call has ended with OK: reads this node's store, or decodes
- * call->answer if another node did the read. The result may borrow from call->answer. Returns
- * ret->err. Errors: those of the query; ERR_UNREADY  the replica here is being replaced: repeat the
- * call */
+/* Answers call->read.queries[at] after a READ call has ended with OK: reads this node's store, or decodes call->answer
+ * if another node did the read. The result may borrow from call->answer. Returns ret->err.
+ * Errors: those of the query; ERR_UNREADY  the replica here is being replaced: repeat the call */
 MUST_USE enum err node_answer(struct node *node, const struct node_call *call, uint32_t at, struct arena *arena,
                               struct msg_answer *ret, struct why *why);
 

@@ -27,11 +27,9 @@ enum { READY_US = 100000 };
 
 /* ---- 1: the log ------------------------------------------------------------------------------ */
 
-/* Lowers the indexes that reads and readiness wait for after a restart, because the log now ends at `last`. */
+/* Lowers the index that readiness waits for after a restart, because the log now ends at `last`. */
 static void ready_limit_replay(struct group *group, raft_index last)
 {
-    if (group->readable_from > last)
-        group->readable_from = last;
     if (group->last_at_start > last)
         group->last_at_start = last;
 }

@@ -35,9 +35,23 @@ static void node_second(struct node *node)
     outage_second(node);
 }
 
+/* The monotonic clock stands still while the machine is suspended, but the replicas grow older. */
+static void count_suspension(struct node *node, uint64_t boot_ms)
+{
+    int64_t suspended_ms = (int64_t)(boot_ms - node->now_ms);
+    int64_t ticks = (suspended_ms - node->suspended_ms) / (int64_t)node->options.tick_ms;
+    if (ticks <= 0)
+        return;
+    node->suspended_ms = suspended_ms;
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        raft_slept(node->groups[i].raft, (uint64_t)ticks);
+}
+
 void node_wake(struct node *node)
 {
+    uint64_t boot_ms = node->world.boot_ms(node->world.arg); /* first, so that a delay is not taken for a suspension */
     node->now_ms = node_now_us(node) / 1000;
+    count_suspension(node, boot_ms);
     uint64_t due = (node->now_ms - node->driver->ticked_ms) / node->options.tick_ms;
     if (due <= NODE_TICKS_MAX)
         return;

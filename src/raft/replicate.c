@@ -215,11 +215,13 @@ void replicate_need_install(struct raft *raft, struct progress *p, bool ordered)
 /* ---- heartbeats ----------------------------------------------------------------------------------- */
 /* Sends a heartbeat to each peer. It carries the leader's full commit index, which is safe because a follower
  * commits only entries that it has compared with the leader's log (R17F). RAFT_UNCONFIRMED warns that the index may
- * be out of date: no majority has replied lately, or this leader has not yet committed an entry of its own term. */
+ * be out of date: no majority has replied lately, this leader has not yet committed an entry of its own term, or it has
+ * told another node to take over, which needs no election timeout. */
 void replicate_heartbeats(struct raft *raft)
 {
     raft->heartbeat_elapsed = 0;
-    bool is_confirmed = replicate_has_own_term_commit(raft) && replicate_confirmed_tick(raft) == raft->tick;
+    bool is_confirmed =
+        replicate_has_own_term_commit(raft) && replicate_confirmed_tick(raft) == raft->tick && !raft->take_over_sent;
     for (uint32_t i = 0; i < raft->peers_count; i++) {
         struct progress *p = &raft->peers[i];
         struct raft_packet *packet = out_packet(raft, RAFT_HEARTBEAT, p->peer);

@@ -318,7 +318,7 @@ def comes_back_by_itself(one):
 
 
 def survives_a_partition(one):
-    """disconnected from the others, a node refuses writes and serves local reads; then it catches up"""
+    """disconnected from the others, a node refuses writes and reads; then it catches up"""
     network, container = one.peers_network(), one.container(1)
     docker("network", "disconnect", network, container)
     one.send_round((2, 3), 42, 8)
@@ -332,8 +332,8 @@ def survives_a_partition(one):
     check(status == 503, f"a minority accepted a message: {status} {reply}")
     status, reply = one.call(1, "GET", one.path(CHANNELS[2], "/messages"))
     check(status == 503, f"a minority served a linearizable read: {status} {reply}")
-    stale = one.messages(1, CHANNELS[2], "local")
-    check(len(stale) > 0 and stale != one.expected(CHANNELS[2]), "local reads do not show the old data")
+    status, reply = one.call(1, "GET", one.path(CHANNELS[2], "/messages?consistency=local"))
+    check(status == 503, f"a node that has missed a delete served a local read: {status} {reply}")
     check(one.health(1) == "healthy", "/livez must not depend on a majority")
     docker("network", "connect", "--alias", "peer1", network, container)
     one.wait_ready(NODES)

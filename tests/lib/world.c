@@ -207,6 +207,7 @@ static enum err open_node(struct machine *machine, struct why *why)
     machine->msg = msg_new(&(struct msg_options){.store = machine->store, .slot_count = world->slots});
     machine->start = world->starts;
     machine->boots++;
+    machine->started_us = world->now_us;
     machine->probe = 0;
     memset(machine->clock_heard_us, 0, sizeof(machine->clock_heard_us));
     struct node_options options = world->options.node;

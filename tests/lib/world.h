@@ -58,11 +58,14 @@ struct machine {
     bool are_reads_stalled;
     uint64_t disk_waits; /* for tables, in the part of a disk job that ran last */
     bool is_paused;      /* the process is suspended */
+    bool is_asleep;      /* the whole machine is suspended: its monotonic clock stands still */
     bool is_alone;       /* its cluster.members names only itself, from the next start on */
     bool is_woken, is_moved;
     bool is_dying; /* the process is ending: its packets are lost */
 
     uint64_t mono_us;                             /* without options.uptime_ms */
+    uint64_t asleep_us;                           /* how long it was asleep in all */
+    uint64_t started_us;                          /* when its process started, by the world's clock */
     unsigned rate_percent;                        /* of its monotonic clock */
     int64_t wall_shift_ms;                        /* error of its wall clock */
     uint64_t clock_heard_us[WORLD_NODES_MAX + 1]; /* mono_us + 1 of the last CLOCK frame to this process; 0: none */

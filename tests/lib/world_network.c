@@ -188,7 +188,8 @@ static uint64_t face_mono_us(void *arg)
 
 static uint64_t face_boot_ms(void *arg)
 {
-    return machine_now_ms(arg);
+    const struct machine *machine = arg;
+    return (face_mono_us(arg) + machine->asleep_us) / 1000;
 }
 
 static uint64_t face_wall_ms(void *arg)

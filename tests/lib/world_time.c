@@ -13,7 +13,10 @@ void world_advance(struct world *world, uint64_t us)
     world->now_us += us;
     for (node_id id = 1; id <= world->nodes; id++) {
         struct machine *machine = &world->machines[id];
-        machine->mono_us += us * machine->rate_percent / 100;
+        if (machine->is_paused && machine->is_asleep)
+            machine->asleep_us += us;
+        else
+            machine->mono_us += us * machine->rate_percent / 100;
     }
 }
 

@@ -447,6 +447,7 @@ static enum step do_pause(struct world *world, const struct words *words)
 {
     SEAT(machine)
     machine->is_paused = strcmp(words->word[0], "pause") == 0 && machine->node != NULL;
+    machine->is_asleep = machine->is_paused && words_number(words, "asleep", 0) != 0;
     return STEP_OK;
 }
 

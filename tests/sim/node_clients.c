@@ -109,14 +109,33 @@ static void op_check_staleness(struct op *op, uint64_t applied_index)
     uint64_t age_us = (op->call.read.staleness_ms + STALENESS_ERROR_MS) * 1000;
     const struct machine *machine = &clients->world->machines[op->node];
     bool has_right_speed = machine->rate_percent == 100 && machine->mono_us >= clients->world->now_us;
-    if (op->call.read.consistency == NODE_LINEARIZABLE || op->call.read.staleness_ms == NODE_UNKNOWN ||
-        age_us > op->began_us || !has_right_speed)
+    if (op->call.read.consistency == NODE_LINEARIZABLE || age_us > op->began_us || !has_right_speed)
         return;
     for (uint32_t i = 0; i < clients->count; i++) {
         const struct op *write = clients->ops[i];
         if (write->is_done && write->err == OK && write->slot == op->slot && write->at_index > applied_index &&
             write->ended_us < op->began_us - age_us)
             op_fail(op, "I48: a read shows an older state than it says");
+    }
+}
+
+enum { CURRENT_MS = 5000 }; /* as the documents promise */
+
+static void op_check_missed_deletes(struct op *op, uint64_t applied_index)
+{
+    struct clients *clients = op->clients;
+    const struct machine *machine = &clients->world->machines[op->node];
+    bool is_slow = machine->rate_percent < 100 || machine->mono_us + machine->asleep_us < clients->world->now_us;
+    for (uint32_t i = 0; i < clients->count; i++) {
+        const struct op *write = clients->ops[i];
+        bool is_missing = (write->kind == OP_DELETE || write->kind == OP_EDIT) && write->is_done && write->err == OK &&
+                          write->slot == op->slot && write->at_index > applied_index;
+        if (!is_missing || op->served_by != op->node)
+            continue;
+        if (write->ended_us < machine->started_us)
+            op_fail(op, "I58: a read lacks a delete from before its node started");
+        if (!is_slow && write->ended_us + (CURRENT_MS + STALENESS_ERROR_MS) * 1000 < op->began_us)
+            op_fail(op, "I58: a read lacks a delete that is older than 5 seconds");
     }
 }
 
@@ -174,6 +193,7 @@ static void op_show_page(struct op *op)
             op_fail(op, "I37: a read shows less than min_index");
         op_check_staleness(op, page->applied_index);
         op_check_deletes(op, page->applied_index);
+        op_check_missed_deletes(op, page->applied_index);
         op->page_index = page->applied_index;
         op->last_seq = page->last_seq;
         for (uint32_t i = 0; i < page->messages_count; i++)

@@ -459,8 +459,7 @@ def test_no_leader(nodes, browser):
     shows(browser, "#facts", "0 of 192")
     browser.shot("no-leader")
     browser.run("location.hash = '#channels/2/room-1'")
-    soon(browser, "the messages of this node", HAS, "#channel", "#300")
-    soon(browser, "a warning that they may be old", HAS, "#banner", "may be old")
+    soon(browser, "the reason why no messages are shown", HAS, "#banner", "leader")
 
 
 TESTS = (test_overview, test_slots, test_addresses, test_times, test_gaps, test_strip, test_growth, test_channels, test_audit,

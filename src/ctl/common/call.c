@@ -85,9 +85,6 @@ int ctl_call(struct ctl *ctl, const struct client_request *request, struct clien
         ctl_fail(code, "%s", buf_string(&text));
         buf_done(&text);
     }
-    bool is_read = request->method == CLIENT_GET && strstr(request->path, "/messages") != NULL;
-    if (is_read && strstr(buf_string(&reply->faults), " no_leader: ") != NULL)
-        ctl_fail(code, "use --consistency local to read what a node has stored; it may be old");
     if (err == ERR_OUTCOME_UNKNOWN)
         ctl_fail(code, "outcome unknown: a server may have applied the request");
     return code;

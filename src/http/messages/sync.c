@@ -6,7 +6,7 @@
  *
  * With `wait`, an empty reply is held back until something changes. The first read has already shown everything that
  * was acknowledged before the request, so later reads ("passes") cover only the slots that have changed, in this node's
- * store or else at the leader. A reply with only errors is held back for a moment, so that a client which asks again at
+ * store if that is current (node_is_current), or else with a READ. A reply with only errors is held back for a moment, so that a client which asks again at
  * once does not spin.
  *
  * Thousands of requests can wait. So the state for each channel and slot is in request_scratch, and is freed during a
@@ -328,6 +328,10 @@ static void read_group(struct request *req, struct sync *sync, struct group *gro
         return;
     if (sync->bytes >= MSG_PAGE_MAX_BYTES) {
         sync->more = true;
+        return;
+    }
+    if (call == NULL && !node_is_current(node, group->query.changes.slot)) {
+        group->needs_call = true;
         return;
     }
     group->query.changes.max_bytes = MSG_PAGE_MAX_BYTES - sync->bytes;

@@ -86,7 +86,7 @@ void read_options_write(struct request *req, const struct read_options *options,
     jwrite_member_u64(out, "applied_index", applied_index);
     jwrite_member_u64(out, "leader", req->call.leader);
     jwrite_member_u64(out, "served_by", req->call.served_by);
-    jwrite_member_known(out, "staleness_ms", req->call.read.staleness_ms != NODE_UNKNOWN, req->call.read.staleness_ms);
+    jwrite_member_u64(out, "staleness_ms", req->call.read.staleness_ms);
     buf_put_u8(out, '}');
 }
 

@@ -5,12 +5,19 @@
 #include "http/request/internal/exchange.h"
 #include "sys/clock.h"
 
+static enum node_consistency consistency_of(const struct stream_query *reader)
+{
+    if (!reader->may_forward)
+        return NODE_LOCAL;
+    /* NODE_LEADER reads at the leader, without confirming with a majority that it still leads. That is enough for a
+     * stream that began with a linearizable read: it only has to avoid sending data that the leader has not applied. */
+    return reader->confirms ? NODE_LINEARIZABLE : NODE_LEADER;
+}
+
 static void ask(struct request *req, struct stream_query *reader)
 {
     struct node_call *call = &req->call;
-    /* NODE_LEADER reads at the leader, without confirming with a majority that it still leads. That is enough for a
-     * stream that began with a linearizable read: it only has to avoid sending data that the leader has not applied. */
-    request_prepare_read(req, call, req->slot, reader->confirms ? NODE_LINEARIZABLE : NODE_LEADER);
+    request_prepare_read(req, call, req->slot, consistency_of(reader));
     call->read.queries = reader->queries;
     call->read.queries_count = reader->queries_count;
     call->deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
@@ -47,6 +54,15 @@ static enum err take(struct request *req, struct stream_query *reader, struct wh
     return err;
 }
 
+/* An idle tail has none, so it can continue to report that its node has no leader. */
+static bool may_have_payloads(const struct stream_query *reader)
+{
+    if (reader->queries[0].kind != MSG_QUERY_CHANGES)
+        return true;
+    const struct msg_change *change = &reader->answers[0].changes.items[0];
+    return change->messages_count > 0 || change->edited_count > 0;
+}
+
 enum err stream_query_read(struct request *req, struct stream_query *reader, bool *ret_waits, struct why *why)
 {
     enum err err = OK;
@@ -55,9 +71,11 @@ enum err stream_query_read(struct request *req, struct stream_query *reader, boo
         err = take(req, reader, why);
     } else {
         if (!reader->by_call) {
+            bool is_current = node_is_current(http_node(req->http), req->slot);
             err = read_here(req, reader, why);
             reader->served_by = node_self(http_node(req->http));
-            reader->by_call = err == ERR_UNREADY && reader->may_forward;
+            bool may_be_deleted = err == OK && !is_current && may_have_payloads(reader);
+            reader->by_call = may_be_deleted || (err == ERR_UNREADY && reader->may_forward);
         }
         if (reader->by_call)
             ask(req, reader);

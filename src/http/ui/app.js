@@ -11,7 +11,7 @@ const SAMPLED_SILENT_MS = 20000; // after this time without a sample, the charts
 const $ = (id) => document.getElementById(id);
 const state = {
   view: "overview", words: [], paused: false, timer: 0, // words: the URL fragment's parts after the view
-  cluster: null, slots: [], alarms: [], updated: 0, problem: null, isLocal: false, asksConsumers: false,
+  cluster: null, slots: [], alarms: [], updated: 0, problem: null, asksConsumers: false,
   unreachable: [], sampled: null, samples: [], history: {}, // sampled: the node that the samples are from
   sent: new Map(),
   totals: null, totalsDue: 0, purged: new Map(), progress: new Map(),
@@ -43,19 +43,6 @@ async function ask(path, options) {
     return options && options.withNode ? { body, node: reply.headers.get("Lethe-Node") } : body;
   } finally {
     clearTimeout(timer);
-  }
-}
-
-// Requests a path. After a 503, such as for a slot without a leader, falls back to this node's own data; drawView then
-// shows a warning.
-async function read(path) {
-  try {
-    return await ask(path);
-  } catch (problem) {
-    if (problem.status !== 503) throw problem;
-    const found = await ask(path + (path.includes("?") ? "&" : "?") + "consistency=local");
-    state.isLocal = true;
-    return found;
   }
 }
 
@@ -460,7 +447,7 @@ const DELETES_SHOWN = 25;
 // Returns the newest deletes of all slots, from the longest period that fits into one reply.
 async function newestDeletes(filter = "limit=1000") {
   for (const [hours, since] of [["-8760h", "year"], ["-720h", "30 days"], ["-24h", "24 h"], ["-1h", "hour"], ["-5m", "5 min"], ["-30s", "30 s"], ["-5s", "5 s"]]) {
-    const reply = await read("/v1/deletes?" + filter + "&since=" + hours);
+    const reply = await ask("/v1/deletes?" + filter + "&since=" + hours);
     if (!reply.more || hours === "-5s")
       return { since, more: reply.more, deletes: reply.deletes.sort((a, b) => b.deleted_at - a.deleted_at || b.log_index - a.log_index) };
   }
@@ -632,7 +619,7 @@ async function findChannels() {
   if ($("prefix").value) query.set("channel_prefix", $("prefix").value);
   if ($("type").value) query.set("channel_type", $("type").value);
   try {
-    const found = await read("/v1/channels?" + query);
+    const found = await ask("/v1/channels?" + query);
     fill("channel-list", found.channels.length === 0 ? empty(query.size > 1 ? "No matching channels." : "There are no channels yet.") :
       el("ul", { class: "list" }, found.channels.map((channel) => el("li", {}, el("a", {
         href: hashOf(channel), "data-key": hashOf(channel),
@@ -716,8 +703,8 @@ async function drawChannel() {
   const channel = { channel_type: type, channel_id: id }, path = pathOf(channel), here = hashOf(channel);
   const isPlaced = ["from", "before", "after"].includes(side) && /^[0-9]+$/.test(at);
   const [info, page, deletes] = await Promise.all([
-    read(path), read(path + "/messages?limit=20" + (isPlaced ? "&" + (side === "from" ? "start" : side) + "_seq=" + at : "")),
-    read(path + "/deletes?all=true&limit=1000")]);
+    ask(path), ask(path + "/messages?limit=20" + (isPlaced ? "&" + (side === "from" ? "start" : side) + "_seq=" + at : "")),
+    ask(path + "/deletes?all=true&limit=1000")]);
   const ranges = deletes.deletes.flatMap((d) => d.replaced_version ? [] : d.ranges).concat(page.deleted);
   const seqs = page.messages.map((m) => m.message_seq), first = seqs.length ? seqs[0] : 0, last = seqs.length ? seqs.at(-1) : 0;
   const go = (name, where, usable) => el("button", { type: "button", "data-key": "go-" + name, disabled: !usable,
@@ -763,7 +750,7 @@ async function drawAudit() {
   const query = new URLSearchParams({ limit: "500" });
   for (const [name, id] of [["operator", "audit-operator"], ["reason", "audit-reason"], ["since", "audit-since"]])
     if ($(id).value) query.set(name, $(id).value);
-  const found = $("audit-since").value ? await read("/v1/deletes?" + query) : await newestDeletes(query);
+  const found = $("audit-since").value ? await ask("/v1/deletes?" + query) : await newestDeletes(query);
   found.deletes.sort((a, b) => b.deleted_at - a.deleted_at);
   fill("audit", table([
     { name: "Time (UTC)", of: ([d]) => time(d.deleted_at) }, { name: "Operator", of: ([d]) => d.operator || "–" },
@@ -845,8 +832,6 @@ async function drawView() {
     await VIEWS[state.view].draw();
     state.problem = null;
     $("banner").hidden = true;
-    if (state.isLocal)
-      complain(new Error("Some slots have no leader. This is what node " + state.cluster.served_by + " has stored, and may be old."));
   } catch (problem) {
     complain(problem);
   }
@@ -861,7 +846,6 @@ async function refresh() {
     drawHealth();
     $("updated").textContent = "Updated " + time(state.updated) + " UTC.";
     if (isFirst || state.problem || VIEWS[state.view].live) {
-      state.isLocal = false;
       if (VIEWS[state.view].open && state.problem) await VIEWS[state.view].open();
       await drawView();
     }
@@ -886,7 +870,6 @@ async function show() {
     if (link.hash === "#" + (VIEWS[state.view].of || state.view)) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   document.title = "Lethe: " + [state.view, ...state.words].join(" ");
-  state.isLocal = false;
   if (VIEWS[state.view].open) await VIEWS[state.view].open();
   if (state.cluster) await drawView();
 }

@@ -110,8 +110,9 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all);
 void read_start(struct group *group, struct node_call *call); /* NODE_CALL_READ */
 void read_ask(struct node *node); /* requests a read index for the new reads of each group */
 void read_done(struct group *group, const struct raft_read_done *done);
-void read_applied(struct group *group); /* ends the reads that waited for group->applied to advance */
-void read_leave(struct group *group);   /* redirects all waiting reads, because the replica is no longer readable */
+void read_publish_current(struct node *node); /* publishes how long each replica stays current (node_is_current) */
+void read_applied(struct group *group);       /* ends the reads that waited for group->applied to advance */
+void read_leave(struct group *group); /* redirects all waiting reads, because the replica is no longer readable */
 
 /* The ids of the client's request, for ORIGIN_ARGS in log lines. Never NULL. */
 static inline const char *node_origin_id(const struct node_call *call)

@@ -6,11 +6,35 @@
  * before the read (rule R16 in src/raft/README.md). All reads of a group in one turn share that index, and one round
  * of heartbeats confirms it. The read then waits until this node has applied both the read index and min_index.
  *
- * A local read waits only for min_index and, after a restart, for the entries that may have been applied before the
- * restart. It is refused if the replica may be older than max_staleness_ms.
+ * A replica is "current" if this process knows that it had applied all committed entries a short time ago. A local
+ * read of a current replica waits only for min_index. On any other replica it is carried out like a linearizable read,
+ * because that replica may have missed a delete.
  *
  * If this node has no readable replica, query.c sends the read to another member. */
 #include "node/calls/state.h"
+
+/* How long a replica stays current without news from a leader: the longer of these two. An election takes less. */
+enum { CURRENT_MS = 5000, CURRENT_TICKS = 50 };
+
+void read_publish_current(struct node *node)
+{
+    uint64_t tick_ms = node->options.tick_ms;
+    uint64_t limit_ms = MAX(CURRENT_MS, CURRENT_TICKS * tick_ms);
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        struct group *group = &node->groups[i];
+        struct raft_status status;
+        raft_status(group->raft, &status);
+        if (status.stale_ticks >= limit_ms / tick_ms)
+            continue;
+        uint64_t now_ms = node->now_ms + node->suspended_ms;
+        atomic_store(&group->current_until_ms, now_ms + limit_ms - status.stale_ticks * tick_ms);
+    }
+}
+
+bool node_is_current(struct node *node, uint32_t slot)
+{
+    return node->world.boot_ms(node->world.arg) < atomic_load(&node_group(node, slot)->current_until_ms);
+}
 
 /* Ends the read successfully, or sends it to another member if the replica has become unreadable while it waited. */
 static void read_end(struct group *group, struct node_call *call)
@@ -41,6 +65,15 @@ static void set_staleness(const struct group *group, struct node_call *call)
         status.stale_ticks == UINT64_MAX ? NODE_UNKNOWN : status.stale_ticks * group->node->options.tick_ms;
 }
 
+/* Makes the read wait for a read index. read_ask requests it later in this turn. */
+static void read_confirm(struct group *group, struct node_call *call)
+{
+    call->read.staleness_ms = 0;
+    list_append(&group->calls->reads_new, &call->priv.link);
+    if (list_is_empty(&group->calls->asking))
+        list_append(&group->node->calls->asking, &group->calls->asking);
+}
+
 static void read_local(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
@@ -52,19 +85,23 @@ static void read_local(struct group *group, struct node_call *call)
     }
     set_staleness(group, call);
     if (call->read.max_staleness_ms != 0 && call->read.staleness_ms > call->read.max_staleness_ms) {
-        waiter_finish(node, call, ERR_TOO_STALE, NULL);
+        waiter_finish(node, call, ERR_TOO_STALE, "this node's replica may be older than 'max_staleness'");
+        return;
+    }
+    if (!node_is_current(node, group->slot)) {
+        read_confirm(group, call);
         return;
     }
     call->priv.index = call->read.min_index;
-    if (call->priv.index < group->readable_from)
-        call->priv.index = group->readable_from;
     read_wait(group, call);
 }
 
-/* Returns whether this leader has applied an entry of its own term, and so everything that earlier leaders
- * acknowledged. */
-static bool has_caught_up(const struct group *group)
+/* Returns whether this node leads, and was confirmed as the leader a short time ago. It must also have applied an entry
+ * of its own term, and so everything that earlier leaders acknowledged. */
+static bool is_current_leader(const struct group *group)
 {
+    if (group->role != RAFT_LEADER || !node_is_current(group->node, group->slot))
+        return false;
     return raft_term_at(group->raft, group->applied) == raft_current_term(group->raft);
 }
 
@@ -81,7 +118,6 @@ void read_start(struct group *group, struct node_call *call)
     assert(call->kind == NODE_CALL_READ);
     struct node *node = group->node;
     STAT_ADD(node, reads_total, call->priv.wait_until_ms == 0); /* do not count a retry */
-    bool is_leader = group->role == RAFT_LEADER;
     if (replica_is_absent(group)) {
         query_elsewhere(group, call);
     } else if (group->state == REPLICA_HALTED) {
@@ -90,16 +126,14 @@ void read_start(struct group *group, struct node_call *call)
         read_local(group, call);
     } else if (!replica_may(group, REPLICA_READ) || prefers_leader(group, call)) {
         query_elsewhere(group, call);
-    } else if (is_leader && call->read.consistency == NODE_LEADER && has_caught_up(group)) {
+    } else if (call->read.consistency == NODE_LEADER && is_current_leader(group)) {
         set_staleness(group, call);
         call->priv.index = call->read.min_index;
         read_wait(group, call);
     } else {
         /* Linearizable read. A read with consistency `leader` on a follower or a new leader also comes here: the
          * result is stronger than requested, and the read need not be forwarded. */
-        list_append(&group->calls->reads_new, &call->priv.link);
-        if (list_is_empty(&group->calls->asking))
-            list_append(&node->calls->asking, &group->calls->asking);
+        read_confirm(group, call);
     }
 }
 

@@ -105,6 +105,7 @@ void calls_tick(struct node *node)
     for (uint32_t i = 0; i < node->groups_count && node->calls->leaderless_count > 0; i++)
         leaderless_retry(&node->groups[i]);
     admission_tick(node);
+    read_publish_current(node);
     query_tick(node);
 }
 

@@ -50,6 +50,10 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
         err = ERR_OUTCOME_UNKNOWN;
         text = "this node has failed and is about to stop";
     }
+    if (err == ERR_NO_LEADER && call->kind == NODE_CALL_READ && call->read.consistency == NODE_LOCAL) {
+        err = ERR_TOO_STALE;
+        text = "this node's replica may have missed deletes, and it reaches no leader: ask another node";
+    }
     heap_remove(&calls->deadlines, &call->priv.deadline);
     list_remove(&call->priv.link);
     if (call->priv.stage == WAITER_FORWARDED)

@@ -26,6 +26,7 @@ struct node {
     bool is_unlisted; /* 'cluster.members' is empty: the node is configured to run alone */
 
     uint64_t now_ms;      /* monotonic time of this turn */
+    int64_t suspended_ms; /* world.boot_ms minus monotonic time, as far as the Raft cores have been told */
     struct arena scratch; /* emptied at the end of each turn */
 
     struct group *groups; /* owned array, by slot */

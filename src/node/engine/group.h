@@ -53,10 +53,9 @@ struct group {
     raft_term term;
     node_id vote;
     raft_index commit;
-    /* After a restart, the log is applied again. Local reads wait until readable_from is applied, because deleted
-     * messages would otherwise reappear. The node is ready when last_at_start is applied. Both indexes decrease if
-     * the end of the log is replaced. */
-    raft_index readable_from, last_at_start;
+    /* After a restart, the log is applied again. The node is ready when this index is applied. It decreases if the end
+     * of the log is replaced. */
+    raft_index last_at_start;
     /* The slot was restored from a backup: reads wait until upkeep/expiry.c has deleted the messages that have expired
      * meanwhile */
     bool is_restored;
@@ -76,6 +75,8 @@ struct group {
      * durable */
     raft_index applying, applied, durable_applied;
     atomic_uint_fast64_t published_applied; /* a copy of `applied` for other threads */
+    /* The replica is current (calls/read.c) before this time, in world.boot_ms; 0: it never was. Any thread may read it */
+    atomic_uint_fast64_t current_until_ms;
 
     /* Set by members/. place: the voters that the member table assigns to the slot. reported_leader: the node that has
      * announced that it leads the slot; a node without a replica uses it instead of `leader`. */

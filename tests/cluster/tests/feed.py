@@ -72,12 +72,18 @@ def with_kills(context, cluster):
     return copies[0]
 
 
-def first_head(node, channel):
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.port, timeout=30)) as connection:
-        connection.request("GET", channel_path(channel) + "/messages:tail?consistency=local",
-                           headers={"Accept": "application/x-ndjson"})
-        reply = connection.getresponse()
-        return json.loads(reply.readline())["data"] if reply.status == 200 else {}
+def open_tail(node, channel):
+    connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=30)
+    connection.request("GET", channel_path(channel) + "/messages:tail",
+                       headers={"Accept": "application/x-ndjson", "Connection": "close"})
+    reply = connection.getresponse()
+    expect(reply.status == 200, f"a tail returned {reply.status}")
+    return reply
+
+
+def has_leader(tail):
+    """By the next head of an idle tail."""
+    return json.loads(tail.readline())["data"]["has_leader"]
 
 
 def without_a_majority(cluster, copy):
@@ -90,17 +96,18 @@ def without_a_majority(cluster, copy):
     node = next(node for node in cluster.nodes if node not in down)
     slot = next(slot for slot in range(SLOTS) if not set(down) <= set(holders[slot]))
     channel = next((2, f"goes-on-{n}") for n in range(1000) if slot_of(f"goes-on-{n}", SLOTS) == slot)
+    stuck = next((2, f"stuck-{n}") for n in range(1000) if slot_of(f"stuck-{n}", SLOTS) == 0)
+    tail = wait_until(lambda: open_tail(holders[0][2], stuck), 60, "a tail", ignore=Failure)
     for one in down:
         one.kill()
     send(node, channel, "goes on")
     wait_until(lambda: copy.follow(node, lambda state: 0 in state["unavailable_slots"] and copy.of(channel)), 60,
                "slot 0 is reported, and another slot continues")
     expect(not copy.state["caught_up"], "a feed with an unavailable slot has caught up")
-    stuck = next((2, f"stuck-{n}") for n in range(1000) if slot_of(f"stuck-{n}", SLOTS) == 0)
-    wait_until(lambda: first_head(holders[0][2], stuck).get("has_leader") is False, 60, "a tail reports it too",
-               ignore=OSError)
-    cluster.start(down)
-    wait_until(lambda: first_head(holders[0][2], stuck).get("has_leader"), 60, "a tail has a leader", ignore=OSError)
+    with tail:
+        wait_until(lambda: not has_leader(tail), 60, "a tail reports it too")
+        cluster.start(down)
+        wait_until(lambda: has_leader(tail), 60, "a tail has a leader")
     catch_up(copy, node)
 
 

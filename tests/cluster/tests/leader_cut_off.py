@@ -41,8 +41,6 @@ def one_round(context, cluster, client, number):
     expect(replies[-1]["status"] in (503, 504), f"the isolated leader replied {replies[-1]}")
     stale = client.read(leader, CHANNEL, consistency="linearizable")
     expect(stale["status"] == 503, f"a linearizable read without quorum returned {stale['status']}")
-    local = client.read(leader, CHANNEL, consistency="local")
-    expect(local["status"] == 200, f"a local read without quorum returned {local['status']}")
     late = client.append(leader, CHANNEL)
     expect(late["status"] in (503, 504), f"a send without quorum returned {late['status']}")
     cluster.proxy.heal()

@@ -40,8 +40,6 @@ def alone(context, cluster, client, node):
     cluster.proxy.split([node.id], [other.id for other in rest])
     slowest = writes_within(cluster, client, rest, f"node {node.id} alone")
     lonely = context.client(cluster, f"lonely{node.id}")
-    local = lonely.read(node, CHANNEL, consistency="local")
-    expect(local["status"] == 200, f"isolated, a local read returned {local['status']}")
     read = lonely.read(node, CHANNEL)
     expect(read["status"] == 503, f"isolated, a linearizable read returned {read['status']}")
     sent = lonely.append(node, CHANNEL)

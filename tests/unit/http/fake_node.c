@@ -66,8 +66,9 @@ struct node {
     atomic_uint_fast64_t published_applied;
     node_listener *on_notification;
     void *on_notification_arg;
-    node_id slot_leader; /* counter of every slot */
-    node_id elsewhere;   /* node that reads for this one; 0: none */
+    node_id slot_leader;  /* counter of every slot */
+    atomic_bool is_stale; /* node_is_current returns false */
+    node_id elsewhere;    /* node that reads for this one; 0: none */
     struct jobs *jobs;
     uint32_t job_looks;
     uint32_t delete_parts; /* 0: deletes are not cut */
@@ -1142,6 +1143,16 @@ const char *node_catchup_mode_slug(enum node_catchup_mode mode)
 uint64_t node_applied_index(struct node *node, uint32_t slot)
 {
     return slot < FAKE_SLOTS ? atomic_load(&node->published_applied) : 0;
+}
+
+bool node_is_current(struct node *node, uint32_t slot)
+{
+    return slot < FAKE_SLOTS && !atomic_load(&node->is_stale);
+}
+
+void fake_node_set_stale(struct node *node, bool is_stale)
+{
+    atomic_store(&node->is_stale, is_stale);
 }
 
 bool node_lacks_leader(struct node *node, uint32_t slot)

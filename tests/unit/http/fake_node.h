@@ -42,6 +42,8 @@ void fake_node_silence_follower(struct node *node);
 void fake_node_set_slot_leader(struct node *node, node_id leader);
 /* Makes this node's store unreadable, so that node `id` reads for it. 0 ends this. */
 void fake_node_read_elsewhere(struct node *node, node_id id);
+/* Sets whether the replicas may have missed deletes (node_is_current). */
+void fake_node_set_stale(struct node *node, bool is_stale);
 /* Sets the only consumer, which no command changes. Its strings and indexes are borrowed. */
 void fake_node_set_consumer(struct node *node, const struct consumer_state *consumer);
 void fake_node_set_replaying(struct node *node, uint32_t slots);

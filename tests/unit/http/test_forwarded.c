@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/buf.h"
 #include "client.h"
 #include "fake_node.h"
 #include "http/http.h"
@@ -200,8 +201,62 @@ START_TEST(sync_waits_through_another_node)
 }
 END_TEST
 
+/* The replica has a new message, but may lack its delete, and no leader confirms it. */
+static void send_to_stale_replica(void)
+{
+    fake_node_set_stale(node, true);
+    fake_node_fail(node, NODE_CALL_READ, ERR_NO_LEADER, 0);
+    ck_assert_int_eq(ask("POST", MESSAGES, JSON, "{\"payload\":\"secret\"}"), 201);
+}
+
+START_TEST(a_waiting_sync_gets_no_message_from_a_stale_replica)
+{
+    struct client other;
+    start();
+    client_open(&other, http_address(http));
+    client_begin_sync(&other, NULL);
+    ck_assert(!client_read(&other, 700));
+    send_to_stale_replica();
+    ck_assert(client_read(&other, 5000));
+    ck_assert(client_has(&other, "no_leader"));
+    ck_assert(!client_has(&other, "secret"));
+    client_close(&other);
+    stop();
+}
+END_TEST
+
+/* Reads a stream into `seen` until it has the text. */
+static void receive_until(struct client *stream, struct buf *seen, const char *text)
+{
+    while (strstr(buf_string(seen), text) == NULL) {
+        char data[1024];
+        ssize_t len = client_receive(stream, data, sizeof(data), UNIT_WAIT_MS);
+        ck_assert_msg(len > 0, "no '%s' in %s", text, buf_string(seen));
+        buf_append(seen, data, (size_t)len);
+    }
+}
+
+START_TEST(an_open_tail_gets_no_message_from_a_stale_replica)
+{
+    struct client other;
+    start();
+    client_open(&other, http_address(http));
+    const char request[] = "GET " MESSAGES ":tail HTTP/1.1\r\nHost: x\r\n\r\n";
+    struct buf seen = BUF_INIT;
+    client_send(&other, request, strlen(request));
+    receive_until(&other, &seen, "has_leader");
+    send_to_stale_replica();
+    receive_until(&other, &seen, "\r\n0\r\n\r\n"); /* the end of the stream */
+    ck_assert_ptr_null(strstr(buf_string(&seen), "secret"));
+    buf_done(&seen);
+    client_close(&other);
+    stop();
+}
+END_TEST
+
 Suite *suite_forwarded(void)
 {
     return UNIT_SUITE("forwarded", 60, all_reading_routes, writes_after_a_read, reports_the_serving_node,
-                      sync_waits_through_another_node);
+                      sync_waits_through_another_node, a_waiting_sync_gets_no_message_from_a_stale_replica,
+                      an_open_tail_gets_no_message_from_a_stale_replica);
 }

@@ -349,6 +349,7 @@ START_TEST(a_restored_slot_is_read_when_nothing_is_due)
     (void)test_send(world, 1, "x");
     world_run(world, 3000);
     start_as_restored(world);
+    ck_assert_uint_eq(world_elect(world, 0), 1);
     struct test_call call;
     ck_assert_int_eq(test_call_read(world, 1, &call, 0, NODE_LOCAL, 0, 20000), OK);
     world_run(world, 5000);
