@@ -6081,7 +6081,8 @@ components:
           type: boolean
           description: >-
             Also refuse new messages of the user, in all channels, with 403 `user_blocked`. It needs exactly one user, and
-            a token for all channels.
+            a token for all channels. The text of a refused message reaches no file. It is not compared with an earlier
+            message either, so a known `client_msg_no` always counts as a retry.
         dry_run:
           type: boolean
           description: Count what the request would delete, and delete nothing.

@@ -130,11 +130,16 @@ MUST_USE enum err msg_preview_delete(struct msg *msg, const struct msg_delete_re
  */
 MUST_USE enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes encoded, struct why *why);
 /*
- * Returns whether an encoded edit, or every message of an encoded append, would get ERR_USER_BLOCKED now. It does not
- * wait for the disk, and returns false if it cannot be sure. For an append, it reads rows only if all senders are
- * blocked and there is a client_msg_no or a condition.
+ * Returns whether an encoded command is an edit that would get ERR_USER_BLOCKED now. It does not wait for the disk, and
+ * returns false if it cannot be sure.
  */
-bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded);
+bool msg_edit_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded);
+/*
+ * Returns a copy of an encoded append without the payloads that the applied state already rules out: those of blocked
+ * users, and those that an import will skip (apply/withhold.c). The caller owns it. Returns NULL if there is no such
+ * payload, or the command is no append. It reads rows only for an import.
+ */
+struct blob *msg_withhold(struct msg *msg, uint32_t slot, struct bytes encoded);
 /* Finds the messages of a selection in one slot. If *ret has `more`, call it again with ret->next and ret->next_seq. */
 MUST_USE enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *query, struct arena *arena,
                                    struct msg_selected *ret, struct why *why);

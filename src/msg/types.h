@@ -31,6 +31,7 @@ struct msg_append_result {
      *   and the flags are set.
      * - An imported message at or before the channel's import position is a duplicate with seq 0.
      * - An imported message of a blocked user has `deleted` set, but not `duplicate`.
+     * - BUSY: the leader has withheld a payload that is needed after all (apply/withhold.c). Send the message again.
      */
     enum err err;
     uint64_t seq, message_id, timestamp_ms;

@@ -88,6 +88,7 @@ FIELDS_INLINE struct fields original_fields(const struct command_original *origi
         {"skipped", FIELD_NUMBER, FIELD_AT(command_original, is_skipped), 1},
         {"import_position_time", FIELD_NUMBER, FIELD_AT(command_original, import_position.time_ms), INT64_MAX},
         {"import_position_count", FIELD_NUMBER, FIELD_AT(command_original, import_position.count), ORIGINAL_SEQ_MAX},
+        {"withheld", FIELD_NUMBER, FIELD_AT(command_original, is_withheld), 1},
     };
     return (struct fields){table, ARRAY_LEN(table), (void *)original};
 }

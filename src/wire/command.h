@@ -71,6 +71,9 @@ struct command_original {
     uint64_t seq;          /* 0: the channel's next seq. Must be 0 with COMMAND_ATOMIC */
     uint64_t end_seq;      /* if not 0, this item is a hole from seq to end_seq, and its message is ignored */
     bool is_skipped;       /* the seqs of the hole were never used; otherwise they count as deleted */
+    /* The leader has left the payload out, because the message cannot be stored (msg_withhold). This can be set for an
+     * ordinary message too. */
+    bool is_withheld;
     /* The import position of the message. If seq is 0, it serves to detect a repeated import. Must be zero with
      * COMMAND_ATOMIC. */
     struct import_position import_position;

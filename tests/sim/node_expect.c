@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "memdisk_internal.h"
 #include "msg/msg.h"
 #include "node_clients.h"
 #include "node_witness.h"
@@ -179,6 +180,21 @@ static enum step expect_flag(struct world *world, const struct words *words, boo
     return got == want ? STEP_OK : step_fail(world, "%s is %s", words->word[1], got ? "yes" : "no");
 }
 
+/* expect logged N "text" [no]: whether a file of N's Raft log has the text. */
+static enum step expect_logged(struct world *world, const struct machine *machine, const struct words *words)
+{
+    if (words->words_count < 4 || machine->dir != NULL)
+        return STEP_UNKNOWN;
+    const char *text = words->word[3];
+    bool is_found = false;
+    for (uint32_t i = 0; i < machine->disk->logs_count; i++) {
+        struct bytes file = buf_bytes(&machine->disk->logs[i]->now);
+        is_found |= file.len > 0 && memmem(file.data, file.len, text, strlen(text)) != NULL;
+    }
+    bool is_not = words->words_count > 4 && strcmp(words->word[4], "no") == 0;
+    return is_found != is_not ? STEP_OK : step_fail(world, "the log %s '%s'", is_found ? "has" : "lacks", text);
+}
+
 /* expect floor N 0 [no] [slot=]: the floor of the delete log in N's own store. */
 static enum step expect_floor(struct world *world, struct machine *machine, const struct words *words)
 {
@@ -218,6 +234,8 @@ static enum step expect_of_machine(struct world *world, struct machine *machine,
         return expect_visible(world, machine, words);
     if (strcmp(what, "last") == 0 && words->words_count == 5)
         return expect_last(world, machine, words);
+    if (strcmp(what, "logged") == 0)
+        return expect_logged(world, machine, words);
     if (strcmp(what, "floor") == 0)
         return expect_floor(world, machine, words);
     struct raft_status status;

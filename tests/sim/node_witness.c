@@ -213,7 +213,7 @@ static void apply_message(struct witness *witness, slot_id slot, struct witness_
         channel->messages[dedup->seq - 1].edits_count == 0)
         dedup = NULL;
     bool is_reused = dedup != NULL && channel->messages[dedup->seq - 1].delete_index == 0 &&
-                     channel->messages[dedup->seq - 1].edits_count == 0 &&
+                     channel->messages[dedup->seq - 1].edits_count == 0 && !original->is_withheld &&
                      !bytes_is_equal(dedup->payload, message->payload);
     bool is_blocked = witness_is_blocked(witness, slot, message->from_uid);
     if (is_reused && original->import_position.count != 0)
@@ -245,6 +245,8 @@ static void apply_message(struct witness *witness, slot_id slot, struct witness_
         *ret = (struct msg_append_result){.seq = hole.end_seq, .deleted = true};
         tally_add(&witness->world->sim->events, "IMPORT_BLOCKED", 1);
     } else {
+        if (original->is_withheld)
+            world_fail(witness->world, "I59: entry %llu stores a message without its payload", LLU(index));
         model_append(witness, slot, channel, index, position, time_ms, message, original, is_first_of_name);
         const struct witness_message *stored = &channel->messages[channel->last_seq - 1];
         *ret = (struct msg_append_result){.seq = channel->last_seq,
@@ -252,6 +254,17 @@ static void apply_message(struct witness *witness, slot_id slot, struct witness_
                                           .timestamp_ms = stored->timestamp_ms,
                                           .log_index = index};
     }
+}
+
+/* Whether the payload of a withheld message is needed after all. A command of the simulator has one part. */
+static bool lacks_payload(struct witness *witness, slot_id slot, uint64_t index, const struct command_part *part)
+{
+    const struct witness_channel *channel = channel_made(witness, slot, part->channel);
+    for (uint32_t m = 0; part->originals != NULL && m < part->messages_count; m++)
+        if (part->originals[m].is_withheld && !witness_is_blocked(witness, slot, part->messages[m].from_uid) &&
+            !witness_import_skips(channel, index, &part->originals[m]))
+            return true;
+    return false;
 }
 
 static void apply_append(struct witness *witness, slot_id slot, uint64_t index, const struct command *command)
@@ -268,12 +281,17 @@ static void apply_append(struct witness *witness, slot_id slot, uint64_t index, 
         struct witness_channel *channel = channel_made(witness, slot, part->channel);
         bool is_mismatch = part->has_expected_last_seq && part->expected_last_seq != witness_last_seq(channel, index);
         enum err refusal = OK;
+        bool is_refused = lacks_payload(witness, slot, index, part);
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
             const struct command_original original =
                 part->originals == NULL ? (struct command_original){0} : part->originals[m];
             struct msg_append_result *result = &entry->appends[position];
             clients_applied(witness->world->sim->clients, slot, index, &part->messages[m]);
-            if (!witness_seq_is_used(channel, index, command->time_ms, &part->messages[m], &original, &refusal, result))
+            tally_add(&witness->world->sim->events, "WITHHELD", original.is_withheld);
+            if (is_refused)
+                result->err = ERR_BUSY;
+            else if (!witness_seq_is_used(channel, index, command->time_ms, &part->messages[m], &original, &refusal,
+                                          result))
                 apply_message(witness, slot, channel, index, position, command->time_ms, is_mismatch,
                               &part->messages[m], &original, result);
             else

@@ -151,6 +151,9 @@ bool witness_apply_edit(struct witness *witness, slot_id slot, uint64_t index, c
 bool witness_seq_is_used(const struct witness_channel *channel, uint64_t index, uint64_t time_ms,
                          const struct message_body *message, const struct command_original *original, enum err *refusal,
                          struct msg_append_result *ret);
+/* Whether an import skips this message, and its payload may have been deleted or replaced. */
+bool witness_import_skips(const struct witness_channel *channel, uint64_t index,
+                          const struct command_original *original);
 bool witness_refuses_original(const struct witness_channel *channel, const struct command_original *original,
                               uint64_t time_ms, struct msg_append_result *ret);
 /* node_expiry.c */

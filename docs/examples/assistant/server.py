@@ -24,15 +24,12 @@ def model(turns):
 
 def answer(user, talk, draft, turns):
     """Everything is sent as the user, so erasing the user removes it."""
-    def add(channel, payload, ttl=None):  # it reads first, because a failed condition leaves the text in the nodes' logs
-        return any(lethe.history(channel, limit=1)) and lethe.send(channel, payload, from_uid=user, ttl=ttl, unless_empty=True)
     try:
         text = ""
         for part in model(turns):
-            if not add(draft, part, ttl=600):
-                return
+            lethe.send(draft, part, from_uid=user, ttl=600, unless_empty=True)
             text += part
-        add(talk, {"role": "assistant", "text": text})
+        lethe.send(talk, {"role": "assistant", "text": text}, from_uid=user, unless_empty=True)
     except (Conflict, Denied):
         pass  # the conversation or the account was deleted
     finally:  # also if the model fails, because the page accepts no question while there is a draft

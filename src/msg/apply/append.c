@@ -21,6 +21,9 @@
  *   4. USER_BLOCKED if the sender is blocked (users.c). An imported message becomes a hole (a deleted seq) instead.
  *   5. The message is stored.
  *
+ * The payload of a withheld message is missing (withhold.c), so any known client_msg_no makes it a retry. If the reason
+ * to withhold it is gone, all messages of the command fail with BUSY.
+ *
  * In an atomic command, one error prevents all messages from being stored. The others then fail with
  * BATCH_FAILED, except duplicates of stored messages, which keep their result.
  *
@@ -108,6 +111,8 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
                                        &plan->originals[position], why);
             if (err == OK && (part->originals == NULL || plan->originals[position].result.seq == 0))
                 err = append_look_up_message(msg, slot, planned->head, &part->messages[m], hit, why);
+            if (hit != NULL && original_of(part, m)->is_withheld)
+                hit->reused = false;
             if (err != OK || !command_original_is_import(original_of(part, m)) ||
                 plan->originals[position].result.seq != 0 || !user_is_blocked(slot, part->messages[m].from_uid))
                 continue;
@@ -304,6 +309,10 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
         result->deleted = true;
         return;
     }
+    if (original->is_withheld) { /* an earlier message of this command has begun a forgotten channel again */
+        result->err = ERR_BUSY;
+        return;
+    }
     store_message(msg, slot, part, entry, message, original, position, result);
     if (hit != NULL) {
         struct row_dedup row = {
@@ -419,6 +428,28 @@ static void fail_atomic(uint32_t slot, const struct plan *plan)
     }
 }
 
+/* Returns whether the payload of a withheld message is needed after all. */
+static bool lacks_payload(const struct slot *slot, const struct command_append *append, const struct plan *plan)
+{
+    for (uint32_t p = 0, position = 0; plan->originals != NULL && p < append->parts_count; p++) {
+        const struct command_part *part = &append->parts[p];
+        const struct plan_part *planned = &plan->parts[p];
+        for (uint32_t m = 0; m < part->messages_count; m++, position++) {
+            const struct command_original *original = original_of(part, m);
+            if (original->is_withheld && !user_is_blocked(slot, part->messages[m].from_uid) &&
+                !original_is_skipped(slot, planned->head, planned->seq_base, original, &plan->originals[position]))
+                return true;
+        }
+    }
+    return false;
+}
+
+static void fail_all(const struct plan *plan, enum err err)
+{
+    for (uint32_t i = 0; i < plan->messages_count; i++)
+        plan->results[i].err = err;
+}
+
 static void set_channel_states(const struct command_append *append, const struct plan *plan)
 {
     uint32_t position = 0;
@@ -462,7 +493,9 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
         return err;
     bool atomic = (entry->command->flags & COMMAND_ATOMIC) != 0;
     plan.tails = plan.originals != NULL ? map_new() : NULL;
-    if (atomic && !(check_atomic(entry, &plan) && check_blocks(slot, append, &plan)))
+    if (lacks_payload(slot, append, &plan))
+        fail_all(&plan, ERR_BUSY);
+    else if (atomic && !(check_atomic(entry, &plan) && check_blocks(slot, append, &plan)))
         fail_atomic(slot->id, &plan);
     else
         settle(msg, slot, entry, &plan);
@@ -476,28 +509,13 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
     return OK;
 }
 
-static enum err look_up_early(struct msg *reader, struct slot *slot, const struct command_append *append,
-                              struct plan *plan, struct why *why)
-{
-    plan_count(append, &reader->arena, plan);
-    plan->parts = arena_zero(&reader->arena, append->parts_count * sizeof(*plan->parts));
-    if (plan->named_count > 0)
-        plan->hits = arena_zero(&reader->arena, plan->messages_count * sizeof(*plan->hits));
-    enum err err = slot_read_state(reader->store, reader->snapshot, slot->id, &slot->state, why);
-    return err == OK ? look_up(reader, slot, append, plan, why) : err;
-}
-
 enum err append_check(struct msg *reader, struct slot *slot, const struct command_append *append, struct why *why)
 {
-    return look_up_early(reader, slot, append, &(struct plan){0}, why);
-}
-
-bool append_is_acceptable(struct msg *reader, struct slot *slot, const struct command *command)
-{
     struct plan plan = {0};
-    bool ret = look_up_early(reader, slot, &command->append, &plan, NULL) == OK && plan.originals == NULL;
-    for (uint32_t i = 0; ret && plan.hits != NULL && i < plan.messages_count; i++)
-        ret = !plan.hits[i].found;
-    plan.results = arena_zero(&reader->arena, plan.messages_count * sizeof(*plan.results));
-    return ret && check_atomic(&(struct entry){.command = command}, &plan);
+    plan_count(append, &reader->arena, &plan);
+    plan.parts = arena_zero(&reader->arena, append->parts_count * sizeof(*plan.parts));
+    if (plan.named_count > 0)
+        plan.hits = arena_zero(&reader->arena, plan.messages_count * sizeof(*plan.hits));
+    enum err err = slot_read_state(reader->store, reader->snapshot, slot->id, &slot->state, why);
+    return err == OK ? look_up(reader, slot, append, &plan, why) : err;
 }

@@ -155,29 +155,6 @@ enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, co
     return err;
 }
 
-/* Returns whether all messages of an append are from blocked users, and would be stored if they were not. */
-static bool is_blocked(struct msg *msg, uint32_t slot, const struct command *command)
-{
-    const struct command_append *append = &command->append;
-    bool depends_on_rows = false;
-    for (const struct command_part *part = append->parts; part < append->parts + append->parts_count; part++) {
-        depends_on_rows |= part->originals != NULL || part->has_expected_last_seq ||
-                           part->has_expected_delete_version || part->expects_message;
-        for (uint32_t m = 0; m < part->messages_count; m++) {
-            if (!blocks_has(msg->blocks, slot, part->messages[m].from_uid))
-                return false;
-            depends_on_rows |= part->messages[m].client_msg_no.len > 0;
-        }
-    }
-    if (!depends_on_rows)
-        return true;
-    struct msg reader;
-    reader_open(&reader, msg);
-    bool ret = append_is_acceptable(&reader, &(struct slot){.id = slot, .applied = {.index = UINT64_MAX}}, command);
-    reader_close(&reader);
-    return ret;
-}
-
 static bool is_edit_blocked(struct msg *msg, uint32_t slot, const struct command_edit *edit)
 {
     struct msg reader;
@@ -190,18 +167,45 @@ static bool is_edit_blocked(struct msg *msg, uint32_t slot, const struct command
     return ret;
 }
 
-bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded)
+bool msg_edit_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded)
 {
-    uint8_t kind = command_kind_of(encoded);
-    if (blocks_is_empty(msg->blocks) || (kind != COMMAND_APPEND && kind != COMMAND_EDIT))
+    if (blocks_is_empty(msg->blocks) || command_kind_of(encoded) != COMMAND_EDIT)
         return false;
     struct arena arena;
     struct command command;
     arena_init(&arena);
     bool was_forbidden = store_forbid_waiting(true);
-    bool ret = command_decode(encoded, &arena, &command, NULL) == OK &&
-               (kind == COMMAND_EDIT ? is_edit_blocked(msg, slot, &command.edit) : is_blocked(msg, slot, &command));
+    bool ret = command_decode(encoded, &arena, &command, NULL) == OK && is_edit_blocked(msg, slot, &command.edit);
     store_forbid_waiting(was_forbidden);
+    arena_done(&arena);
+    return ret;
+}
+
+static bool has_originals(const struct command_append *append)
+{
+    for (uint32_t p = 0; p < append->parts_count; p++)
+        if (append->parts[p].originals != NULL)
+            return true;
+    return false;
+}
+
+struct blob *msg_withhold(struct msg *msg, uint32_t slot, struct bytes encoded)
+{
+    if (command_kind_of(encoded) != COMMAND_APPEND)
+        return NULL;
+    struct arena arena;
+    struct command command;
+    struct msg reader;
+    arena_init(&arena);
+    bool is_valid = command_decode(encoded, &arena, &command, NULL) == OK;
+    bool reads_rows = is_valid && has_originals(&command.append);
+    if (reads_rows)
+        reader_open(&reader, msg);
+    bool has_changed =
+        is_valid && withhold_payloads(reads_rows ? &reader : NULL, msg->blocks, slot, &command.append, &arena);
+    struct blob *ret = has_changed ? command_encode(&command) : NULL;
+    if (reads_rows)
+        reader_close(&reader);
     arena_done(&arena);
     return ret;
 }

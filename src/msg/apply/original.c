@@ -70,6 +70,17 @@ bool original_position_refuses(const struct head *head, bool is_forgotten, const
     return ret->err != OK || ret->duplicate;
 }
 
+bool original_is_skipped(const struct slot *slot, const struct head *head, uint64_t seq_base,
+                         const struct command_original *original, const struct original_found *found)
+{
+    if (original->seq != 0)
+        return found->result.deleted || found->result.edited;
+    if (original->import_position.count == 0)
+        return false;
+    bool is_forgotten = head->last_seq == 0 && seq_base != slot->state.seq_base;
+    return is_forgotten || !import_position_is_after(original->import_position, head->row.import_position);
+}
+
 /* Reads the deleted range that contains seq. *ret is zero if seq is not deleted. */
 static enum err read_deleted_range(struct msg *msg, const struct head *head, uint64_t seq, struct row_deleted *ret,
                                    struct why *why)
@@ -121,11 +132,12 @@ static enum err compare(struct msg *msg, const struct head *head, const struct m
         return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "cannot read message %" PRIu64 " in slot %u",
                        original->seq, head->slot);
     bool is_edited = row.body.edits > message->edits;
-    bool is_same =
-        (original->timestamp_ms == 0 || original->timestamp_ms == row.timestamp_ms) &&
-        bytes_is_equal(row.body.from_uid, message->from_uid) &&
-        bytes_is_equal(row.body.client_msg_no, message->client_msg_no) && row.body.expire_s == message->expire_s &&
-        (is_edited || (row.body.edits == message->edits && bytes_is_equal(row.body.payload, message->payload)));
+    bool has_same_payload = original->is_withheld || bytes_is_equal(row.body.payload, message->payload);
+    bool is_same = (original->timestamp_ms == 0 || original->timestamp_ms == row.timestamp_ms) &&
+                   bytes_is_equal(row.body.from_uid, message->from_uid) &&
+                   bytes_is_equal(row.body.client_msg_no, message->client_msg_no) &&
+                   row.body.expire_s == message->expire_s &&
+                   (is_edited || (row.body.edits == message->edits && has_same_payload));
     *ret = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = original->seq, .edited = is_edited};
     if (is_same)
         *ret = (struct msg_append_result){.seq = original->seq,

@@ -259,6 +259,10 @@ bool original_is_settled(const struct command_original *original, const struct o
  * (original->import_position). is_forgotten: the channel has used no seq, and a forgotten channel had the same name. */
 bool original_position_refuses(const struct head *head, bool is_forgotten, const struct command_original *original,
                                uint64_t now_ms, struct msg_append_result *ret);
+/* Returns whether an import skips this message whatever its payload, and the payload may have been deleted or replaced.
+ * `found` is from original_look_up. */
+bool original_is_skipped(const struct slot *slot, const struct head *head, uint64_t seq_base,
+                         const struct command_original *original, const struct original_found *found);
 /* Returns a hole that covers only the channel's next seq. */
 struct command_original original_hole(const struct head *head, uint64_t seq_base, uint64_t timestamp_ms);
 /* Checks that an original timestamp is between last_ms and now_ms. *ret must be zero, and is set only on an error. */
@@ -278,10 +282,10 @@ MUST_USE enum err append_look_up_message(struct msg *msg, struct slot *slot, str
 /* Reads the rows that append_apply would read. */
 MUST_USE enum err append_check(struct msg *reader, struct slot *slot, const struct command_append *append,
                                struct why *why);
-/*
- * Returns whether all messages would be stored if no user were blocked; false if that is not certain, as for an import.
- */
-bool append_is_acceptable(struct msg *reader, struct slot *slot, const struct command *command);
+/* withhold.c: replaces the payloads that must not enter the log, with copies in arena. Returns whether there was one.
+ * reader may be NULL if the append imports nothing. */
+bool withhold_payloads(struct msg *reader, struct blocks *blocks, uint32_t slot, struct command_append *append,
+                       struct arena *arena);
 MUST_USE enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that delete_apply would read. */
 MUST_USE enum err delete_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);

@@ -86,6 +86,9 @@ void waiter_end_list(struct node *node, struct list *list); /* ends all calls in
  * blocking. Otherwise a read thread runs `read`, and the call is then restarted. After NODE_PREFETCH_ROUNDS such
  * restarts, returns true in any case. */
 bool checked_has_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg);
+/* Returns the call's command as it may enter the log (msg_withhold); the caller owns the reference. Returns NULL if the
+ * call first waits for rows, as with checked_has_rows. */
+struct blob *checked_entry(struct group *group, struct node_call *call);
 
 /* ---- forward.c ------------------------------------------------------------------------------- */
 /* Sends the call to the node `to`. Returns false if nothing was sent; the call is then unchanged. */

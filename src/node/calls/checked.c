@@ -45,6 +45,14 @@ bool checked_allows(struct group *group, struct node_call *call)
     return false;
 }
 
+/* Makes the call wait for call->priv.prefetch. */
+static void wait_for_rows(struct group *group, struct node_call *call)
+{
+    call->priv.fetches++;
+    call->priv.stage = WAITER_UNCHECKED;
+    list_append(&group->node->calls->fetching, &call->priv.link);
+}
+
 /* Prefetched rows can leave the cache before the call is restarted, and are then read again. The number of prefetches
  * is limited because the rows may never be in the cache together: they may be too many, or one may be damaged. */
 bool checked_has_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg)
@@ -54,10 +62,22 @@ bool checked_has_rows(struct group *group, struct node_call *call, reads_functio
     call->priv.prefetch = reads_fetch(group, read, arg);
     if (call->priv.prefetch == NULL)
         return true;
-    call->priv.fetches++;
-    call->priv.stage = WAITER_UNCHECKED;
-    list_append(&group->node->calls->fetching, &call->priv.link);
+    wait_for_rows(group, call);
     return false;
+}
+
+struct blob *checked_entry(struct group *group, struct node_call *call)
+{
+    struct blob *withheld = NULL;
+    if (call->priv.fetches >= NODE_PREFETCH_ROUNDS)
+        withheld = msg_withhold(group->node->msg, group->slot, blob_bytes(call->command));
+    else
+        call->priv.prefetch = reads_withhold(group, call->command, &withheld);
+    if (call->priv.prefetch != NULL) {
+        wait_for_rows(group, call);
+        return NULL;
+    }
+    return withheld != NULL ? withheld : blob_ref(call->command);
 }
 
 void checked_forget(struct node_call *call)

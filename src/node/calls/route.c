@@ -11,18 +11,10 @@
 #include "node/engine/space.h"
 #include "wire/command.h"
 
-enum err route_propose_own(struct group *group, const struct command *command, struct raft_pos *ret_pos)
+/* Gives an encoded command its time, and proposes it. Takes the caller's reference. Errors: those of raft_propose */
+static enum err propose(struct group *group, struct blob *payload, struct raft_pos *ret_pos)
 {
-    const struct node *node = group->node;
-    /* A change of the members does not need the cluster time. So nodes can be removed even if the time is unknown
-     * because they are down. */
-    bool has_time = time_is_known(node) || command->kind == COMMAND_MEMBERS;
-    if (!has_time || space_is_exhausted_for(group, command->kind) || !space_has_share(node))
-        return ERR_BUSY;
-    struct blob *payload = command_encode(command);
-    /* These commands need a time too: the start time of a dedup generation decides when its client_msg_no values
-     * expire. */
-    command_set_time(payload, node_time_ms(node));
+    command_set_time(payload, node_time_ms(group->node));
     struct raft_entry entry = {.kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
     enum err err = raft_propose(group->raft, &entry, 1, ret_pos);
     if (err == OK) {
@@ -32,6 +24,24 @@ enum err route_propose_own(struct group *group, const struct command *command, s
     }
     blob_unref(payload);
     return err;
+}
+
+enum err route_propose_own(struct group *group, const struct command *command, struct raft_pos *ret_pos)
+{
+    const struct node *node = group->node;
+    /* A change of the members does not need the cluster time. So nodes can be removed even if the time is unknown
+     * because they are down. */
+    bool has_time = time_is_known(node) || command->kind == COMMAND_MEMBERS;
+    if (!has_time || space_is_exhausted_for(group, command->kind) || !space_has_share(node))
+        return ERR_BUSY;
+    return propose(group, command_encode(command), ret_pos);
+}
+
+/* Returns whether this leader has applied no entry beyond the log that it had at its start. Until then it may not know
+ * the blocks and deletes that it knew before, and would not withhold their payloads. */
+static bool is_starting(const struct group *group)
+{
+    return group->last_at_start > 0 && group->applied <= group->last_at_start;
 }
 
 static void route_propose(struct group *group, struct node_call *call)
@@ -61,25 +71,30 @@ static void route_propose(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
         return;
     }
+    if (is_starting(group) && command_kind_of(blob_bytes(call->command)) == COMMAND_APPEND) {
+        if (!leaderless_refused(group, call))
+            waiter_finish(node, call, ERR_BUSY, "the leader has just started, and is still applying its log");
+        return;
+    }
     if (!checked_allows(group, call))
         return;
-    /* Refuse a blocked user's message early, so that its payload never reaches the log. Do so only after an entry of
+    /* Refuse a blocked user's edit early, so that its payload never reaches the log. Do so only after an entry of
      * this term is applied: until then, an unapplied entry may have lifted the block. */
-    if (msg_is_blocked(node->msg, group->slot, blob_bytes(call->command)) &&
+    if (msg_edit_is_blocked(node->msg, group->slot, blob_bytes(call->command)) &&
         raft_term_at(group->raft, group->applied) == group->term) {
         waiter_finish(node, call, ERR_USER_BLOCKED, NULL);
         return;
     }
-    struct blob *payload = call->command;
     if (!space_has_share(node)) {
         if (!leaderless_refused(group, call))
             waiter_finish(node, call, ERR_BUSY, "too many bytes of commands are under way for the free disk space");
         return;
     }
-    command_set_time(payload, node_time_ms(node));
-    struct raft_entry entry = {.kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
+    struct blob *payload = checked_entry(group, call);
+    if (payload == NULL)
+        return;
     struct raft_pos pos;
-    enum err err = raft_propose(group->raft, &entry, 1, &pos);
+    enum err err = propose(group, payload, &pos);
     if (err != OK) {
         /* ERR_NOT_LEADER: the core has stepped down in this turn. */
         bool waits = err == ERR_NOT_LEADER ? leaderless_refused(group, call)
@@ -88,12 +103,9 @@ static void route_propose(struct group *group, struct node_call *call)
             waiter_finish(node, call, err, NULL);
         return;
     }
-    space_take(node, payload->len);
-    group_keep_payload(group, payload);
     call->priv.index = pos.index;
     call->priv.term = pos.term;
     waiter_add_command(group, call);
-    group_dirty(group);
 }
 
 void route_command(struct group *group, struct node_call *call)

@@ -23,6 +23,7 @@ struct prefetch {
     struct list due;      /* in reads.due while it waits for step 1 */
     struct blob *command; /* owned; NULL: the entry has no command, or `read` is set */
     raft_index index;     /* log index of the command; 0: it is not in the log */
+    bool withholds;       /* a read thread calls msg_withhold once, instead of the two steps */
     reads_function *read; /* if set, a read thread calls this function once, instead of the two steps */
     uint64_t arg;
     struct msg_missing missing;
@@ -140,6 +141,10 @@ static void job_run(struct node_background_job *job)
         prefetch->read(job->node, prefetch->group->slot, prefetch->arg);
         return;
     }
+    if (prefetch->withholds) {
+        blob_unref(msg_withhold(job->node->msg, prefetch->group->slot, blob_bytes(prefetch->command)));
+        return;
+    }
     read->err = msg_read_missing(job->node->msg, prefetch->group->slot, command_bytes(prefetch->command),
                                  &prefetch->missing, read->share, read->shares, &read->why);
 }
@@ -158,7 +163,8 @@ static void job_done(struct node_background_job *job)
     read_job_free(read);
     if (!list_is_empty(&prefetch->jobs))
         return;
-    if (prefetch->why.err != OK || prefetch->read != NULL || ++prefetch->rounds == NODE_PREFETCH_ROUNDS)
+    bool runs_once = prefetch->read != NULL || prefetch->withholds;
+    if (prefetch->why.err != OK || runs_once || ++prefetch->rounds == NODE_PREFETCH_ROUNDS)
         prefetch_end(prefetch);
     else
         list_append(&prefetch->group->node->reads->due, &prefetch->due);
@@ -261,6 +267,22 @@ struct prefetch *reads_fetch(struct group *group, reads_function *read, uint64_t
     prefetch->is_held = true;
     prefetch->read = read;
     prefetch->arg = arg;
+    prefetch_read(prefetch);
+    return prefetch;
+}
+
+struct prefetch *reads_withhold(struct group *group, struct blob *command, struct blob **ret)
+{
+    store_forbid_waiting(true);
+    *ret = msg_withhold(group->node->msg, group->slot, blob_bytes(command));
+    bool would_wait = store_would_have_waited();
+    store_forbid_waiting(false);
+    if (!would_wait)
+        return NULL;
+    blob_unref(*ret);
+    *ret = NULL;
+    struct prefetch *prefetch = prefetch_new(group, 0, command);
+    prefetch->is_held = prefetch->withholds = true;
     prefetch_read(prefetch);
     return prefetch;
 }

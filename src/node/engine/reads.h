@@ -35,6 +35,9 @@ struct prefetch *reads_check(struct group *group, struct blob *command, enum err
 /* Returns NULL if all rows that `read` needs are in memory. Otherwise a read thread calls `read`, and the caller
  * owns the returned prefetch until prefetch_release. */
 struct prefetch *reads_fetch(struct group *group, reads_function *read, uint64_t arg);
+/* If the rows that msg_withhold needs are in memory, sets *ret to its result, and returns NULL. Otherwise a read thread
+ * reads them, and the caller owns the returned prefetch until prefetch_release. */
+struct prefetch *reads_withhold(struct group *group, struct blob *command, struct blob **ret);
 /* Returns the result of a prefetch.
  * Errors: ERR_WOULD_WAIT (the prefetch has not ended), and those of reads_check */
 MUST_USE enum err prefetch_result(const struct prefetch *prefetch, struct why *why);

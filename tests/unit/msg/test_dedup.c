@@ -256,7 +256,9 @@ START_TEST(a_leader_knows_each_blocked_user)
         const struct command_part part = {.channel = room, .messages = &message, .messages_count = 1};
         ck_assert_int_eq(rig_append_part(&rig, &part).err, ERR_USER_BLOCKED);
         struct blob *encoded = command_encode(&(struct command){.kind = COMMAND_APPEND, .append = {&part, 1}});
-        ck_assert_msg(msg_is_blocked(rig.msg, rig_slot(room), blob_bytes(encoded)), "%s", user);
+        struct blob *withheld = msg_withhold(rig.msg, rig_slot(room), blob_bytes(encoded));
+        ck_assert_msg(withheld != NULL, "%s", user);
+        blob_unref(withheld);
         blob_unref(encoded);
     }
     rig_close(&rig);

@@ -196,7 +196,8 @@ START_TEST(an_import_does_not_join_other_messages)
     assert_import(&rig, "seq_taken", LINES(HOLE(1, 2)));
     assert_import(&rig, "known seq_taken seq_taken", LINES(TEXT("a", 1, 50), TEXT("c", 2, 51), TEXT("d", 3, 52)));
     assert_import(&rig, "stored seq_mismatch", LINES(HOLE(2, 5), HOLE(7, 8)));
-    assert_import(&rig, "stored", LINES({NULL, NULL, {70, 6, 1000, true, {0}}}));
+    assert_import(&rig, "stored",
+                  LINES({NULL, NULL, {.timestamp_ms = 70, .seq = 6, .end_seq = 1000, .is_skipped = true}}));
     struct msg_channel room = room_of(&rig);
     ck_assert(room.last_seq == 1000 && room.deleted_count == 4 && room.message_count == 1);
     ck_assert(room.last_timestamp_ms == 70 && room.skipped_count == 1);

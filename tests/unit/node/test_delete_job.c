@@ -212,9 +212,7 @@ START_TEST(a_blocked_user_cannot_send)
     ck_assert_uint_eq(count_of(world, 1, "bob"), 0);
     ck_assert_uint_eq(job_of(world, 1, &arena).state, 1);
     ck_assert_uint_eq(job_of(world, 1, &arena).selection.from_uid.len, 3); /* as long as the block */
-    uint64_t applied = test_state(world, 1).applied_index;
     ck_assert_int_eq(send_as(world, 1, "bob", "a"), ERR_USER_BLOCKED);
-    ck_assert_uint_eq(test_state(world, 1).applied_index, applied); /* the payload is in no log */
     ck_assert_int_eq(send_as(world, 1, "ann", "a"), OK);
     step(world, 1,
          &(struct command_delete_job){.step = DELETE_JOB_UNBLOCK, .selection.from_uid = bytes_of_string("bob")});

@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Keeps erased text out of the Raft log. Before the leader proposes an append, it *withholds* the payload of a message
+ * in two cases that its applied state decides:
+ * - The sender is blocked, whatever else is wrong with the request.
+ * - An import will skip the message (original_is_skipped).
+ *
+ * The message keeps its place in the command, and gets its result when the command is applied, like any other. By then
+ * the reason may be gone, for example because the block was lifted. append.c then refuses the whole command, and the
+ * client sends it again.
+ *
+ * Thread: any, with a reader (needed.c). */
+#include <stdio.h>
+#include <string.h>
+
+#include "msg/apply/state.h"
+
+struct withholding {
+    struct msg *reader; /* NULL: no rows are read */
+    struct blocks *blocks;
+    struct slot slot;
+    struct arena *arena;
+    struct map *stand_ins; /* owned; maps a payload to its stand-in. NULL until the first payload is withheld */
+    uint32_t stand_ins_count;
+};
+
+/* Returns a number that takes the place of the payload. Equal payloads of a command get the same number. So a batch that
+ * reuses a client_msg_no fails in the same way for every sender, and does not reveal who is blocked. */
+static struct bytes stand_in(struct withholding *state, struct bytes payload)
+{
+    if (state->stand_ins == NULL)
+        state->stand_ins = map_new();
+    char *number = map_find(state->stand_ins, payload);
+    if (number == NULL) {
+        enum { NUMBER_BYTES = 12 };
+        number = arena_alloc(state->arena, NUMBER_BYTES);
+        (void)snprintf(number, NUMBER_BYTES, "%u", state->stand_ins_count++);
+        map_put(state->stand_ins, payload, number);
+    }
+    return bytes_of_string(number);
+}
+
+/* Gives the part arrays of its own, which the caller may change. */
+static void copy_part(struct arena *arena, struct command_part *part, struct message_body **ret_messages,
+                      struct command_original **ret_originals)
+{
+    *ret_messages = arena_alloc(arena, part->messages_count * sizeof(**ret_messages));
+    *ret_originals = arena_alloc(arena, part->messages_count * sizeof(**ret_originals));
+    for (uint32_t m = 0; m < part->messages_count; m++) {
+        (*ret_messages)[m] = part->messages[m];
+        (*ret_originals)[m] = *original_of(part, m);
+    }
+    part->messages = *ret_messages;
+    part->originals = *ret_originals;
+}
+
+/* A row that cannot be read decides nothing here. Its error is reported when the command is applied. */
+static void withhold_part(struct withholding *state, struct command_part *part)
+{
+    struct message_body *messages = NULL;
+    struct command_original *originals = NULL;
+    struct head *head = NULL;
+    uint64_t seq_base = 0;
+    bool has_head = state->reader != NULL && part->originals != NULL &&
+                    append_look_up_channel(state->reader, &state->slot, part->channel, &head, &seq_base, NULL) == OK;
+    for (uint32_t m = 0; m < part->messages_count; m++) {
+        const struct command_original *original = original_of(part, m);
+        struct original_found found = {0};
+        bool is_skipped =
+            has_head && original->end_seq == 0 &&
+            original_look_up(state->reader, head, seq_base, &part->messages[m], original, &found, NULL) == OK &&
+            original_is_skipped(&state->slot, head, seq_base, original, &found);
+        if (!is_skipped && !blocks_has(state->blocks, state->slot.id, part->messages[m].from_uid))
+            continue;
+        if (messages == NULL)
+            copy_part(state->arena, part, &messages, &originals);
+        originals[m].is_withheld = true;
+        messages[m].payload = stand_in(state, messages[m].payload);
+        messages[m].topic = BYTES_NONE;
+        if (is_skipped && !found.result.edited) /* the names of an edited message are still stored, and are compared */
+            messages[m].from_uid = messages[m].client_msg_no = BYTES_NONE;
+    }
+}
+
+bool withhold_payloads(struct msg *reader, struct blocks *blocks, uint32_t slot, struct command_append *append,
+                       struct arena *arena)
+{
+    if (reader == NULL && blocks_is_empty(blocks))
+        return false;
+    struct withholding state = {.blocks = blocks, .slot = {.id = slot, .applied.index = UINT64_MAX}, .arena = arena};
+    if (reader != NULL && slot_read_state(reader->store, reader->snapshot, slot, &state.slot.state, NULL) == OK)
+        state.reader = reader;
+    struct command_part *parts = arena_alloc(arena, append->parts_count * sizeof(*parts));
+    memcpy(parts, append->parts, append->parts_count * sizeof(*parts));
+    append->parts = parts;
+    for (uint32_t p = 0; p < append->parts_count; p++)
+        withhold_part(&state, &parts[p]);
+    map_free(state.stand_ins, NULL);
+    return state.stand_ins_count > 0;
+}
