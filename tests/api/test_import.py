@@ -300,7 +300,7 @@ def test_export_and_import_give_the_same_store(_daemon):
     with Daemon("--cluster-slot-count", "3") as source, Daemon("--cluster-slot-count", "4") as target:
         fill_store(Client(source))
         lines, wanted = ctl(source, "export", "--all").stdout, store_of(source)
-        equal(wanted[1], {"blocks": [{"from_uid": "ann"}, {"from_uid": "bob"}]})
+        equal(wanted[1], {"blocks": [{"from_uid": "ann"}, {"from_uid": "bob"}], "more": False, "next_cursor": None})
         counts = load(target, lines)[0]
         equal(sum(counts.values()), lines.count("\n"), counts)
         equal(store_of(target), wanted)
