@@ -126,7 +126,8 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
         return;
     }
     enum err err = response->err;
-    bool is_leaders = call->kind != NODE_CALL_JOB; /* a JOB call goes to the job's node, not to a leader */
+    /* Other calls are for one node, and no other may answer in its place. */
+    bool is_leaders = call->kind != NODE_CALL_JOB && !call->priv.is_part;
     if (is_leaders && err_kind(err) == ERR_KIND_REFUSED && response->leader != 0 && response->leader != from &&
         response->leader != node->options.id) {
         forward_forget(node, call);
