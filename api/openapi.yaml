@@ -822,10 +822,10 @@ paths:
       operationId: getCertificate
       tags:
       - deletes
-      summary: Returns a signed certificate that all replicas have purged a delete.
+      summary: Returns a signed certificate that all nodes have purged a delete.
       description: >-
-        409 names the nodes that have not purged it yet. Keep the reply unchanged: `lethectl certificate verify` accepts no
-        other form of it. If a request became several deletes, the certificate of its `delete_id` covers all of them.
+        409 names the nodes that have not purged it yet. Once all have, a majority of the slot's replicas is enough to sign.
+        If a request became several deletes, the certificate of its `delete_id` covers all of them.
       parameters:
       - $ref: '#/components/parameters/delete_id'
       - $ref: '#/components/parameters/certificate_wait'
@@ -1007,7 +1007,8 @@ paths:
         return.
       description: >-
         The job covers the messages that were stored before the request. After an error with status 503 or
-        504, repeat the request: the job may have begun in some slots, and deletes there.
+        504, repeat the request: the job may have begun in some slots, and deletes there. With the same `salt`, the repetition
+        completes that job. Otherwise the first job stays in the list of open jobs as `failed`, until you cancel it.
         While 1,000 jobs are deleting, the reply is 503 with `Retry-After`. A job that only waits for a node does not count.
       parameters:
       - $ref: '#/components/parameters/pretty'
@@ -1146,7 +1147,8 @@ paths:
       description: >-
         Of each kind of limit, the lowest one of a channel and of all rules that match it applies. Messages go within
         seconds, with ordinary deletes (operator `retention`, reason: the name of the limit). The request replaces the
-        rule of this name, and needs the role `delete` for all channels of the old and the new rule (403). The reply is 409
+        rule of this name, and needs the role `delete` for all channels of the old and the new rule (403). A token for
+        some channels cannot replace or remove a rule that an unlimited token has set (403). The reply is 409
         if there are 256 other rules, or 16 inside the prefix of a token for some channels. After 200, the rule is in force
         in all slots. After 504, repeat the request; if the list shows the change, the cluster also completes it by itself.
       parameters:
@@ -1228,7 +1230,7 @@ paths:
       - consumers
       summary: Creates a consumer, or confirms that it has applied all changes up to a cursor.
       description: >-
-        A consumer is a named reader of `GET /v1/changes`. Deletes, jobs and certificates list it as `pending` until it
+        A consumer is a named reader of `GET /v1/changes`. Deletes and jobs list it as `pending`, and certificates count it so, until it
         confirms a cursor that covers them. Each slot of the cursor counts on its own, so workers can share a consumer, and
         no slot moves back. The request can be repeated. It needs the role `read` for the filter, and the token that created
         the consumer (403). Only a feed that began at the stored cursor can move it. A cursor of `from=start` or `from=now`
@@ -1288,7 +1290,7 @@ paths:
       tags:
       - consumers
       summary: Removes a consumer. Needs the token that created it, or the role `admin`.
-      description: Deletes, jobs and new certificates no longer list it.
+      description: Deletes, jobs and new certificates no longer include it.
       parameters:
       - $ref: '#/components/parameters/consumer_name'
       - $ref: '#/components/parameters/pretty'
@@ -2023,8 +2025,8 @@ paths:
       - admin
       summary: Returns a signed certificate that all nodes have purged what a job deleted.
       description: >-
-        409 names the nodes that cannot sign it yet, and why: the job is `running` there, or the messages are not purged yet.
-        Keep the reply unchanged: `lethectl certificate verify` accepts no other form of it.
+        409 says that the job is still deleting, or names the nodes that have not purged its messages yet. Once all have, a
+        majority of each slot's replicas is enough to sign. A job that was cancelled has no certificate.
       parameters:
       - $ref: '#/components/parameters/job_id'
       - $ref: '#/components/parameters/certificate_wait'
@@ -2856,6 +2858,9 @@ components:
         last_seq:
           type: integer
           format: int64
+        job_id:
+          type: string
+          description: the job that has begun in some slots only
         slot:
           type: integer
           format: int64
@@ -3878,32 +3883,24 @@ components:
                 type: array
                 items:
                   type: string
-              purged_at:
-                type:
-                - integer
-                - 'null'
-                format: int64
-                description: >-
-                  When the node had removed the messages from all of its files. After more than 32 later purges of the
-                  slot, it can be the time of one of those.
             required:
             - node
             - state
             - blocked_by
-            - purged_at
         applied_everywhere:
-          type:
-          - boolean
-          - 'null'
-          description: >-
-            null if no replica is pending, but the leader does not know whether an unknown one has applied the delete
+          type: boolean
+          description: Whether the slot has recorded that all replicas have applied the delete. Once true, it stays true.
         purged_everywhere:
-          type:
-          - boolean
-          - 'null'
+          type: boolean
           description: >-
-            Whether the messages are gone from the data files of all replicas. null if this is so for all that answer,
-            and some do not
+            Whether the slot has recorded that the messages are gone from the data files of all nodes. Once true, it stays
+            true, also while a node is down, and `replicas` lists the replicas of that time.
+        purged_at:
+          type:
+          - integer
+          - 'null'
+          format: int64
+          description: When the slot recorded that; the same at each request. null until then.
         consumers:
           $ref: '#/components/schemas/Confirmations'
         confirmed_everywhere:
@@ -3918,6 +3915,7 @@ components:
       - confirmed_everywhere
       - applied_everywhere
       - purged_everywhere
+      - purged_at
     Confirmations:
       type: array
       description: >-
@@ -4772,6 +4770,19 @@ components:
             Only for a job that deletes messages: the secret of `names_hash` in its certificate. No node keeps it, and no
             other reply has it.
           example: 00112233445566778899aabbccddeeff
+        repeated:
+          type: boolean
+          description: >-
+            Only for a job that deletes messages. true: an earlier request with this salt has begun the job, so it does not
+            cover the messages that were stored since. To delete those, choose another salt.
+        matching_messages:
+          type:
+          - integer
+          - 'null'
+          format: int64
+          description: >-
+            Only with `erase`: how many messages matched the selector when this request arrived. null if they could not be
+            counted within a second; `POST /v1/messages:count` has no such limit.
       required:
       - id
     JobSummary:
@@ -5398,7 +5409,16 @@ components:
               type: string
             request_id:
               type: string
+            purged_at:
+              type: string
+              format: date-time
+              description: by this time, no file of any node had the messages; the same at each request
+            purged_from:
+              type: string
+              description: the nodes that had a replica of the channel at that time, such as `1,2,3`
           required:
+          - purged_at
+          - purged_from
           - cluster
           - delete_id
           - channel_type
@@ -5426,22 +5446,18 @@ components:
                     description: incarnation of the data directory, 16 hex digits
                   build:
                     type: string
-                  replicas:
-                    type: string
-                    description: the nodes that have a replica of the channel, such as `1,2,3`
+                  voters:
+                    type: integer
+                    format: int64
+                    description: the number of the slot's voting replicas; more than half of them have signed
                   removed_nodes:
                     $ref: '#/components/schemas/CertificateRemovedNodes'
-                  purged_at:
-                    type: string
-                    format: date-time
-                    description: when its files no longer had the messages; the same at each call
                 required:
                 - node
                 - incarnation
                 - build
-                - replicas
+                - voters
                 - removed_nodes
-                - purged_at
               public_key:
                 type: string
               signature:
@@ -5567,11 +5583,16 @@ components:
             ended_at:
               type: string
               format: date-time
+            purged_at:
+              type: string
+              format: date-time
+              description: by this time, no file of any node had the messages; the same at each request
           required:
           - messages
           - deletes
           - began_at
           - ended_at
+          - purged_at
         members:
           type: array
           items:
@@ -5591,23 +5612,18 @@ components:
                   slots:
                     type: string
                     description: >-
-                      one item per slot of which the member has a replica. It has, with colons between them: slot, nodes
-                      with a replica, deletes, deleted messages, log index of the last delete, log index
-                      at which the job ended, when it began and ended, in milliseconds since 1970, and
-                      the channels in doubt
+                      one item per slot of which the member has a replica. It has, with colons between them: slot,
+                      number of voters, nodes with a replica at the time of the purge, deletes, deleted messages, log index
+                      of the last delete, log index at which the job ended, and when the job began, ended and was purged
+                      everywhere, in milliseconds since 1970
                   removed_nodes:
                     $ref: '#/components/schemas/CertificateRemovedNodes'
-                  purged_at:
-                    type: string
-                    format: date-time
-                    description: when its files no longer had the messages; the same at each call
                 required:
                 - node
                 - incarnation
                 - build
                 - slots
                 - removed_nodes
-                - purged_at
               public_key:
                 type: string
               signature:

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Certificates of erasure: signed JSON documents in which the members of a cluster state that their files no longer
- * contain deleted messages: those of one delete, or all that one job deleted. README.md describes the format.
+/* Certificates of erasure: signed JSON documents in which a majority of replicas state that no file of the cluster
+ * contains deleted messages: those of one delete, or all that one job deleted. README.md describes the format.
  * Thread: any. */
 #ifndef CERTIFICATE_CERTIFICATE_H
 #define CERTIFICATE_CERTIFICATE_H
@@ -13,7 +13,6 @@ enum {
     CERTIFICATE_SIGNATURE_BYTES = 64,
     CERTIFICATE_KEY_TEXT_SIZE = 61,          /* with the NUL */
     CERTIFICATE_MAX_BYTES = 8 * 1024 * 1024, /* largest size of a document */
-    CERTIFICATE_REPLICAS_MAX = 14,           /* replicas of one slot, including those that do not vote */
     CERTIFICATE_MEMBERS_MAX = 64             /* members that can sign one document */
 };
 
@@ -59,35 +58,28 @@ struct certificate_job {
     uint32_t slots_count;       /* number of slots in the cluster */
 };
 
-/* The nodes that have a replica of a slot, ascending. */
-struct certificate_replicas {
-    uint32_t count;
-    uint32_t nodes[CERTIFICATE_REPLICAS_MAX];
-};
-/* Inserts a node, keeping the ascending order. Does nothing if the list is full. */
-void certificate_add_replica(struct certificate_replicas *replicas, uint64_t node);
-
-/* What a job did in one slot. Every member with a replica of the slot reports the same values. */
+/* What a slot has recorded about a delete or a job. Except for `voters`, every replica of the slot states the same. */
 struct certificate_slot {
     uint32_t slot;
-    struct certificate_replicas replicas;
+    uint32_t voters;             /* the number of the slot's voters, as the member knows it when it signs */
+    uint64_t purged_ms;          /* by this time all nodes had purged the messages, in ms since 1970 */
+    struct node_set purged_from; /* the slot's replicas at that time */
+    /* Only for a job: */
     uint64_t deletes, messages;
     uint64_t last_index; /* upper bound of the log indexes of the deletes of selected messages; 0: no such delete */
     uint64_t end_index;  /* the log index at which the job ended */
     uint64_t began_ms, ended_ms;
 };
 
-/* A member's claim that its data directory no longer contains the messages of one delete or one job. */
+/* A member's claim that its replicas have recorded the purge of one delete or one job. */
 struct certificate_statement {
     const char *cluster; /* identity of the cluster, 16 hex digits */
     uint64_t node, incarnation;
-    const char *build;  /* version of the program that checked the files */
-    uint64_t purged_ms; /* its files have not contained the messages since this time, in ms since 1970 */
+    const char *build; /* version of the program that signs */
     /* The delete as recorded in the member's own store: what, when, by whom and why. NULL if `job` is set. */
     const struct msg_delete_record *record;
     const struct certificate_job *job;
-    /* For a job, the slots of which the member has a replica, ascending. For a delete, only the slot of the delete,
-     * without counts and times. */
+    /* For a job, the slots of which the member has a replica, ascending. For a delete, only the slot of the delete. */
     const struct certificate_slot *slots;
     uint32_t slots_count;
     const uint64_t *removed; /* nodes that were removed from the cluster, and so cannot sign */
@@ -115,13 +107,17 @@ struct certificate {
 
 void certificate_sign(const struct certificate_key *key, const struct certificate_statement *statement,
                       uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES]);
+/* Returns whether the signature of a part fits its statement and its key. */
+bool certificate_is_signed(const struct certificate_part *part);
 /* Appends the certificate as a JSON document, signed with key. certificate->issuer_key is ignored: the document gets
  * the public part of key. The signatures of the parts are not checked. */
 void certificate_write(const struct certificate *certificate, const struct certificate_key *key, struct buf *out);
-/* The sums of a job over all slots. For a verified certificate, no slot is missing. */
+/* The sums over all slots; for a delete, only purged_ms and nodes. For a verified certificate, no slot is missing. */
 struct certificate_total {
     uint64_t deletes, messages;
     uint64_t began_ms, ended_ms; /* the earliest start and the latest end of all slots */
+    uint64_t purged_ms;          /* the latest of all slots */
+    uint32_t nodes;              /* the number of different nodes in purged_from */
 };
 struct certificate_total certificate_sum(const struct certificate *certificate);
 enum { CERTIFICATE_REMAINS_MAX = 12 };
@@ -130,12 +126,12 @@ enum { CERTIFICATE_REMAINS_MAX = 12 };
 uint32_t certificate_list_remains(const struct certificate *certificate, const char *ret[CERTIFICATE_REMAINS_MAX]);
 /* Returns the time of the delete, or of the job's end. Backups that began earlier can contain the messages. */
 uint64_t certificate_deleted_ms(const struct certificate *certificate);
-/* Parses and verifies a document. It must be exactly as certificate_write wrote it, and all signatures must be
- * valid. The statements list the replicas of each slot. Exactly those nodes must have signed for the slot. The
- * content of *ret is in arena.
+/* Parses and verifies a document. It must have exactly the members and values that certificate_write wrote; white space
+ * and the order of members do not matter. All signatures must be valid, and for each slot a majority of the voters
+ * must have signed. The content of *ret is in arena, or borrowed from the document.
  *
  * Anyone can make a valid document with keys of their own. So the caller must also check that the keys are the
- * cluster's, and that certificate_count_signers reaches the cluster's number of replicas.
+ * cluster's, and that certificate_count_signers is a majority of the cluster's number of replicas.
  *
  * Errors: ERR_BAD_FORMAT  it is not a certificate, or was changed
  *         ERR_TOO_LARGE   it is longer than CERTIFICATE_MAX_BYTES */

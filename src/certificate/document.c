@@ -13,21 +13,21 @@
 /* The format names and claims below are part of what is signed. To change one of these texts, raise the format's
  * number, and continue to accept the old format. */
 static const char delete_format[] = "lethe-certificate-1";
-static const char delete_claim[] =
-    "Each member below states: at its 'purged_at', no file of its store had the deleted messages, nor any request for "
-    "their slot that was applied before the purge began. A signature proves who stated this, not that it is true.";
+#define RECORDED                                                                                                       \
+    "Each member below states what the cluster has recorded: by 'purged_at', every node that had or may have had a "   \
+    "copy, including those in 'purged_from', had reported that no file of its store had "
+#define NOR_REQUESTS                                                                                                   \
+    ", nor any request for the same slot that was applied before the purge began. A signature proves who stated "      \
+    "this, not that it is true."
+static const char delete_claim[] = RECORDED "the deleted messages" NOR_REQUESTS;
 static const char edit_claim[] =
-    "An edit has replaced the text of the message. Each member below states: at its 'purged_at', no file of its store "
-    "had the versions up to 'replaced_version', nor any request for their slot that was applied before the purge "
-    "began. A signature proves who stated this, not that it is true.";
+    "An edit has replaced the text of the message. " RECORDED "the versions up to 'replaced_version'" NOR_REQUESTS;
 
 static const char job_format[] = "lethe-job-certificate-1";
 static const char job_claim[] =
     "The job deleted the messages that were stored before it began, and that met its conditions: 'before', "
     "'channel_type' and 'channel_prefix' if they are set, and those that are true in 'withheld'. These are names of "
-    "users or channels, which the certificate does not have. Each member below states: at its 'purged_at', no file of "
-    "its store had these messages, nor any request for their slots that was applied before the purge began. A "
-    "signature proves who stated this, not that it is true.";
+    "users or channels, which the certificate does not have. " RECORDED "these messages" NOR_REQUESTS;
 
 static const char consumers_claim[] =
     "Consumers keep copies outside of Lethe. The issuer counts them as it saw them. 'confirmed' is the consumer's own "
@@ -71,6 +71,13 @@ static void put_seqs(struct buf *out, const struct msg_delete_record *record)
     buf_put_u8(out, '"');
 }
 
+/* Writes the node ids as "1,2,3". The caller adds the quotes. */
+static void put_node_set(struct buf *out, const struct node_set *nodes)
+{
+    for (uint32_t i = 0; i < nodes->count; i++)
+        buf_printf(out, "%s%u", i == 0 ? "" : ",", nodes->ids[i]);
+}
+
 /* Writes the field "delete": the delete record that the statement is about. */
 static void put_delete(struct buf *out, const struct certificate_statement *statement)
 {
@@ -90,6 +97,11 @@ static void put_delete(struct buf *out, const struct certificate_statement *stat
     put_time(out, "deleted_at", record->deleted_at_ms);
     jwrite_texts(out, delete_origin_given(&record->origin));
     jwrite_member_string(out, "request_id", record->origin.request_id);
+    put_time(out, "purged_at", statement->slots[0].purged_ms);
+    jwrite_key(out, "purged_from");
+    buf_put_u8(out, '"');
+    put_node_set(out, &statement->slots[0].purged_from);
+    buf_put_u8(out, '"');
     buf_put_u8(out, '}');
 }
 
@@ -129,13 +141,6 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     buf_put_u8(out, '}');
 }
 
-/* Writes the node ids as "1,2,3". The caller adds the quotes. */
-static void put_replicas(struct buf *out, const struct certificate_replicas *replicas)
-{
-    for (uint32_t i = 0; i < replicas->count; i++)
-        buf_printf(out, "%s%u", i == 0 ? "" : ",", replicas->nodes[i]);
-}
-
 static void put_nodes(struct buf *out, const char *name, const uint64_t *nodes, uint32_t count)
 {
     jwrite_key(out, name);
@@ -153,17 +158,17 @@ static void put_removed(struct buf *out, const struct certificate_statement *sta
 }
 
 /* Writes the slots as one string, separated by spaces. Each slot has the form
- * SLOT:REPLICAS:DELETES:MESSAGES:LAST_INDEX:END_INDEX:BEGAN_MS:ENDED_MS. */
+ * SLOT:VOTERS:PURGED_FROM:DELETES:MESSAGES:LAST_INDEX:END_INDEX:BEGAN_MS:ENDED_MS:PURGED_MS. */
 static void put_slots(struct buf *out, const struct certificate_statement *statement)
 {
     jwrite_key(out, "slots");
     buf_put_u8(out, '"');
     for (uint32_t i = 0; i < statement->slots_count; i++) {
         const struct certificate_slot *slot = &statement->slots[i];
-        buf_printf(out, "%s%u:", i == 0 ? "" : " ", slot->slot);
-        put_replicas(out, &slot->replicas);
-        const uint64_t numbers[] = {slot->deletes,   slot->messages, slot->last_index,
-                                    slot->end_index, slot->began_ms, slot->ended_ms};
+        buf_printf(out, "%s%u:%u:", i == 0 ? "" : " ", slot->slot, slot->voters);
+        put_node_set(out, &slot->purged_from);
+        const uint64_t numbers[] = {slot->deletes,  slot->messages, slot->last_index, slot->end_index,
+                                    slot->began_ms, slot->ended_ms, slot->purged_ms};
         for (size_t k = 0; k < ARRAY_LEN(numbers); k++) {
             buf_put_u8(out, ':');
             jwrite_u64(out, numbers[k]);
@@ -203,16 +208,11 @@ static void put_member(struct buf *out, const struct certificate_statement *stat
     jwrite_key(out, "incarnation");
     buf_printf(out, "\"%016llx\"", (unsigned long long)statement->incarnation);
     jwrite_member_text(out, "build", statement->build);
-    if (statement->job != NULL) {
+    if (statement->job != NULL)
         put_slots(out, statement);
-    } else {
-        jwrite_key(out, "replicas");
-        buf_put_u8(out, '"');
-        put_replicas(out, &statement->slots[0].replicas);
-        buf_put_u8(out, '"');
-    }
+    else
+        jwrite_member_u64(out, "voters", statement->slots[0].voters);
     put_removed(out, statement);
-    put_time(out, "purged_at", statement->purged_ms);
     buf_put_u8(out, '}');
 }
 
@@ -241,20 +241,23 @@ static void put_parts(struct buf *out, const struct certificate *certificate)
     buf_put_u8(out, ']');
 }
 
-void certificate_add_replica(struct certificate_replicas *replicas, uint64_t node)
+/* Adds to a list the nodes that it does not have yet, as far as they fit. */
+static void add_nodes(const struct node_set *nodes, uint32_t list[CERTIFICATE_MEMBERS_MAX], uint32_t *count)
 {
-    if (replicas->count == CERTIFICATE_REPLICAS_MAX)
-        return;
-    uint32_t at = replicas->count++;
-    for (; at > 0 && replicas->nodes[at - 1] > (uint32_t)node; at--)
-        replicas->nodes[at] = replicas->nodes[at - 1];
-    replicas->nodes[at] = (uint32_t)node;
+    for (uint32_t i = 0; i < nodes->count && *count < CERTIFICATE_MEMBERS_MAX; i++) {
+        uint32_t at = 0;
+        while (at < *count && list[at] != nodes->ids[i])
+            at++;
+        if (at == *count)
+            list[(*count)++] = nodes->ids[i];
+    }
 }
 
 struct certificate_total certificate_sum(const struct certificate *certificate)
 {
     struct certificate_total total = {.began_ms = 0};
     bool is_counted[SLOTS_MAX] = {false}; /* count each slot once, although all its replicas report it */
+    uint32_t nodes[CERTIFICATE_MEMBERS_MAX];
     for (uint32_t i = 0; i < certificate->parts_count; i++) {
         const struct certificate_statement *statement = &certificate->parts[i].statement;
         for (uint32_t k = 0; k < statement->slots_count; k++) {
@@ -265,6 +268,8 @@ struct certificate_total certificate_sum(const struct certificate *certificate)
                 total.messages += slot->messages;
                 total.began_ms = total.began_ms == 0 ? slot->began_ms : MIN(total.began_ms, slot->began_ms);
                 total.ended_ms = MAX(total.ended_ms, slot->ended_ms);
+                total.purged_ms = MAX(total.purged_ms, slot->purged_ms);
+                add_nodes(&slot->purged_from, nodes, &total.nodes);
             }
         }
     }
@@ -281,6 +286,7 @@ static void put_total(struct buf *out, const struct certificate *certificate)
     jwrite_member_u64(out, "deletes", total.deletes);
     put_time(out, "began_at", total.began_ms);
     put_time(out, "ended_at", total.ended_ms);
+    put_time(out, "purged_at", total.purged_ms);
     buf_put_u8(out, '}');
 }
 
@@ -310,8 +316,8 @@ uint32_t certificate_list_remains(const struct certificate *certificate, const c
         ret[count++] = "The names of the channels can remain.";
     if (first->removed_count > 0)
         ret[count++] = "The disks of removed nodes can have the messages.";
-    if (job == NULL)
-        ret[count++] = "Nodes from which the channel has moved purge it by themselves, and do not sign.";
+    if (job != NULL)
+        ret[count++] = "Messages that were sent or imported after the job began remain, whatever their timestamp.";
     ret[count++] = "Other messages remain, also if they quote these. A text that a client sends again is new input.";
     ret[count++] = "For a limited time, a hash of the sender and the client_msg_no remains, to recognize retries.";
     ret[count++] = "Memory and freed disk blocks keep their bytes until they are overwritten.";
@@ -380,6 +386,15 @@ void certificate_sign(const struct certificate_key *key, const struct certificat
     document_append_statement(statement, &text);
     key_sign(key, buf_bytes(&text), ret_signature);
     buf_done(&text);
+}
+
+bool certificate_is_signed(const struct certificate_part *part)
+{
+    struct buf text = BUF_INIT;
+    document_append_statement(&part->statement, &text);
+    bool ret = key_verify(part->public_key, buf_bytes(&text), part->signature);
+    buf_done(&text);
+    return ret;
 }
 
 void certificate_write(const struct certificate *certificate, const struct certificate_key *key, struct buf *out)

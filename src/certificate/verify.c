@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Verifies a certificate. The document is parsed into a struct certificate and written out again, and is accepted
- * only if the result is identical. So the parsing functions need no checks: a missing or invalid value becomes 0,
- * and then the comparison fails. */
+ * only if the result is the same JSON value. So the parsing functions need no checks: a missing or invalid value
+ * becomes 0, and then the comparison fails. */
 #include <string.h>
 
 #include "certificate/certificate.h"
@@ -89,12 +89,12 @@ static uint64_t take_number(struct bytes *text, char end)
 }
 
 /* Parses a list of node ids such as "1,2,3". */
-static struct certificate_replicas read_replicas(struct bytes text)
+static struct node_set read_node_set(struct bytes text)
 {
-    struct certificate_replicas replicas = {.count = 0};
+    struct node_set nodes = {0};
     while (text.len > 0)
-        certificate_add_replica(&replicas, take_number(&text, ','));
-    return replicas;
+        node_set_add(&nodes, (uint32_t)take_number(&text, ','));
+    return nodes;
 }
 
 /* Parses deleted ranges such as "1-100 205-205" into the record. */
@@ -171,13 +171,15 @@ static void read_slots(struct bytes text, struct arena *arena, struct certificat
     struct certificate_slot *slots = arena_alloc(arena, count * sizeof(*slots));
     for (uint32_t i = 0; i < count; i++) {
         slots[i].slot = (uint32_t)take_number(&text, ':');
-        slots[i].replicas = read_replicas(take_text(&text, ':'));
+        slots[i].voters = (uint32_t)take_number(&text, ':');
+        slots[i].purged_from = read_node_set(take_text(&text, ':'));
         slots[i].deletes = take_number(&text, ':');
         slots[i].messages = take_number(&text, ':');
         slots[i].last_index = take_number(&text, ':');
         slots[i].end_index = take_number(&text, ':');
         slots[i].began_ms = take_number(&text, ':');
-        slots[i].ended_ms = take_number(&text, ' ');
+        slots[i].ended_ms = take_number(&text, ':');
+        slots[i].purged_ms = take_number(&text, ' ');
     }
     statement->slots = slots;
     statement->slots_count = count;
@@ -218,7 +220,6 @@ static void read_parts(const struct jvalue *root, struct arena *arena, struct ce
             .node = get_number(member, "node"),
             .incarnation = get_hex(member, "incarnation"),
             .build = arena_string(arena, get_text(member, "build")),
-            .purged_ms = get_time(member, "purged_at"),
             .record = record,
             .job = job,
             .removed = removed,
@@ -229,7 +230,9 @@ static void read_parts(const struct jvalue *root, struct arena *arena, struct ce
         } else {
             struct certificate_slot *slot = arena_alloc(arena, sizeof(*slot));
             *slot = (struct certificate_slot){.slot = record->slot,
-                                              .replicas = read_replicas(get_text(member, "replicas"))};
+                                              .voters = (uint32_t)get_number(member, "voters"),
+                                              .purged_ms = get_time(subject, "purged_at"),
+                                              .purged_from = read_node_set(get_text(subject, "purged_from"))};
             part->statement.slots = slot;
             part->statement.slots_count = 1;
         }
@@ -241,62 +244,78 @@ static void read_parts(const struct jvalue *root, struct arena *arena, struct ce
     read_consumers(find(root, "consumers"), ret);
 }
 
-/* Returns an error that names the first line in which the two texts differ. */
-static enum err differs(struct bytes document, struct bytes expected, struct why *why)
+/* Compares two JSON values. Returns true if they differ, and sets *ret_name to the name of the innermost member that
+ * does, if there is one. The depth of `expected` bounds the recursion. */
+static bool differs(const struct jvalue *found, const struct jvalue *expected, struct arena *arena,
+                    struct bytes *ret_name)
 {
-    size_t line = 1;
-    for (size_t i = 0; i < document.len && i < expected.len && document.data[i] == expected.data[i]; i++)
-        line += document.data[i] == '\n';
-    return why_set(why, ERR_BAD_FORMAT, "line %zu is not as in a certificate: it was changed, or formatted again",
-                   line);
+    if (expected->key.len > 0)
+        *ret_name = expected->key;
+    if (found == NULL || found->kind != expected->kind)
+        return true;
+    if (expected->kind == JVALUE_NUMBER)
+        return !bytes_is_equal(found->raw, expected->raw);
+    if (expected->kind == JVALUE_STRING)
+        return !bytes_is_equal(found->string, expected->string);
+    if (expected->kind != JVALUE_ARRAY && expected->kind != JVALUE_OBJECT)
+        return false;
+    if (found->count != expected->count)
+        return true;
+    const struct jvalue *item = found->first;
+    for (const struct jvalue *wanted = expected->first; wanted != NULL; wanted = wanted->next) {
+        if (differs(expected->kind == JVALUE_ARRAY ? item : jvalue_find(found, arena_string(arena, wanted->key)),
+                    wanted, arena, ret_name))
+            return true;
+        item = item == NULL ? NULL : item->next;
+    }
+    return false;
+}
+
+/* Checks that the document is the JSON value that `written` has. */
+static enum err check_form(const struct jvalue *document, struct bytes written, struct arena *arena, struct why *why)
+{
+    const struct jvalue *expected;
+    struct bytes name = BYTES_NONE;
+    if (jvalue_parse(written, NODES_DEPTH, arena, &expected, NULL) == OK && !differs(document, expected, arena, &name))
+        return OK;
+    if (name.len == 0)
+        return why_set(why, ERR_BAD_FORMAT, "it does not have the members of a certificate: it was changed");
+    return why_set(why, ERR_BAD_FORMAT, "'%.*s' is not as in a certificate: it was changed", (int)name.len,
+                   (const char *)name.data);
 }
 
 /* Checks that the members are in ascending order, and that each one's signature is valid. */
 static enum err check_parts(const struct certificate *certificate, struct why *why)
 {
     uint64_t last_node = 0;
-    struct buf text = BUF_INIT;
-    enum err err = OK;
-    for (uint32_t i = 0; i < certificate->parts_count && err == OK; i++) {
+    for (uint32_t i = 0; i < certificate->parts_count; i++) {
         const struct certificate_part *part = &certificate->parts[i];
         unsigned long long node = part->statement.node;
-        buf_clear(&text);
-        document_append_statement(&part->statement, &text);
         if (node <= last_node)
-            err = why_set(why, ERR_BAD_FORMAT, "the members are not in ascending order");
-        else if (!key_verify(part->public_key, buf_bytes(&text), part->signature))
-            err = why_set(why, ERR_BAD_FORMAT, "the signature of node %llu is not valid", node);
+            return why_set(why, ERR_BAD_FORMAT, "the members are not in ascending order");
+        if (!certificate_is_signed(part))
+            return why_set(why, ERR_BAD_FORMAT, "the signature of node %llu is not valid", node);
         last_node = node;
     }
-    buf_done(&text);
-    return err;
+    return OK;
 }
 
-/* The statements about one slot that were read so far: what the first one says about the slot, and how many there
- * are. */
+/* The statements about one slot that were read so far. */
 struct cover {
     const struct certificate_slot *first;
-    uint32_t replicas;
+    uint32_t statements;
+    uint32_t voters; /* the highest number that they state */
 };
-
-static bool has_node(const struct certificate_replicas *replicas, uint64_t node)
-{
-    for (uint32_t i = 0; i < replicas->count; i++)
-        if (replicas->nodes[i] == node)
-            return true;
-    return false;
-}
 
 static bool is_same(const struct certificate_slot *a, const struct certificate_slot *b)
 {
-    return a->replicas.count == b->replicas.count &&
-           memcmp(a->replicas.nodes, b->replicas.nodes, a->replicas.count * sizeof(a->replicas.nodes[0])) == 0 &&
+    return a->purged_ms == b->purged_ms && node_set_is_equal(&a->purged_from, &b->purged_from) &&
            a->deletes == b->deletes && a->messages == b->messages && a->last_index == b->last_index &&
            a->end_index == b->end_index && a->began_ms == b->began_ms && a->ended_ms == b->ended_ms;
 }
 
 /* Counts a statement in `covers` for each of its slots, which must be below `end`. Fails if it contradicts an
- * earlier statement, or if its node is not a replica of the slot. */
+ * earlier statement. */
 static enum err add_slots(const struct certificate_statement *statement, uint32_t end, struct cover *covers,
                           struct why *why)
 {
@@ -309,51 +328,47 @@ static enum err add_slots(const struct certificate_statement *statement, uint32_
             return why_set(why, ERR_BAD_FORMAT, "the slots of node %llu are not in ascending order", node);
         struct cover *cover = &covers[slot->slot];
         cover->first = cover->first == NULL ? slot : cover->first;
-        cover->replicas++;
+        cover->statements++;
+        cover->voters = MAX(cover->voters, slot->voters);
         if (!is_same(slot, cover->first))
             return why_set(why, ERR_BAD_FORMAT, "node %llu and another one state different things about slot %u", node,
                            slot->slot);
-        if (!has_node(&slot->replicas, node))
-            return why_set(why, ERR_BAD_FORMAT, "node %llu has no replica of slot %u", node, slot->slot);
     }
     return OK;
 }
 
-/* Checks that every slot concerned has a statement from each of its replicas. This keeps the issuing node from
- * leaving out a member, or signing in its place. */
+/* Checks that every slot concerned has a statement from a majority of its voters. */
 static enum err check_slots(const struct certificate *certificate, struct why *why)
 {
     const struct certificate_statement *first = &certificate->parts[0].statement;
     uint32_t begin = first->job == NULL ? first->record->slot : 0;
     uint32_t end = first->job == NULL ? begin + 1 : first->job->slots_count;
-    struct cover covers[SLOTS_MAX] = {{NULL, 0}};
+    struct cover covers[SLOTS_MAX] = {{NULL}};
     enum err err =
         end > 0 && end <= SLOTS_MAX ? OK : why_set(why, ERR_BAD_FORMAT, "a cluster cannot have %u slots", end);
     for (uint32_t i = 0; i < certificate->parts_count && err == OK; i++)
         err = add_slots(&certificate->parts[i].statement, end, covers, why);
     for (uint32_t i = begin; err == OK && i < end; i++) {
-        uint32_t replicas = covers[i].first == NULL ? 1 : covers[i].first->replicas.count;
-        if (covers[i].replicas != replicas)
-            err = why_set(why, ERR_BAD_FORMAT, "statements about slot %u are missing: %u of its %u replicas have one",
-                          i, covers[i].replicas, replicas);
+        uint32_t majority = covers[i].voters / 2 + 1;
+        if (covers[i].statements < majority)
+            err = why_set(why, ERR_BAD_FORMAT, "slot %u needs the statements of %u replicas, but has %u", i, majority,
+                          covers[i].statements);
     }
     return err;
 }
 
-/* Checks that the parsed certificate gives exactly the document again, that all signatures are valid, and that no
+/* Checks that the parsed certificate gives the document again, that all signatures are valid, and that no
  * statement is missing. */
-static enum err check(struct bytes document, const struct certificate *certificate,
-                      const uint8_t signature[CERTIFICATE_SIGNATURE_BYTES], struct why *why)
+static enum err check(const struct jvalue *document, const struct certificate *certificate,
+                      const uint8_t signature[CERTIFICATE_SIGNATURE_BYTES], struct arena *arena, struct why *why)
 {
     struct buf body = BUF_INIT, expected = BUF_INIT;
     document_append_body(certificate, &body);
     document_append(buf_bytes(&body), signature, &expected);
-    enum err err = OK;
-    if (!bytes_is_equal(document, buf_bytes(&expected)))
-        err = differs(document, buf_bytes(&expected), why);
-    else if (!key_verify(certificate->issuer_key, buf_bytes(&body), signature))
+    enum err err = check_form(document, buf_bytes(&expected), arena, why);
+    if (err == OK && !key_verify(certificate->issuer_key, buf_bytes(&body), signature))
         err = why_set(why, ERR_BAD_FORMAT, "the signature of the whole document is not valid");
-    else
+    if (err == OK)
         err = check_parts(certificate, why);
     if (err == OK)
         err = check_slots(certificate, why);
@@ -368,6 +383,9 @@ enum err certificate_verify(struct bytes document, struct arena *arena, struct c
     uint8_t signature[CERTIFICATE_SIGNATURE_BYTES] = {0};
     if (document.len > CERTIFICATE_MAX_BYTES)
         return why_set(why, ERR_TOO_LARGE, "a certificate has at most %d bytes", CERTIFICATE_MAX_BYTES);
+    const struct bytes byte_order_mark = bytes_of_string("\xef\xbb\xbf"); /* editors on Windows add it */
+    if (bytes_has_prefix(document, byte_order_mark))
+        document = bytes_of(document.data + byte_order_mark.len, document.len - byte_order_mark.len);
     struct why fault = {.err = OK};
     if (jvalue_parse(document, NODES_DEPTH, arena, &root, &fault) != OK)
         return why_set(why, ERR_BAD_FORMAT, "not a certificate: %s", fault.text);
@@ -381,38 +399,34 @@ enum err certificate_verify(struct bytes document, struct arena *arena, struct c
     get_signature(root, arena, signature);
     if (found.parts_count == 0 || found.parts_count > CERTIFICATE_MEMBERS_MAX)
         return why_set(why, ERR_BAD_FORMAT, "not a certificate: it has %u members", found.parts_count);
-    enum err err = check(document, &found, signature, why);
+    enum err err = check(root, &found, signature, arena, why);
     if (err == OK)
         *ret = found;
     return err;
 }
 
-/* Counts the different keys with which these replicas have signed. Two nodes can share a key if a data directory was
- * copied. */
-static uint32_t count_keys(const struct certificate *certificate, const struct certificate_replicas *replicas)
+/* Returns whether an earlier part has the key of part `at`. Two nodes share a key if a data directory was copied. */
+static bool repeats_key(const struct certificate *certificate, uint32_t at)
 {
-    const uint8_t *keys[CERTIFICATE_REPLICAS_MAX];
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < certificate->parts_count && count < ARRAY_LEN(keys); i++) {
-        const struct certificate_part *part = &certificate->parts[i];
-        bool is_new = has_node(replicas, part->statement.node);
-        for (uint32_t k = 0; k < count && is_new; k++)
-            is_new = memcmp(keys[k], part->public_key, CERTIFICATE_KEY_BYTES) != 0;
-        if (is_new)
-            keys[count++] = part->public_key;
-    }
-    return count;
+    for (uint32_t i = 0; i < at; i++)
+        if (memcmp(certificate->parts[i].public_key, certificate->parts[at].public_key, CERTIFICATE_KEY_BYTES) == 0)
+            return true;
+    return false;
 }
 
 uint32_t certificate_count_signers(const struct certificate *certificate)
 {
-    uint32_t fewest = CERTIFICATE_REPLICAS_MAX;
+    uint8_t signers[SLOTS_MAX] = {0};
+    uint32_t fewest = CERTIFICATE_MEMBERS_MAX;
     for (uint32_t i = 0; i < certificate->parts_count; i++) {
         const struct certificate_statement *statement = &certificate->parts[i].statement;
-        for (uint32_t k = 0; k < statement->slots_count; k++) {
-            uint32_t count = count_keys(certificate, &statement->slots[k].replicas);
-            fewest = MIN(fewest, count);
-        }
+        for (uint32_t k = 0; k < statement->slots_count && !repeats_key(certificate, i); k++)
+            signers[statement->slots[k].slot]++;
+    }
+    for (uint32_t i = 0; i < certificate->parts_count; i++) {
+        const struct certificate_statement *statement = &certificate->parts[i].statement;
+        for (uint32_t k = 0; k < statement->slots_count; k++)
+            fewest = MIN(fewest, signers[statement->slots[k].slot]);
     }
     return fewest;
 }

@@ -17,10 +17,16 @@ MUST_USE enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t l
 MUST_USE enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index,
                                     uint64_t young_ms, uint64_t now_ms, uint64_t *ret);
 
+/* Reads what the slot has recorded about the delete, or the end of a job, at log_index, which is at least 1.
+ * Errors: those of the store */
+MUST_USE enum err msg_get_proof(struct msg *msg, uint32_t slot, uint64_t log_index, struct msg_proof *ret,
+                                struct why *why);
+
 /* What the slot has not recorded as proven yet: delete records, and ends of jobs. */
 struct msg_unproven {
     struct msg_proven proven;
     uint64_t unapplied, unpurged; /* the log index of the first such entry above proven.applied and .purged; 0: none */
+    uint64_t unpurged_job;        /* likewise, but only for the ends of jobs */
     uint64_t job_ms;              /* when the first job that has ended above proven.applied began; 0: there is none */
 };
 /* Errors: those of the store */

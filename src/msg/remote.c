@@ -444,6 +444,10 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         return;
     case MSG_QUERY_DELETE:
         record_fields(codec, &answer->record);
+        codec_bool(codec, &answer->proof.is_applied);
+        codec_bool(codec, &answer->proof.is_purged);
+        CODEC_NUMBERS(codec, &answer->proof.purged_ms);
+        node_set_codec(codec, &answer->proof.replicas);
         return;
     case MSG_QUERY_PREVIEW:
         delete_result_fields(codec, &answer->preview);

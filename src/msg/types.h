@@ -12,6 +12,7 @@
 #include "base/delete_origin.h"
 #include "base/hash.h"
 #include "base/message.h"
+#include "base/node_set.h"
 #include "base/ranges.h"
 #include "base/retention.h"
 #include "base/why.h"
@@ -63,6 +64,13 @@ struct msg_edit_result {
 struct msg_proven {
     uint64_t applied; /* all have applied the log up to this index */
     uint64_t purged;  /* all have purged the deletes up to this log index; at most `applied` */
+};
+
+/* The same for one delete. */
+struct msg_proof {
+    bool is_applied, is_purged;
+    uint64_t purged_ms;       /* if is_purged: when the slot recorded that, in ms since 1970 */
+    struct node_set replicas; /* if is_purged: the slot's replicas at that time */
 };
 
 /* The result of one command. Free it with msg_result_free. */
@@ -310,6 +318,7 @@ struct msg_answer {
     struct msg_channels channels;
     struct msg_deletes deletes;
     struct msg_delete_record record;
+    struct msg_proof proof; /* DELETE */
     struct msg_delete_result preview;
     struct msg_selected selected;
     struct msg_changes changes;

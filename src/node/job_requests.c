@@ -78,12 +78,6 @@ static enum err carry_out(struct node *node, uint8_t kind, struct bytes text, st
     return err;
 }
 
-/* Returns whether the rows for a certificate are in memory. If not, they are prefetched and the call is restarted. */
-static bool can_attest(struct group *group, struct node_call *call, struct bytes job)
-{
-    return checked_has_rows(group, call, purge_read_for_job, job_id_hash(job));
-}
-
 static void answer(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
@@ -95,10 +89,10 @@ static void answer(struct group *group, struct node_call *call)
     enum err err = ERR_NOT_SUPPORTED;
     if (!reader_is_done(&reader) || text.len > REQUEST_TEXT_MAX)
         err = ERR_BAD_FORMAT;
-    else if (kind == NODE_JOB_ASK_ATTEST && !can_attest(group, call, text))
+    else if (kind == NODE_JOB_ASK_ATTEST && !attest_has_rows(group, call, text))
         return;
     else if (kind == NODE_JOB_ASK_ATTEST)
-        err = purge_attest_job(node, text, &out, &why);
+        err = attest(node, text, &out, &why);
     else if (kind < NODE_JOB_ASKS)
         err = carry_out(node, kind, text, &out, &why);
     if (err == OK)

@@ -192,14 +192,6 @@ enum node_call_kind {
     NODE_CALL_KINDS
 };
 
-/* A member's part of a certificate of erasure (certificate/certificate.h). */
-struct node_attested {
-    bool is_signed; /* false: the delete is not purged, or its record has expired */
-    uint64_t incarnation;
-    char build[32];
-    uint8_t public_key[32], signature[64];
-};
-
 /* Values of skipped_reason for a node that does not hold the slot. NODE_FORMER_REPLICA: its files may still have rows
  * of the slot. NODE_NO_REPLICA: they have none. */
 #define NODE_FORMER_REPLICA "former_replica"
@@ -212,12 +204,11 @@ struct node_admin_item {
     raft_index applied;                   /* REPLICAS: as last reported; CHECK: index of the digest */
     /* REPLICAS: the member has purged all deletes up to this log index; 0: unknown */
     raft_index purged;
-    uint64_t purged_ms;            /* when the member purged the delete at delete_index, if it has */
-    struct node_attested attested; /* REPLICAS, if `attests` was set */
-    bool unheard;                  /* the member has never replied to this leader: applied is unknown, and 0 */
-    bool is_silent;                /* REPLICAS: the member did not answer this call, so purged is unknown */
-    uint8_t checked;               /* CHECK: enum node_checked */
-    struct hash128 digest;         /* CHECK: computed from the rows; if they are damaged, the stored digest */
+    bool unheard;          /* the member has never replied to this leader: applied is unknown, and 0 */
+    bool is_former;        /* REPLICAS, on the leader: the node was no member when the call began */
+    bool is_silent;        /* REPLICAS: the member did not answer this call, so purged is unknown */
+    uint8_t checked;       /* CHECK: enum node_checked */
+    struct hash128 digest; /* CHECK: computed from the rows; if they are damaged, the stored digest */
     /* Why the member did not complete its part; "": it did. COMPACT: node_down, no_answer, transfer,
      * not_durably_applied, installing, nothing_to_do. REPLICAS: node_down, no_answer, installing, or what a running
      * purge waits for. CHECK: why the member is not ok */
@@ -301,8 +292,7 @@ struct node_call {
             bool force_floor; /* also remove records that some members have not applied */
         } collect;
         struct {
-            raft_index delete_index; /* the members report when they purged the delete at this log index */
-            bool attests;            /* the members also sign that report */
+            raft_index delete_index; /* if not 0, former replicas are asked too, and the result is recorded */
         } replicas;
         struct {
             uint64_t index, term; /* the log entry at which digests are computed; set by the leader */

@@ -86,12 +86,10 @@ MUST_USE enum err node_cancel_job(struct node *node, struct bytes id, struct why
  * those above: ERR_NOT_FOUND (there is no such node), ERR_BUSY (it cannot be reached),
  * ERR_BAD_FORMAT, ERR_NOT_SUPPORTED (its build does not know the request) */
 enum node_job_ask {
-    NODE_JOB_ASK_GET,     /* text: id of the job. Decode the answer with node_job_answer_decode */
-    NODE_JOB_ASK_CANCEL,  /* text and answer as for GET */
-    NODE_JOB_ASK_COMPACT, /* text: a column family, "": all. Answer: id of the new job */
-    /* text: id of a delete job. Decode the answer with node_attested_decode. Also
-     * ERR_CONFLICT: the node cannot sign yet that it has purged them; why.text has the reason */
-    NODE_JOB_ASK_ATTEST,
+    NODE_JOB_ASK_GET,         /* text: id of the job. Decode the answer with node_job_answer_decode */
+    NODE_JOB_ASK_CANCEL,      /* text and answer as for GET */
+    NODE_JOB_ASK_COMPACT,     /* text: a column family, "": all. Answer: id of the new job */
+    NODE_JOB_ASK_ATTEST,      /* text: id of a delete or a delete job. Decode the answer with node_attested_decode */
     NODE_JOB_ASK_REPORT,      /* no text. Decode the answer with node_report_decode (report.h) */
     NODE_JOB_ASK_CLEAR_ALARM, /* text: the slug of the alarm. The answer is empty. Errors: as node_clear_alarm */
     NODE_JOB_ASKS
@@ -101,8 +99,9 @@ struct blob *node_job_ask_encode(enum node_job_ask what, struct bytes text);
 /* Decodes a job; its items and strings are allocated in arena. Returns false if the answer is malformed or from a
  * newer build. */
 bool node_job_answer_decode(struct bytes answer, struct arena *arena, struct node_job *ret);
-/* Decodes a node's part of a certificate of erasure into arena. A part without slots comes from a node without
- * replicas, and does not count. Returns false if the answer is malformed or from a newer build. */
+/* Decodes a node's part of a certificate of erasure into arena. A part without slots comes from a node with
+ * nothing to sign. The caller adds the removed nodes, and the record of a delete.
+ * Returns false if the answer is malformed or from a newer build. */
 struct certificate_part;
 bool node_attested_decode(struct bytes answer, struct arena *arena, struct certificate_part *ret);
 /* Returns the node that runs the job with this id, or 0 if the id is malformed. */

@@ -267,8 +267,6 @@ void stats_slot_call(struct group *group, struct node_call *call)
  * report, because applied entries are in the log on disk and survive a crash. */
 static void answer_for_replica(struct group *group, struct node_call *call)
 {
-    if (!checked_has_rows(group, call, purge_read_for_status, call->replicas.delete_index))
-        return;
     struct raft_status status;
     raft_status(group->raft, &status);
     call->admin = alloc_zero(sizeof(*call->admin));
@@ -276,13 +274,10 @@ static void answer_for_replica(struct group *group, struct node_call *call)
     struct node_admin_item *item = &call->admin->items[0];
     *item = (struct node_admin_item){.node = group->node->options.id, .applied = group->applied};
     item->purged = purge_get(group);
-    item->purged_ms = purge_get_time(group, call->replicas.delete_index);
     const char *reason = status.installing ? "installing" : purge_blocked_by(group);
     if (!atomic_load(&group->holds) && group->state != REPLICA_INSTALLING)
         reason = purge_find_leftover(group) == NULL ? NODE_NO_REPLICA : NODE_FORMER_REPLICA;
     (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s", reason == NULL ? "" : reason);
-    if (call->replicas.attests)
-        purge_attest(group, call->replicas.delete_index, item);
     waiter_finish(group->node, call, OK, NULL);
 }
 
@@ -439,7 +434,10 @@ enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied
 {
     struct msg_deletes_sum sum = {0};
     bool was_forbidden = store_forbid_waiting(!may_wait);
-    enum err err = msg_sum_deletes(node->msg, slot, applied, UINT64_MAX, max, &sum, why);
+    struct msg_slot_state state;
+    enum err err = msg_get_slot_state(node->msg, slot, &state, why);
+    if (err == OK) /* a new leader has not heard from a replica that is down, but the slot has recorded this much */
+        err = msg_sum_deletes(node->msg, slot, MAX(applied, state.proven.applied), UINT64_MAX, max, &sum, why);
     if (store_would_have_waited())
         err = why_set(why, ERR_WOULD_WAIT, "%s", err_sentence(ERR_WOULD_WAIT));
     store_forbid_waiting(was_forbidden);

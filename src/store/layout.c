@@ -11,7 +11,7 @@
  * `delete_log` and `users`. */
 enum { SLOTS_CONFIG = 1, SLOTS_VALUE = 2, SLOTS_APPLIED = KEY_APPLIED_FIRST };
 enum { DELETE_LOG_RECORD = 1, DELETE_LOG_INDEX = 2, DELETE_LOG_EDIT = 3, DELETE_LOG_TTL = 4, DELETE_LOG_BLOCK = 5 };
-enum { USERS_JOB = 1, USERS_CHANNEL = 2, USERS_JOB_INDEX = 3 };
+enum { USERS_PROOF = 0, USERS_JOB = 1, USERS_CHANNEL = 2, USERS_JOB_INDEX = 3 };
 
 static void add_u8(struct store_key *key, uint8_t value)
 {
@@ -71,13 +71,6 @@ void key_peer(struct store_key *ret, uint64_t node_id)
     assert(node_id > 0 && node_id <= UINT16_MAX);
     add_text(ret, "peer");
     add_be16(ret, (uint32_t)node_id);
-}
-
-void key_purge_time(struct store_key *ret, uint32_t slot, uint64_t index)
-{
-    add_text(ret, "purge");
-    add_be16(ret, slot);
-    add_be64(ret, index);
 }
 
 void key_applied(struct store_key *ret, uint32_t slot)
@@ -289,6 +282,19 @@ bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel 
     ret_id->high = reader_be64(&reader);
     ret_id->low = reader_be64(&reader);
     return reader_is_done(&reader);
+}
+
+void key_proof(struct store_key *ret, uint32_t slot, uint64_t purged)
+{
+    ret->len = 0;
+    add_be16(ret, slot);
+    add_u8(ret, USERS_PROOF);
+    add_be64(ret, purged);
+}
+
+bool key_proof_parse(struct bytes key, uint64_t *ret_purged)
+{
+    return key.len > 2 && key.data[2] == USERS_PROOF && parse_last_be64(key, 2 + 1 + 8, ret_purged);
 }
 
 void key_delete_job(struct store_key *ret, uint32_t slot, uint64_t log_index)

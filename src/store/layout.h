@@ -27,7 +27,6 @@ static inline struct bytes key_bytes(const struct store_key *key)
 void key_identity(struct store_key *ret);
 void key_boot(struct store_key *ret);
 void key_peer(struct store_key *ret, uint64_t node_id);
-void key_purge_time(struct store_key *ret, uint32_t slot, uint64_t index);
 
 /* Keys of STORE_SLOTS. */
 /* KEY_APPLIED_FIRST is the first byte of the keys of applied positions. It sorts them last in the family, so that they
@@ -75,6 +74,8 @@ void key_dedup_generation(struct store_key *ret, uint32_t slot, uint64_t generat
 bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel *ret_channel, struct hash128 *ret_id);
 
 /* Keys of STORE_USERS. */
+void key_proof(struct store_key *ret, uint32_t slot, uint64_t purged);
+bool key_proof_parse(struct bytes key, uint64_t *ret_purged);
 void key_delete_job(struct store_key *ret, uint32_t slot, uint64_t log_index);
 bool key_delete_job_parse(struct bytes key, uint64_t *ret_log_index);
 void key_user_channel(struct store_key *ret, uint32_t slot, struct bytes from_uid, struct channel channel);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The bookkeeping of purges: stores the markers that request a purge and the times of completed purges, and collects
+/* The bookkeeping of purges: stores the markers that request a purge and the last completed purge, and collects
  * the key ranges of a struct store_purge. rocks_purge.c rewrites the files. */
 #include <stdlib.h>
 #include <string.h>
@@ -49,41 +49,8 @@ enum err store_get_purge_marker(struct store *store, uint32_t slot, enum store_s
 void store_put_purged(struct store_batch *batch, uint32_t slot, struct row_purge_marker purged)
 {
     struct buf buf = BUF_INIT;
-    struct store_key key;
     store_put_slot_value(batch, slot, STORE_SLOT_PURGED, encode_marker(purged, &buf));
-    if (purged.log_index != 0) {
-        key_purge_time(&key, slot, purged.log_index);
-        record_opaque_encode(&batch->value, STORE_DEFAULT, key_bytes(&key), buf_bytes(&buf));
-        store_batch_put(batch, STORE_DEFAULT, &key);
-    }
     buf_done(&buf);
-}
-
-void store_remove_purge_times(struct store_batch *batch, uint32_t slot, uint64_t through_index)
-{
-    struct store_key start, end;
-    key_purge_time(&start, slot, 0);
-    key_purge_time(&end, slot, through_index);
-    key_step(&end);
-    store_batch_remove_range(batch, STORE_DEFAULT, &start, &end);
-}
-
-enum err store_find_purge_time(struct store *store, uint32_t slot, uint64_t index, struct row_purge_marker *ret)
-{
-    const struct engine_ops *ops = store->engine->ops;
-    struct store_key start, end;
-    struct bytes bytes;
-    key_purge_time(&start, slot, index);
-    key_purge_time(&end, slot, UINT64_MAX);
-    key_step(&end);
-    struct engine_iter *iter =
-        ops->iter_new(store->engine, NULL, STORE_DEFAULT, key_bytes(&start), key_bytes(&end), false);
-    ops->iter_first(iter);
-    enum err err = iter->valid ? record_opaque_decode(STORE_DEFAULT, iter->key, iter->value, &bytes) : ERR_NOT_FOUND;
-    if (err == OK)
-        err = decode_marker(bytes, ret);
-    enum err closed = ops->iter_close(iter);
-    return closed == OK ? err : closed;
 }
 
 static struct bytes copy_key(enum store_family family, const struct store_key *key)

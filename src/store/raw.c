@@ -54,10 +54,18 @@ static enum err decode_record(struct bytes key, struct bytes value, struct buf *
 static enum err decode_user(struct bytes key, struct bytes value, struct store_row *ret)
 {
     ret->slot = key.len < 2 ? 0 : (uint32_t)key.data[0] << 8 | key.data[1];
-    return key_delete_job_parse(key, &ret->number) ? record_delete_job_decode(key, value, &ret->delete_job)
-           : key_user_channel_parse(key, &ret->from_uid, &ret->channel)
-               ? record_user_channel_decode(key, value, &ret->user_channel)
-               : ERR_CORRUPT;
+    if (key_proof_parse(key, &ret->number)) {
+        ret->kind = STORE_USERS_PROOF;
+        return record_proof_decode(key, value, &ret->proof);
+    }
+    if (key_delete_job_parse(key, &ret->number)) {
+        ret->kind = STORE_USERS_JOB;
+        return record_delete_job_decode(key, value, &ret->delete_job);
+    }
+    ret->kind = STORE_USERS_CHANNEL;
+    if (!key_user_channel_parse(key, &ret->from_uid, &ret->channel))
+        return ERR_CORRUPT;
+    return record_user_channel_decode(key, value, &ret->user_channel);
 }
 
 enum err store_row_decode(enum store_family family, struct bytes key, struct bytes value, struct buf *extra,
@@ -135,7 +143,9 @@ static void make_key(const struct store_row *row, struct store_key *ret)
         key_dedup(ret, row->slot, row->number, row->channel, row->dedup_id);
         break;
     case STORE_USERS:
-        if (row->from_uid.len == 0)
+        if (row->kind == STORE_USERS_PROOF)
+            key_proof(ret, row->slot, row->proof.purged);
+        else if (row->kind == STORE_USERS_JOB)
             key_delete_job(ret, row->slot, row->number);
         else
             key_user_channel(ret, row->slot, row->from_uid, row->channel);
@@ -174,7 +184,9 @@ void store_row_encode(const struct store_row *row, struct buf *key, struct buf *
         record_dedup_encode(value, bytes, &row->dedup);
         break;
     case STORE_USERS:
-        if (row->from_uid.len == 0)
+        if (row->kind == STORE_USERS_PROOF)
+            record_proof_encode(value, bytes, &row->proof);
+        else if (row->kind == STORE_USERS_JOB)
             record_delete_job_encode(value, bytes, &row->delete_job);
         else
             record_user_channel_encode(value, bytes, &row->user_channel);

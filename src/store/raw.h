@@ -25,15 +25,18 @@ static const enum store_slot_key store_replicated_keys[] = {STORE_SLOT_FLOOR,
                                                             STORE_SLOT_PURGED_EVERYWHERE};
 bool store_is_replicated_key(uint64_t key);
 
+enum store_users_row { STORE_USERS_CHANNEL, STORE_USERS_JOB, STORE_USERS_PROOF };
+
 /* A decoded row. Its struct bytes members refer to the encoded key and value. */
 struct store_row {
     enum store_family family;
     uint32_t slot;
     struct channel channel; /* not for slot values */
     /* Depends on the family. Messages: the seq. Deleted: the first seq of the range. Delete log: the log index.
-     * Dedup: the generation. Slots: an enum store_slot_key. */
+     * Dedup: the generation. Slots: an enum store_slot_key. A job: its log index. */
     uint64_t number;
-    struct bytes from_uid; /* STORE_USERS only; empty if the row describes a job */
+    enum store_users_row kind; /* STORE_USERS only */
+    struct bytes from_uid;     /* STORE_USERS_CHANNEL only */
     struct hash128 dedup_id;
     union {
         struct row_message message;
@@ -41,9 +44,10 @@ struct store_row {
         struct row_deleted deleted;
         struct row_delete_record record;
         struct row_dedup dedup;
-        struct row_user_channel user_channel; /* STORE_USERS with from_uid */
-        struct row_delete_job delete_job;     /* STORE_USERS without from_uid: a job, whose log index is `number` */
-        struct bytes small;                   /* STORE_SLOTS */
+        struct row_user_channel user_channel;
+        struct row_delete_job delete_job;
+        struct row_proof proof;
+        struct bytes small; /* STORE_SLOTS */
     };
 };
 

@@ -392,6 +392,25 @@ enum err record_user_channel_decode(struct bytes key, struct bytes value, struct
     return decode(STORE_USERS, key, value, user_channel_fields, ret);
 }
 
+static void proof_fields(struct codec *codec, void *row)
+{
+    struct row_proof *proof = row;
+    CODEC_NUMBERS(codec, &proof->log_index, &proof->time_ms);
+    node_set_codec(codec, &proof->replicas);
+}
+
+void record_proof_encode(struct buf *value, struct bytes key, const struct row_proof *row)
+{
+    encode(value, STORE_USERS, key, proof_fields, row);
+}
+
+enum err record_proof_decode(struct bytes key, struct bytes value, struct row_proof *ret)
+{
+    *ret = (struct row_proof){0};
+    enum err err = decode(STORE_USERS, key, value, proof_fields, ret);
+    return err != OK || key_proof_parse(key, &ret->purged) ? err : ERR_CORRUPT;
+}
+
 static void delete_job_fields(struct codec *codec, void *row)
 {
     struct row_delete_job *job = row;

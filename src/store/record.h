@@ -53,6 +53,8 @@ void record_dedup_encode(struct buf *value, struct bytes key, const struct row_d
 MUST_USE enum err record_dedup_decode(struct bytes key, struct bytes value, struct row_dedup *ret);
 void record_user_channel_encode(struct buf *value, struct bytes key, const struct row_user_channel *row);
 MUST_USE enum err record_user_channel_decode(struct bytes key, struct bytes value, struct row_user_channel *ret);
+void record_proof_encode(struct buf *value, struct bytes key, const struct row_proof *row);
+MUST_USE enum err record_proof_decode(struct bytes key, struct bytes value, struct row_proof *ret);
 void record_delete_job_encode(struct buf *value, struct bytes key, const struct row_delete_job *row);
 MUST_USE enum err record_delete_job_decode(struct bytes key, struct bytes value, struct row_delete_job *ret);
 

@@ -19,6 +19,7 @@
 #define KEY_DEDUP 0x4c65746865447570ull
 #define KEY_USER_CHANNEL 0x4c65746865557343ull
 #define KEY_DELETE_JOB 0x4c65746865557344ull
+#define KEY_PROOF 0x4c65746865507266ull
 
 /* The bytes to be hashed for one row. */
 struct run {
@@ -223,4 +224,16 @@ struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *r
     add_number(&run, row->changed_ms);
     add_number(&run, row->is_partial);
     return end(&run, KEY_DELETE_JOB);
+}
+
+struct hash128 row_proof_hash(uint32_t slot, const struct row_proof *row)
+{
+    struct run run;
+    begin(&run, slot, (struct channel){0});
+    add_number(&run, row->purged);
+    add_number(&run, row->log_index);
+    add_number(&run, row->time_ms);
+    for (uint32_t i = 0; i < row->replicas.count; i++)
+        add_number(&run, row->replicas.ids[i]);
+    return end(&run, KEY_PROOF);
 }

@@ -9,6 +9,7 @@
 #include "base/delete_origin.h"
 #include "base/hash.h"
 #include "base/message.h"
+#include "base/node_set.h"
 #include "base/ranges.h"
 #include "base/selection.h"
 #include "base/delete_job.h"
@@ -141,6 +142,13 @@ struct row_delete_job {
     uint64_t deletes, messages, last_index;
 };
 
+/* By time_ms, every node had purged the deletes of the slot up to the log index `purged`. */
+struct row_proof {
+    uint64_t purged;             /* a part of the key */
+    uint64_t log_index, time_ms; /* of the PROOF command */
+    struct node_set replicas;    /* of the slot at that time */
+};
+
 /* A log index and a time. In a purge marker (store_put_purge_marker), the slot must be purged up to this index. In the
  * record of a purge (store_put_purged), it has been. */
 struct row_purge_marker {
@@ -183,5 +191,6 @@ struct hash128 row_dedup_hash(uint32_t slot, uint64_t generation, struct channel
 struct hash128 row_user_channel_hash(uint32_t slot, struct channel channel, struct bytes from_uid,
                                      const struct row_user_channel *row);
 struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *row);
+struct hash128 row_proof_hash(uint32_t slot, const struct row_proof *row);
 
 #endif

@@ -27,7 +27,7 @@ enum store_family {
     STORE_DELETED,
     STORE_DELETE_LOG, /* delete records by log index; their indexes; the indexes of edits and of ttls (ttl.h) */
     STORE_DEDUP,
-    STORE_USERS, /* the channels in which each user has written, and jobs that delete a user's messages */
+    STORE_USERS, /* the channels in which each user has written, delete jobs, and proofs of purges */
     STORE_FAMILIES
 };
 
@@ -185,14 +185,8 @@ void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_s
 void store_put_purge_marker(struct store_batch *batch, uint32_t slot, enum store_slot_key kind,
                             struct row_purge_marker marker);
 /* Records that this node had purged the slot up to purged.log_index at purged.time_ms. store_get_purge_marker with
- * STORE_SLOT_PURGED reads the latest record. A record with a nonzero index is also kept for store_find_purge_time,
- * until store_remove_purge_times removes it. Not replicated. */
+ * STORE_SLOT_PURGED reads it. Not replicated. */
 void store_put_purged(struct store_batch *batch, uint32_t slot, struct row_purge_marker purged);
-void store_remove_purge_times(struct store_batch *batch, uint32_t slot, uint64_t through_index);
-/* Finds the first recorded purge that covers the log index `index`.
- * Errors: ERR_NOT_FOUND, ERR_CORRUPT, ERR_DISK_FAILED */
-MUST_USE enum err store_find_purge_time(struct store *store, uint32_t slot, uint64_t index,
-                                        struct row_purge_marker *ret);
 
 /* ---- other nodes ---------------------------------------------------------------------------- */
 /* Changes the node id of this data directory. store_identity shows the new id at once, before the batch is written.

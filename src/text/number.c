@@ -16,3 +16,12 @@ bool number_parse(struct bytes text, uint64_t max, uint64_t *ret)
     *ret = value;
     return true;
 }
+
+bool number_parse_pair(struct bytes text, uint64_t max, uint64_t *ret_first, uint64_t *ret_second)
+{
+    size_t at = 0;
+    while (at < text.len && text.data[at] != '-')
+        at++;
+    return at < text.len && number_parse(bytes_of(text.data, at), max, ret_first) &&
+           number_parse(bytes_of(text.data + at + 1, text.len - at - 1), max, ret_second);
+}

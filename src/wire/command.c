@@ -422,6 +422,7 @@ static void body_fields(struct codec *codec, struct command *command)
         break;
     case COMMAND_PROOF:
         CODEC_NUMBERS(codec, &command->proof.applied, &command->proof.purged);
+        node_set_codec(codec, &command->proof.replicas);
         break;
     default:
         assert(!"a command kind without a body");

@@ -19,6 +19,7 @@
 #include "base/delete_origin.h"
 #include "base/hash.h"
 #include "base/message.h"
+#include "base/node_set.h"
 #include "base/ranges.h"
 #include "base/retention.h"
 #include "base/selection.h"
@@ -229,8 +230,9 @@ struct command_drop_ttls {
 /* What the leader has learned from all nodes that have, or may have had, a replica of the slot. A value that is lower
  * than the recorded one changes nothing. */
 struct command_proof {
-    uint64_t applied; /* all have applied the log up to this index */
-    uint64_t purged;  /* all have purged the deletes up to this log index; at most `applied` */
+    uint64_t applied;         /* all have applied the log up to this index */
+    uint64_t purged;          /* all have purged the deletes up to this log index; at most `applied` */
+    struct node_set replicas; /* the members of the slot when they answered */
 };
 
 struct command {

@@ -3,7 +3,7 @@
 import hashlib
 import os
 
-from ..cluster.lib import check, equal
+from ..cluster.lib import STEADY, TemporaryCluster, check, equal, retry
 from .lib import Client, path_of
 
 
@@ -88,7 +88,10 @@ def test_a_request_with_the_same_salt_continues_its_job(daemon):
     equal(first["salt"], body["salt"])
     job = client.get(f"/v1/jobs/{first['id']}?wait_for=purged&wait=45s", expect=200).json
     equal((job["state"], job["messages"], job["purged_everywhere"]), ("done", 1, True))
-    equal(client.post("/v1/messages:delete", body, expect=202).json, first)
+    equal((first["repeated"], first["matching_messages"]), (False, 1))
+    for _ in range(2):
+        client.post("/v1/channels/2/salted/messages", {"payload": "later", "from_uid": "salted"}, expect=201)
+    equal(client.post("/v1/messages:delete", body, expect=202).json, {**first, "repeated": True, "matching_messages": 2})
     later = client.post("/v1/messages:delete", {**body, "erase": False}, expect=202).json["id"]
     check(later != first["id"], "another request continues the job")
     equal(client.get(f"/v1/jobs/{later}?wait_for=purged&wait=300ms", expect=200).json["purged_everywhere"], False)
@@ -97,4 +100,29 @@ def test_a_request_with_the_same_salt_continues_its_job(daemon):
     reply = client.post("/v1/messages:delete", {**body, "before": "-30d"}, expect=400)
     check("absolute time" in reply.json["detail"], reply.body)
     fixed = {**body, "erase": False, "before": "2020-01-01T00:00:00Z"}
-    equal(client.post("/v1/messages:delete", fixed, expect=202).json, client.post("/v1/messages:delete", fixed, expect=202).json)
+    equal(client.post("/v1/messages:delete", fixed, expect=202).json["id"], client.post("/v1/messages:delete", fixed, expect=202).json["id"])
+
+
+def test_what_is_proven_stays_proven(_daemon):
+    """Whichever node is down, the others say that the delete and the job are purged, since the same time, and sign that."""
+    with TemporaryCluster(*STEADY) as cluster:
+        client = Client(cluster.nodes[0])
+        client.fill((2, "proven"), 3)
+        client.send((2, "proven"), from_uid="ann")
+        delete = "/v1/deletes/" + client.delete("/v1/channels/2/proven/messages/1?erase=true", expect=200).json["delete_id"]
+        job = client.post("/v1/messages:delete", {"from_uid": "ann", "erase": True}, expect=202).headers["location"]
+
+        def proven(client, wait=""):
+            of_delete, of_job = (client.get(f"{path}/certificate{wait}", expect=200).json for path in (delete, job))
+            state = client.get(delete, expect=200).json
+            equal((state["purged_everywhere"], [one["state"] for one in state["replicas"]]), (True, ["purged"] * 3))
+            equal([client.get(job, expect=200).json[name] for name in ("state", "purged_everywhere")], ["done", True])
+            return (of_delete["delete"], of_job["total"], state["purged_at"]), {one["member"]["node"] for one in of_job["members"]}
+        facts, _ = proven(client, "?wait=45s")
+        for down in cluster.nodes:
+            down.stop(30)
+            others = [node for node in cluster.nodes if node is not down]
+            for node in others:
+                retry(lambda: Client(node).post("/v1/messages:count", {"from_uid": "ann"}, expect=200), 60, "all slots have a leader")
+                equal(proven(Client(node)), (facts, {other.id for other in others}))
+            cluster.start([down], timeout=60)

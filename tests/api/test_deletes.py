@@ -200,7 +200,7 @@ def test_status(daemon):
     answer = client.delete(f"{path}/messages?start_seq=1&end_seq=2", expect=200).json
     for query in ["?wait_for=applied", "?wait_for=applied&wait=10s", ""]:
         status = client.get(f"/v1/deletes/{answer['delete_id']}{query}", expect=200).json
-        equal(status["replicas"], [{"node": 1, "state": "applied", "blocked_by": [], "purged_at": None}])
+        equal(status["replicas"], [{"node": 1, "state": "applied", "blocked_by": []}])
         equal((status["applied_everywhere"], status["purged_everywhere"]), (True, False))
         equal(status["ranges"], spans([1, 2]))
     status = client.get(f"/v1/deletes/{answer['delete_id']}?wait_for=purged&wait=100ms", expect=200).json
@@ -248,7 +248,7 @@ def test_erase(_daemon):
             answer = delete(path).json
             status = client.get(f"/v1/deletes/{answer['delete_id']}?wait_for=purged&wait=45s", expect=200).json
             equal((status["applied_everywhere"], status["purged_everywhere"]), (True, True), status)
-            check(status["replicas"][0]["purged_at"] >= answer["deleted_at"], status)
+            check(status["purged_at"] >= answer["deleted_at"], status)
             equal(found_in_files(folder, secrets), set(), name)
 
 

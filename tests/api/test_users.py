@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Users: what one wrote is counted, exported and deleted, in all channels."""
+import concurrent.futures
 import contextlib
 import os
 import pty
@@ -225,6 +226,16 @@ def test_cancel(_daemon):
         equal(wait_for(client, done)["progress"], 1)
 
 
+def test_parallel_erasures_all_begin(_daemon):
+    """Each takes a place in the node's queue for each slot. One that has begun in some slots waits for room in the others."""
+    with Daemon("--cluster-slot-count", "64") as daemon:
+        def erase(number):
+            reply = Client(daemon).post("/v1/messages:delete", {"from_uid": f"parallel-{number}"})
+            return reply.status
+        with concurrent.futures.ThreadPoolExecutor(12) as pool:
+            equal(set(pool.map(erase, range(120))) - {503}, {202})
+
+
 def pages(client, path, member):
     """Returns the items of all pages of a list."""
     items, cursor = [], ""
@@ -291,7 +302,7 @@ def test_a_job_expires_as_a_whole(_daemon):
     with Daemon("--storage-ballast-bytes", "0", "--delete-log-retention-days", "0") as daemon:
         client, room = Client(daemon), (2, "room")
         client.send(room)
-        job = wait_job(client, begin(client, "ann"))
+        job = wait_job(client, begin(client, "ann", erase=True))
         equal(job["state"], "done")
         client.delete("/v1/channels/2/room", expect=200)
 

@@ -114,7 +114,7 @@ def kinds():
            "value": numbers_of("src/store/store.h", "STORE_SLOT_FLOOR"),
            "slots": numbers_of("src/store/layout.c", "SLOTS_CONFIG") | numbers_of("src/store/layout.h", "KEY_APPLIED_FIRST"),
            "delete_log": numbers_of("src/store/layout.c", "DELETE_LOG_RECORD"),
-           "users": numbers_of("src/store/layout.c", "USERS_JOB"),
+           "users": numbers_of("src/store/layout.c", "USERS_PROOF"),
            "default": {text: text for text in re.findall(r'add_text\(ret, "(\w+)"\)', read("src/store/layout.c"))},
            "command": numbers_of("src/wire/command.h", "COMMAND_APPEND")}
     del ret["family"]["STORE_FAMILIES"]

@@ -13,7 +13,7 @@ static struct model_node *node_at(struct model *model, const struct words *words
     if (place >= words->words_count)
         return NULL;
     uint64_t id;
-    if (!number_parse(words->word[place], &id) || id == 0 || id > MODEL_NODES_MAX || !model->nodes[id].exists)
+    if (!word_to_number(words->word[place], &id) || id == 0 || id > MODEL_NODES_MAX || !model->nodes[id].exists)
         return NULL;
     return &model->nodes[id];
 }
@@ -36,7 +36,7 @@ static enum step did(bool something)
 static unsigned count_at(const struct words *words, int place, unsigned otherwise)
 {
     uint64_t n;
-    if (place < words->words_count && number_parse(words->word[place], &n))
+    if (place < words->words_count && word_to_number(words->word[place], &n))
         return (unsigned)n;
     return (unsigned)words_number(words, "n", otherwise);
 }
@@ -92,7 +92,7 @@ static enum step do_timeout(struct model *model, const struct words *words)
 {
     LIVE(node)
     uint64_t ticks;
-    if (words->words_count < 3 || !number_parse(words->word[2], &ticks))
+    if (words->words_count < 3 || !word_to_number(words->word[2], &ticks))
         return STEP_UNKNOWN;
     node->pinned_timeout = (uint32_t)ticks;
     raft_pin_timeout(node->raft, node->pinned_timeout);
@@ -211,7 +211,7 @@ static enum step do_config(struct model *model, const struct words *words)
     target.voters_old_count = 0;
     for (int i = 0; i < words->options_count; i++) {
         uint64_t id;
-        if (!number_parse(words->value[i], &id))
+        if (!word_to_number(words->value[i], &id))
             return STEP_UNKNOWN;
         const char *key = words->key[i];
         if (strcmp(key, "+voter") == 0 || strcmp(key, "+learner") == 0 || strcmp(key, "-voter") == 0 ||

@@ -57,7 +57,7 @@ static enum step expect_number(struct model *model, struct model_node *node, con
                                const struct words *words)
 {
     uint64_t want;
-    if (words->words_count < 4 || !number_parse(words->word[3], &want))
+    if (words->words_count < 4 || !word_to_number(words->word[3], &want))
         return STEP_UNKNOWN;
     if (has != want)
         return model_fail(model, "%s of node %llu is %llu, not %llu", what, LLU(node->id), LLU(has), LLU(want));
@@ -288,7 +288,7 @@ enum step core_expect(struct model *model, const struct words *words)
     if (strcmp(what, "sent") == 0)
         return expect_sent(model, words);
     uint64_t id;
-    if (words->words_count < 3 || !number_parse(words->word[2], &id) || id > MODEL_NODES_MAX ||
+    if (words->words_count < 3 || !word_to_number(words->word[2], &id) || id > MODEL_NODES_MAX ||
         !model->nodes[id].exists)
         return STEP_UNKNOWN;
     return expect_of_node(model, &model->nodes[id], words);

@@ -442,14 +442,15 @@ static enum step run_command(struct founding *founding, const struct words *word
     const char *verb = words->word[0], *first = words->words_count > 1 ? words->word[1] : "";
     uint64_t id = 0;
     if (strcmp(verb, "expect") == 0)
-        return words->words_count > 2 && number_parse(words->word[2], &id) ? expect(founding, first, id) : STEP_UNKNOWN;
+        return words->words_count > 2 && word_to_number(words->word[2], &id) ? expect(founding, first, id)
+                                                                             : STEP_UNKNOWN;
     if (strcmp(verb, "cut") == 0)
         return cut(founding, first);
     if (strcmp(verb, "heal") == 0) {
         world_cut(world, 0, 0, false);
         return STEP_OK;
     }
-    if (!number_parse(first, &id))
+    if (!word_to_number(first, &id))
         return STEP_UNKNOWN;
     if (strcmp(verb, "run") == 0) {
         world->weather = (struct weather){.loss_percent = (unsigned)words_number(words, "loss", 0),

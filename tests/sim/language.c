@@ -65,7 +65,7 @@ const char *words_option(const struct words *words, const char *key)
     return NULL;
 }
 
-bool number_parse(const char *text, uint64_t *ret)
+bool word_to_number(const char *text, uint64_t *ret)
 {
     char *end;
     if (*text < '0' || *text > '9')
@@ -85,7 +85,7 @@ uint64_t words_number(const struct words *words, const char *key, uint64_t other
 {
     const char *text = words_option(words, key);
     uint64_t ret = otherwise;
-    if (text != NULL && !number_parse(text, &ret))
+    if (text != NULL && !word_to_number(text, &ret))
         die("not a number", text);
     return ret;
 }

@@ -28,7 +28,7 @@ bool words_parse(struct words *words, const char *line);
 const char *words_option(const struct words *words, const char *key); /* NULL: not there */
 uint64_t words_number(const struct words *words, const char *key, uint64_t otherwise);
 /* A number, optionally followed by k or m. */
-bool number_parse(const char *text, uint64_t *ret);
+bool word_to_number(const char *text, uint64_t *ret);
 /* Parses "1,2,3". Returns false if it is malformed. */
 bool ids_parse(const char *text, uint64_t *ret_ids, size_t max, size_t *ret_count);
 /* Parses "1->2", "*->2", "1->*". 0 stands for any node. */

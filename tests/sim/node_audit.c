@@ -191,7 +191,7 @@ static enum step check_until(const struct audit *audit)
 enum step verb_audit(struct world *world, const struct words *words)
 {
     uint64_t seed;
-    if (words->words_count < 2 || !number_parse(words->word[1], &seed))
+    if (words->words_count < 2 || !word_to_number(words->word[1], &seed))
         return STEP_UNKNOWN;
     enum step step = world_converge(world, CONVERGE_TICKS);
     if (step != STEP_OK)

@@ -26,7 +26,7 @@ enum { STALL_MAX_MS = 100000 };
 static struct machine *machine_at(struct world *world, const struct words *words, int place)
 {
     uint64_t id;
-    if (place >= words->words_count || !number_parse(words->word[place], &id))
+    if (place >= words->words_count || !word_to_number(words->word[place], &id))
         return NULL;
     return world_machine(world, id);
 }
@@ -39,7 +39,7 @@ static enum step did(bool something)
 static unsigned count_at(const struct words *words, int place, unsigned otherwise)
 {
     uint64_t n;
-    if (place < words->words_count && number_parse(words->word[place], &n))
+    if (place < words->words_count && word_to_number(words->word[place], &n))
         return (unsigned)n;
     return (unsigned)words_number(words, "n", otherwise);
 }
@@ -47,7 +47,7 @@ static unsigned count_at(const struct words *words, int place, unsigned otherwis
 static bool slot_at(struct world *world, const struct words *words, int place, slot_id *ret)
 {
     uint64_t slot = words_number(words, "slot", 0);
-    if (place < words->words_count && !number_parse(words->word[place], &slot))
+    if (place < words->words_count && !word_to_number(words->word[place], &slot))
         return false;
     *ret = (slot_id)slot;
     return slot < world->slots;
@@ -82,7 +82,7 @@ static enum step do_tick(struct world *world, const struct words *words)
 static enum step do_run(struct world *world, const struct words *words)
 {
     uint64_t ms;
-    if (words->words_count < 2 || !number_parse(words->word[1], &ms))
+    if (words->words_count < 2 || !word_to_number(words->word[1], &ms))
         return STEP_UNKNOWN;
     world->weather = (struct weather){.loss_percent = (unsigned)words_number(words, "loss", 0),
                                       .dup_percent = (unsigned)words_number(words, "dup", 0),
@@ -480,7 +480,7 @@ static enum step do_stall(struct world *world, const struct words *words)
 static enum step do_slow(struct world *world, const struct words *words)
 {
     SEAT(machine)
-    if (words->words_count < 3 || !number_parse(words->word[2], &machine->slow_ms))
+    if (words->words_count < 3 || !word_to_number(words->word[2], &machine->slow_ms))
         return STEP_UNKNOWN;
     return machine->slow_ms > STALL_MAX_MS ? STEP_UNKNOWN : STEP_OK;
 }
@@ -490,7 +490,7 @@ static enum step do_slow_reads(struct world *world, const struct words *words)
 {
     uint64_t ms, n = words_number(words, "evict", UINT32_MAX);
     SEAT(machine)
-    if (words->words_count < 3 || !number_parse(words->word[2], &ms) || ms > STALL_MAX_MS || n > UINT32_MAX)
+    if (words->words_count < 3 || !word_to_number(words->word[2], &ms) || ms > STALL_MAX_MS || n > UINT32_MAX)
         return STEP_UNKNOWN;
     machine_slow_reads(machine, ms, (uint32_t)n);
     return STEP_OK;

@@ -520,7 +520,7 @@ static bool choose_edit(struct op *op, const struct words *words)
     const struct witness_channel *channel = witness_channel(op->clients->world->sim->witness, op->slot, op_channel(op));
     uint64_t last_seq = channel == NULL ? 0 : channel->last_seq;
     bool is_back = strncmp(words->word[3], "back:", 5) == 0;
-    if (!number_parse(words->word[3] + (is_back ? 5 : 0), &op->seq) || op->seq == 0)
+    if (!word_to_number(words->word[3] + (is_back ? 5 : 0), &op->seq) || op->seq == 0)
         return false;
     op->seq = is_back ? last_seq - MIN(last_seq - (last_seq > 0), op->seq - 1) + (last_seq == 0) : op->seq;
     op->version = op->seq > last_seq ? 1 : witness_text(&channel->messages[op->seq - 1], UINT64_MAX).version;

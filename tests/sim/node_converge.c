@@ -446,7 +446,7 @@ enum step verb_serve(struct world *world, const struct words *words)
 enum step verb_serve_full(struct world *world, const struct words *words)
 {
     uint64_t free_bytes;
-    if (words->words_count < 2 || !number_parse(words->word[1], &free_bytes) ||
+    if (words->words_count < 2 || !word_to_number(words->word[1], &free_bytes) ||
         free_bytes >= world->options.node.disk_soft_free_bytes)
         return STEP_UNKNOWN;
     if (world->options.is_on_rocks)

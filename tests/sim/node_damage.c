@@ -305,7 +305,7 @@ enum step verb_damage(struct world *world, const struct words *words)
     uint64_t id;
     enum store_family family = STORE_DEFAULT;
     bool is_log = words->words_count >= 3 && strcmp(words->word[2], "log") == 0;
-    if (words->words_count < 3 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL ||
+    if (words->words_count < 3 || !word_to_number(words->word[1], &id) || world_machine(world, id) == NULL ||
         (!is_log && !family_of_name(words->word[2], &family)))
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
@@ -342,7 +342,7 @@ enum step verb_spoil(struct world *world, const struct words *words)
 {
     uint64_t id;
     enum store_family family;
-    if (words->words_count < 3 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL ||
+    if (words->words_count < 3 || !word_to_number(words->word[1], &id) || world_machine(world, id) == NULL ||
         !family_of_name(words->word[2], &family) || family < STORE_MESSAGES)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
@@ -364,7 +364,7 @@ enum step verb_compact(struct world *world, const struct words *words)
 {
     uint64_t id;
     enum store_family family;
-    if (words->words_count < 3 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL ||
+    if (words->words_count < 3 || !word_to_number(words->word[1], &id) || world_machine(world, id) == NULL ||
         !family_of_name(words->word[2], &family))
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
@@ -403,8 +403,8 @@ bool sim_lose_row(struct machine *machine, slot_id slot, struct channel channel,
 enum step verb_lose_row(struct world *world, const struct words *words)
 {
     uint64_t id, seq;
-    if (words->words_count < 4 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL ||
-        !number_parse(words->word[3], &seq))
+    if (words->words_count < 4 || !word_to_number(words->word[1], &id) || world_machine(world, id) == NULL ||
+        !word_to_number(words->word[3], &seq))
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
     if (!may_damage(world, machine))
@@ -420,7 +420,7 @@ enum step verb_check(struct world *world, const struct words *words)
     uint64_t id;
     char job[NODE_JOB_ID_BYTES];
     struct why why = {0};
-    if (words->words_count < 2 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL)
+    if (words->words_count < 2 || !word_to_number(words->word[1], &id) || world_machine(world, id) == NULL)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
     if (!machine_is_live(machine))
@@ -457,7 +457,7 @@ void machine_free_copy(struct machine *machine)
 enum step verb_keep_disk(struct world *world, const struct words *words)
 {
     uint64_t id;
-    if (words->words_count < 2 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL)
+    if (words->words_count < 2 || !word_to_number(words->word[1], &id) || world_machine(world, id) == NULL)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
     if (world->options.is_on_rocks || !machine->disk->has_database || machine->history->is_damaged ||
@@ -517,7 +517,7 @@ bool world_others_remember(struct world *world, node_id id)
 enum step verb_cut_log(struct world *world, const struct words *words)
 {
     uint64_t id;
-    if (words->words_count < 2 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL)
+    if (words->words_count < 2 || !word_to_number(words->word[1], &id) || world_machine(world, id) == NULL)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
     if (machine->node != NULL || machine->history->copy == NULL || !machine->disk->has_database ||
@@ -540,7 +540,7 @@ enum step verb_cut_log(struct world *world, const struct words *words)
 enum step verb_roll_back(struct world *world, const struct words *words)
 {
     uint64_t id;
-    if (words->words_count < 2 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL ||
+    if (words->words_count < 2 || !word_to_number(words->word[1], &id) || world_machine(world, id) == NULL ||
         !world->options.has_handshakes)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);

@@ -81,7 +81,7 @@ static enum step expect_last(struct world *world, struct machine *machine, const
     arena_init(&arena);
     enum err err = msg_get_channel(machine->msg, channel, &arena, &got, NULL);
     arena_done(&arena);
-    if (err != OK || !number_parse(words->word[4], &want))
+    if (err != OK || !word_to_number(words->word[4], &want))
         return STEP_UNKNOWN;
     return got.last_seq == want ? STEP_OK : step_fail(world, "last_seq is %llu", LLU(got.last_seq));
 }
@@ -105,7 +105,7 @@ static enum step expect_number(struct world *world, const struct words *words, c
     uint64_t want;
     if (text == NULL)
         return STEP_OK;
-    if (!number_parse(text, &want))
+    if (!word_to_number(text, &want))
         return STEP_UNKNOWN;
     return got == want ? STEP_OK : step_fail(world, "%s is %llu", key, LLU(got));
 }
@@ -201,7 +201,7 @@ static enum step expect_floor(struct world *world, struct machine *machine, cons
     struct msg_slot_state state;
     uint64_t want;
     slot_id slot = (slot_id)words_number(words, "slot", 0);
-    if (words->words_count < 4 || !number_parse(words->word[3], &want) ||
+    if (words->words_count < 4 || !word_to_number(words->word[3], &want) ||
         msg_get_slot_state(machine->msg, slot, &state, NULL) != OK)
         return STEP_UNKNOWN;
     bool is_not = words->words_count > 4 && strcmp(words->word[4], "no") == 0;
@@ -247,7 +247,7 @@ static enum step expect_of_machine(struct world *world, struct machine *machine,
         return expect_flag(world, words, status.amnesia);
     if (strcmp(what, "installing") == 0)
         return expect_flag(world, words, status.installing);
-    if (words->words_count < 4 || !number_parse(words->word[3], &want))
+    if (words->words_count < 4 || !word_to_number(words->word[3], &want))
         return STEP_UNKNOWN;
     struct node_metrics metrics;
     node_get_metrics(machine->node, &metrics);
@@ -290,7 +290,7 @@ enum step verb_expect(struct world *world, const struct words *words)
     enum step step = expect_member(world, words, &is_known);
     if (is_known)
         return step;
-    if (words->words_count < 3 || !number_parse(words->word[2], &id) || world_machine(world, id) == NULL)
+    if (words->words_count < 3 || !word_to_number(words->word[2], &id) || world_machine(world, id) == NULL)
         return STEP_UNKNOWN;
     return expect_of_machine(world, world_machine(world, id), words);
 }

@@ -146,7 +146,7 @@ enum step verb_member(struct world *world, const struct words *words)
 {
     static const char *const names[] = {"add", "promote", "drain", "undrain", "remove", "plan", "cancel", "finalize"};
     uint64_t at;
-    if (words->words_count < 3 || !number_parse(words->word[1], &at) || world_machine(world, at) == NULL ||
+    if (words->words_count < 3 || !word_to_number(words->word[1], &at) || world_machine(world, at) == NULL ||
         !world->options.has_handshakes)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, at);
@@ -320,7 +320,7 @@ void sim_wipe(struct machine *machine)
 enum step verb_wipe(struct world *world, const struct words *words)
 {
     uint64_t id;
-    if (words->words_count < 2 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL ||
+    if (words->words_count < 2 || !word_to_number(words->word[1], &id) || world_machine(world, id) == NULL ||
         !world->options.has_handshakes)
         return STEP_UNKNOWN;
     if (world->sim->spares > 0)
@@ -356,7 +356,7 @@ static enum step expect_voters(struct world *world, const struct words *words)
 {
     uint64_t slot, ids[WORLD_NODES_MAX];
     size_t count;
-    if (words->words_count < 4 || !number_parse(words->word[2], &slot) || slot >= world->slots ||
+    if (words->words_count < 4 || !word_to_number(words->word[2], &slot) || slot >= world->slots ||
         !ids_parse(words->word[3], ids, WORLD_NODES_MAX, &count))
         return STEP_UNKNOWN;
     node_id leader = world_leader(world, (slot_id)slot);
@@ -398,13 +398,13 @@ enum step expect_member(struct world *world, const struct words *words, bool *re
         }
         return STEP_OK;
     }
-    bool has_id = words->words_count > 2 && number_parse(words->word[2], &id) && world_machine(world, id) != NULL;
+    bool has_id = words->words_count > 2 && word_to_number(words->word[2], &id) && world_machine(world, id) != NULL;
     if (table != NULL && has_id && words->words_count > 3 && strcmp(what, "member") == 0) {
         const char *name = state_name(table, id);
         return strcmp(name, words->word[3]) == 0 ? STEP_OK : step_fail(world, "node %llu is %s", LLU(id), name);
     }
     uint64_t level;
-    if (words->words_count > 2 && strcmp(what, "in-force") == 0 && number_parse(words->word[2], &level)) {
+    if (words->words_count > 2 && strcmp(what, "in-force") == 0 && word_to_number(words->word[2], &level)) {
         uint32_t now = table == NULL ? 0 : table->feature_level;
         return level == now ? STEP_OK : step_fail(world, "feature level %u is in force", now);
     }
@@ -419,7 +419,7 @@ enum step expect_member(struct world *world, const struct words *words, bool *re
     uint64_t slot;
     bool is_left = strcmp(what, "left") == 0;
     if (machine != NULL && machine->node != NULL && words->words_count > 3 && (is_left || strcmp(what, "holds") == 0) &&
-        number_parse(words->word[3], &slot) && slot < world->slots) {
+        word_to_number(words->word[3], &slot) && slot < world->slots) {
         struct node_slot view;
         bool want = words->words_count < 5 || strcmp(words->word[4], "no") != 0;
         bool is_there = node_get_slot(machine->node, (slot_id)slot, &view);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Deleted messages in the files of a node (I28, I29, I30). */
+#include "msg/jobs.h"
 #include "node/erasure/purge_state.h"
 #include "raftlog/internal.h"
 #include "node_expect.h"
@@ -130,6 +131,25 @@ void check_purge_restarted(struct machine *machine, slot_id slot)
         machine->history->slots[slot].reported = (struct purge_report){0};
 }
 
+/* Follows one of the purges that the slot has recorded, until the floor of the delete log passes it. */
+static void check_purge_time(struct machine *machine, slot_id slot, struct purge_report *last)
+{
+    struct msg_slot_state state;
+    struct msg_proof proof;
+    if (msg_get_slot_state(machine->msg, slot, &state, NULL) != OK || machine->history->slots[slot].installing)
+        return;
+    last->floor = MAX(last->floor, state.requested_floor);
+    bool is_new = last->earlier.log_index <= last->floor;
+    raft_index index = is_new ? state.proven.purged : last->earlier.log_index;
+    if (index == 0 || msg_get_proof(machine->msg, slot, index, &proof, NULL) != OK || !proof.is_purged)
+        return;
+    if (is_new)
+        last->earlier = (struct row_purge_marker){index, proof.purged_ms};
+    else if (proof.purged_ms != last->earlier.time_ms)
+        world_fail(machine->world, "I28: node %llu has changed the time at which slot %u was purged up to %llu",
+                   LLU(machine->id), slot, LLU(index));
+}
+
 static void check_report(struct machine *machine, slot_id slot, struct purge_report *last)
 {
     struct group *group = &machine->node->groups[slot];
@@ -145,18 +165,51 @@ static void check_report(struct machine *machine, slot_id slot, struct purge_rep
     if (purged < last->purged)
         world_fail(machine->world, "I28: node %llu had purged slot %u up to %llu, and now says %llu", LLU(machine->id),
                    slot, LLU(last->purged), LLU(purged));
-    struct msg_slot_state state;
-    if (msg_get_slot_state(machine->msg, slot, &state, NULL) != OK)
-        return;
-    last->floor = MAX(last->floor, state.requested_floor);
-    if (purged <= last->purged)
-        return;
     last->purged = purged;
-    if (last->earlier.log_index <= last->floor) /* its time is removed with the delete log */
-        last->earlier = (struct row_purge_marker){purged, purge_get_time(group, purged)};
-    else if (purge_get_time(group, last->earlier.log_index) != last->earlier.time_ms)
-        world_fail(machine->world, "I28: node %llu has changed the time at which it purged slot %u up to %llu",
-                   LLU(machine->id), slot, LLU(last->earlier.log_index));
+    check_purge_time(machine, slot, last);
+}
+
+/* ---- I89: what a slot records as proven is true ----------------------------------------------- */
+void note_reached(struct machine *machine)
+{
+    for (slot_id slot = 0; slot < machine->node->groups_count; slot++) {
+        struct group *group = &machine->node->groups[slot];
+        struct msg_proven *reached = &machine->history->reached[slot];
+        reached->applied = MAX(reached->applied, group->applied);
+        reached->purged = MAX(reached->purged, purge_slot_of(group)->position.index);
+    }
+}
+
+/* I29 checks what a node itself says that it has purged. */
+void check_proof(struct world *world, slot_id slot, const struct command_proof *proof)
+{
+    for (uint32_t i = 0; i < proof->replicas.count; i++) {
+        node_id id = proof->replicas.ids[i];
+        struct msg_proven reached = world->machines[id].history->reached[slot];
+        if (reached.applied < proof->applied || reached.purged < proof->purged)
+            world_fail(
+                world,
+                "I89: slot %u records %llu as applied and %llu as purged, but node %llu has reached %llu and %llu",
+                slot, LLU(proof->applied), LLU(proof->purged), LLU(id), LLU(reached.applied), LLU(reached.purged));
+    }
+    tally_add(&world->sim->events, "PROVEN", 1);
+}
+
+bool has_late_proof(struct world *world, slot_id slot)
+{
+    node_id leader = world_leader(world, slot);
+    struct msg_unproven unproven;
+    if (leader == 0 || msg_find_unproven(world->machines[leader].msg, slot, &unproven) != OK)
+        return false;
+    bool is_purged = unproven.unpurged != 0;
+    for (node_id id = 1; id <= world->nodes; id++) {
+        struct machine *machine = &world->machines[id];
+        if (!machine_is_live(machine) || world_has_lost_disk(world, id))
+            return false;
+        struct group *group = &machine->node->groups[slot];
+        is_purged &= group->holds ? purge_get(group) >= unproven.unpurged : purge_find_leftover(group) == NULL;
+    }
+    return unproven.unapplied != 0 || is_purged;
 }
 
 void check_purged(struct machine *machine, slot_id slot)

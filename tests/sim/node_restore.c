@@ -92,7 +92,7 @@ static bool add_slot(struct machine *machine, slot_id slot, struct snapshot *sna
 static enum step take_snapshot(struct world *world, const struct words *words, bool is_journal)
 {
     uint64_t first = 1;
-    if (words->words_count > 1 && (!number_parse(words->word[1], &first) || world_machine(world, first) == NULL))
+    if (words->words_count > 1 && (!word_to_number(words->word[1], &first) || world_machine(world, first) == NULL))
         return STEP_UNKNOWN;
     if (world->sim->snapshots == NULL)
         world->sim->snapshots = alloc_zero(sizeof(*world->sim->snapshots));

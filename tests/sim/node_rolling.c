@@ -148,7 +148,7 @@ enum step verb_rolling(struct world *world, const struct words *words)
 enum step expect_ready(struct world *world, const struct words *words)
 {
     uint64_t id;
-    if (words->words_count < 3 || !number_parse(words->word[2], &id) || world_machine(world, id) == NULL)
+    if (words->words_count < 3 || !word_to_number(words->word[2], &id) || world_machine(world, id) == NULL)
         return STEP_UNKNOWN;
     bool want = words->words_count < 4 || strcmp(words->word[3], "no") != 0;
     bool is = is_ready(world, id);

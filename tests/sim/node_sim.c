@@ -27,6 +27,7 @@ static void on_turned(struct machine *machine)
         world_fail(machine->world, "I10: node %llu continues after a read that the disk failed", LLU(machine->id));
     history->must_end += history->must_end > 0;
     check_turned(machine);
+    note_reached(machine);
     check_space(machine);
     check_volume(machine);
     waiters_turn(machine);

@@ -60,7 +60,8 @@ struct history {
     struct waiter waiters[WAITERS];
     uint64_t stalls, stalls_boot; /* apply_stalls_total, and the start of the process that it belongs to */
     struct slot_history slots[WORLD_SLOTS_MAX];
-    uint64_t syncs;                     /* memdisk_syncs at the last look for durable rows */
+    struct msg_proven reached[WORLD_SLOTS_MAX]; /* the highest indexes that the node has ever applied and purged */
+    uint64_t syncs;                             /* memdisk_syncs at the last look for durable rows */
     unsigned must_end;                  /* turns since a client's read failed, after which the node must stop; 0:
                         * no failure */
     bool is_drained;                    /* refuses calls until its next start */
@@ -166,8 +167,12 @@ enum step wait_woken(struct world *world); /* I64; waits a few seconds for it */
 /* ---- node_users.c ----------------------------------------------------------------------------- */
 enum step verb_erase_user(struct world *world, const struct words *words);
 enum step verb_unblock(struct world *world, const struct words *words);
-bool has_late_user_job(struct world *world, slot_id slot); /* I50 */
-enum step wait_expired(struct world *world);               /* I40 */
+void note_reached(struct machine *machine); /* for I89, after each turn */
+struct command_proof;
+void check_proof(struct world *world, slot_id slot, const struct command_proof *proof); /* I89: safety */
+bool has_late_proof(struct world *world, slot_id slot);                                 /* I89: progress */
+bool has_late_user_job(struct world *world, slot_id slot);                              /* I50 */
+enum step wait_expired(struct world *world);                                            /* I40 */
 /* ---- node_members.c --------------------------------------------------------------------------- */
 /* Whether the newest table has the node as a live member, with its current data directory. */
 bool world_is_member(struct world *world, node_id id);

@@ -73,7 +73,7 @@ enum step verb_disk_space(struct world *world, const struct words *words)
 {
     uint64_t id, free_bytes = words_number(words, "free", ALL_BYTES);
     const char *at = words_option(words, "at");
-    if (words->words_count < 2 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL)
+    if (words->words_count < 2 || !word_to_number(words->word[1], &id) || world_machine(world, id) == NULL)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
     if (at == NULL) {

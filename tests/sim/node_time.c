@@ -82,7 +82,7 @@ static bool trust(struct machine *machine)
 enum step verb_trust(struct world *world, const struct words *words)
 {
     uint64_t id;
-    if (words->words_count < 2 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL)
+    if (words->words_count < 2 || !word_to_number(words->word[1], &id) || world_machine(world, id) == NULL)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
     return machine_is_live(machine) && trust(machine) ? STEP_OK : STEP_NOTHING;

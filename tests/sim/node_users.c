@@ -18,7 +18,7 @@ static enum step in_all_slots(struct world *world, const struct words *words, co
 {
     struct machine *machine = NULL;
     uint64_t id = 0;
-    if (words->words_count < 3 || !number_parse(words->word[1], &id))
+    if (words->words_count < 3 || !word_to_number(words->word[1], &id))
         return STEP_UNKNOWN;
     machine = world_machine(world, id);
     if (machine == NULL)
@@ -182,6 +182,6 @@ bool has_late_user_job(struct world *world, slot_id slot)
     const struct witness_slot *at = &world->sim->witness->slots[slot];
     for (size_t i = 0; i < at->jobs_count; i++)
         if (!at->jobs[i].has_ended)
-            return !world_lacks_member(world, slot);
+            return true;
     return false;
 }

@@ -122,7 +122,7 @@ static bool is_finalizing(const struct world *world)
 enum step verb_build(struct world *world, const struct words *words)
 {
     uint64_t id, level;
-    if (words->words_count < 3 || !number_parse(words->word[1], &id) || !number_parse(words->word[2], &level) ||
+    if (words->words_count < 3 || !word_to_number(words->word[1], &id) || !word_to_number(words->word[2], &level) ||
         world_machine(world, id) == NULL || !world->options.has_handshakes || level == 0 || level > LEVEL_NEWEST)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);

@@ -32,7 +32,7 @@ static void take_away(struct machine *machine)
 static struct machine *read_machine(struct world *world, const struct words *words)
 {
     uint64_t id;
-    bool is_valid = words->words_count >= 2 && number_parse(words->word[1], &id) && world->sim->spares > 0;
+    bool is_valid = words->words_count >= 2 && word_to_number(words->word[1], &id) && world->sim->spares > 0;
     return is_valid ? world_machine(world, id) : NULL;
 }
 

@@ -9,6 +9,7 @@
 #include "ctl/common/show.h"
 #include "ctl/deletes/summary.h"
 #include "sys/file.h"
+#include "text/jvalue.h"
 #include "text/jwrite.h"
 #include "text/number.h"
 
@@ -27,7 +28,6 @@ int ctl_run_certificate_get(struct ctl *ctl)
     const struct client_request request = {.method = CLIENT_GET, .path = buf_string(&path), .may_repeat = true};
     int code = ctl_call(ctl, &request, &reply);
     if (code == CTL_OK)
-        /* write the bytes unchanged: a reformatted certificate is not valid */
         code = ctl_write(buf_bytes(&reply.body));
     client_reply_done(&reply);
     buf_done(&path);
@@ -161,8 +161,8 @@ static enum err check_keys(const struct certificate *certificate, const struct s
     if (!are_saved)
         return why_set(why, ERR_BAD_FORMAT, "it does not have all keys");
     uint32_t signers = certificate_count_signers(certificate);
-    if (signers < keys->replicas)
-        return why_set(why, ERR_BAD_FORMAT, "the cluster has %s, but only %u signed",
+    if (signers <= keys->replicas / 2)
+        return why_set(why, ERR_BAD_FORMAT, "the cluster has %s, and a majority must sign, but only %u did",
                        client_plural(keys->replicas, "replica").text, signers);
     return OK;
 }
@@ -264,10 +264,10 @@ static int print_verdict(const struct ctl *ctl, const struct verdict *verdict)
         summary_append_claim(&verdict->certificate, &out);
         buf_append_string(&out, is_unproven ? ", but its keys were not checked.\n" : ".\n");
         summary_append(&verdict->certificate, verdict->named, &out);
-        buf_append_string(&out,
-                          verdict->has_saved_keys
-                              ? "\nEach node has signed its statement, with a key that was saved before.\n"
-                              : "\nEach node has signed its statement. The keys were not compared with saved ones.\n");
+        buf_append_string(
+            &out, verdict->has_saved_keys
+                      ? "\nA majority of the replicas has signed this, with keys that were saved before.\n"
+                      : "\nA majority of the replicas has signed this. The keys were not compared with saved ones.\n");
     }
     if (ctl->flags.is_verbose)
         summary_append_details(&verdict->certificate, &out);
@@ -286,9 +286,11 @@ static int write_verdict(const struct ctl *ctl, const struct verdict *verdict, s
     jwrite_member_bool(&json, "names_checked", verdict->named != NULL);
     jwrite_member_u64(&json, "signers", certificate_count_signers(&verdict->certificate));
     jwrite_key(&json, "certificate");
-    /* join the lines; this is safe because JSON strings contain no raw newlines */
-    for (size_t i = 0; i < document.len; i++)
-        buf_put_u8(&json, document.data[i] == '\n' ? ' ' : document.data[i]);
+    struct arena arena;
+    arena_init(&arena);
+    const uint8_t *start = memchr(document.data, '{', document.len); /* after any byte order mark */
+    buf_append_bytes(&json, jvalue_compact(bytes_of(start, document.len - (size_t)(start - document.data)), &arena));
+    arena_done(&arena);
     buf_append_string(&json, "}");
     int code = ctl_write_json(ctl, buf_bytes(&json), NULL);
     buf_done(&json);

@@ -353,7 +353,7 @@ int ctl_run_erase(struct ctl *ctl)
                      file);
             code = ctl_verify_certificate(ctl, file, buf_bytes(&keys), true);
         }
-        if (code == CTL_OK && may_continue)
+        if (code == CTL_OK)
             report_newer(ctl, selector);
     }
     json_decref(selector);

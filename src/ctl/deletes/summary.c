@@ -32,8 +32,6 @@ void summary_append_claim(const struct certificate *certificate, struct buf *out
     else
         buf_append_string(out, client_plural(count, "message").text);
     buf_printf(out, " %s erased from all nodes", is_edit || count == 1 ? "was" : "were");
-    if (record != NULL)
-        buf_append_string(out, " that hold the channel");
 }
 
 static void print_delete(const struct msg_delete_record *record, struct buf *out)
@@ -98,8 +96,12 @@ static void print_job(const struct certificate *certificate, const struct select
     print_users(job, named, out);
     begin_line("What:", out);
     buf_append_string(out, client_plural(total.messages, "message").text);
-    buf_append_string(out, ": all with a timestamp before ");
-    print_time(before_ms == 0 ? total.began_ms : MIN(before_ms, total.began_ms), out);
+    buf_append_string(out, ": all that were stored before the job began at ");
+    print_time(total.began_ms, out);
+    if (before_ms != 0) {
+        buf_append_string(out, ", and that have a timestamp before ");
+        print_time(before_ms, out);
+    }
     print_channels(&job->selection, named, out);
     begin_line("Job:", out);
     client_append_plain(job->id, out);
@@ -130,7 +132,7 @@ void summary_append(const struct certificate *certificate, const struct selectio
 {
     const struct certificate_statement *first = &certificate->parts[0].statement;
     const struct delete_origin *origin = first->job == NULL ? &first->record->origin : &first->job->origin;
-    uint64_t purged_ms = 0;
+    struct certificate_total total = certificate_sum(certificate);
     if (first->job == NULL)
         print_delete(first->record, out);
     else
@@ -139,17 +141,15 @@ void summary_append(const struct certificate *certificate, const struct selectio
     print_given("Reason:", origin->reason, out);
     begin_line("Deleted:", out);
     print_time(certificate_deleted_ms(certificate), out);
-    for (uint32_t i = 0; i < certificate->parts_count; i++)
-        purged_ms = MAX(purged_ms, certificate->parts[i].statement.purged_ms);
-    begin_line("Gone since:", out);
-    print_time(purged_ms, out);
-    buf_printf(out, ", from the files of %s", client_plural(certificate->parts_count, "node").text);
+    begin_line("Gone by:", out);
+    print_time(total.purged_ms, out);
+    buf_printf(out, ", from the files of %s", client_plural(total.nodes, "node").text);
     print_remains(certificate, out);
 }
 
 void summary_append_details(const struct certificate *certificate, struct buf *out)
 {
-    static const char *const heads[] = {">NODE", "PURGED", "BUILD", "KEY", "SLOTS"};
+    static const char *const heads[] = {">NODE", "BUILD", "KEY", "SLOTS"};
     const struct certificate_statement *first = &certificate->parts[0].statement;
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     buf_append_string(out, "\ncluster ");
@@ -160,14 +160,12 @@ void summary_append_details(const struct certificate *certificate, struct buf *o
         buf_printf(out, "node %llu was removed, and states nothing\n", (unsigned long long)first->removed[i]);
     for (const struct certificate_part *part = certificate->parts; part < certificate->parts + certificate->parts_count;
          part++) {
-        char key[CERTIFICATE_KEY_TEXT_SIZE], time[CLOCK_TEXT_SIZE];
+        char key[CERTIFICATE_KEY_TEXT_SIZE];
         struct buf slots = BUF_INIT;
         certificate_key_format(part->public_key, key);
-        clock_format(part->statement.purged_ms, time);
         for (uint32_t k = 0; k < part->statement.slots_count; k++)
             buf_printf(&slots, "%s%u", k == 0 ? "" : ",", part->statement.slots[k].slot);
         ctl_add_number(table, part->statement.node);
-        client_table_addf(table, "%s", time);
         client_table_addf(table, "%s", part->statement.build);
         client_table_addf(table, "%s", key);
         client_table_add(table, buf_bytes(&slots));

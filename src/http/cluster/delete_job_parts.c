@@ -150,6 +150,11 @@ enum node_job_state job_sum_state(const struct job_reading *reading, const struc
     return job->unapplied > 0 ? NODE_JOB_RUNNING : NODE_JOB_DONE;
 }
 
+bool job_sum_is_cancellable(const struct job_reading *reading, const struct job_sum *job)
+{
+    return job->parts[DELETE_JOB_RUNNING] > 0 || reading->unread > 0 || job_sum_state(reading, job) == NODE_JOB_FAILED;
+}
+
 bool job_sum_is_purged(const struct job_reading *reading, const struct job_sum *job)
 {
     return job->parts[DELETE_JOB_DONE] == reading->scan.end && job->unpurged == 0;
@@ -222,7 +227,7 @@ struct job_view job_sum_view(const struct job_reading *reading, const struct job
     return (struct job_view){.id = arena_string(&reading->req->arena, job->first.job),
                              .kind = "delete_messages",
                              .state = state,
-                             .is_past_cancelling = job->parts[DELETE_JOB_RUNNING] == 0 && reading->unread == 0,
+                             .cancel = job_sum_is_cancellable(reading, job) ? JOB_CANCEL_ALLOWED : JOB_CANCEL_REFUSED,
                              .slot = -1,
                              .done = job->parts[DELETE_JOB_DONE] - job->unapplied,
                              .total = reading->scan.end,

@@ -43,6 +43,8 @@ uint32_t job_sum_slots(const struct job_sum *job); /* the number of slots that h
  * some slots. */
 bool job_sum_exists(const struct job_reading *reading, const struct job_sum *job);
 enum node_job_state job_sum_state(const struct job_reading *reading, const struct job_sum *job);
+/* A job that has begun in some slots only can be cancelled too. That takes it off the list of open jobs. */
+bool job_sum_is_cancellable(const struct job_reading *reading, const struct job_sum *job);
 /* Whether every slot has done its part, and every node has purged it. */
 bool job_sum_is_purged(const struct job_reading *reading, const struct job_sum *job);
 /* Returns the job without items. The caller owns view.details. */

@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Begins, shows and cancels one delete job (delete_jobs.h, job_view.h). Polls if the client waits for the purge or for
+/* Begins, shows, certifies and cancels one delete job (delete_jobs.h, job_view.h). Polls if the client waits for the purge or for
  * consumers. */
 #include "http/cluster/delete_jobs.h"
 
 #include <stdio.h>
 
 #include "http/cluster/delete_job_parts.h"
+#include "http/cluster/handlers.h"
 #include "http/cluster/jobs.h"
+#include "http/request/certificate.h"
 #include "http/request/confirmations.h"
 #include "http/request/reply.h"
 #include "http/request/slot_commands.h"
@@ -19,16 +21,24 @@ enum { SHOWN_SLOTS_MAX = 64, FIRST_PAUSE_MS = 50, LONGEST_PAUSE_MS = 500 };
 struct beginning {
     struct job_reading reading; /* must be the first member */
     struct command command;
-    request_handler *next;
+    delete_job_begun *next;
+    void *outer; /* req->state of the caller */
+    bool is_repeated;
 };
+
+static void end_beginning(struct request *req)
+{
+    const struct beginning *beginning = req->state;
+    req->state = beginning->outer;
+    beginning->next(req, beginning->is_repeated);
+}
 
 /* If the command has failed, slot 0 keeps a hint that the job may be incomplete. Lists check that hint, so the client
  * need not know. */
 static void spread_noted(struct request *req)
 {
-    const struct beginning *beginning = req->state;
     node_call_free_result(&req->call);
-    beginning->next(req);
+    end_beginning(req);
 }
 
 static void send_to_slot_0(struct request *req, const struct command *command, request_handler *next)
@@ -72,17 +82,20 @@ static void begin_in_slot_0(struct request *req)
 /* A retry should not write the selector's names into the Raft logs again. */
 static void begin_unless_known(struct request *req)
 {
-    const struct beginning *beginning = req->state;
+    struct beginning *beginning = req->state;
+    beginning->is_repeated = job_sum_slots(&beginning->reading.sums[0]) > 0;
     if (job_sum_slots(&beginning->reading.sums[0]) == beginning->reading.scan.end)
-        beginning->next(req);
+        end_beginning(req);
     else
         begin_in_slot_0(req);
 }
 
-void delete_jobs_begin(struct request *req, const struct command *command, bool may_be_known, request_handler *next)
+void delete_jobs_begin(struct request *req, const struct command *command, bool may_be_known, delete_job_begun *next)
 {
-    struct beginning *beginning = req->state = arena_alloc(&req->arena, sizeof(*beginning));
-    *beginning = (struct beginning){{.ids = &beginning->command.delete_job.job, .count = 1}, *command, next};
+    struct beginning *beginning = arena_alloc(&req->arena, sizeof(*beginning));
+    *beginning =
+        (struct beginning){{.ids = &beginning->command.delete_job.job, .count = 1}, *command, next, req->state, false};
+    req->state = beginning;
     if (may_be_known)
         job_parts_read(req, begin_unless_known);
     else
@@ -107,7 +120,7 @@ struct one_job {
     uint32_t open_count;
     uint64_t *indexes; /* in the arena; for each slot, the last log index that consumers must confirm */
     struct confirmations confirmations;
-    delete_job_handler *next; /* for delete_jobs_read_confirmations */
+    bool wants_certificate; /* reply with the certificate, not with the job */
     enum job_wait wait;
     uint64_t until_ms, pause_ms; /* the end of the wait, and the pause before the next poll */
     bool has_asked_replicas;
@@ -168,63 +181,6 @@ static enum err take_confirmations(struct request *req, struct one_job *job, str
     return confirmations_take(req, &deletes, &job->confirmations, why);
 }
 
-/* ---- for a certificate ------------------------------------------------------------------------ */
-
-static void confirmations_read(struct request *req)
-{
-    struct one_job *job = req->state;
-    struct why why = {.err = OK};
-    enum err err = take_confirmations(req, job, &why);
-    if (err == OK)
-        job->next(req, &job->confirmations);
-    else
-        reply_problem(req, err, &why);
-}
-
-static void job_found(struct request *req)
-{
-    if (!is_missing(req, req->state))
-        confirmations_ask(req, confirmations_read);
-}
-
-void delete_jobs_read_confirmations(struct request *req, delete_job_handler *next)
-{
-    struct why why;
-    if (req->name.len > DELETE_TEXT_MAX_BYTES) {
-        reply_problem(req, why_set(&why, ERR_NOT_FOUND, "no job has an id of %zu bytes", req->name.len), &why);
-        return;
-    }
-    prepare(req)->next = next;
-    job_parts_read(req, job_found);
-}
-
-static bool is_down(struct request *req, node_id id)
-{
-    struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
-    node_get_cluster(http_node(req->http), cluster);
-    for (uint32_t i = 0; i < cluster->peers_count; i++)
-        if (cluster->peers[i].id == id)
-            return !cluster->peers[i].up;
-    return true;
-}
-
-/* ERR_BUSY means that the node cannot be reached, or is too slow. */
-const char *delete_jobs_why_unsigned(struct request *req, const struct node_call *call)
-{
-    return call->err == ERR_BUSY && is_down(req, call->job.node) ? "node_down"
-           : call->err == ERR_BUSY || call->err == ERR_CONFLICT  ? call->why.text
-           : call->err == ERR_OUTCOME_UNKNOWN                    ? "no_answer"
-                                                                 : err_slug(call->err);
-}
-
-void delete_jobs_ask_nodes(struct request *req, const struct node_cluster *cluster, request_handler *next)
-{
-    struct node_call *calls = arena_alloc(&req->arena, cluster->peers_count * sizeof(*calls));
-    for (uint32_t i = 0; i < cluster->peers_count; i++)
-        jobs_prepare_ask(req, &calls[i], cluster->peers[i].id, NODE_JOB_ASK_ATTEST, req->name);
-    request_wait_calls(req, calls, cluster->peers_count, next);
-}
-
 /* ---- showing ---------------------------------------------------------------------------------- */
 
 /* Fills items with one item for the slot, and one for each replica that says whether it has applied the job's
@@ -247,27 +203,76 @@ static uint32_t fill_items(const struct open_part *part, const struct node_call 
     return count;
 }
 
-/* Returns a text about the first node that has not purged a part, or NULL. req->calls has the answers for job->open. */
-static const char *find_unpurged(struct request *req, const struct one_job *job)
+/* Lists the nodes that have not purged a part, as in "node 2 (node_down), node 3 (iterator)". req->calls has the answers
+ * for job->open. */
+static void list_unpurged(struct request *req, const struct one_job *job, struct buf *out)
 {
+    struct node_set listed = {0};
     for (uint32_t i = 0; i < job->open_count; i++) {
         const struct node_call *call = &req->calls[i];
         for (uint32_t k = 0; call->err == OK && k < call->admin->items_count; k++) {
             const struct node_admin_item *replica = &call->admin->items[k];
-            char text[sizeof(replica->skipped_reason) + 64];
-            if (replica->purged >= job->open[i].index)
-                continue;
-            snprintf(text, sizeof(text), "waits for node %u (%s)", (unsigned)replica->node,
-                     replica->skipped_reason[0] != '\0' ? replica->skipped_reason : "not purged yet");
-            return arena_string(&req->arena, bytes_of_string(text));
+            uint32_t count = listed.count;
+            if (replica->purged < job->open[i].index)
+                node_set_add(&listed, (uint32_t)replica->node);
+            if (listed.count > count)
+                buf_printf(out, "%snode %u (%s)", count == 0 ? "" : ", ", (unsigned)replica->node,
+                           replica->skipped_reason[0] != '\0' ? replica->skipped_reason : "not purged yet");
         }
     }
-    return NULL;
+}
+
+/* Returns what the purge of a job waits for, or NULL if no node is known. The text is in the arena. */
+static const char *describe_unpurged(struct request *req, const struct one_job *job)
+{
+    struct buf text = BUF_INIT;
+    buf_append_string(&text, "waits for ");
+    size_t empty = text.len;
+    list_unpurged(req, job, &text);
+    const char *ret = text.len == empty ? NULL : arena_string(&req->arena, buf_bytes(&text));
+    buf_done(&text);
+    return ret;
+}
+
+static void free_answers(struct request *req, const struct one_job *job)
+{
+    for (uint32_t i = 0; i < job->open_count; i++)
+        node_call_free_result(&req->calls[i]);
+}
+
+/* Replies with the certificate, or says why there is none yet. req->calls has the answers for job->open. */
+static void certify(struct request *req, const struct one_job *job)
+{
+    const struct job_sum *sum = sum_of(job);
+    enum node_job_state state = job_sum_state(&job->reading, sum);
+    const char *waits = describe_unpurged(req, job);
+    struct why why;
+    free_answers(req, job);
+    if (job->reading.unread > 0) {
+        reply_call_error(req, &job->reading.fault);
+        return;
+    }
+    if (job_sum_is_purged(&job->reading, sum)) {
+        certificate_reply(req, NULL, &job->confirmations);
+        return;
+    }
+    if (state == NODE_JOB_CANCELLED || state == NODE_JOB_FAILED)
+        why_set(&why, ERR_CONFLICT, "the job %s, so it gets no certificate",
+                state == NODE_JOB_CANCELLED ? "was cancelled" : "did not begin in all slots");
+    else if (sum->parts[DELETE_JOB_DONE] < job->reading.scan.end)
+        why_set(&why, ERR_CONFLICT, "the job is still deleting");
+    else
+        why_set(&why, ERR_CONFLICT, "the purge %s", waits == NULL ? "is not recorded yet" : waits);
+    reply_problem(req, ERR_CONFLICT, &why);
 }
 
 /* Replies with the job. req->calls has the answers for job->open. */
 static void show(struct request *req, const struct one_job *job)
 {
+    if (job->wants_certificate) {
+        certify(req, job);
+        return;
+    }
     struct job_view view = job_sum_view(&job->reading, sum_of(job));
     size_t most = job->open_count * (1 + ARRAY_LEN(req->calls->admin->items));
     struct node_job_item *items = arena_alloc(&req->arena, most * sizeof(*items));
@@ -280,10 +285,9 @@ static void show(struct request *req, const struct one_job *job)
     }
     view.items = items;
     if (job->wait == WAIT_PURGED && view.state == NODE_JOB_DONE)
-        view.detail = find_unpurged(req, job);
+        view.detail = describe_unpurged(req, job);
     json_object_update_new(view.details, confirmations_json(&job->confirmations));
-    for (uint32_t i = 0; i < job->open_count; i++)
-        node_call_free_result(&req->calls[i]);
+    free_answers(req, job);
     job_reply(req, &view);
 }
 
@@ -322,8 +326,7 @@ static void replicas_answered(struct request *req)
         return;
     }
     job->has_asked_replicas = true;
-    for (uint32_t i = 0; i < job->open_count; i++)
-        node_call_free_result(&req->calls[i]);
+    free_answers(req, job);
     read_again(req);
 }
 
@@ -340,7 +343,12 @@ static void consumers_read(struct request *req)
 {
     struct one_job *job = req->state;
     uint64_t now_ms = req->timed_from_ms = clock_mono_ms();
-    (void)take_confirmations(req, job, NULL); /* after an error, the reply has confirmed_everywhere: null */
+    struct why why = {.err = OK};
+    /* After an error, a reply with the job has confirmed_everywhere: null. */
+    if (take_confirmations(req, job, &why) != OK && job->wants_certificate) {
+        reply_problem(req, why.err, &why);
+        return;
+    }
     if (is_awaited(job) && now_ms < job->until_ms && !http_is_stopping(req->http)) {
         uint64_t pause_ms = job->pause_ms;
         job->pause_ms = MIN(2 * pause_ms, LONGEST_PAUSE_MS); /* back off: each poll reads all slots */
@@ -391,6 +399,22 @@ void delete_jobs_show(struct request *req, uint64_t number)
         reply_problem(req, err, &why);
 }
 
+void job_certificate_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    struct one_job *job = prepare(req);
+    job->wants_certificate = true;
+    job->wait = WAIT_PURGED;
+    job->pause_ms = FIRST_PAUSE_MS;
+    enum err err = confirmations_read_wait(req, false, &job->until_ms, &why);
+    if (err == OK && req->name.len > DELETE_TEXT_MAX_BYTES)
+        err = why_set(&why, ERR_NOT_FOUND, "no job has an id of %zu bytes", req->name.len);
+    if (err == OK)
+        job_parts_read(req, job_read);
+    else
+        reply_problem(req, err, &why);
+}
+
 /* ---- cancelling ------------------------------------------------------------------------------- */
 
 static void cancelled(struct request *req)
@@ -404,9 +428,9 @@ static void cancel(struct request *req)
     const struct one_job *job = req->state;
     if (is_missing(req, job))
         return;
-    if (sum_of(job)->parts[DELETE_JOB_RUNNING] == 0 && job->reading.unread == 0) {
+    enum node_job_state state = job_sum_state(&job->reading, sum_of(job));
+    if (!job_sum_is_cancellable(&job->reading, sum_of(job))) {
         struct why why;
-        enum node_job_state state = job_sum_state(&job->reading, sum_of(job));
         why_set(&why, ERR_CONFLICT, "job '%.*s' has nothing left to delete: it %s%s", (int)req->name.len,
                 (const char *)req->name.data, state == NODE_JOB_RUNNING ? "only waits for a node" : "is ",
                 state == NODE_JOB_RUNNING ? "" : node_job_state_slug(state));

@@ -16,6 +16,8 @@ request_handler nodes_add_run, nodes_promote_run, nodes_drain_run, nodes_undrain
 request_handler nodes_remove_run, placement_run, placement_plan_run, upgrade_finalize_run;
 /* jobs.c, node_jobs.c */
 request_handler check_run, compaction_run, job_run, jobs_run, job_cancel_run;
+/* delete_jobs.c */
+request_handler job_certificate_run;
 /* alarms.c */
 request_handler alarms_run, alarm_clear_run;
 /* Checks whether this node can be stopped without costing a slot its majority, by asking each slot's leader. Runs

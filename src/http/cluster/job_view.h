@@ -13,7 +13,7 @@ struct reports;
 struct job_view {
     const char *id, *kind;
     enum node_job_state state;
-    bool is_past_cancelling; /* it is running, but has nothing left to cancel */
+    enum { JOB_CANCEL_UNTIL_ENDED, JOB_CANCEL_ALLOWED, JOB_CANCEL_REFUSED } cancel;
     bool is_unsettled;    /* it counts as open whatever its state: a delete job that is not purged or not confirmed */
     node_id node;         /* the node that runs the job; 0: it belongs to the whole cluster */
     int64_t slot;         /* -1: all slots */

@@ -64,7 +64,8 @@ static json_t *summary_json(const struct job_view *job)
         {"state", jtree_text(node_job_state_slug(job->state))}, {"node", jtree_nonzero(job->node)},
         {"slot", jtree_known(job->slot >= 0, (uint64_t)job->slot)},
         {"progress", jtree_real((double)thousandths / 1000, 3)}, {"eta_ms", jtree_nonzero(job->eta_ms)},
-        {"cancellable", json_boolean(!has_ended && !job->is_past_cancelling)},
+        {"cancellable",
+         json_boolean(job->cancel == JOB_CANCEL_UNTIL_ENDED ? !has_ended : job->cancel == JOB_CANCEL_ALLOWED)},
         {"created_at", jtree_nonzero(job->created_ms)}, {"started_at", jtree_nonzero(job->started_ms)},
         {"ended_at", jtree_nonzero(job->ended_ms)}, {"detail", has_detail ? jtree_text(job->detail) : NULL},
         {"items_count", jtree_u64(job->items_count)});

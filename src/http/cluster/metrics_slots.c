@@ -151,9 +151,7 @@ static void write_pending(struct request *req, const char *prefix, struct sums *
         buf_printf(out, "%speer_up{peer=\"%llu\"} %d\n", prefix, (unsigned long long)cluster->peers[i].id,
                    cluster->peers[i].up || cluster->peers[i].self);
     metrics_head(out, prefix, "deletes_pending", "gauge",
-                 "Deletes in slots led by this node that a replica has not confirmed to this node as "
-                 "applied, at most 1000. After a change of leaders, older deletes count again until the "
-                 "replica answers.");
+                 "Deletes in slots led by this node that a replica has not confirmed as applied, at most 1000.");
     for (uint32_t i = 0; i < sums->pending_count; i++)
         if (!sums->pending[i].is_unknown)
             buf_printf(out, "%sdeletes_pending{replica=\"%llu\"} %llu\n", prefix,

@@ -5,9 +5,9 @@
 #include <string.h>
 
 #include "http/request/access.h"
+#include "http/request/certificate.h"
 #include "http/request/confirmations.h"
 #include "http/request/cursor.h"
-#include "http/messages/certificate.h"
 #include "http/messages/delete_reply.h"
 #include "http/messages/handlers.h"
 #include "text/jwrite.h"
@@ -24,92 +24,149 @@ struct status_state {
     uint64_t log_index;
     bool is_certificate; /* reply with the certificate */
     enum status_wait wait;
-    uint64_t until_ms; /* monotonic time */
+    uint64_t until_ms, pause_ms; /* the monotonic time at which the wait ends, and the pause before the next round */
     struct msg_delete_record record;
+    struct msg_proof proof; /* only this decides whether the delete is applied or purged everywhere */
     struct confirmations confirmations;
+    struct node_admin *answers; /* in the arena; what the replicas have said, if the proof does not tell */
+    bool has_asked_replicas;    /* in this round: the slot is read again because their answers were news */
 };
 
-enum { STATUS_POLL_MS = 50 };
+enum { FIRST_PAUSE_MS = 20, LONGEST_PAUSE_MS = 250 };
 
 enum delete_state { UNKNOWN, PENDING, APPLIED, PURGED };
 
-static enum delete_state state_of(const struct node_admin_item *item, uint64_t log_index)
+/* A replica that has not answered is UNKNOWN, unless it is known to lack the delete: only the replica itself knows
+ * whether it has purged. */
+static enum delete_state state_of(const struct node_admin_item *item, const struct status_state *state)
 {
-    return item->purged >= log_index    ? PURGED
-           : item->applied >= log_index ? APPLIED
-           : item->unheard              ? UNKNOWN
-                                        : PENDING;
+    bool has_applied = item->applied >= state->log_index || state->proof.is_applied;
+    if (item->purged >= state->log_index)
+        return PURGED;
+    if (item->unheard || (has_applied && item->is_silent))
+        return UNKNOWN;
+    return has_applied ? APPLIED : PENDING;
 }
 
-static void write_replica(struct buf *out, const struct node_admin_item *item, enum delete_state state)
+static void write_replica(struct buf *out, node_id node, enum delete_state state, const char *blocked_by)
 {
     static const char *const names[] = {"unknown", "pending", "applied", "purged"};
     jwrite_comma(out);
     buf_put_u8(out, '{');
-    jwrite_member_u64(out, "node", item->node);
+    jwrite_member_u64(out, "node", node);
     jwrite_member_text(out, "state", names[state]);
     jwrite_key(out, "blocked_by");
-    buf_append_string(out, "[");
-    if (state != PURGED && item->skipped_reason[0] != '\0')
-        jwrite_string(out, bytes_of_string(item->skipped_reason));
-    buf_append_string(out, "]");
-    if (state == PURGED)
-        jwrite_member_u64(out, "purged_at", item->purged_ms);
+    buf_put_u8(out, '[');
+    if (state != PURGED && blocked_by[0] != '\0')
+        jwrite_string(out, bytes_of_string(blocked_by));
+    buf_append_string(out, "]}");
+}
+
+static void write_replicas(struct buf *out, const struct status_state *state)
+{
+    const struct msg_proof *proof = &state->proof;
+    jwrite_key(out, "replicas");
+    buf_put_u8(out, '[');
+    for (uint32_t i = 0; proof->is_purged && i < proof->replicas.count; i++)
+        write_replica(out, proof->replicas.ids[i], PURGED, "");
+    for (uint32_t i = 0; !proof->is_purged && i < state->answers->items_count; i++) {
+        const struct node_admin_item *item = &state->answers->items[i];
+        write_replica(out, item->node, state_of(item, state), item->skipped_reason);
+    }
+    buf_put_u8(out, ']');
+    jwrite_member_bool(out, "applied_everywhere", proof->is_applied);
+    jwrite_member_bool(out, "purged_everywhere", proof->is_purged);
+    if (proof->is_purged)
+        jwrite_member_u64(out, "purged_at", proof->purged_ms);
     else
         jwrite_member_null(out, "purged_at");
+}
+
+static void reply_status(struct request *req, const struct status_state *state)
+{
+    const struct msg_delete_record *record = &state->record;
+    struct buf *out = &req->out;
+    buf_printf(out, "{\"delete_id\":\"%u-%llu\"", req->slot, (unsigned long long)state->log_index);
+    jwrite_member_u64(out, "channel_type", record->channel.type);
+    jwrite_member_string(out, "channel_id", record->channel.id);
+    delete_reply_write_ranges(out, "ranges", record->ranges, record->ranges_count);
+    if (delete_is_edit(&record->origin))
+        jwrite_member_u64(out, "replaced_version", record->origin.replaced_version);
+    jwrite_member_u64(out, "deleted_count", record->deleted_count);
+    jwrite_member_u64(out, "deleted_at", record->deleted_at_ms);
+    jwrite_member_u64(out, "slot", req->slot);
+    jwrite_member_u64(out, "log_index", state->log_index);
+    write_replicas(out, state);
+    confirmations_write(out, &state->confirmations);
     buf_put_u8(out, '}');
+    reply_send(req, 200, MEDIA_JSON);
 }
 
-/* Writes whether all replicas have reached the state `wanted`. Writes null if that depends on a replica that has not
- * answered. */
-static void write_everywhere(struct buf *out, const char *name, enum delete_state wanted, const uint32_t *counts)
+/* Replies that there is no certificate yet, and names the nodes, as in "node 2 (node_down), node 3 (iterator)". */
+static void refuse_certificate(struct request *req, const struct status_state *state)
 {
-    uint32_t lacking = 0;
-    for (int state = PENDING; state < (int)wanted; state++)
-        lacking += counts[state];
-    if (lacking == 0 && counts[UNKNOWN] > 0)
-        jwrite_member_null(out, name);
-    else
-        jwrite_member_bool(out, name, lacking == 0);
-}
-
-/* Writes the state of all replicas. Returns whether all have reached the state that the client waits for. Frees
- * members. */
-static bool write_replicas(struct request *req, const struct status_state *state, struct node_admin *members)
-{
-    uint32_t counts[PURGED + 1] = {0}, silent = 0;
-    jwrite_key(&req->out, "replicas");
-    buf_put_u8(&req->out, '[');
-    for (uint32_t i = 0; i < members->items_count; i++) {
-        enum delete_state reached = state_of(&members->items[i], state->log_index);
-        /* This replica is known to have applied the delete, but has not answered, and only the replica itself knows
-         * whether it has purged. It counts as APPLIED for applied_everywhere, and as UNKNOWN otherwise. */
-        bool may_have_purged = reached == APPLIED && members->items[i].is_silent;
-        write_replica(&req->out, &members->items[i], may_have_purged ? UNKNOWN : reached);
-        counts[reached]++;
-        silent += may_have_purged;
+    struct buf nodes = BUF_INIT;
+    struct why why;
+    for (uint32_t i = 0; i < state->answers->items_count; i++) {
+        const struct node_admin_item *item = &state->answers->items[i];
+        if (item->purged < state->log_index)
+            buf_printf(&nodes, "%snode %u (%s)", nodes.len == 0 ? "waits for " : ", ", (unsigned)item->node,
+                       item->skipped_reason[0] != '\0' ? item->skipped_reason : "not purged yet");
     }
-    buf_put_u8(&req->out, ']');
-    free(members);
-    write_everywhere(&req->out, "applied_everywhere", APPLIED, counts);
-    counts[APPLIED] -= silent;
-    counts[UNKNOWN] += silent;
-    write_everywhere(&req->out, "purged_everywhere", PURGED, counts);
-    return state->wait == WAIT_PURGED ? counts[UNKNOWN] + counts[PENDING] + counts[APPLIED] == 0
-                                      : counts[UNKNOWN] - silent + counts[PENDING] == 0;
+    why_set(&why, ERR_CONFLICT, "the purge %s", nodes.len == 0 ? "is not recorded yet" : buf_string(&nodes));
+    buf_done(&nodes);
+    reply_problem(req, ERR_CONFLICT, &why);
 }
 
-static void status_reply(struct request *req);
-
-static void replicas_ask(struct request *req)
+static bool is_awaited(const struct status_state *state)
 {
-    const struct status_state *state = req->state;
-    request_prepare_call(req, &req->call, NODE_CALL_REPLICAS, req->slot);
-    req->call.replicas.delete_index = state->log_index;
-    req->call.replicas.attests = state->is_certificate;
-    /* The wait may be longer than a request's timeout, so each call gets its own deadline. */
-    req->call.deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
-    request_wait_calls(req, &req->call, 1, status_reply);
+    return (state->wait == WAIT_APPLIED && !state->proof.is_applied) ||
+           (state->wait == WAIT_PURGED && !state->proof.is_purged) ||
+           (state->wait == WAIT_CONFIRMED && !state->confirmations.is_confirmed);
+}
+
+static void read_slot(struct request *req);
+
+/* Ends a round: begins the next one after a pause, or replies. */
+static void reply_or_wait(struct request *req)
+{
+    struct status_state *state = req->state;
+    uint64_t now_ms = clock_mono_ms();
+    state->has_asked_replicas = false;
+    state->pause_ms = MIN(MAX(state->pause_ms * 3 / 2, FIRST_PAUSE_MS), LONGEST_PAUSE_MS);
+    if (is_awaited(state) && now_ms < state->until_ms && !http_is_stopping(req->http))
+        request_wait_until(req, MIN(now_ms + state->pause_ms, state->until_ms), read_slot);
+    else if (!state->is_certificate)
+        reply_status(req, state);
+    else if (state->proof.is_purged)
+        certificate_reply(req, &state->record, &state->confirmations);
+    else
+        refuse_certificate(req, state);
+}
+
+/* Whether all replicas have reached a state that the proof did not have. Their leader has then recorded it. */
+static bool are_answers_news(const struct status_state *state)
+{
+    bool are_applied = true, are_purged = true;
+    for (uint32_t i = 0; i < state->answers->items_count; i++) {
+        are_applied &= state->answers->items[i].applied >= state->log_index;
+        are_purged &= state->answers->items[i].purged >= state->log_index;
+    }
+    return are_purged || (are_applied && !state->proof.is_applied);
+}
+
+static void replicas_answered(struct request *req)
+{
+    struct status_state *state = req->state;
+    if (reply_calls_error(req))
+        return;
+    *state->answers = *req->call.admin;
+    node_call_free_result(&req->call);
+    state->has_asked_replicas = true;
+    if (are_answers_news(state))
+        read_slot(req);
+    else
+        reply_or_wait(req);
 }
 
 /* Finds out which consumers have confirmed the delete. If slot 0 could not be read, a request for a certificate fails;
@@ -121,53 +178,19 @@ static void consumers_read(struct request *req)
                                         &state->log_index, req->slot, .slots_count = 1};
     struct why why = {.err = OK};
     enum err err = confirmations_take(req, &deletes, &state->confirmations, &why);
-    if (err != OK && state->is_certificate)
+    if (err != OK && state->is_certificate) {
         reply_problem(req, err, &why);
-    else
-        replicas_ask(req);
-}
-
-static void status_ask(struct request *req)
-{
-    confirmations_ask(req, consumers_read);
-}
-
-static void status_reply(struct request *req)
-{
-    struct status_state *state = req->state;
-    if (reply_calls_error(req))
-        return;
-    const struct msg_delete_record *record = &state->record;
-    if (state->is_certificate) {
-        certificate_reply(req, record, &state->confirmations, req->call.admin);
-        free(req->call.admin);
-        return;
+    } else if (state->proof.is_purged || state->has_asked_replicas) {
+        reply_or_wait(req);
+    } else {
+        req->timed_from_ms = clock_mono_ms();
+        request_prepare_call(req, &req->call, NODE_CALL_REPLICAS, req->slot);
+        req->call.replicas.delete_index = state->log_index;
+        request_wait_calls(req, &req->call, 1, replicas_answered);
     }
-    struct buf *out = &req->out;
-    buf_clear(out);
-    buf_printf(out, "{\"delete_id\":\"%u-%llu\"", req->slot, (unsigned long long)state->log_index);
-    jwrite_member_u64(out, "channel_type", record->channel.type);
-    jwrite_member_string(out, "channel_id", record->channel.id);
-    delete_reply_write_ranges(out, "ranges", record->ranges, record->ranges_count);
-    if (delete_is_edit(&record->origin))
-        jwrite_member_u64(out, "replaced_version", record->origin.replaced_version);
-    jwrite_member_u64(out, "deleted_count", record->deleted_count);
-    jwrite_member_u64(out, "deleted_at", record->deleted_at_ms);
-    jwrite_member_u64(out, "slot", req->slot);
-    jwrite_member_u64(out, "log_index", state->log_index);
-    bool is_reached = write_replicas(req, state, req->call.admin);
-    confirmations_write(out, &state->confirmations);
-    if (state->wait == WAIT_CONFIRMED)
-        is_reached = state->confirmations.is_confirmed;
-    buf_put_u8(out, '}');
-    uint64_t now_ms = clock_mono_ms();
-    if (!is_reached && state->wait != WAIT_NONE && now_ms < state->until_ms && !http_is_stopping(req->http))
-        request_wait_until(req, now_ms + STATUS_POLL_MS, status_ask);
-    else
-        reply_send(req, 200, MEDIA_JSON);
 }
 
-static void status_read(struct request *req)
+static void slot_read(struct request *req)
 {
     struct status_state *state = req->state;
     struct why why = {.err = OK};
@@ -177,6 +200,7 @@ static void status_read(struct request *req)
     struct msg_answer answer;
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
     state->record = answer.record;
+    state->proof = answer.proof;
     /* Use the same error as msg_get_delete, so that a token without access to the channel cannot tell that the delete
      * exists. */
     if (err == OK && access_check_channel(req, state->record.channel, &why) != OK)
@@ -185,19 +209,25 @@ static void status_read(struct request *req)
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        status_ask(req);
+        confirmations_ask(req, consumers_read);
+}
+
+/* Reads the record of the delete, and its proof. */
+static void read_slot(struct request *req)
+{
+    const struct status_state *state = req->state;
+    req->timed_from_ms = clock_mono_ms(); /* the wait may be longer than a request's timeout */
+    req->queries_count = 0;               /* drops the query of the last round */
+    request_ask(req, MSG_QUERY_DELETE)->number = state->log_index;
+    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
+    request_wait_calls(req, &req->call, 1, slot_read);
 }
 
 /* Parses the delete id "<slot>-<log_index>" of the path. */
 static enum err read_id(struct request *req, struct status_state *state, struct why *why)
 {
-    const uint8_t *dash = memchr(req->name.data, '-', req->name.len);
     uint64_t slot;
-    if (dash == NULL)
-        return why_set(why, ERR_BAD_PARAMETER, "the delete id must have the form <slot>-<index>");
-    size_t slot_len = (size_t)(dash - req->name.data);
-    if (!number_parse(bytes_of(req->name.data, slot_len), HTTP_MAX_INTEGER, &slot) ||
-        !number_parse(bytes_of(dash + 1, req->name.len - slot_len - 1), HTTP_MAX_INTEGER, &state->log_index))
+    if (!number_parse_pair(req->name, HTTP_MAX_INTEGER, &slot, &state->log_index))
         return why_set(why, ERR_BAD_PARAMETER, "the delete id must have the form <slot>-<index>");
     if (slot >= node_slot_count(http_node(req->http)) || state->log_index == 0)
         return why_set(why, ERR_NOT_FOUND, "unknown delete id");
@@ -224,17 +254,16 @@ static void start_status(struct request *req, bool is_certificate)
     struct why why = {.err = OK};
     struct status_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
     state->is_certificate = is_certificate;
-    req->queries_count = 0; /* drop the queries of an earlier attempt (try_again in certificate.c) */
+    state->wait = is_certificate ? WAIT_PURGED : WAIT_NONE;
+    state->answers = arena_zero(&req->arena, sizeof(*state->answers));
     enum err err = read_id(req, state, &why);
-    if (err == OK && !is_certificate)
-        err = read_wait(req, state, &why);
-    if (err != OK) {
+    if (err == OK)
+        err =
+            is_certificate ? confirmations_read_wait(req, false, &state->until_ms, &why) : read_wait(req, state, &why);
+    if (err == OK)
+        read_slot(req);
+    else
         reply_problem(req, err, &why);
-        return;
-    }
-    request_ask(req, MSG_QUERY_DELETE)->number = state->log_index;
-    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    request_wait_calls(req, &req->call, 1, status_read);
 }
 
 void delete_status_run(struct request *req)
@@ -244,8 +273,7 @@ void delete_status_run(struct request *req)
 
 void delete_certificate_run(struct request *req)
 {
-    if (certificate_read_wait(req))
-        start_status(req, true);
+    start_status(req, true);
 }
 
 /* ---- lists of deletes ------------------------------------------------------------------------ */

@@ -21,8 +21,6 @@ request_handler delete_range_run, delete_one_run, delete_run, delete_channel_run
 request_handler edit_run;
 /* delete_log.c */
 request_handler delete_status_run, delete_certificate_run, channel_deletes_run, deletes_run;
-/* certificate.c */
-request_handler job_certificate_run;
 /* channels.c */
 request_handler channel_run, channels_run;
 /* selected.c, selected_export.c */

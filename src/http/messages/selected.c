@@ -16,6 +16,7 @@
 #include "http/request/access.h"
 #include "http/request/reply.h"
 #include "http/request/slot_scan.h"
+#include "sys/clock.h"
 #include "text/jwrite.h"
 #include "wire/command.h"
 
@@ -99,9 +100,9 @@ static void write_counts(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
-static void count(struct request *req, const struct selection *selection, bool dry_run)
+/* Prepares a count in state, which must be zero, and be the first member of req->state. */
+static void prepare_count(struct request *req, struct count_state *state, const struct selection *selection)
 {
-    struct count_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
     state->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
                                      .consistency = NODE_LINEARIZABLE,
                                      .left = 1,
@@ -110,8 +111,14 @@ static void count(struct request *req, const struct selection *selection, bool d
                                      .finish = write_counts,
                                      .is_unbounded = true};
     state->walk.query = (struct msg_selection_query){.selection = *selection, .wants = MSG_SELECTED_COUNTS};
-    state->dry_run = dry_run;
     req->is_long = true; /* counting reads every message of the matching channels */
+}
+
+static void count(struct request *req, const struct selection *selection, bool dry_run)
+{
+    struct count_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
+    prepare_count(req, state, selection);
+    state->dry_run = dry_run;
     slot_scan_start(req);
 }
 
@@ -128,10 +135,23 @@ void selector_count_run(struct request *req)
 }
 
 /* ---- deletes ---------------------------------------------------------------------------------- */
-/* Validates the client's salt, and stores it in req->salt. before is the text of 'before', if any. It must be an
+/* An erasure first counts the messages that match, but does not wait for that longer than this. */
+enum { COUNT_MS = 1000 };
+
+struct deletion {
+    struct count_state count; /* must be the first member */
+    uint64_t count_until_ms;  /* monotonic time */
+    bool is_counted;          /* count.walk.messages is complete */
+    struct command command;
+    const char *salt; /* in the arena; the names in the selector are hashed with it */
+    bool has_client_salt, dry_run;
+};
+
+/* Validates the client's salt, and stores it in the deletion. before is the text of 'before', if any. It must be an
  * absolute time: the job id is a hash of the salt and the request, so a relative time would give a retry another id. */
 static enum err take_salt(struct request *req, struct bytes salt, struct bytes before, struct why *why)
 {
+    struct deletion *deletion = req->state;
     if (before.len > 0 && before.data[0] == '-')
         return why_set(why, ERR_BAD_PARAMETER,
                        "with a 'salt', 'before' must be an absolute time, so that a retry continues the same job: "
@@ -139,7 +159,8 @@ static enum err take_salt(struct request *req, struct bytes salt, struct bytes b
     if (!certificate_is_salt(salt))
         return why_set(why, ERR_BAD_PARAMETER, "'salt' must be %d random hex digits in lower case",
                        CERTIFICATE_SALT_DIGITS);
-    req->salt = arena_string(&req->arena, salt);
+    deletion->salt = arena_string(&req->arena, salt);
+    deletion->has_client_salt = true;
     return OK;
 }
 
@@ -167,60 +188,95 @@ static enum err read_body(struct request *req, struct command_delete_job *ret, b
 }
 
 /* Replies with the job's id and salt. No node stores the salt, so the client must keep it. */
-static void begun(struct request *req)
+static void begun(struct request *req, bool is_repeated)
 {
+    const struct deletion *deletion = req->state;
     jobs_set_location(req, req->job);
     buf_put_u8(&req->out, '{');
     jwrite_member_text(&req->out, "id", req->job);
-    jwrite_member_text(&req->out, "salt", req->salt);
+    jwrite_member_text(&req->out, "salt", deletion->salt);
+    jwrite_member_bool(&req->out, "repeated", is_repeated);
+    if (deletion->is_counted)
+        jwrite_member_u64(&req->out, "matching_messages", deletion->count.walk.messages);
+    else if (deletion->command.delete_job.erases)
+        jwrite_member_null(&req->out, "matching_messages");
     buf_put_u8(&req->out, '}');
     reply_send(req, 202, MEDIA_JSON);
 }
 
 /* Derives the job id from the salt and the command. So a repeated request continues the same job, and a different
  * request cannot. */
-static void name_job(struct request *req, struct command *command)
+static void name_job(struct request *req, const char *salt, struct command *command)
 {
-    struct command_delete_job *deletion = &command->delete_job;
-    deletion->selection.names_hash = certificate_hash_names(req->salt, &deletion->selection, &req->arena);
+    struct command_delete_job *job = &command->delete_job;
+    job->selection.names_hash = certificate_hash_names(salt, &job->selection, &req->arena);
     struct blob *encoded = command_encode(command);
-    struct bytes hash = certificate_hash_salted(req->salt, blob_bytes(encoded), &req->arena);
+    struct bytes hash = certificate_hash_salted(salt, blob_bytes(encoded), &req->arena);
     blob_unref(encoded);
     (void)snprintf(req->job, sizeof(req->job), DELETE_JOBS_PREFIX "%.*s", DELETE_JOBS_DIGITS, (const char *)hash.data);
-    deletion->job = bytes_of_string(req->job);
+    job->job = bytes_of_string(req->job);
     /* set after the hash, so that the id does not depend on the kind of token */
-    access_set_token_prefix(req, &deletion->selection);
+    access_set_token_prefix(req, &job->selection);
+}
+
+static void begin(struct request *req)
+{
+    struct deletion *deletion = req->state;
+    if (!deletion->has_client_salt) {
+        char *salt = arena_alloc(&req->arena, CERTIFICATE_SALT_DIGITS + 1);
+        certificate_make_salt(salt);
+        deletion->salt = salt;
+    }
+    name_job(req, deletion->salt, &deletion->command);
+    req->timed_from_ms = clock_mono_ms();
+    delete_jobs_begin(req, &deletion->command, deletion->has_client_salt, begun);
+}
+
+/* Like visit, but gives up instead of delaying or failing the erasure. */
+static enum err visit_in_time(struct request *req, struct slot_scan *scan, struct why *why)
+{
+    struct deletion *deletion = (struct deletion *)scan;
+    deletion->is_counted =
+        clock_mono_ms() < deletion->count_until_ms && slot_scan_call(scan)->err == OK && visit(req, scan, why) == OK;
+    if (!deletion->is_counted) {
+        scan->left = 0; /* ends the scan */
+        scan->more = true;
+    }
+    return OK;
+}
+
+static void count_and_begin(struct request *req, struct deletion *deletion)
+{
+    prepare_count(req, &deletion->count, &deletion->command.delete_job.selection);
+    deletion->count.scan.visit = visit_in_time;
+    deletion->count.scan.finish = begin;
+    deletion->count.scan.takes_errors = true;
+    deletion->count_until_ms = clock_mono_ms() + COUNT_MS;
+    slot_scan_start(req);
 }
 
 void selector_delete_run(struct request *req)
 {
     struct why why = {.err = OK};
-    bool dry_run = false;
-    struct command *command = arena_zero(&req->arena, sizeof(*command));
-    struct command_delete_job *deletion = &command->delete_job;
-    command->kind = COMMAND_DELETE_JOB;
-    deletion->step = DELETE_JOB_BEGIN;
-    deletion->job = bytes_of_string(DELETE_JOBS_PREFIX); /* placeholder for command_check; name_job sets the id */
-    enum err err = read_body(req, deletion, &dry_run, &why);
-    access_set_operator(req, &deletion->origin);
-    if (err == OK && deletion->blocks && !access_is_unlimited(req))
+    struct deletion *deletion = req->state = arena_zero(&req->arena, sizeof(*deletion));
+    struct command_delete_job *job = &deletion->command.delete_job;
+    deletion->command.kind = COMMAND_DELETE_JOB;
+    job->step = DELETE_JOB_BEGIN;
+    job->job = bytes_of_string(DELETE_JOBS_PREFIX); /* placeholder for command_check; name_job sets the id */
+    enum err err = read_body(req, job, &deletion->dry_run, &why);
+    access_set_operator(req, &job->origin);
+    if (err == OK && job->blocks && !access_is_unlimited(req))
         err =
             why_set(&why, ERR_FORBIDDEN,
                     "the token '%s' is limited to some channels, but 'block' concerns all channels", req->caller.name);
     if (err == OK)
-        err = command_check(command, &why);
-    if (err != OK) {
+        err = command_check(&deletion->command, &why);
+    if (err != OK)
         reply_problem(req, err, &why);
-    } else if (dry_run) {
-        count(req, &deletion->selection, true);
-    } else if (req->salt != NULL) {
-        name_job(req, command);
-        delete_jobs_begin(req, command, true, begun);
-    } else {
-        char *salt = arena_alloc(&req->arena, CERTIFICATE_SALT_DIGITS + 1);
-        certificate_make_salt(salt);
-        req->salt = salt;
-        name_job(req, command);
-        delete_jobs_begin(req, command, false, begun);
-    }
+    else if (deletion->dry_run)
+        count(req, &job->selection, true);
+    else if (job->erases)
+        count_and_begin(req, deletion);
+    else
+        begin(req);
 }

@@ -116,10 +116,6 @@ struct request {
     request_handler *on_end;           /* frees what `state` owns, however the request ends; NULL: nothing */
     struct delete_parts *delete_parts; /* borrowed; see delete_parts.h */
     char job[NODE_JOB_ID_BYTES];       /* the job that the request began, for the audit log; or "" */
-    /* Monotonic time until which the request waits for a certificate of erasure, the signed proof that a delete is
-     * purged from all files; 0: not set yet. */
-    uint64_t certificate_until_ms;
-    const char *salt; /* in arena; the salt with which the selector of a delete job is hashed */
 
     /* the reply, set by reply.h */
     int status;   /* 0: not set yet */

@@ -262,7 +262,7 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
     struct row_delete_job row = *old;
     row.state = next_state(old->state, step);
     row.blocks = old->blocks && step != DELETE_JOB_CANCEL && step != DELETE_JOB_UNBLOCK;
-    row.is_partial = old->is_partial && step != DELETE_JOB_SPREAD;
+    row.is_partial = old->is_partial && step != DELETE_JOB_SPREAD && step != DELETE_JOB_CANCEL;
     if (row.state == old->state && row.blocks == old->blocks && row.is_partial == old->is_partial)
         return OK;
     enum err err = row.state == old->state ? OK : end(msg, slot, entry, &row, why);

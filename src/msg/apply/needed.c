@@ -5,6 +5,7 @@
  * states could look inconsistent. */
 #include "msg/apply/expiry.h"
 #include "msg/apply/jobs.h"
+#include "msg/apply/proof.h"
 #include "msg/apply/users.h"
 
 static enum err check_floor(struct msg *reader, uint32_t slot, const struct command_raise_floor *command,
@@ -25,7 +26,8 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
     }
     if (err != OK)
         return why_set(why, err, "cannot read the delete log of slot %u", slot);
-    return floor_read_jobs(reader, slot, state.floor, floor, &(struct job_rows){0}, &(struct job_rows){0}, why);
+    err = floor_read_jobs(reader, slot, state.floor, floor, &(struct job_rows){0}, &(struct job_rows){0}, why);
+    return err == OK ? proofs_remove_old(reader->store, NULL, slot, floor.requested, &(struct hash128){0}, why) : err;
 }
 
 static enum err check_command(struct msg *reader, uint32_t id, const struct command *command, struct why *why)

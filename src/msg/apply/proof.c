@@ -4,9 +4,13 @@
  * applied the log, and up to which they have purged its deletes.
  *
  * Both facts stay true: a replica that is added later gets its rows from one that has applied and purged that far. So the
- * values never go back, and whoever reads them need not ask any other node.
+ * values never go back, and whoever reads them need not ask any other node. Each rise of the second value
+ * also leaves a row with its time, which is the `purged_at` of the deletes that it newly covers.
  */
+#include "msg/apply/proof.h"
+
 #include "msg/apply/state.h"
+#include "msg/jobs.h"
 
 static void raise_to(struct msg *msg, struct slot *slot, enum store_slot_key key, uint64_t *recorded, uint64_t index)
 {
@@ -14,14 +18,85 @@ static void raise_to(struct msg *msg, struct slot *slot, enum store_slot_key key
         slot_put_index(msg, slot, key, recorded, index);
 }
 
+static void put_row(struct msg *msg, struct slot *slot, const struct entry *entry)
+{
+    const struct command_proof *command = &entry->command->proof;
+    const struct row_proof row = {command->purged, entry->index, entry->command->time_ms, command->replicas};
+    slot_add(slot, row_proof_hash(slot->id, &row));
+    store_put_proof(msg->batch, slot->id, &row);
+}
+
 void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
 {
     const struct command_proof *command = &entry->command->proof;
     struct msg_proven *proven = &slot->state.proven;
     if (command->applied < entry->index) { /* no leader can know more */
+        if (command->purged > proven->purged)
+            put_row(msg, slot, entry);
         raise_to(msg, slot, STORE_SLOT_APPLIED_EVERYWHERE, &proven->applied, command->applied);
         raise_to(msg, slot, STORE_SLOT_PURGED_EVERYWHERE, &proven->purged, command->purged);
     }
     if (entry->result != NULL)
         entry->result->proven = *proven;
+}
+
+static bool take_first(void *ret, const struct row_proof *row)
+{
+    *(struct row_proof *)ret = *row;
+    return false;
+}
+
+enum err proofs_find(struct store *store, const struct store_snapshot *snapshot, uint32_t slot, uint64_t log_index,
+                     struct row_proof *ret)
+{
+    *ret = (struct row_proof){0};
+    enum err err = store_visit_proofs(store, snapshot, slot, log_index, take_first, ret);
+    return err == OK && ret->log_index == 0 ? ERR_NOT_FOUND : err;
+}
+
+struct removal {
+    struct store_batch *batch;
+    uint32_t slot;
+    uint64_t floor;
+    struct row_proof previous; /* log_index 0: none */
+    struct hash128 gone;
+};
+
+static bool remove_previous(void *arg, const struct row_proof *row)
+{
+    struct removal *removal = arg;
+    if (row->log_index > removal->floor)
+        return false;
+    if (removal->previous.log_index != 0 && removal->batch != NULL) {
+        removal->gone = hash128_add(removal->gone, row_proof_hash(removal->slot, &removal->previous));
+        store_remove_proof(removal->batch, removal->slot, removal->previous.purged);
+    }
+    removal->previous = *row;
+    return true;
+}
+
+enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint32_t slot, uint64_t floor,
+                           struct hash128 *ret_gone, struct why *why)
+{
+    struct removal removal = {.batch = batch, .slot = slot, .floor = floor};
+    enum err err = store_visit_proofs(store, NULL, slot, 0, remove_previous, &removal);
+    *ret_gone = removal.gone;
+    return err == OK ? OK : why_set(why, err, "cannot read the proofs of slot %u", slot);
+}
+
+enum err msg_get_proof(struct msg *msg, uint32_t slot, uint64_t log_index, struct msg_proof *ret, struct why *why)
+{
+    struct store_snapshot *snapshot = store_snapshot_new(msg->store);
+    struct slot_state state;
+    struct row_proof row = {0};
+    enum err err = slot_read_state(msg->store, snapshot, slot, &state, why);
+    if (err == OK && log_index <= state.proven.purged) {
+        err = proofs_find(msg->store, snapshot, slot, log_index, &row);
+        if (err != OK)
+            err = why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "cannot read a proof of slot %u", slot);
+    }
+    store_snapshot_free(msg->store, snapshot);
+    if (err == OK)
+        *ret = (struct msg_proof){log_index <= state.proven.applied, row.log_index != 0, row.time_ms, row.replicas};
+    return err;
 }

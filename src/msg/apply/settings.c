@@ -7,6 +7,7 @@
 
 #include "msg/apply/expiry.h"
 #include "msg/apply/jobs.h"
+#include "msg/apply/proof.h"
 
 static void floor_fields(struct codec *codec, struct floor *floor)
 {
@@ -93,7 +94,11 @@ static enum err remove_records(struct msg *msg, struct slot *slot, struct floor 
         }
         err = store_iter_done(iter);
     }
+    struct hash128 proofs = {0};
+    if (err == OK)
+        err = proofs_remove_old(msg->store, msg->batch, slot->id, floor.requested, &proofs, NULL);
     if (err == OK) {
+        gone = hash128_add(gone, proofs);
         gone = hash128_add(gone, jobs_remove(msg->batch, slot->id, &expired));
         jobs_put_counts(msg, slot, &running, counted, entry);
     }

@@ -156,7 +156,7 @@ static enum err take(struct msg_sink *sink, const struct store_row *row, const s
         break;
     case STORE_USERS:
         sink_add(sink, user_row_hash(row));
-        if (row->from_uid.len > 0)
+        if (row->kind != STORE_USERS_JOB)
             break;
         store_put_delete_job(sink->batch, sink->slot, NULL, &row->delete_job); /* also writes its index rows */
         return OK;

@@ -16,6 +16,7 @@
  */
 #include <string.h>
 
+#include "msg/apply/proof.h"
 #include "msg/install/installing.h"
 #include "msg/apply/jobs.h"
 #include "store/ttl.h"
@@ -64,7 +65,11 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
     if (err == OK)
         err = jobs_find_expired((struct job_source){sink->store, NULL, sink->slot, &arena}, old.requested,
                                 floor.requested, &jobs, why);
+    struct hash128 proofs = {0};
+    if (err == OK)
+        err = proofs_remove_old(sink->store, sink->batch, sink->slot, floor.requested, &proofs, why);
     if (err == OK) {
+        sink_sub(sink, proofs);
         sink_sub(sink, jobs_remove(sink->batch, sink->slot, &jobs));
         sink->run.state.floor = floor;
     }
@@ -379,8 +384,11 @@ static enum err merge_message(struct msg_sink *sink, const struct store_row *row
 /* ---- users --------------------------------------------------------------------------------------------- */
 struct hash128 user_row_hash(const struct store_row *row)
 {
-    return row->from_uid.len == 0 ? row_delete_job_hash(row->slot, &row->delete_job)
-                                  : row_user_channel_hash(row->slot, row->channel, row->from_uid, &row->user_channel);
+    if (row->kind == STORE_USERS_PROOF)
+        return row_proof_hash(row->slot, &row->proof);
+    if (row->kind == STORE_USERS_JOB)
+        return row_delete_job_hash(row->slot, &row->delete_job);
+    return row_user_channel_hash(row->slot, row->channel, row->from_uid, &row->user_channel);
 }
 
 /* Empties the index of users. The delta sends it again after the jobs (source_delta.c). */
@@ -441,6 +449,20 @@ static enum err merge_user_channel(struct msg_sink *sink, const struct store_row
     return OK;
 }
 
+/* A row of a proof never changes. The receiver has it already if an earlier delta was interrupted. */
+static enum err merge_proof(struct msg_sink *sink, const struct store_row *row, struct why *why)
+{
+    struct row_proof own;
+    enum err err = proofs_find(sink->store, NULL, sink->slot, row->proof.purged, &own);
+    if (err == OK && own.purged == row->proof.purged)
+        return OK;
+    if (err != OK && err != ERR_NOT_FOUND)
+        return sink_fault(sink, err, "proofs", why);
+    sink_add(sink, user_row_hash(row));
+    store_put_proof(sink->batch, sink->slot, &row->proof);
+    return OK;
+}
+
 enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw, struct why *why)
 {
     switch (row->family) {
@@ -457,7 +479,10 @@ enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const st
     case STORE_DEDUP:
         return merge_dedup(sink, row, raw, why);
     case STORE_USERS:
-        return row->from_uid.len == 0 ? merge_delete_job(sink, row, why) : merge_user_channel(sink, row, raw, why);
+        if (row->kind == STORE_USERS_PROOF)
+            return merge_proof(sink, row, why);
+        return row->kind == STORE_USERS_JOB ? merge_delete_job(sink, row, why)
+                                            : merge_user_channel(sink, row, raw, why);
     case STORE_DEFAULT:
     case STORE_FAMILIES:
     default:
@@ -499,7 +524,7 @@ static enum err read_own(struct store *store, const struct store_row *row, struc
         return store_get_delete_record(store, NULL, row->slot, row->number, value, &own.record);
     if (row->family == STORE_DEDUP)
         return store_get_dedup(store, NULL, row->slot, row->number, row->channel, row->dedup_id, &own.dedup);
-    if (row->family == STORE_USERS && row->from_uid.len > 0)
+    if (row->family == STORE_USERS && row->kind == STORE_USERS_CHANNEL)
         return store_get_user_channel(store, NULL, row->slot, row->from_uid, row->channel, &own.user_channel);
     return OK;
 }

@@ -336,12 +336,14 @@ static enum err add_messages(struct chunk_writer *writer, struct channel channel
     return err != OK || done == OK ? err : source_fault(source, done, "messages", why);
 }
 
-/* Whether the receiver needs a dedup row, a user row or the row of a job. */
+/* Whether the receiver needs a dedup row, or a row of STORE_USERS. */
 static bool is_needed(const struct msg_source *source, const struct store_row *row)
 {
     if (row->family == STORE_DEDUP)
         return row->dedup.log_index > source->base;
-    if (row->from_uid.len == 0)
+    if (row->kind == STORE_USERS_PROOF)
+        return row->proof.log_index > source->base;
+    if (row->kind == STORE_USERS_JOB)
         return row->delete_job.changed_index > source->base;
     return row->user_channel.log_index > source->base || source->last_job_change > source->base;
 }

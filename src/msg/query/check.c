@@ -16,6 +16,7 @@
 #include "msg/apply/users.h"
 #include "store/forgotten.h"
 #include "store/jobs.h"
+#include "store/proofs.h"
 #include "store/raw.h"
 #include "store/ttl.h"
 
@@ -498,6 +499,19 @@ static enum err check_jobs(struct check *check, struct why *why)
     return OK;
 }
 
+static bool add_proof(void *arg, const struct row_proof *row)
+{
+    struct check *check = arg;
+    add_hash(check, row_proof_hash(check->slot, row));
+    return true;
+}
+
+static enum err check_proofs(struct check *check, struct why *why)
+{
+    enum err err = store_visit_proofs(check->store, check->snapshot, check->slot, 0, add_proof, check);
+    return err == OK ? OK : fault(check, err, "proofs", why);
+}
+
 static enum err check_users(struct check *check, struct why *why)
 {
     enum err err = OK;
@@ -578,6 +592,8 @@ static enum err run_check(struct check *check, struct why *why)
         err = check_dedup(check, &state, why);
     if (err == OK)
         err = check_jobs(check, why);
+    if (err == OK)
+        err = check_proofs(check, why);
     if (err == OK)
         err = check_users(check, why);
     if (err == OK)

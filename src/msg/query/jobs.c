@@ -418,13 +418,13 @@ enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint6
 
 /* The first delete record or change of an ended job above a log index. */
 struct first_entry {
-    uint64_t index;  /* 0: there is none */
-    uint64_t job_ms; /* when that job began; 0: there is no such job */
+    uint64_t index;             /* 0: there is none */
+    uint64_t job_index, job_ms; /* of the first job, and when it began; 0: there is no such job */
 };
 
 static bool take_first_job(void *arg, const struct job_entry *entry)
 {
-    *(struct first_entry *)arg = (struct first_entry){entry->number, MAX(entry->began_ms, 1)};
+    *(struct first_entry *)arg = (struct first_entry){entry->number, entry->number, MAX(entry->began_ms, 1)};
     return false;
 }
 
@@ -457,6 +457,7 @@ enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *
     store_snapshot_free(msg->store, snapshot);
     ret->unapplied = unapplied.index;
     ret->unpurged = unpurged.index;
+    ret->unpurged_job = unpurged.job_index;
     ret->job_ms = unapplied.job_ms;
     return err;
 }

@@ -4,6 +4,7 @@
  * modules read the recent changes (msg/recent.h).
  */
 #include "msg/apply/state.h"
+#include "msg/jobs.h"
 
 struct listener {
     msg_on_changed *on_changed;
@@ -58,7 +59,8 @@ static enum err ask(struct msg *msg, const struct msg_query *query, struct arena
         ret->applied_index = ret->deletes.applied_index;
         return err;
     case MSG_QUERY_DELETE:
-        return msg_get_delete(msg, query->slot, query->number, arena, &ret->record, why);
+        err = msg_get_delete(msg, query->slot, query->number, arena, &ret->record, why);
+        return err == OK ? msg_get_proof(msg, query->slot, query->number, &ret->proof, why) : err;
     case MSG_QUERY_PREVIEW:
         return msg_preview_delete(msg, &query->preview, arena, &ret->preview, &ret->applied_index, why);
     case MSG_QUERY_SELECTED:

@@ -149,7 +149,7 @@ static void put_row(struct msg_merge *merge, const struct store_row *row, const 
     if (row->family == STORE_DELETE_LOG) {
         store_put_delete_record(merge->batch, row->slot, &row->record); /* also writes its index rows */
         merge->state.delete_records++;
-    } else if (row->family == STORE_USERS && row->from_uid.len == 0) {
+    } else if (row->family == STORE_USERS && row->kind == STORE_USERS_JOB) {
         store_put_delete_job(merge->batch, row->slot, NULL, &row->delete_job); /* likewise */
     } else {
         store_batch_put_raw(merge->batch, row->family, raw->key, raw->value);
@@ -213,6 +213,8 @@ static enum err take_decided(struct msg_merge *merge, const struct store_row *ro
         return take_value(merge, row, raw, why);
     if (row->family == STORE_CHANNELS)
         return take_channel(merge, row, why);
+    if (row->family == STORE_USERS && row->kind == STORE_USERS_PROOF)
+        return OK; /* it is about the nodes of the old cluster */
     if (row->family == STORE_DEDUP)
         put_dedup(merge, row, raw);
     else if (row->family != STORE_DELETED || channel_is_pseudonym(row->channel))

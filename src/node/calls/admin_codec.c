@@ -29,7 +29,6 @@ static void argument_fields(struct codec *codec, struct node_call *call)
         break;
     case NODE_CALL_REPLICAS:
         CODEC_NUMBERS(codec, &call->replicas.delete_index);
-        codec_bool(codec, &call->replicas.attests);
         break;
     case NODE_CALL_CHECK:
         CODEC_NUMBERS(codec, &call->check.index, &call->check.term);
@@ -116,27 +115,14 @@ static void slot_fields(struct codec *codec, struct node_slot *slot)
         replica_fields(codec, &slot->replicas[i]);
 }
 
-static void attested_fields(struct codec *codec, struct node_attested *attested)
-{
-    codec_bool(codec, &attested->is_signed);
-    if (attested->is_signed) {
-        CODEC_NUMBERS(codec, &attested->incarnation);
-        codec_string(codec, attested->build, sizeof(attested->build));
-        codec_fixed(codec, attested->public_key, sizeof(attested->public_key));
-        codec_fixed(codec, attested->signature, sizeof(attested->signature));
-    }
-}
-
 static void item_fields(struct codec *codec, struct node_admin_item *item)
 {
-    CODEC_NUMBERS(codec, &item->node, &item->first_before, &item->first_after, &item->applied, &item->purged,
-                  &item->purged_ms);
+    CODEC_NUMBERS(codec, &item->node, &item->first_before, &item->first_after, &item->applied, &item->purged);
     codec_bool(codec, &item->is_silent);
     codec_bool(codec, &item->unheard);
     codec_u8(codec, &item->checked, NODE_DIVERGED);
     codec_hash(codec, &item->digest);
     codec_string(codec, item->skipped_reason, sizeof(item->skipped_reason));
-    attested_fields(codec, &item->attested);
 }
 
 static void admin_fields(struct codec *codec, struct node_admin *admin)

@@ -58,15 +58,17 @@ static void part_done(struct node_call *call, void *arg)
     struct fan_part *part = arg;
     struct fan *fan = part->fan;
     struct node_admin_item item = {.unheard = true};
+    bool is_down = call->err == ERR_CLOSED || call->err == ERR_DRAINING || call->err == ERR_STARTING;
     if (call->err == OK && call->admin != NULL && call->admin->items_count > 0) {
         item = call->admin->items[0];
     } else {
         (void)snprintf(item.skipped_reason, sizeof(item.skipped_reason), "%s",
                        call->err == ERR_OUTCOME_UNKNOWN ? "no_answer"
-                       : call->err == ERR_CLOSED        ? "node_down"
+                       : is_down                        ? "node_down"
                                                         : err_slug(call->err));
     }
     item.node = part->to;
+    item.is_former = !part->is_member;
     if (part->is_member || (fan->room > 0 && take_former(fan, &item))) {
         assert(fan->admin->items_count < ARRAY_LEN(fan->admin->items));
         fan->admin->items[fan->admin->items_count++] = item;

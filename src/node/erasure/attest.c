@@ -1,193 +1,57 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Produces this node's part of a certificate of erasure: a signed statement that the node's files no longer contain
- * the messages of one delete, or of one delete job. src/certificate defines the statement. */
-#include <stdio.h>
-#include <stdlib.h>
-
-#include "base/hash.h"
+/* Produces this node's part of a certificate of erasure. The node signs what its replicas have recorded (proof.c): that
+ * all nodes have purged one delete, or all deletes of one job. It asks no other node, and every replica of a slot states
+ * the same. src/certificate defines the statement. */
 #include "certificate/certificate.h"
+#include "msg/jobs.h"
 #include "node/calls/calls.h"
 #include "node/engine/engine.h"
 #include "node/erasure/erasure.h"
 #include "store/jobs.h"
+#include "text/number.h"
 
-/* Returns the voters and learners of the slot's Raft configuration, including those that are about to be removed. */
-static struct certificate_replicas replicas_of(const struct group *group)
-{
-    struct certificate_replicas replicas = {.count = 0};
-    node_id ids[GROUP_NODES_MAX];
-    static_assert((int)GROUP_NODES_MAX <= (int)CERTIFICATE_REPLICAS_MAX, "all nodes fit");
-    for (uint8_t i = 0, count = group_list_nodes(group, ids); i < count; i++)
-        certificate_add_replica(&replicas, ids[i]);
-    return replicas;
-}
+/* ---- reading what a slot has recorded: any thread --------------------------------------------- */
 
-/* Returns a statement with the fields that identify this node and its cluster. */
-static struct certificate_statement begin_statement(const struct node *node)
-{
-    return (struct certificate_statement){.cluster = node->published_identity,
-                                          .node = node->options.id,
-                                          .incarnation = store_identity(node->store)->incarnation,
-                                          .build = LETHE_VERSION,
-                                          .removed = node->removed,
-                                          .removed_count = node->removed_count};
-}
-
-void purge_attest(struct group *group, raft_index delete_index, struct node_admin_item *item)
-{
-    struct node *node = group->node;
-    struct arena arena;
-    struct msg_delete_record record;
-    if (node->world.key == NULL || item->purged < delete_index)
-        return;
-    arena_init(&arena);
-    struct certificate_statement statement = begin_statement(node);
-    enum err err = msg_get_delete(node->msg, group->slot, delete_index, &arena, &record, NULL);
-    if (err == OK) {
-        const struct certificate_slot slot = {.slot = group->slot, .replicas = replicas_of(group)};
-        statement.purged_ms = item->purged_ms;
-        statement.record = &record;
-        statement.slots = &slot;
-        statement.slots_count = 1;
-        struct node_attested *attested = &item->attested;
-        attested->incarnation = statement.incarnation;
-        (void)snprintf(attested->build, sizeof(attested->build), "%s", statement.build);
-        certificate_key_public(node->world.key, attested->public_key);
-        certificate_sign(node->world.key, &statement, attested->signature);
-        attested->is_signed = true;
-    }
-    arena_done(&arena);
-}
-
-void purge_read_for_status(struct node *node, slot_id slot, uint64_t delete_index)
-{
-    struct arena arena;
-    if (delete_index == 0)
-        return;
-    arena_init(&arena);
-    enum err err = store_find_purge_time(node->store, slot, delete_index, &(struct row_purge_marker){0});
-    if (err == OK)
-        err = msg_get_delete(node->msg, slot, delete_index, &arena, &(struct msg_delete_record){0}, NULL);
-    (void)err; /* this only fills the cache; the loop's own read reports the error */
-    arena_done(&arena);
-}
-
-/* ---- jobs ------------------------------------------------------------------------------------- */
-
-/* The statement about a job, while it is collected from this node's slots. */
-struct job_view {
-    struct node *node;
-    struct arena *arena;
-    struct certificate_job job; /* taken from the first slot that has a record of the job */
-    struct certificate_slot *slots;
-    struct certificate_statement statement;
-    uint32_t unknown;     /* number of local slots without a record of the job */
-    const char *leftover; /* why rows of removed replicas may still be in the files; NULL: there are none */
+/* What a statement says about one slot. */
+struct recorded {
+    struct msg_delete_record record; /* for a delete */
+    struct msg_delete_job job;       /* for a job */
+    struct msg_proof proof;          /* is_purged is false also if the slot does not know the delete or the job */
 };
 
-/* Adds the job's totals in one slot to the statement. The first slot also supplies the description of the job. */
-static void add_slot(struct job_view *view, const struct group *group, const struct msg_delete_job *row)
+static enum err read_delete(struct node *node, slot_id slot, raft_index index, struct arena *arena,
+                            struct recorded *ret)
 {
-    struct certificate_statement *statement = &view->statement;
-    if (statement->slots_count == 0) {
-        view->job = (struct certificate_job){.id = arena_copy(view->arena, row->job),
-                                             .origin = row->origin,
-                                             .selection = row->selection,
-                                             .has_blocked = row->has_blocked,
-                                             .slots_count = view->node->groups_count};
-        selection_withhold(&view->job.selection); /* omit the user's name, even if the user is blocked */
-        fields_keep(view->arena, delete_origin_fields(&view->job.origin));
-        fields_keep(view->arena, selection_fields(&view->job.selection));
-    }
-    view->slots[statement->slots_count++] = (struct certificate_slot){.slot = group->slot,
-                                                                      .replicas = replicas_of(group),
-                                                                      .deletes = row->deletes,
-                                                                      .messages = row->messages,
-                                                                      .last_index = row->last_index,
-                                                                      .end_index = row->ended_index,
-                                                                      .began_ms = row->began_ms,
-                                                                      .ended_ms = row->ended_ms};
-}
-
-/* Adds the slot to the statement if the job is done and purged there, and returns NULL. Otherwise returns the reason
- * why this node cannot sign yet. */
-static const char *try_add_slot(struct job_view *view, struct group *group, const struct msg_delete_job *row)
-{
-    if (row->state == DELETE_JOB_RUNNING)
-        return "running";
-    if (row->state == DELETE_JOB_CANCELLED)
-        return "cancelled";
-    uint64_t purged_ms = purge_get_time(group, row->ended_index);
-    if (purged_ms == 0)
-        return purge_blocked_by(group) == NULL ? "not purged yet" : purge_blocked_by(group);
-    view->statement.purged_ms = MAX(view->statement.purged_ms, purged_ms);
-    add_slot(view, group, row);
-    return NULL;
-}
-
-static enum err find_job(struct node *node, slot_id slot, struct bytes job, struct arena *arena,
-                         struct msg_delete_jobs *ret)
-{
-    const struct msg_jobs_query query = {.slot = slot, .list = MSG_JOBS_WITH_IDS, .ids = &job, .ids_count = 1};
-    return msg_list_delete_jobs(node->msg, &query, arena, ret, NULL);
-}
-
-/* Looks up the job in one slot, and adds the slot to the statement. Sets *ret_reason if the slot keeps this node
- * from signing yet. */
-static enum err collect_slot(struct job_view *view, struct group *group, struct bytes job, const char **ret_reason)
-{
-    bool holds = atomic_load(&group->holds);
-    if (!holds) {
-        view->leftover = view->leftover == NULL ? purge_find_leftover(group) : view->leftover;
+    *ret = (struct recorded){0};
+    enum err err = msg_get_delete(node->msg, slot, index, arena, &ret->record, NULL);
+    if (err == ERR_NOT_FOUND || err == ERR_COLLECTED || err == ERR_CONFLICT)
         return OK;
-    }
-    if (!replica_is_complete(group)) {
-        *ret_reason = "installing";
-        return OK;
-    }
+    return err == OK ? msg_get_proof(node->msg, slot, index, &ret->proof, NULL) : err;
+}
+
+static enum err read_job(struct node *node, slot_id slot, struct bytes id, struct arena *arena, struct recorded *ret)
+{
+    const struct msg_jobs_query query = {.slot = slot, .list = MSG_JOBS_WITH_IDS, .ids = &id, .ids_count = 1};
     struct msg_delete_jobs found;
-    enum err err = find_job(view->node, group->slot, job, view->arena, &found);
-    if (err == OK && found.count > 0)
-        *ret_reason = try_add_slot(view, group, &found.items[0]);
-    view->unknown += err == OK && found.count == 0;
-    return err;
+    *ret = (struct recorded){0};
+    enum err err = msg_list_delete_jobs(node->msg, &query, arena, &found, NULL);
+    if (err != OK || found.count == 0 || found.items[0].state != DELETE_JOB_DONE)
+        return err;
+    ret->job = found.items[0];
+    return msg_get_proof(node->msg, slot, ret->job.ended_index, &ret->proof, NULL);
 }
 
-/* Builds the statement from all slots of this node. Errors: as purge_attest_job, and those of reading the store. */
-static enum err collect_slots(struct job_view *view, struct bytes job, struct why *why)
-{
-    struct node *node = view->node;
-    const char *reason = NULL;
-    for (uint32_t i = 0; i < node->groups_count && reason == NULL; i++) {
-        enum err err = collect_slot(view, &node->groups[i], job, &reason);
-        if (err == ERR_CORRUPT)
-            damage_found(node, i);
-        else if (err != OK)
-            node_fail(node, err, "cannot read the delete jobs");
-        if (err != OK)
-            return why_set(why, err, "cannot read slot %u", i);
-    }
-    bool is_known = reason != NULL || view->statement.slots_count > 0;
-    if (view->unknown > 0 && !is_known)
-        return why_set(why, ERR_NOT_FOUND, "there is no such job");
-    if (reason == NULL && view->unknown > 0)
-        return why_set(why, ERR_CONFLICT, "%u slots do not know the job", view->unknown);
-    reason = reason == NULL ? view->leftover : reason;
-    return reason == NULL ? OK : why_set(why, ERR_CONFLICT, "%s", reason);
-}
+/* ---- prefetches (engine/reads.h). They ignore errors, because attest repeats the reads ---------- */
 
-/* Signs the statement, and appends its encoding to out. A node without replicas sends no signature. */
-static void sign(struct job_view *view, struct buf *out)
+/* `place` is the delete's log index * SLOTS_MAX + its slot. */
+static void prefetch_delete(struct node *node, slot_id unused, uint64_t place)
 {
-    struct node *node = view->node;
-    struct certificate_statement *statement = &view->statement;
-    statement->job = &view->job;
-    statement->slots = view->slots;
-    struct certificate_part part = {.statement = *statement};
-    certificate_key_public(node->world.key, part.public_key);
-    if (statement->slots_count > 0)
-        certificate_sign(node->world.key, statement, part.signature);
-    attested_encode(out, &part);
+    struct arena arena;
+    (void)unused;
+    arena_init(&arena);
+    enum err err = read_delete(node, (slot_id)(place % SLOTS_MAX), place / SLOTS_MAX, &arena, &(struct recorded){0});
+    (void)err;
+    arena_done(&arena);
 }
 
 static bool take_log_index(void *log_index, const struct job_entry *entry)
@@ -196,14 +60,15 @@ static bool take_log_index(void *log_index, const struct job_entry *entry)
     return false;
 }
 
-void purge_read_for_job(struct node *node, slot_id slot, uint64_t id_hash)
+static void prefetch_job(struct node *node, slot_id unused, uint64_t id_hash)
 {
     struct store_value value;
     struct arena arena;
+    (void)unused;
     store_value_init(&value);
     arena_init(&arena);
-    for (slot = 0; slot < node->groups_count && !store_would_have_waited(); slot++) {
-        struct row_delete_job row;
+    for (slot_id slot = 0; slot < node->groups_count && !store_would_have_waited(); slot++) {
+        struct row_delete_job row = {0};
         uint64_t log_index = 0;
         if (!atomic_load(&node->groups[slot].holds))
             continue;
@@ -212,26 +77,121 @@ void purge_read_for_job(struct node *node, slot_id slot, uint64_t id_hash)
         if (err == OK)
             err = store_get_delete_job(node->store, NULL, slot, log_index, &value, &row);
         if (err == OK)
-            err = find_job(node, slot, row.job, &arena, &(struct msg_delete_jobs){0});
-        if (err == OK)
-            err = store_find_purge_time(node->store, slot, MAX(row.ended_index, 1), &(struct row_purge_marker){0});
-        (void)err; /* purge_attest_job repeats the reads, and reports errors */
+            err = read_job(node, slot, row.job, &arena, &(struct recorded){0});
+        (void)err;
     }
     arena_done(&arena);
     store_value_done(&value);
 }
 
-enum err purge_attest_job(struct node *node, struct bytes job, struct buf *out, struct why *why)
+/* Returns whether id is that of a delete in a slot of this cluster. Any other id is taken for that of a job. */
+static bool parse_delete_id(const struct node *node, struct bytes id, slot_id *ret_slot, raft_index *ret_index)
 {
-    struct arena arena;
+    uint64_t slot, index;
+    if (!number_parse_pair(id, UINT64_MAX / SLOTS_MAX - 1, &slot, &index) || slot >= node->groups_count || index == 0)
+        return false;
+    *ret_slot = (slot_id)slot;
+    *ret_index = index;
+    return true;
+}
+
+bool attest_has_rows(struct group *group, struct node_call *call, struct bytes id)
+{
+    slot_id slot;
+    raft_index index;
+    if (parse_delete_id(group->node, id, &slot, &index))
+        return checked_has_rows(group, call, prefetch_delete, index * SLOTS_MAX + slot);
+    return checked_has_rows(group, call, prefetch_job, job_id_hash(id));
+}
+
+/* ---- the statement ---------------------------------------------------------------------------- */
+
+static struct certificate_slot describe_slot(const struct group *group, const struct recorded *recorded)
+{
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    return (struct certificate_slot){.slot = group->slot,
+                                     .voters = status.config.voters_count,
+                                     .purged_from = recorded->proof.replicas,
+                                     .purged_ms = recorded->proof.purged_ms,
+                                     .deletes = recorded->job.deletes,
+                                     .messages = recorded->job.messages,
+                                     .last_index = recorded->job.last_index,
+                                     .end_index = recorded->job.ended_index,
+                                     .began_ms = recorded->job.began_ms,
+                                     .ended_ms = recorded->job.ended_ms};
+}
+
+/* Sets what the statement is about, from the rows of its first slot. */
+static void set_subject(const struct node *node, const struct recorded *recorded, bool is_delete, struct arena *arena,
+                        struct certificate_statement *statement)
+{
+    if (is_delete) {
+        struct msg_delete_record *record = arena_alloc(arena, sizeof(*record));
+        *record = recorded->record;
+        statement->record = record;
+        return;
+    }
+    struct certificate_job *job = arena_alloc(arena, sizeof(*job));
+    *job = (struct certificate_job){.id = recorded->job.job,
+                                    .origin = recorded->job.origin,
+                                    .selection = recorded->job.selection,
+                                    .has_blocked = recorded->job.has_blocked,
+                                    .slots_count = node->groups_count};
+    selection_withhold(&job->selection); /* omit the user's name, even if the user is blocked */
+    statement->job = job;
+}
+
+/* Adds the slots in which the delete or the job is recorded as purged. */
+static enum err add_slots(struct node *node, struct bytes id, struct arena *arena,
+                          struct certificate_statement *statement, struct why *why)
+{
+    struct certificate_slot *slots = arena_alloc(arena, node->groups_count * sizeof(*slots));
+    slot_id first = 0;
+    raft_index index = 0;
+    bool is_delete = parse_delete_id(node, id, &first, &index);
+    statement->slots = slots;
+    for (slot_id slot = is_delete ? first : 0; slot < (is_delete ? first + 1 : node->groups_count); slot++) {
+        struct group *group = &node->groups[slot];
+        struct recorded recorded;
+        if (!atomic_load(&group->holds) || !replica_is_complete(group))
+            continue;
+        enum err err =
+            is_delete ? read_delete(node, slot, index, arena, &recorded) : read_job(node, slot, id, arena, &recorded);
+        if (err == ERR_CORRUPT)
+            damage_found(node, slot);
+        else if (err != OK)
+            node_fail(node, err, "cannot read the rows for a certificate");
+        if (err != OK)
+            return why_set(why, err, "cannot read slot %u", slot);
+        if (!recorded.proof.is_purged)
+            continue;
+        if (statement->slots_count == 0)
+            set_subject(node, &recorded, is_delete, arena, statement);
+        slots[statement->slots_count++] = describe_slot(group, &recorded);
+    }
+    return OK;
+}
+
+enum err attest(struct node *node, struct bytes id, struct buf *out, struct why *why)
+{
     if (node->world.key == NULL)
         return why_set(why, ERR_NOT_SUPPORTED, "this node has no key");
+    struct certificate_part part = {.statement = {.cluster = node->published_identity,
+                                                  .node = node->options.id,
+                                                  .incarnation = store_identity(node->store)->incarnation,
+                                                  .build = LETHE_VERSION,
+                                                  .removed = node->removed,
+                                                  .removed_count = node->removed_count}};
+    struct arena arena;
     arena_init(&arena);
-    struct job_view view = {.node = node, .arena = &arena, .statement = begin_statement(node)};
-    view.slots = arena_alloc(&arena, node->groups_count * sizeof(*view.slots));
-    enum err err = collect_slots(&view, job, why);
-    if (err == OK)
-        sign(&view, out);
+    enum err err = add_slots(node, id, &arena, &part.statement, why);
+    if (err == OK) {
+        certificate_key_public(node->world.key, part.public_key);
+        if (part.statement.slots_count > 0)
+            certificate_sign(node->world.key, &part.statement, part.signature);
+        attested_encode(out, &part);
+    }
     arena_done(&arena);
     return err;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes a node's signed statement about a job (attest.c), for sending it to the node that assembles
+/* Encodes and decodes a node's signed statement (attest.c), for sending it to the node that assembles
  * the certificate. */
 #include "base/codec.h"
 #include "certificate/certificate.h"
@@ -9,7 +9,7 @@
  * writable. */
 struct attested {
     struct bytes cluster, build;
-    struct certificate_job job;
+    struct certificate_job job; /* all zeros for a delete */
     struct certificate_slot *slots;
     uint32_t slots_count;
     struct certificate_part part;
@@ -18,11 +18,10 @@ struct attested {
 static void slot_fields(struct codec *codec, struct certificate_slot *slot)
 {
     codec_u32(codec, &slot->slot, SLOTS_MAX - 1);
-    codec_count(codec, &slot->replicas.count, CERTIFICATE_REPLICAS_MAX);
-    for (uint32_t i = 0; i < slot->replicas.count; i++)
-        codec_u32(codec, &slot->replicas.nodes[i], UINT32_MAX);
+    codec_u32(codec, &slot->voters, NODE_SET_MAX);
+    node_set_codec(codec, &slot->purged_from);
     CODEC_NUMBERS(codec, &slot->deletes, &slot->messages, &slot->last_index, &slot->end_index, &slot->began_ms,
-                  &slot->ended_ms);
+                  &slot->ended_ms, &slot->purged_ms);
 }
 
 /* Encodes or decodes the statement, depending on the direction of the codec. */
@@ -36,7 +35,7 @@ static void attested_fields(struct codec *codec, struct attested *attested)
     fields_codec(codec, delete_origin_fields(&job->origin));
     fields_codec(codec, selection_fields(&job->selection));
     codec_u32(codec, &job->slots_count, SLOTS_MAX);
-    CODEC_NUMBERS(codec, &statement->node, &statement->incarnation, &statement->purged_ms);
+    CODEC_NUMBERS(codec, &statement->node, &statement->incarnation);
     codec_bool(codec, &job->has_blocked);
     codec_fixed(codec, attested->part.public_key, sizeof(attested->part.public_key));
     codec_fixed(codec, attested->part.signature, sizeof(attested->part.signature));
@@ -48,7 +47,8 @@ void attested_encode(struct buf *buf, const struct certificate_part *part)
     const struct certificate_statement *statement = &part->statement;
     struct attested attested = {.cluster = bytes_of_string(statement->cluster),
                                 .build = bytes_of_string(statement->build),
-                                .job = *statement->job,
+                                .job = statement->job == NULL ? (struct certificate_job){.slots_count = 0}
+                                                              : *statement->job,
                                 .slots = (struct certificate_slot *)statement->slots,
                                 .slots_count = statement->slots_count,
                                 .part = *part};
@@ -66,7 +66,7 @@ bool node_attested_decode(struct bytes answer, struct arena *arena, struct certi
     *ret = attested->part;
     ret->statement.cluster = arena_string(arena, attested->cluster);
     ret->statement.build = arena_string(arena, attested->build);
-    ret->statement.job = &attested->job;
+    ret->statement.job = attested->job.id.len == 0 ? NULL : &attested->job;
     ret->statement.slots = attested->slots;
     ret->statement.slots_count = attested->slots_count;
     return true;

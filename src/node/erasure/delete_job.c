@@ -14,6 +14,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "base/hash.h"
 #include "base/list.h"
 #include "msg/jobs.h"
 #include "node/calls/calls.h"
@@ -59,6 +60,7 @@ struct job {
     struct list link; /* in led_slot.searching or led_slot.clean */
     enum job_state state;
     struct bytes id, users; /* owned; users is the from_uid of the selection */
+    uint64_t operator_hash; /* of the name of its operator */
     bool wants_forget;      /* forget_channels of the selection */
     raft_index log_index;   /* of its BEGIN */
     uint64_t began_ms;
@@ -71,14 +73,15 @@ struct job {
 };
 
 struct led_slot {
-    struct list searching; /* owned jobs that are DELETING or FORGETTING, oldest first */
-    struct list clean;     /* owned jobs that are CLEAN or ENDING */
-    raft_term listed_term; /* the term in which this node last read the jobs from the store; 0: never */
-    bool must_list;        /* the two lists may be stale although listed_term is current: read them again */
-    bool has_more_ends;    /* more jobs are ready to end, but ENDS_MAX was reached */
-    raft_index proposed;   /* the index of the last command that a step has proposed */
-    uint64_t proposed_ms;  /* and its time */
-    uint64_t retry_ms;     /* after an error or a refused command, no step begins before this time */
+    struct list searching;  /* owned jobs that are DELETING or FORGETTING, oldest first */
+    struct list clean;      /* owned jobs that are CLEAN or ENDING */
+    raft_term listed_term;  /* the term in which this node last read the jobs from the store; 0: never */
+    bool must_list;         /* the two lists may be stale although listed_term is current: read them again */
+    bool has_more_ends;     /* more jobs are ready to end, but ENDS_MAX was reached */
+    uint64_t last_operator; /* the operator_hash of the job that has made the last step */
+    raft_index proposed;    /* the index of the last command that a step has proposed */
+    uint64_t proposed_ms;   /* and its time */
+    uint64_t retry_ms;      /* after an error or a refused command, no step begins before this time */
 };
 
 enum task_kind { TASK_NONE, TASK_LIST_JOBS, TASK_FIND_MESSAGES, TASK_FIND_CHANNELS, TASK_KINDS };
@@ -132,12 +135,14 @@ static struct bytes copy_of(struct bytes bytes)
     return bytes.len == 0 ? BYTES_NONE : bytes_of(alloc_copy(bytes.data, bytes.len), bytes.len);
 }
 
-static struct job *job_new(struct bytes id, const struct selection *selection, raft_index log_index, uint64_t began_ms)
+static struct job *job_new(struct bytes id, const struct selection *selection, const struct delete_origin *origin,
+                           raft_index log_index, uint64_t began_ms)
 {
     struct job *job = alloc_zero(sizeof(*job));
     *job = (struct job){.state = JOB_DELETING,
                         .id = copy_of(id),
                         .users = copy_of(selection->from_uid),
+                        .operator_hash = hash128_of(origin->operator_name, 0).low,
                         .wants_forget = selection->forget_channels,
                         .log_index = log_index,
                         .began_ms = began_ms};
@@ -245,7 +250,7 @@ static void list_jobs_done(struct group *group, struct task *task)
     for (uint32_t i = 0; i < task->listed.count; i++) {
         const struct msg_delete_job *row = &task->listed.items[i];
         if (row->log_index <= task->applied)
-            list_append(later, &job_new(row->job, &row->selection, row->log_index, row->began_ms)->link);
+            list_append(later, &job_new(row->job, &row->selection, &row->origin, row->log_index, row->began_ms)->link);
     }
 }
 
@@ -567,6 +572,23 @@ static void end_clean_jobs(struct group *group, const struct task *task)
 
 /* ---- entry points ------------------------------------------------------------------------------ */
 
+/* Returns the job that makes the next step, or NULL. Operators take turns, in the order of their hashes, each with its
+ * oldest job. So the backlog of one tenant does not hold up the erasures of another. */
+static struct job *choose_job(const struct led_slot *slot, uint64_t now_ms)
+{
+    struct job *ret = NULL;
+    uint64_t nearest = 0;
+    for (struct list *at = slot->searching.next; at != &slot->searching; at = at->next) {
+        struct job *job = job_at(at);
+        uint64_t distance = job->operator_hash - slot->last_operator - 1; /* wraps around */
+        if (now_ms >= job->damage_retry_ms && (ret == NULL || distance < nearest)) {
+            ret = job;
+            nearest = distance;
+        }
+    }
+    return ret;
+}
+
 /* Starts the slot's next task, if it has one. Returns false if the rotation should move on to the next slot. While
  * the slot's commands are not applied, the rotation stays here for up to a second, so that the node has few such
  * commands in flight. */
@@ -585,13 +607,12 @@ static bool take_turn(struct group *group, struct task *task)
     }
     if (group->applied < slot->proposed)
         return now_ms - slot->proposed_ms < NODE_SECOND_MS;
-    for (struct list *at = slot->searching.next; at != &slot->searching; at = at->next) {
-        if (now_ms >= job_at(at)->damage_retry_ms) {
-            start_step(group, task, job_at(at));
-            return true;
-        }
-    }
-    return false;
+    struct job *job = choose_job(slot, now_ms);
+    if (job == NULL)
+        return false;
+    slot->last_operator = job->operator_hash;
+    start_step(group, task, job);
+    return true;
 }
 
 void delete_jobs_turn(struct node *node)
@@ -657,7 +678,8 @@ void delete_job_changed(struct group *group, raft_index index, const struct blob
         command_decode(blob_bytes(encoded), &group->node->scratch, &command, NULL) != OK)
         slot->must_list = true;
     else if (change->step == DELETE_JOB_BEGIN)
-        list_append(&slot->searching, &job_new(change->job, &change->selection, index, command.time_ms)->link);
+        list_append(&slot->searching,
+                    &job_new(change->job, &change->selection, &change->origin, index, command.time_ms)->link);
     else if (ends_job(change->step) && !free_job_with_id(&work->task, &slot->clean, change->job))
         (void)free_job_with_id(&work->task, &slot->searching, change->job);
 }

@@ -6,7 +6,7 @@
  *                    their keys, purge_position.c stores how far each slot is purged, and purge_counts.c counts the
  *                    pending deletes for the metrics
  *   proof.c          records in each slot how far all nodes have applied and purged its deletes
- *   attest.c         signs a statement that a purge is done; attest_codec.c encodes the statement
+ *   attest.c         signs what the slots have recorded about a purge; attest_codec.c encodes the statement
  *
  * Thread: loop. */
 #ifndef NODE_ERASURE_H
@@ -37,28 +37,9 @@ void purge_replaced(struct group *group, raft_index index, bool is_full);
 void purge_discarded(struct group *group, raft_index from);
 /* Returns the log index up to which deletes are purged from all files of this node; 0 if none is. */
 raft_index purge_get(struct group *group);
-/* Returns when this node finished purging the deletes up to `index`, in ms since 1970, or 0 if it has not. The
- * result stays the same while the delete log can have a record at the index. Reads a row, which purge_read_for_status
- * can load beforehand. */
-uint64_t purge_get_time(struct group *group, raft_index index);
 const char *purge_blocked_by(const struct group *group); /* what the slot's next purge waits for (static), or NULL */
 /* For a slot that this node does not hold: returns why its files may still have rows of the slot (static), or NULL. */
 const char *purge_find_leftover(struct group *group);
-/* If the delete is purged on this node, signs a statement about that into item->attested. The caller must have set
- * item->purged and item->purged_ms from purge_get and purge_get_time. */
-void purge_attest(struct group *group, raft_index delete_index, struct node_admin_item *item);
-/* Loads into the cache the rows that purge_get_time and purge_attest need. A callback for prefetches
- * (engine/reads.h). Thread: any */
-void purge_read_for_status(struct node *node, slot_id slot, uint64_t delete_index);
-/* Loads into the cache the rows of all slots that purge_attest_job needs. A callback for prefetches
- * (engine/reads.h); id_hash comes from job_id_hash. Thread: any */
-void purge_read_for_job(struct node *node, slot_id slot, uint64_t id_hash);
-/* Signs that this node has purged everything that a job deleted (NODE_JOB_ASK_ATTEST). Appends the signed statement
- * to out, for node_attested_decode.
- * Errors: ERR_NOT_FOUND if no slot knows the job; ERR_CONFLICT if the node cannot sign yet, with the reason in why. */
-MUST_USE enum err purge_attest_job(struct node *node, struct bytes job, struct buf *out, struct why *why);
-/* Appends a node's statement about a job and its signature to buf, for node_attested_decode. */
-void attested_encode(struct buf *buf, const struct certificate_part *part);
 void purge_get_metrics(const struct node *node, struct node_metrics *ret);
 
 /* What one run of the purge (a *pass*) does for one slot: it purges the deletes with a log index in
@@ -97,5 +78,15 @@ void delete_jobs_turn(struct node *node);
 /* Call it when a DELETE_JOB command, which begins or ends a job, was applied at `index`. encoded is the command,
  * or NULL if it is no longer in memory; the slot's jobs are then read from the store. */
 void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded);
+
+/* ---- attest.c, attest_codec.c ----------------------------------------------------------------- */
+/* Returns whether the rows that attest needs are in memory. If not, they are prefetched and the call is restarted. */
+bool attest_has_rows(struct group *group, struct node_call *call, struct bytes id);
+/* Answers NODE_JOB_ASK_ATTEST. id names a delete ("3-17") or a delete job. The statement covers the slots whose replicas
+ * on this node have recorded that all nodes have purged it; there may be none. Appends it to out, with its signature.
+ * Errors: ERR_NOT_SUPPORTED  the node has no key;  and those of reading the store */
+MUST_USE enum err attest(struct node *node, struct bytes id, struct buf *out, struct why *why);
+/* Appends a statement and its signature to buf, for node_attested_decode. */
+void attested_encode(struct buf *buf, const struct certificate_part *part);
 
 #endif

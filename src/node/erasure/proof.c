@@ -66,10 +66,10 @@ void proof_applied(struct group *group, struct msg_proven proven)
 
 /* ---- what the answers prove ------------------------------------------------------------------- */
 
-static bool has_item(const struct node_admin *answers, node_id id)
+static bool has_member(const struct node_admin *answers, node_id id)
 {
     for (uint32_t i = 0; i < answers->items_count; i++)
-        if (answers->items[i].node == id)
+        if (answers->items[i].node == id && !answers->items[i].is_former)
             return true;
     return false;
 }
@@ -81,15 +81,20 @@ static bool are_complete(const struct group *group, const struct node_admin *ans
     node_id members[GROUP_NODES_MAX];
     uint8_t count = group_list_nodes(group, members);
     for (uint8_t i = 0; i < count; i++)
-        if (!has_item(answers, members[i]))
+        if (!has_member(answers, members[i]))
             return false;
     return answers->items_count < ARRAY_LEN(answers->items);
 }
 
 /* The answers prove nothing above the index in question, because they omit the former replicas that have reached it. */
-static struct command_proof proof_from(const struct node_admin *answers, raft_index in_question)
+static struct command_proof proof_from(const struct group *group, const struct node_admin *answers,
+                                       raft_index in_question)
 {
     struct command_proof ret = {.applied = in_question, .purged = in_question};
+    node_id members[GROUP_NODES_MAX];
+    static_assert((int)GROUP_NODES_MAX <= (int)NODE_SET_MAX, "all members fit");
+    for (uint8_t i = 0, count = group_list_nodes(group, members); i < count; i++)
+        node_set_add(&ret.replicas, (uint32_t)members[i]);
     for (uint32_t i = 0; i < answers->items_count; i++) {
         ret.applied = MIN(ret.applied, answers->items[i].applied);
         ret.purged = MIN(ret.purged, answers->items[i].purged);
@@ -118,7 +123,7 @@ static bool is_news(const struct group *group, const struct node_call *call, str
 void proof_finish_call(struct group *group, struct node_call *call)
 {
     const struct command command = {.kind = COMMAND_PROOF,
-                                    .proof = proof_from(call->admin, call->replicas.delete_index)};
+                                    .proof = proof_from(group, call->admin, call->replicas.delete_index)};
     bool has_led_throughout =
         raft_role(group->raft) == RAFT_LEADER && raft_current_term(group->raft) == call->priv.term;
     bool may_propose =

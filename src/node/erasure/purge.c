@@ -351,7 +351,6 @@ static void save_done(struct disk_task *task)
             continue;
         slot->position.state = POSITION_CURRENT;
         slot->position.index = slot->part->target;
-        slot->position.time_ms = purge->clean_ms;
         slot->due = (struct purge_due){0};
         purge_counts_end_pass(&slot->counts, true);
         slots++;

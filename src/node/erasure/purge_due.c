@@ -41,7 +41,6 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     if (err != OK)
         return err;
     slot->due.is_read = true;
-    slot->due.floor = state.requested_floor;
     slot->due.is_urgent = state.erase > purged;
     slot->due.is_undated |= state.floor > purged; /* the oldest records are gone */
     if (first.count > 0)

@@ -28,7 +28,7 @@ const struct purge_position *purge_position_load(struct group *group)
     if (row.log_index == DROPPED_ROW.log_index && row.time_ms == DROPPED_ROW.time_ms)
         *position = dropped_now(group->node);
     else
-        *position = (struct purge_position){.state = POSITION_CURRENT, .index = row.log_index, .time_ms = row.time_ms};
+        *position = (struct purge_position){.state = POSITION_CURRENT, .index = row.log_index};
     if (err == ERR_CORRUPT) { /* no other replica has this row, so the whole slot is purged again */
         purge_dropped(group);
         damage_found(group->node, group->slot);
@@ -46,11 +46,6 @@ void purge_position_save(struct group *group, raft_index index, uint64_t time_ms
         store_put_slot_value(batch, group->slot, STORE_SLOT_PURGED, BYTES_NONE);
         return;
     }
-    /* the times of old purges are not needed: their delete records are gone, so no client can ask */
-    if (slot->due.floor > slot->position.times_floor) {
-        store_remove_purge_times(batch, group->slot, slot->due.floor);
-        slot->position.times_floor = slot->due.floor;
-    }
     if (index > slot->position.index)
         store_put_purged(batch, group->slot, (struct row_purge_marker){index, time_ms});
 }
@@ -64,7 +59,6 @@ void purge_dropped(struct group *group)
     slot->position = dropped_now(group->node);
     slot->part = NULL;
     slot->counts = (struct purge_counts){0};
-    store_remove_purge_times(batch, group->slot, UINT64_MAX);
     store_put_purged(batch, group->slot, DROPPED_ROW);
 }
 
@@ -110,20 +104,6 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
 raft_index purge_get(struct group *group)
 {
     return purge_position_load(group)->index;
-}
-
-uint64_t purge_get_time(struct group *group, raft_index index)
-{
-    const struct purge_position *last = purge_position_load(group);
-    struct row_purge_marker first;
-    if (index == 0 || index > last->index)
-        return 0;
-    enum err err = store_find_purge_time(group->node->store, group->slot, index, &first);
-    if (err != OK && err != ERR_NOT_FOUND && err != ERR_CORRUPT)
-        node_fail(group->node, err, "cannot read when a delete was purged");
-    /* `first` is the first purge that covered `index`. If its row is gone or damaged, return the time of the latest
-     * purge: the delete was purged by then too. */
-    return err == OK ? first.time_ms : last->time_ms;
 }
 
 const char *purge_find_leftover(struct group *group)

@@ -18,10 +18,8 @@ enum purge_position_state {
 /* How far the slot is purged (purge_position.c). */
 struct purge_position {
     enum purge_position_state state;
-    raft_index index;       /* the deletes up to this log index are purged; DROPPED: 0 */
-    uint64_t time_ms;       /* the cluster time of that purge, if index > 0 */
-    uint64_t dropped_ms;    /* DROPPED: the monotonic time since which this process knows the state */
-    raft_index times_floor; /* the store no longer has the times of the purges up to this index */
+    raft_index index;    /* the deletes up to this log index are purged; DROPPED: 0 */
+    uint64_t dropped_ms; /* DROPPED: the monotonic time since which this process knows the state */
 };
 
 /* What a slot has to purge (purge_due.c). All zeros: nothing is known yet. The flags are independent of each other. */
@@ -32,8 +30,6 @@ struct purge_due {
     bool is_undated;    /* the oldest delete or marker may be much older than since_ms */
     bool is_read;       /* the delete log was read, and no delete was applied since */
     raft_index read_at; /* the applied index when the purge marker was last read */
-    /* the floor of the requested deletes at the last read: the delete log had no record up to this index */
-    raft_index floor;
 };
 
 struct purge_count {

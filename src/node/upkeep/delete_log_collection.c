@@ -14,7 +14,8 @@
  * audit trail and the certificates of another client.
  *
  * The floor of requested deletes also removes the jobs that ended up to it. So the floors pass an old job even if no
- * record follows it. Otherwise a slot without deletes would keep its jobs forever.
+ * record follows it. Otherwise a slot without deletes would keep its jobs forever. But a job stays, even with
+ * force_floor, until all nodes have purged it: its client still waits for it, and for its certificate.
  *
  * A record that was written while the clocks were ahead is dated in the future. It counts as old once a later record
  * is old. */
@@ -159,6 +160,9 @@ static bool make_plan(struct group *group, bool force, struct plan *ret)
     err = pass_old(group, &bounds, ret, &by_age);
     if (err == OK)
         err = pass_excess(group, &bounds, state.above_floor_count, ret);
+    struct msg_unproven unproven;
+    if (err == OK)
+        err = msg_find_unproven(node->msg, group->slot, &unproven);
     if (err == ERR_CORRUPT)
         damage_found(node, group->slot);
     else if (err != OK)
@@ -169,6 +173,8 @@ static bool make_plan(struct group *group, bool force, struct plan *ret)
         ret->is_forced = true;
         ret->requested_after = ret->floor_after = MAX(bounds.here, state.floor);
     }
+    if (unproven.unpurged_job != 0)
+        ret->requested_after = MAX(MIN(ret->requested_after, unproven.unpurged_job - 1), ret->requested_before);
     for (uint32_t i = 0; i < status.peers_count && !force; i++)
         if (status.peers[i].applied < by_age && ret->held_by_count < ARRAY_LEN(ret->held_by))
             ret->held_by[ret->held_by_count++] = status.peers[i].peer;
@@ -213,6 +219,8 @@ static void read_old_records(struct node *node, slot_id slot, uint64_t young_ms)
     enum err err = store_iter_done(iter);
     if (err == OK)
         err = msg_find_old_jobs(node->msg, slot, state.requested_floor, UINT64_MAX, young_ms, UINT64_MAX, &old_to);
+    if (err == OK)
+        err = msg_find_unproven(node->msg, slot, &(struct msg_unproven){0});
     (void)err; /* make_plan repeats the read, and reports the error */
 }
 

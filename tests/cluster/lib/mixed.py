@@ -159,24 +159,25 @@ class Auditor(Caller):
     def audit(self, path, channel, marks, begun):
         def certificate():
             reply = self.ask("GET", path + "/certificate", wanted=(200, 404, 409))
-            is_collected = reply.status == 404 or b"do not know the job" in reply.body
+            is_collected = reply.status == 404 or b"did not begin in all slots" in reply.body
             check(reply.status != 404 or begun < self.world.collects_until, reply)
             return (reply.status == 200 or is_collected and begun < self.world.collects_until) and reply
         # Each move of a replica delays the certificate of a job by a minute, and moves can follow each other.
         reply = self.until(certificate, f"{path} has a certificate", 0.5, limit=LIMIT_S * (4 if self.name == "jobs" else 1))
         if reply.status != 200:
             return
-        signers = [one["member"] for one in reply.json["members"]]
-        if "job" in reply.json:  # it says nothing about a node that had the channel before it moved
+        if "job" in reply.json:
             slot = slot_of(channel[1], self.world.cluster.slot_count)
-            signers = [one for one in signers if any(item.startswith(f"{slot}:") for item in one["slots"].split())]
-        signers = {one["node"] for one in signers}
-        check(len(signers) >= self.world.cluster.replica_count, f"too few nodes have signed {reply.body}")
-        for node in [node for node in self.world.cluster.nodes if node.member in signers]:
+            items = [item.split(":") for one in reply.json["members"] for item in one["member"]["slots"].split()]
+            stated = [item[2] for item in items if item[0] == str(slot)]
+        else:
+            stated = [reply.json["delete"]["purged_from"] for _ in reply.json["members"]]
+        check(len(stated) > self.world.cluster.replica_count // 2, f"too few nodes have signed {reply.body}")
+        for node in [node for node in self.world.cluster.nodes if str(node.member) in stated[0].split(",")]:
             found = marks_in(node.data_dir)
             left = {mark: found[mark] for mark in marks if mark in found}
             check(not left, f"{path} has a certificate, but files have {left}: {reply.body}")
-        if any(one["state"] == "confirmed" for one in reply.json.get("consumers", ())):
+        if reply.json.get("consumers", {}).get("confirmed"):
             left = [one for one in self.world.feed.of(channel) if one["payload"].startswith(marks)]
             check(not left, f"the certificate of {path} says that the consumer has confirmed, but it has {left}")
         file_name = os.path.join(self.world.context.directory, "certificate-of-" + self.name)

@@ -77,7 +77,7 @@ def transfer_leader(cluster, node, slot, to):
 
 
 def check_new_leader(cluster, gone, down):
-    """A new leader, which has never heard from a node that is down, does not know what that node has applied."""
+    """A new leader, which has never heard from a node that is down, does not know the state of that node."""
     slot = gone["slot"]
     leader = cluster.leader(slot)
     follower = next(n for n in cluster.holders(slot) if n not in (leader, down))
@@ -86,7 +86,7 @@ def check_new_leader(cluster, gone, down):
     def knows_the_others(node):
         state = ask(node, "/v1/deletes/" + gone["delete_id"])
         states = {replica["node"]: (replica["state"], *replica["blocked_by"]) for replica in state["replicas"]}
-        expect(states.pop(down.id) == ("unknown", "node_down") and state["applied_everywhere"] is None,
+        expect(states.pop(down.id) == ("unknown", "node_down") and not state["applied_everywhere"],
                f"node {node.id} says {state} after {moved}")
         view = ask(node, f"/v1/slots/{slot}")
         if view["view"] != "leader":

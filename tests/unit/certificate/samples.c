@@ -11,10 +11,11 @@
 
 void sample_init(struct sample *sample)
 {
-    *sample = (struct sample){.folder = unit_temp_dir(),
-                              .ranges = {{1, 100}, {205, 205}},
-                              .slots = {{{.slot = 12, .replicas = {3, {1, 2, 3}}}}},
-                              .removed = {9}};
+    *sample = (struct sample){
+        .folder = unit_temp_dir(),
+        .ranges = {{1, 100}, {205, 205}},
+        .slots = {{{.slot = 12, .voters = 3, .purged_ms = 1750000060000, .purged_from = {3, {1, 2, 3}}}}},
+        .removed = {9}};
     sample->record = (struct msg_delete_record){.slot = 12,
                                                 .log_index = 345,
                                                 .deleted_at_ms = 1750000000123,
@@ -34,7 +35,6 @@ void sample_init(struct sample *sample)
                                                                     .node = i + 1,
                                                                     .incarnation = 0xfedcba9876543210u + i,
                                                                     .build = "0.1.0",
-                                                                    .purged_ms = 1750000060000 + i,
                                                                     .record = &sample->record,
                                                                     .slots = sample->slots[0],
                                                                     .slots_count = 1,
@@ -46,9 +46,10 @@ void sample_init(struct sample *sample)
 
 void sample_be_job(struct sample *sample)
 {
-    static const struct certificate_slot slots[] = {{0, {2, {1, 2}}, 3, 2500, 345, 346, 1750000000100, 1750000003000},
-                                                    {1, {2, {1, 3}}, 0, 0, 0, 6, 1750000000098, 1750000003001},
-                                                    {2, {2, {2, 3}}, 1, 14, 889, 890, 1750000000099, 1750000003002}};
+    static const struct certificate_slot slots[] = {
+        {0, 2, 1750000060000, {2, {1, 2}}, 3, 2500, 345, 346, 1750000000100, 1750000003000},
+        {1, 2, 1750000060002, {2, {1, 3}}, 0, 0, 0, 6, 1750000000098, 1750000003001},
+        {2, 2, 1750000060001, {2, {2, 3}}, 1, 14, 889, 890, 1750000000099, 1750000003002}};
     static const int held[SAMPLE_MEMBERS][SAMPLE_SLOTS] = {{0, 1}, {0, 2}, {1, 2}};
     sample->job = (struct certificate_job){.id = bytes_of_string("delete-0123456789abcdef"),
                                            .origin.operator_name = sample->record.origin.operator_name,

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Certificates are accepted exactly as they were written. */
+/* Certificates are accepted only with the values that were signed, in any layout. */
+#include <jansson.h>
 #include <stdlib.h>
 
 #include "base/rng.h"
@@ -33,7 +34,7 @@ START_TEST(a_written_certificate_can_be_read)
     const struct certificate_statement *statement = &found.parts[2].statement;
     ck_assert_uint_eq(statement->node, 3);
     ck_assert_uint_eq(statement->incarnation, 0xfedcba9876543212u);
-    ck_assert_uint_eq(statement->purged_ms, 1750000060002);
+    ck_assert_uint_eq(statement->slots[0].purged_ms, 1750000060000);
     ck_assert_uint_eq(statement->record->ranges_count, 2);
     ck_assert_uint_eq(statement->record->ranges[1].start, 205);
     ck_assert(bytes_is_equal(statement->record->origin.reason, sample.record.origin.reason));
@@ -90,6 +91,8 @@ START_TEST(a_written_certificate_of_a_job_can_be_read)
     ck_assert_uint_eq(total.deletes, 4);
     ck_assert_uint_eq(total.began_ms, 1750000000098);
     ck_assert_uint_eq(total.ended_ms, 1750000003002);
+    ck_assert_uint_eq(total.purged_ms, 1750000060002);
+    ck_assert_uint_eq(total.nodes, 3);
     arena_done(&arena);
     buf_done(&document);
     sample_done(&sample);
@@ -167,6 +170,17 @@ static void change_lines(struct rng *rng, struct buf *document, const struct buf
     replace(document, start, end - start, bytes_of(other->data + other_start, other_end - other_start));
 }
 
+/* Whether `changed` is the JSON value of `original`, as another parser sees it. */
+static bool is_same_value(const struct buf *changed, const struct buf *original)
+{
+    json_t *one = json_loadb((const char *)changed->data, changed->len, JSON_REJECT_DUPLICATES, NULL);
+    json_t *two = json_loadb((const char *)original->data, original->len, JSON_REJECT_DUPLICATES, NULL);
+    bool ret = json_equal(one, two);
+    json_decref(one);
+    json_decref(two);
+    return ret;
+}
+
 /* Changes `first`, and mixes it with `second`. */
 static void try_changes(const struct buf *first, const struct buf *second)
 {
@@ -182,9 +196,10 @@ static void try_changes(const struct buf *first, const struct buf *second)
             change_bytes(&rng, &changed);
         else
             change_lines(&rng, &changed, rng_below(&rng, 4) == 0 ? first : second);
-        if (bytes_is_equal(buf_bytes(&changed), buf_bytes(first)) ||
-            bytes_is_equal(buf_bytes(&changed), buf_bytes(second)))
+        if (is_same_value(&changed, first) || is_same_value(&changed, second)) {
+            ck_assert_msg(verify(&changed, NULL) == OK, "refused:\n%s", buf_string(&changed));
             continue;
+        }
         tried++;
         ck_assert_msg(verify(&changed, NULL) == ERR_BAD_FORMAT, "accepted:\n%s", buf_string(&changed));
     }
@@ -199,7 +214,7 @@ START_TEST(no_changed_certificate_is_accepted)
     sample_write(&sample, &first);
     sample.record.log_index++;
     sample.record.origin.reason = bytes_of_string("another reason");
-    sample.parts[1].statement.purged_ms++;
+    sample.slots[0][0].purged_ms++;
     sample_write(&sample, &second);
     ck_assert_uint_eq(count_lines(&first), count_lines(&second));
     try_changes(&first, &second);
@@ -232,6 +247,32 @@ START_TEST(no_changed_certificate_of_a_job_is_accepted)
 }
 END_TEST
 
+START_TEST(the_layout_does_not_matter)
+{
+    static const size_t layouts[] = {JSON_COMPACT, JSON_SORT_KEYS | JSON_INDENT(8),
+                                     JSON_ENSURE_ASCII | JSON_ESCAPE_SLASH};
+    struct sample sample;
+    struct buf document = BUF_INIT, copy = BUF_INIT;
+    sample_init(&sample);
+    sample.record.origin.reason = bytes_of_string("L\xc3\xb6schung 17/b");
+    sample_write(&sample, &document);
+    json_t *value = json_loads(buf_string(&document), 0, NULL);
+    for (size_t i = 0; i < ARRAY_LEN(layouts); i++) {
+        char *text = json_dumps(value, layouts[i]);
+        buf_clear(&copy);
+        buf_append_string(&copy, "\xef\xbb\xbf");
+        for (const char *at = text; *at != '\0'; at++)
+            buf_append(&copy, *at == '\n' ? "\r\n" : at, *at == '\n' ? 2 : 1);
+        ck_assert_int_eq(verify(&copy, NULL), OK);
+        free(text);
+    }
+    json_decref(value);
+    buf_done(&document);
+    buf_done(&copy);
+    sample_done(&sample);
+}
+END_TEST
+
 /* A node that signs what others did not say. */
 START_TEST(an_issuer_cannot_change_what_members_signed)
 {
@@ -240,7 +281,7 @@ START_TEST(an_issuer_cannot_change_what_members_signed)
     struct why why;
     sample_init(&sample);
     sample_sign(&sample);
-    sample.parts[1].statement.purged_ms++;
+    sample.parts[1].statement.incarnation++;
     certificate_write(&sample.certificate, sample.keys[0], &document);
     ck_assert_int_eq(verify(&document, &why), ERR_BAD_FORMAT);
     ck_assert_str_eq(why.text, "the signature of node 2 is not valid");
@@ -273,24 +314,19 @@ static void expect_refusal(struct sample *sample, const char *error)
     buf_done(&document);
 }
 
-/* The insider has the last key, and the true statements of nodes 1 and 2. Node 3 has not purged the delete. */
-START_TEST(an_insider_cannot_hide_a_node)
+START_TEST(a_majority_must_sign)
 {
     struct sample sample;
+    struct buf document = BUF_INIT;
     sample_init(&sample);
-    sample_sign(&sample);
     sample.certificate.parts_count = 2;
-    expect_refusal(&sample, "statements about slot 12 are missing: 2 of its 3 replicas have one");
+    sample_write(&sample, &document);
+    ck_assert_int_eq(verify(&document, NULL), OK);
+    buf_done(&document);
+    sample.certificate.parts_count = 1;
+    expect_refusal(&sample, "slot 12 needs the statements of 2 replicas, but has 1");
 
-    sample.certificate.parts_count = 3;
-    sample.parts[2].statement.node = 4;
-    sample_sign(&sample);
-    expect_refusal(&sample, "node 4 has no replica of slot 12");
-
-    sample.parts[2].statement.slots = &(struct certificate_slot){.slot = 12, .replicas = {3, {1, 2, 4}}};
-    sample_sign(&sample);
-    expect_refusal(&sample, "node 4 and another one state different things about slot 12");
-
+    sample.certificate.parts_count = 2;
     for (int i = 0; i < SAMPLE_MEMBERS; i++)
         sample.parts[i].statement.removed_count = 0;
     expect_refusal(&sample, "the signature of node 1 is not valid");
@@ -304,7 +340,7 @@ START_TEST(an_insider_cannot_change_when_a_job_ran)
     struct sample sample;
     sample_init(&sample);
     struct certificate_slot *own = &sample.slots[2][1];
-    uint64_t *numbers[] = {&own->end_index, &own->began_ms, &own->ended_ms};
+    uint64_t *numbers[] = {&own->end_index, &own->began_ms, &own->ended_ms, &own->purged_ms};
     for (size_t i = 0; i < ARRAY_LEN(numbers); i++) {
         sample_be_job(&sample);
         ++*numbers[i];
@@ -329,7 +365,7 @@ START_TEST(a_key_that_nodes_share_counts_once)
 END_TEST
 
 /* All signatures are valid, but a statement is missing or contradicts another one. */
-START_TEST(the_certificate_of_a_job_has_every_replica_of_every_slot)
+START_TEST(the_certificate_of_a_job_covers_every_slot)
 {
     struct sample sample;
     sample_init(&sample);
@@ -340,9 +376,9 @@ START_TEST(the_certificate_of_a_job_has_every_replica_of_every_slot)
         uint32_t slots_of_cluster;
         int64_t messages, slot, replicas; /* changes of the second slot of node 3 */
     } rows[] = {{"", 3, 2, 3, 0, 0, 0},
-                {"statements about slot 1 are missing: 1 of its 2 replicas have one", 2, 2, 3, 0, 0, 0},
-                {"statements about slot 2 are missing: 1 of its 2 replicas have one", 3, 1, 3, 0, 0, 0},
-                {"statements about slot 3 are missing: 0 of its 1 replicas have one", 3, 2, 4, 0, 0, 0},
+                {"slot 1 needs the statements of 2 replicas, but has 1", 2, 2, 3, 0, 0, 0},
+                {"slot 2 needs the statements of 2 replicas, but has 1", 3, 1, 3, 0, 0, 0},
+                {"slot 3 needs the statements of 1 replicas, but has 0", 3, 2, 4, 0, 0, 0},
                 {"the slots of node 2 are not in ascending order", 3, 2, 2, 0, 0, 0},
                 {"a cluster cannot have 0 slots", 3, 2, 0, 0, 0, 0},
                 {"a cluster cannot have 4097 slots", 3, 2, 4097, 0, 0, 0},
@@ -359,7 +395,7 @@ START_TEST(the_certificate_of_a_job_has_every_replica_of_every_slot)
         struct certificate_slot *slot = &sample.slots[2][1];
         slot->messages += (uint64_t)rows[i].messages;
         slot->slot += (uint32_t)rows[i].slot;
-        slot->replicas.nodes[0] -= (uint32_t)rows[i].replicas;
+        slot->purged_from.ids[0] -= (uint32_t)rows[i].replicas;
         sample_write(&sample, &document);
         ck_assert_int_eq(verify(&document, &why), rows[i].error[0] == 0 ? OK : ERR_BAD_FORMAT);
         ck_assert_str_eq(why.text, rows[i].error);
@@ -377,7 +413,7 @@ START_TEST(errors_say_what_is_wrong)
                 {"{\"a\":1}", "not a certificate: it has 0 members"},
                 {"{\"format\":\"lethe-certificate-2\"}", "this version does not know its 'format'"},
                 {"[]", "not a certificate: it has 0 members"},
-                {"{\"members\":[1]}", "line 1 is not as in a certificate"},
+                {"{\"members\":[1]}", "it does not have the members of a certificate"},
                 {"{\"members\":[{}],\"members\":[]}", "not a certificate: "}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct why why;
@@ -424,11 +460,13 @@ START_TEST(the_largest_job_fits)
     sample_init(&sample);
     sample_be_job(&sample);
     sample.job.slots_count = SLOTS_MAX;
-    struct certificate_replicas replicas = {.count = 0};
+    struct node_set replicas = {0};
     for (uint32_t i = 0; i < ARRAY_LEN(parts); i++)
-        certificate_add_replica(&replicas, 65000 + i);
+        node_set_add(&replicas, 65000 + i);
     for (uint32_t i = 0; i < SLOTS_MAX; i++)
         slots[i] = (struct certificate_slot){i,
+                                             7,
+                                             1750000060000,
                                              replicas,
                                              1000000,
                                              9007199254740991 / SLOTS_MAX,
@@ -480,9 +518,9 @@ Suite *suite_verify(void)
 {
     return UNIT_SUITE("verify", 60, a_written_certificate_can_be_read, a_written_certificate_of_a_job_can_be_read,
                       no_changed_certificate_is_accepted, no_changed_certificate_of_a_job_is_accepted,
-                      an_issuer_cannot_change_what_members_signed, an_insider_cannot_hide_a_node,
+                      an_issuer_cannot_change_what_members_signed, a_majority_must_sign, the_layout_does_not_matter,
                       the_issuer_signs_the_consumers, an_insider_cannot_change_when_a_job_ran,
-                      a_key_that_nodes_share_counts_once, the_certificate_of_a_job_has_every_replica_of_every_slot,
+                      a_key_that_nodes_share_counts_once, the_certificate_of_a_job_covers_every_slot,
                       no_certificate_says_that_names_are_gone, errors_say_what_is_wrong, the_largest_delete_fits,
                       the_largest_job_fits);
 }

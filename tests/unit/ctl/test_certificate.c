@@ -67,20 +67,21 @@ static int verify(struct probe *probe, const char *lines)
 START_TEST(verify_compares_the_keys)
 {
     struct probe probe = {.rows = {{NULL}}};
-    ck_assert_int_eq(verify(&probe, "a heading\nC  1  1  X\nC 3 2 Z\nC 3 2 Y\nother 5 1 X\nC 3 3 Z"), CTL_OK);
-    ck_assert(probe_said(&probe, "VALID: 101 messages were erased from all nodes that hold the channel.\n\n"
+    ck_assert_int_eq(verify(&probe, "a heading\nC  1  1  X\nC 5 2 Z\nC 3 2 Y\nother 5 1 X\nC 3 3 Z"), CTL_OK);
+    ck_assert(probe_said(&probe, "VALID: 101 messages were erased from all nodes.\n\n"
                                  "Channel:     2/room-1\n"
                                  "What:        100 messages, and 1 deleted before; seq 1-100 205\n"));
     static const struct {
         const char *lines, *error;
-    } rows[] = {{"", "it has no key of the certificate's cluster"},
-                {"other 3 1 X\nother 3 2 Y\nother 3 3 Z\n", "it has no key of the certificate's cluster"},
-                {"C 3 1 X\nC 3 2 Y\nother 3 3 Z\n", "it does not have all keys"},
-                {"C 3 1 X\nC 3 2 Y\nC 3 3 Y\n", "it does not have all keys"},
-                {"C 3 1 X\nC 3 2 Y\nC 3 3Z\n", "it does not have all keys"},
-                {"C 3 1 X\nC 3 2 Y\nC 3 3 Zx\n", "it does not have all keys"},
-                {"C 3 1 X\nC 3 2 Y\nC 3 4 Z\n", "it does not have all keys"},
-                {"C 3 1 X\nC 4 2 Y\nC 3 3 Z\n", "the cluster has 4 replicas, but only 3 signed"}};
+    } rows[] = {
+        {"", "it has no key of the certificate's cluster"},
+        {"other 3 1 X\nother 3 2 Y\nother 3 3 Z\n", "it has no key of the certificate's cluster"},
+        {"C 3 1 X\nC 3 2 Y\nother 3 3 Z\n", "it does not have all keys"},
+        {"C 3 1 X\nC 3 2 Y\nC 3 3 Y\n", "it does not have all keys"},
+        {"C 3 1 X\nC 3 2 Y\nC 3 3Z\n", "it does not have all keys"},
+        {"C 3 1 X\nC 3 2 Y\nC 3 3 Zx\n", "it does not have all keys"},
+        {"C 3 1 X\nC 3 2 Y\nC 3 4 Z\n", "it does not have all keys"},
+        {"C 3 1 X\nC 6 2 Y\nC 3 3 Z\n", "the cluster has 6 replicas, and a majority must sign, but only 3 did"}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         ck_assert_int_eq(verify(&probe, rows[i].lines), CTL_REFUSED);
         ck_assert(probe_told(&probe, rows[i].error));
@@ -103,13 +104,13 @@ START_TEST(verify_says_what_a_job_has_deleted)
             "UNPROVEN: the certificate says that 2,514 messages were erased from all nodes, but its keys were not "
             "checked.\n\n"
             "Whose:       users whom the certificate does not name; check a name with --from-uid\n"
-            "What:        2,514 messages: all with a timestamp before 2025-06-15 15:06:40.098 UTC\n"
+            "What:        2,514 messages: all that were stored before the job began at 2025-06-15 15:06:40.098 UTC\n"
             "Where:       all channels of type 0 whose id begins with room-; those that became empty were removed\n"
-            "Job:         user-0123456789abcdef\n"
+            "Job:         delete-0123456789abcdef\n"
             "Asked by:    anna\n"
             "Reason:      GDPR request 17\n"
             "Deleted:     2025-06-15 15:06:43.002 UTC\n"
-            "Gone since:  2025-06-15 15:07:40.002 UTC, from the files of 3 nodes\n\n"
+            "Gone by:     2025-06-15 15:07:40.002 UTC, from the files of 3 nodes\n\n"
             "What remains:\n"
             "- Backups that began before the delete can have the messages.\n"),
         "%s", probe.out);

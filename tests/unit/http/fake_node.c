@@ -61,6 +61,7 @@ struct node {
     struct consumer_state consumer; /* without a name: none */
     uint32_t delay_ms;
     raft_index follower_applied;
+    raft_index proven_applied; /* as a NODE_CALL_REPLICAS call has recorded it */
     bool is_follower_silent;
     uint32_t slots_full, slots_replaying;
     atomic_uint_fast64_t published_applied;
@@ -331,6 +332,8 @@ static struct node_admin *new_admin(struct node *node, const struct node_call *c
         if (i == 1 && call->kind == NODE_CALL_COMPACT)
             snprintf(item->skipped_reason, sizeof(item->skipped_reason), "transfer");
     }
+    if (call->kind == NODE_CALL_REPLICAS)
+        node->proven_applied = admin->items[admin->items_count - 1].applied;
     admin->floor_before = 1;
     bool force_floor = call->kind == NODE_CALL_COLLECT && call->collect.force_floor;
     admin->floor_after = force_floor ? node->log_index : 1;
@@ -1349,6 +1352,7 @@ static enum err ask(struct node *node, const struct msg_query *query, struct are
     case MSG_QUERY_DELETES:
         return list_deletes(node, &query->deletes, arena, &ret->deletes, why);
     case MSG_QUERY_DELETE:
+        ret->proof.is_applied = query->number <= node->proven_applied;
         return get_delete(node, query->slot, query->number, arena, &ret->record, why);
     case MSG_QUERY_PREVIEW:
         return preview_delete(node, &query->preview, arena, &ret->preview, &ret->applied_index, why);

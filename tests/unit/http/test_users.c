@@ -222,16 +222,15 @@ START_TEST(exports_can_be_resumed)
 }
 END_TEST
 
-START_TEST(a_slow_node_is_not_called_down)
+START_TEST(a_running_job_has_no_certificate)
 {
     char job[64], target[96];
     start();
     ck_assert_int_eq(ask_ann("delete", ""), 202);
     take_job(job);
     snprintf(target, sizeof(target), "%s/certificate", job);
-    fake_node_fail(node, NODE_CALL_JOB, ERR_BUSY, 0);
     ck_assert_int_eq(ask("GET", target), 409);
-    ck_assert_msg(client_has(&client, "node 1 (told to fail)"), "%s", client.body);
+    ck_assert_msg(client_has(&client, "the job is still deleting"), "%s", client.body);
     stop();
 }
 END_TEST
@@ -240,5 +239,5 @@ Suite *suite_users(void)
 {
     return UNIT_SUITE("users", 60, counts, refuses_bad_requests, begins_a_job_in_all_slots,
                       a_job_that_waits_names_the_nodes, slots_without_a_leader, exports_can_be_resumed,
-                      a_slow_node_is_not_called_down);
+                      a_running_job_has_no_certificate);
 }

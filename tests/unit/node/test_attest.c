@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Nodes sign that they have purged what a job for one user deleted, and only then. */
+/* Nodes sign what a slot has recorded: that all nodes have purged what a job deleted. They sign nothing earlier. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -87,74 +87,77 @@ static void step_everywhere(struct rig *rig, enum delete_job_step step, bool era
         step_in(rig, slot, step, erases);
 }
 
-/* Asks a node for its part. Returns the error, and fills ret_part or ret_why. */
-static enum err ask(struct rig *rig, node_id node, struct arena *arena, struct certificate_part *ret_part,
-                    struct why *ret_why)
+/* Asks a node for its part. */
+static struct certificate_part ask(struct rig *rig, node_id node, struct arena *arena)
 {
     struct test_call call;
-    ck_assert_int_eq(test_call_job(rig->world, rig->leader, &call, node, NODE_JOB_ASK_ATTEST, rig->job, 5000), OK);
-    test_wait(rig->world, &call, 5000);
-    enum err err = call.call.err;
-    if (err == OK)
-        ck_assert(node_attested_decode(blob_bytes(call.call.answer), arena, ret_part));
-    else
-        *ret_why = call.call.why;
-    test_call_done(&call);
-    return err;
-}
-
-static void expect_refusal(struct rig *rig, node_id node, enum err err, const char *text)
-{
     struct certificate_part part;
-    struct why why = {.text = ""};
-    struct arena arena;
-    arena_init(&arena);
-    ck_assert_int_eq(ask(rig, node, &arena, &part, &why), err);
-    ck_assert_msg(text == NULL || strcmp(why.text, text) == 0, "node %u: %s", (unsigned)node, why.text);
-    arena_done(&arena);
+    ck_assert_int_eq(test_call_job(rig->world, node, &call, node, NODE_JOB_ASK_ATTEST, rig->job, 5000), OK);
+    test_wait(rig->world, &call, 5000);
+    ck_assert_msg(call.call.err == OK, "%s", call.call.why.text);
+    ck_assert(node_attested_decode(blob_bytes(call.call.answer), arena, &part));
+    test_call_done(&call);
+    return part;
 }
 
-/* Makes the certificate of all nodes, and verifies it. */
-static enum err certify(struct rig *rig, struct arena *arena, struct certificate *ret)
+/* Returns the slots for which a node signs, one bit for each. */
+static unsigned signed_slots(struct rig *rig, node_id node)
 {
-    struct certificate_part parts[NODES];
+    struct arena arena;
+    unsigned ret = 0;
+    arena_init(&arena);
+    struct certificate_part part = ask(rig, node, &arena);
+    for (uint32_t i = 0; i < part.statement.slots_count; i++)
+        ret |= 1u << part.statement.slots[i].slot;
+    arena_done(&arena);
+    return ret;
+}
+
+/* Makes the certificate of all nodes that are up, and verifies it. */
+static struct certificate certify(struct rig *rig, struct arena *arena)
+{
+    struct certificate_part parts[NODES + 1];
+    struct certificate certificate = {.parts = parts, .issuer = 1}, ret;
     struct why why = {.text = ""};
     struct buf document = BUF_INIT;
-    for (node_id node = 1; node <= NODES; node++) {
-        enum err err = ask(rig, node, arena, &parts[node - 1], &why);
-        if (err != OK)
-            return err;
+    for (node_id node = 1; node <= rig->world->nodes; node++) {
+        if (machine_is_live(&rig->world->machines[node])) {
+            parts[certificate.parts_count] = ask(rig, node, arena);
+            certificate.parts_count += parts[certificate.parts_count].statement.slots_count > 0;
+        }
     }
-    struct certificate certificate = {.parts = parts, .parts_count = NODES, .issuer = 1};
+    ck_assert_uint_gt(certificate.parts_count, 0);
     certificate_write(&certificate, rig->key, &document);
     struct bytes copy = arena_copy(arena, buf_bytes(&document));
     buf_done(&document);
-    enum err err = certificate_verify(copy, arena, ret, &why);
-    ck_assert_msg(err == OK, "%s", why.text);
-    return err;
+    ck_assert_msg(certificate_verify(copy, arena, &ret, &why) == OK, "%s", why.text);
+    return ret;
 }
 
-START_TEST(nodes_sign_a_job_when_it_has_ended_in_all_slots)
+START_TEST(nodes_sign_a_job_when_all_have_purged_it)
 {
     struct rig rig = rig_new();
-    struct certificate found;
     struct arena arena;
     arena_init(&arena);
     node_id follower = rig.leader % NODES + 1;
-    expect_refusal(&rig, rig.leader, ERR_NOT_FOUND, NULL);
+    ck_assert_uint_eq(signed_slots(&rig, rig.leader), 0);
     ck_assert_uint_eq(test_send(rig.world, rig.leader, "text"), 1);
     step_in(&rig, 0, DELETE_JOB_BEGIN, true);
     world_run(rig.world, PURGE_MS);
-    expect_refusal(&rig, follower, ERR_CONFLICT, "3 slots do not know the job");
+    ck_assert_uint_eq(signed_slots(&rig, follower), 1);
+    world_crash(rig.world, follower, MEMDISK_KEEP_ALL);
+    world_run(rig.world, 5000);
     step_everywhere(&rig, DELETE_JOB_BEGIN, true); /* repeated in slot 0 */
-    expect_refusal(&rig, rig.leader, ERR_CONFLICT, "running");
     world_run(rig.world, PURGE_MS);
-    ck_assert_int_eq(certify(&rig, &arena, &found), OK);
+    ck_assert_uint_eq(signed_slots(&rig, rig.leader), 1);
+    test_start(rig.world, follower);
+    world_run(rig.world, PURGE_MS);
+    struct certificate found = certify(&rig, &arena);
     const struct certificate_statement *statement = &found.parts[1].statement;
     ck_assert_uint_eq(statement->slots_count, SLOTS);
     ck_assert_uint_eq(statement->slots[0].messages, 1);
-    ck_assert_uint_eq(statement->slots[3].replicas.count, NODES);
-    ck_assert_uint_ge(statement->purged_ms, statement->slots[0].ended_ms);
+    ck_assert_uint_eq(statement->slots[3].purged_from.count, NODES);
+    ck_assert_uint_ge(statement->slots[0].purged_ms, statement->slots[0].ended_ms);
     ck_assert(bytes_is_equal(statement->job->origin.reason, bytes_of_string("request 17")));
     arena_done(&arena);
     rig_free(&rig);
@@ -215,8 +218,7 @@ static unsigned count_reads_of_loop(struct rig *rig)
     struct why why = {0};
     atomic_uint reads = 0;
     store_count_reads(&reads);
-    purge_read_for_job(node, 0, job_id_hash(job));
-    ck_assert_msg(purge_attest_job(node, job, &out, &why) == OK, "%s", why.text);
+    ck_assert_msg(attest(node, job, &out, &why) == OK, "%s", why.text);
     for (slot_id slot = 0; slot < SLOTS; slot++)
         purge_reread(&node->groups[slot]);
     node->now_ms += NODE_SECOND_MS;
@@ -356,18 +358,16 @@ static struct rig rig_with_cancelled_copy(node_id *ret_receiver)
     return rig;
 }
 
-START_TEST(a_node_does_not_sign_while_it_has_a_cancelled_copy)
+START_TEST(no_node_signs_while_one_has_a_cancelled_copy)
 {
     node_id receiver;
     struct rig rig = rig_with_cancelled_copy(&receiver);
-    expect_refusal(&rig, receiver, ERR_CONFLICT, "removing a replica");
-    world_run(rig.world, PURGE_MS);
-    struct certificate_part part;
-    struct why why;
     struct arena arena;
     arena_init(&arena);
     for (node_id id = 1; id <= NODES + 1; id++)
-        ck_assert_msg(ask(&rig, id, &arena, &part, &why) == OK, "%s", why.text);
+        ck_assert_uint_eq(signed_slots(&rig, id) & 1, 0);
+    world_run(rig.world, PURGE_MS);
+    (void)certify(&rig, &arena);
     arena_done(&arena);
     rig_free(&rig);
 }
@@ -429,47 +429,33 @@ START_TEST(a_former_replica_counts_for_deletes_until_it_has_purged)
 }
 END_TEST
 
-/* The issuer of a certificate names all nodes that it has asked, and the signatures must fit that list. */
-START_TEST(a_statement_names_the_outgoing_voters)
+/* Each node is down once, and then one is drained, so that a node signs which had no replica at the time. */
+START_TEST(a_certificate_needs_no_particular_node)
 {
     struct rig rig = rig_of(NODES + 1);
-    struct certificate_slot slot = {.slot = 0};
     struct arena arena;
     arena_init(&arena);
     world_run(rig.world, 5000);
-    (void)test_send(rig.world, rig.leader, "text");
     step_everywhere(&rig, DELETE_JOB_BEGIN, true);
     world_run(rig.world, PURGE_MS);
-    rig.leader = world_elect(rig.world, 0);
-    struct node *node = world_node(rig.world, rig.leader);
-    struct group *group = &node->groups[0];
-    struct certificate_part part;
-    struct why why = {0};
-    ck_assert_int_eq(ask(&rig, rig.leader, &arena, &part, &why), OK);
-    node_id drained = group->place.ids[group->place.ids[0] == rig.leader];
-    change_members(&rig, (struct node_member_change){.what = NODE_MEMBER_DRAIN, .id = drained});
-    rig.world->machines[rig.leader].slow_ms = 20;
-    rig.world->weather.delay_ms = 20;
-    struct raft_status status = {0};
-    for (int i = 0; i < PURGE_MS && status.config.voters_old_count == 0; i++) {
-        world_run(rig.world, 1);
-        raft_status(group->raft, &status);
+    struct certificate first = certify(&rig, &arena);
+    uint64_t purged_ms = certificate_sum(&first).purged_ms;
+    for (node_id id = 1; id <= NODES + 1; id++) {
+        world_crash(rig.world, id, MEMDISK_KEEP_ALL);
+        world_run(rig.world, 5000);
+        struct certificate without = certify(&rig, &arena);
+        ck_assert_uint_eq(certificate_sum(&without).purged_ms, purged_ms);
+        test_start(rig.world, id);
+        world_run(rig.world, 5000);
     }
-    ck_assert_uint_eq(status.config.voters_old_count, NODES);
-
-    struct msg_delete_record record;
-    raft_index index = part.statement.slots[0].last_index;
-    struct node_admin_item item = {.purged = index, .purged_ms = part.statement.purged_ms};
-    ck_assert_int_eq(msg_get_delete(node->msg, 0, index, &arena, &record, NULL), OK);
-    purge_attest(group, index, &item);
-    for (node_id id = 1; id <= NODES + 1; id++)
-        certificate_add_replica(&slot.replicas, id);
-    part.statement.job = NULL;
-    part.statement.record = &record;
-    part.statement.slots = &slot;
-    part.statement.slots_count = 1;
-    certificate_sign(rig.key, &part.statement, part.signature);
-    ck_assert_mem_eq(item.attested.signature, part.signature, sizeof(part.signature));
+    rig.leader = world_elect(rig.world, 0);
+    node_id drained = rig.leader % NODES + 1;
+    change_members(&rig, (struct node_member_change){.what = NODE_MEMBER_DRAIN, .id = drained});
+    world_run(rig.world, PURGE_MS);
+    ck_assert_uint_eq(signed_slots(&rig, drained), 0);
+    struct certificate later = certify(&rig, &arena);
+    ck_assert_uint_eq(later.parts_count, NODES);
+    ck_assert_uint_eq(certificate_sum(&later).purged_ms, purged_ms);
     arena_done(&arena);
     rig_free(&rig);
 }
@@ -517,7 +503,7 @@ static uint64_t count_purges(const struct rig *rig)
 static void expect_same_times(struct rig *rig, const struct certificate *first, struct arena *arena)
 {
     struct certificate again;
-    ck_assert_int_eq(certify(rig, arena, &again), OK);
+    again = certify(rig, arena);
     for (int i = 0; i < NODES; i++)
         ck_assert_mem_eq(again.parts[i].signature, first->parts[i].signature, CERTIFICATE_SIGNATURE_BYTES);
 }
@@ -534,7 +520,7 @@ START_TEST(retries_and_refusals_neither_delay_nor_change_a_certificate)
         send_refused(&rig, i % SLOTS);
         world_run(rig.world, 200);
     }
-    ck_assert_int_eq(certify(&rig, &arena, &first), OK);
+    first = certify(&rig, &arena);
     uint64_t purges = count_purges(&rig);
     for (slot_id i = 0; i < 10; i++) {
         send_refused(&rig, i % SLOTS);
@@ -557,7 +543,7 @@ START_TEST(the_end_of_a_block_does_not_change_a_certificate)
     rig.blocks = true;
     step_everywhere(&rig, DELETE_JOB_BEGIN, true);
     world_run(rig.world, PURGE_MS);
-    ck_assert_int_eq(certify(&rig, &arena, &first), OK);
+    first = certify(&rig, &arena);
     ck_assert(first.parts[0].statement.job->has_blocked);
     step_everywhere(&rig, DELETE_JOB_UNBLOCK, false);
     expect_same_times(&rig, &first, &arena);
@@ -575,13 +561,14 @@ START_TEST(nodes_sign_a_job_when_they_have_purged_all_slots)
     arena_init(&arena);
     step_everywhere(&rig, DELETE_JOB_BEGIN, false);
     world_run(rig.world, PURGE_MS);
-    expect_refusal(&rig, 1, ERR_CONFLICT, "not purged yet");
+    ck_assert_uint_eq(signed_slots(&rig, 1), 0);
     struct node_options options = rig.world->options.node;
     options.erase_deadline_ms = 60 * 1000;
     for (node_id node = 1; node <= NODES; node++)
         ck_assert_int_eq(node_tune(world_node(rig.world, node), &options, NULL), OK);
     world_run(rig.world, PURGE_MS);
-    ck_assert_int_eq(certify(&rig, &arena, &found), OK);
+    found = certify(&rig, &arena);
+    ck_assert_uint_eq(found.parts_count, NODES);
     arena_done(&arena);
     rig_free(&rig);
 }
@@ -596,7 +583,7 @@ START_TEST(a_cancelled_job_is_not_signed)
     test_call_done(&begin);
     step_everywhere(&rig, DELETE_JOB_BEGIN, true);
     world_run(rig.world, PURGE_MS);
-    expect_refusal(&rig, rig.leader, ERR_CONFLICT, "cancelled");
+    ck_assert_uint_eq(signed_slots(&rig, rig.leader), 2 | 4 | 8);
     rig_free(&rig);
 }
 END_TEST
@@ -609,7 +596,7 @@ START_TEST(the_time_of_a_purge_survives_later_ones_and_a_restart)
     arena_init(&arena);
     step_everywhere(&rig, DELETE_JOB_BEGIN, true);
     world_run(rig.world, PURGE_MS);
-    ck_assert_int_eq(certify(&rig, &arena, &first), OK);
+    first = certify(&rig, &arena);
     char name[32];
     rig.job = name;
     for (int i = 0; i < 100; i++) {
@@ -617,8 +604,8 @@ START_TEST(the_time_of_a_purge_survives_later_ones_and_a_restart)
         step_everywhere(&rig, DELETE_JOB_BEGIN, true);
         world_run(rig.world, 5000);
     }
-    ck_assert_int_eq(certify(&rig, &arena, &second), OK);
-    ck_assert_uint_gt(second.parts[0].statement.purged_ms, first.parts[0].statement.purged_ms);
+    second = certify(&rig, &arena);
+    ck_assert_uint_gt(certificate_sum(&second).purged_ms, certificate_sum(&first).purged_ms);
     node_id restarted = rig.leader % NODES + 1;
     world_crash(rig.world, restarted, MEMDISK_KEEP_ALL);
     test_start(rig.world, restarted);
@@ -633,12 +620,12 @@ END_TEST
 Suite *suite_attest(void)
 {
     return UNIT_SUITE(
-        "attest", 60, nodes_sign_a_job_when_it_has_ended_in_all_slots, nodes_sign_a_job_when_they_have_purged_all_slots,
+        "attest", 60, nodes_sign_a_job_when_all_have_purged_it, nodes_sign_a_job_when_they_have_purged_all_slots,
         the_loop_does_not_wait_for_the_rows_of_the_certificate_of_a_job,
         the_rows_of_the_certificate_of_a_job_are_read_again, ended_jobs_cost_the_loop_nothing,
-        a_job_gets_its_certificate_if_the_rows_never_stay_in_the_cache,
-        a_node_does_not_sign_while_it_has_a_cancelled_copy, a_replica_is_purged_after_its_rows_are_removed,
-        a_former_replica_counts_for_deletes_until_it_has_purged, a_cancelled_job_is_not_signed,
-        a_statement_names_the_outgoing_voters, retries_and_refusals_neither_delay_nor_change_a_certificate,
-        the_end_of_a_block_does_not_change_a_certificate, the_time_of_a_purge_survives_later_ones_and_a_restart);
+        a_job_gets_its_certificate_if_the_rows_never_stay_in_the_cache, no_node_signs_while_one_has_a_cancelled_copy,
+        a_replica_is_purged_after_its_rows_are_removed, a_former_replica_counts_for_deletes_until_it_has_purged,
+        a_cancelled_job_is_not_signed, a_certificate_needs_no_particular_node,
+        retries_and_refusals_neither_delay_nor_change_a_certificate, the_end_of_a_block_does_not_change_a_certificate,
+        the_time_of_a_purge_survives_later_ones_and_a_restart);
 }

@@ -152,6 +152,40 @@ START_TEST(a_job_deletes_only_what_it_selects)
 END_TEST
 
 /* Also if its messages were being searched when it was cancelled. */
+START_TEST(the_backlog_of_one_operator_does_not_hold_up_another)
+{
+    enum { BACKLOG = 30 };
+    struct test_call calls[BACKLOG];
+    char names[BACKLOG][16];
+    struct arena arena;
+    node_id leader;
+    struct world *world = test_world(3, &leader);
+    arena_init(&arena);
+    ck_assert_int_eq(send_as(world, leader, "bob", "a"), OK);
+    for (int i = 0; i < BACKLOG; i++) {
+        snprintf(names[i], sizeof(names[i]), "user-%d", i);
+        ck_assert_int_eq(send_as(world, leader, names[i], "a"), OK);
+    }
+    for (int i = 0; i < BACKLOG; i++) {
+        const struct command command = {.kind = COMMAND_DELETE_JOB,
+                                        .delete_job = {.step = DELETE_JOB_BEGIN,
+                                                       .job = bytes_of_string(names[i]),
+                                                       .selection.from_uid = bytes_of_string(names[i]),
+                                                       .origin.operator_name = bytes_of_string("busy")}};
+        ck_assert_int_eq(test_call_command(world, leader, &calls[i], 0, command_encode(&command), 2000), OK);
+    }
+    begin(world, leader, "bob", false);
+    world_run(world, 10000);
+    struct msg_delete_job job = job_of(world, leader, &arena);
+    ck_assert_uint_eq(job.messages, 1);
+    ck_assert_uint_lt(job.last_index - job.log_index, BACKLOG / 3);
+    for (int i = 0; i < BACKLOG; i++)
+        test_call_done(&calls[i]);
+    arena_done(&arena);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(a_cancelled_job_deletes_nothing_more)
 {
     struct world *world = test_world(1, NULL);
@@ -440,10 +474,10 @@ END_TEST
 Suite *suite_delete_job(void)
 {
     return UNIT_SUITE("delete_job", 60, a_job_is_proven_when_every_member_has_deleted,
-                      a_job_deletes_only_what_it_selects, a_cancelled_job_deletes_nothing_more,
-                      a_restart_does_not_continue_a_cancelled_job, a_blocked_user_cannot_send,
-                      a_job_that_meets_damage_does_not_stop_others, a_job_that_waits_for_a_member_becomes_overdue,
-                      a_job_without_progress_becomes_overdue, blocked_work_is_reported_until_it_is_done,
-                      an_old_job_is_removed_from_a_slot_without_deletes,
+                      a_job_deletes_only_what_it_selects, the_backlog_of_one_operator_does_not_hold_up_another,
+                      a_cancelled_job_deletes_nothing_more, a_restart_does_not_continue_a_cancelled_job,
+                      a_blocked_user_cannot_send, a_job_that_meets_damage_does_not_stop_others,
+                      a_job_that_waits_for_a_member_becomes_overdue, a_job_without_progress_becomes_overdue,
+                      blocked_work_is_reported_until_it_is_done, an_old_job_is_removed_from_a_slot_without_deletes,
                       a_consumer_that_does_not_confirm_becomes_overdue, a_backlog_ends_in_steps);
 }

@@ -409,7 +409,7 @@ START_TEST(a_forwarded_call_keeps_the_arguments_of_its_kind)
         {.kind = NODE_CALL_COMPACT, .compact = {.through_index = 3, .keep = 4}},
         {.kind = NODE_CALL_FULL_SYNC, .full_sync.node = 5},
         {.kind = NODE_CALL_COLLECT, .collect.force_floor = true},
-        {.kind = NODE_CALL_REPLICAS, .replicas = {6, true}},
+        {.kind = NODE_CALL_REPLICAS, .replicas = {6}},
         {.kind = NODE_CALL_CHECK, .check = {.index = 7, .term = 8}, .priv.is_part = true},
         {.kind = NODE_CALL_GONE, .gone.node = 9},
         {.kind = NODE_CALL_COMMAND},

@@ -256,6 +256,7 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
     case COMMAND_PROOF:
         ret->proof.applied = gen_number(rng);
         ret->proof.purged = ret->proof.applied / 2;
+        ret->proof.replicas = (struct node_set){2, {1, 300}};
         break;
     case COMMAND_MEMBERS:
         ret->members.expected_revision = gen_number(rng);
@@ -616,6 +617,9 @@ bool same_command(const struct command *a, const struct command *b)
         return a->dedup_generation.window_ms == b->dedup_generation.window_ms;
     case COMMAND_RAISE_FLOOR:
         return a->raise_floor.floor == b->raise_floor.floor && a->raise_floor.keeps_from == b->raise_floor.keeps_from;
+    case COMMAND_PROOF:
+        return a->proof.applied == b->proof.applied && a->proof.purged == b->proof.purged &&
+               node_set_is_equal(&a->proof.replicas, &b->proof.replicas);
     case COMMAND_CHECK:
         return a->check.id == b->check.id;
     case COMMAND_MEMBERS:

@@ -1,0 +1,116 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Implements certificate.h. Every node is asked to sign, and those that can are enough if they are a majority of each
+ * slot's voters. */
+#include "http/request/certificate.h"
+
+#include <stdlib.h>
+
+#include "certificate/certificate.h"
+#include "http/request/reply.h"
+#include "sys/clock.h"
+
+enum {
+    ANSWER_MS = 1500,  /* a node that does not answer within this time does not sign */
+    PAUSE_MS = 20,     /* between two attempts */
+    PATIENCE_MS = 4000 /* for followers that have not applied the record of the purge yet */
+};
+
+struct issuing {
+    const struct msg_delete_record *record;
+    const struct confirmations *confirmations;
+    struct node_cluster cluster;
+    struct node_call *calls; /* in the arena; one for each of cluster.peers */
+    uint64_t until_ms;       /* monotonic time of the last attempt */
+};
+
+/* Decodes the answer of a node. Returns false if the node has signed nothing, or something else than this node expects:
+ * it may not know yet that a node was removed, or that the channel was forgotten. */
+static bool take_part(struct request *req, const struct node_call *call, struct arena *arena,
+                      struct certificate_part *ret)
+{
+    const struct issuing *issuing = req->state;
+    if (call->err != OK || !node_attested_decode(blob_bytes(call->answer), arena, ret))
+        return false;
+    struct certificate_statement *statement = &ret->statement;
+    statement->record = issuing->record;
+    statement->removed = issuing->cluster.removed;
+    statement->removed_count = issuing->cluster.removed_count;
+    bool has_subject = (statement->job == NULL) != (issuing->record == NULL);
+    return statement->slots_count > 0 && has_subject && certificate_is_signed(ret);
+}
+
+static int compare_parts(const void *a, const void *b)
+{
+    const struct certificate_part *one = a, *two = b;
+    return (one->statement.node > two->statement.node) - (one->statement.node < two->statement.node);
+}
+
+/* Writes the certificate from the answers to req->out, and verifies it. Frees the results of the calls. */
+static enum err assemble(struct request *req, struct arena *arena, struct why *why)
+{
+    const struct issuing *issuing = req->state;
+    struct node *node = http_node(req->http);
+    struct certificate_part *parts = arena_zero(arena, req->calls_count * sizeof(*parts));
+    struct certificate certificate = {.parts = parts, .issuer = node_self(node)};
+    for (uint32_t i = 0; i < req->calls_count; i++) {
+        certificate.parts_count += take_part(req, &req->calls[i], arena, &parts[certificate.parts_count]);
+        node_call_free_result(&req->calls[i]);
+    }
+    if (certificate.parts_count == 0)
+        return why_set(why, ERR_BAD_FORMAT, "no node has signed");
+    qsort(parts, certificate.parts_count, sizeof(*parts), compare_parts);
+    /* This counts all consumers, including those that the caller's token may not see. */
+    for (uint32_t i = 0; i < issuing->confirmations->count; i++)
+        certificate.consumers_confirmed += issuing->confirmations->items[i].is_confirmed;
+    certificate.consumers_pending = issuing->confirmations->count - certificate.consumers_confirmed;
+    buf_clear(&req->out);
+    certificate_write(&certificate, node_key(node), &req->out);
+    return certificate_verify(buf_bytes(&req->out), arena, &(struct certificate){0}, why);
+}
+
+static void ask_nodes(struct request *req);
+
+static void answered(struct request *req)
+{
+    const struct issuing *issuing = req->state;
+    struct why fault = {.err = OK}, why;
+    struct arena arena;
+    arena_init(&arena);
+    enum err err = assemble(req, &arena, &fault);
+    arena_done(&arena);
+    uint64_t now_ms = clock_mono_ms();
+    if (err == OK) {
+        reply_send(req, 200, MEDIA_JSON);
+    } else if (now_ms < issuing->until_ms && !http_is_stopping(req->http)) {
+        request_wait_until(req, now_ms + PAUSE_MS, ask_nodes);
+    } else {
+        buf_clear(&req->out);
+        reply_problem(req, why_set(&why, ERR_BUSY, "too few replicas can sign now: %s", fault.text), &why);
+    }
+}
+
+static void ask_nodes(struct request *req)
+{
+    struct issuing *issuing = req->state;
+    req->timed_from_ms = clock_mono_ms();
+    for (uint32_t i = 0; i < issuing->cluster.peers_count; i++) {
+        struct node_call *call = &issuing->calls[i];
+        request_prepare_call(req, call, NODE_CALL_JOB, 0);
+        call->job.node = issuing->cluster.peers[i].id;
+        call->command = node_job_ask_encode(NODE_JOB_ASK_ATTEST, req->name);
+        call->deadline_ms = req->timed_from_ms + ANSWER_MS;
+    }
+    request_wait_calls(req, issuing->calls, issuing->cluster.peers_count, answered);
+}
+
+void certificate_reply(struct request *req, const struct msg_delete_record *record,
+                       const struct confirmations *confirmations)
+{
+    struct issuing *issuing = req->state = arena_alloc(&req->arena, sizeof(*issuing));
+    issuing->record = record;
+    issuing->confirmations = confirmations;
+    issuing->until_ms = clock_mono_ms() + PATIENCE_MS;
+    node_get_cluster(http_node(req->http), &issuing->cluster);
+    issuing->calls = arena_alloc(&req->arena, issuing->cluster.peers_count * sizeof(*issuing->calls));
+    ask_nodes(req);
+}

@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The rows that say when all nodes had purged a slot's deletes (struct row_proof). They are replicated, so every replica
+ * gives the same time for a delete. Thread: as store.h. */
+#ifndef STORE_PROOFS_H
+#define STORE_PROOFS_H
+
+#include "store/store.h"
+
+void store_put_proof(struct store_batch *batch, uint32_t slot, const struct row_proof *row);
+void store_remove_proof(struct store_batch *batch, uint32_t slot, uint64_t purged);
+
+typedef bool store_proof_visitor(void *arg, const struct row_proof *row); /* returns false to stop */
+/* Calls visit for each row that covers the log index `from`, oldest first.
+ * Errors: ERR_CORRUPT, ERR_DISK_FAILED, ERR_WOULD_WAIT */
+MUST_USE enum err store_visit_proofs(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                     uint64_t from, store_proof_visitor *visit, void *arg);
+
+#endif
