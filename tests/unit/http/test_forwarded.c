@@ -225,7 +225,7 @@ START_TEST(a_waiting_sync_gets_no_message_from_a_stale_replica)
 }
 END_TEST
 
-/* Reads a stream into `seen` until it has the text. */
+/* Reads a stream into `seen` until it has the text. The stream must not have the secret. */
 static void receive_until(struct client *stream, struct buf *seen, const char *text)
 {
     while (strstr(buf_string(seen), text) == NULL) {
@@ -233,6 +233,7 @@ static void receive_until(struct client *stream, struct buf *seen, const char *t
         ssize_t len = client_receive(stream, data, sizeof(data), UNIT_WAIT_MS);
         ck_assert_msg(len > 0, "no '%s' in %s", text, buf_string(seen));
         buf_append(seen, data, (size_t)len);
+        ck_assert_ptr_null(strstr(buf_string(seen), "secret"));
     }
 }
 
@@ -247,7 +248,6 @@ START_TEST(an_open_tail_gets_no_message_from_a_stale_replica)
     receive_until(&other, &seen, "has_leader");
     send_to_stale_replica();
     receive_until(&other, &seen, "\r\n0\r\n\r\n"); /* the end of the stream */
-    ck_assert_ptr_null(strstr(buf_string(&seen), "secret"));
     buf_done(&seen);
     client_close(&other);
     stop();
