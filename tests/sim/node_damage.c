@@ -129,9 +129,11 @@ static bool others_are_sound(struct world *world, node_id id)
     return damaged <= (world->options.has_handshakes ? 0 : 1);
 }
 
-static uint32_t bit_of_key(const struct buf *key)
+/* The keys of STORE_SLOTS have their kind before the slot. */
+static uint32_t bit_of_key(enum store_family family, const struct buf *key)
 {
-    return 1u << (key->data[0] << 8 | key->data[1]);
+    const uint8_t *slot = key->data + (family == STORE_SLOTS);
+    return 1u << (slot[0] << 8 | slot[1]);
 }
 
 /* One bit for each slot in which the node has damaged rows now. */
@@ -139,9 +141,11 @@ static uint32_t slots_with_bad_rows(const struct machine *machine)
 {
     const struct bad_block *bad = &machine->disk->bad;
     if (bad->is_there)
-        return 2 * bit_of_key(&bad->last) - bit_of_key(&bad->first);
+        return 2 * bit_of_key(bad->family, &bad->last) - bit_of_key(bad->family, &bad->first);
     const struct damage *damage = machine->history->damage;
-    return find_flipped(machine, false) != NULL && damage->family >= STORE_SLOTS ? bit_of_key(&damage->key) : 0;
+    return find_flipped(machine, false) != NULL && damage->family >= STORE_SLOTS
+               ? bit_of_key(damage->family, &damage->key)
+               : 0;
 }
 
 /* One bit for each slot in which its damaged log lacks what it has promised. */
