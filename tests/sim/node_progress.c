@@ -8,6 +8,7 @@
 
 #include "base/arena.h"
 #include "memdisk_internal.h"
+#include "msg/jobs.h"
 #include "msg/msg.h"
 #include "node_expect.h"
 #include "node_witness.h"
@@ -79,6 +80,21 @@ static bool has_late_disk(struct machine *machine, struct why *why)
     return false;
 }
 
+/* Whether a node that has lost its disk keeps the slot's delete log from being collected: as a member, or because a job
+ * waits for its purge. */
+static bool awaits_lost_node(struct world *world, slot_id slot)
+{
+    node_id leader = world_leader(world, slot);
+    struct msg_unproven unproven = {0};
+    bool is_any_lost = false;
+    for (node_id id = 1; id <= world->nodes; id++)
+        is_any_lost |= world_has_lost_disk(world, id);
+    if (is_any_lost && leader != 0 && msg_find_unproven(world->machines[leader].msg, slot, &unproven) == OK &&
+        unproven.unpurged_job != 0)
+        return true;
+    return world_lacks_member(world, slot);
+}
+
 /* Without a majority or a member, the work of a slot waits, and is rightly reported. */
 static bool has_late_report(struct machine *machine, struct why *why)
 {
@@ -93,7 +109,7 @@ static bool has_late_report(struct machine *machine, struct why *why)
         if (item->ms > 0 && item->slot >= 0 && item->blocked_by != NULL && strcmp(item->blocked_by, "moving") == 0 &&
             world_awaits_member(world, slot))
             continue;
-        if (item->ms > 0 && (item->slot < 0 || (!world_is_stuck(world, slot) && !world_lacks_member(world, slot))))
+        if (item->ms > 0 && (item->slot < 0 || (!world_is_stuck(world, slot) && !awaits_lost_node(world, slot))))
             return late(why, "I56: node %llu reports overdue work of kind %d in slot %d: %s", LLU(machine->id), work,
                         item->slot, item->blocked_by);
     }
@@ -111,7 +127,7 @@ static bool has_old_delete_record(struct machine *machine, const struct node_slo
     bool is_old = store_iter_next(iter) && store_iter_delete_record(iter)->deleted_at_ms <
                                                node_ago_ms(machine->node, options->delete_log_retention_ms);
     return store_iter_done(iter) == OK && (state.above_floor_count > options->delete_log_max_records ||
-                                           (is_old && !world_lacks_member(machine->world, view->slot)));
+                                           (is_old && !awaits_lost_node(machine->world, view->slot)));
 }
 
 static bool has_late_replica(struct machine *machine, slot_id slot, struct why *why)

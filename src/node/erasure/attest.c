@@ -151,7 +151,8 @@ static enum err add_slots(struct node *node, struct bytes id, struct arena *aren
     raft_index index = 0;
     bool is_delete = parse_delete_id(node, id, &first, &index);
     statement->slots = slots;
-    for (slot_id slot = is_delete ? first : 0; slot < (is_delete ? first + 1 : node->groups_count); slot++) {
+    slot_id end = is_delete ? first + 1 : node->groups_count;
+    for (slot_id slot = first; slot < end; slot++) {
         struct group *group = &node->groups[slot];
         struct recorded recorded;
         if (!atomic_load(&group->holds) || !replica_is_complete(group))

@@ -36,8 +36,9 @@ struct plan {
     bool is_forced;                               /* a member may lack some of the records to be removed */
     node_id held_by[RAFT_MEMBERS_MAX * 2];        /* members that lack records which are old enough */
     uint32_t held_by_count;
-    uint64_t due_ms; /* how long the oldest record has been past the retention; 0: it is not */
-    bool has_more;   /* the scan stopped at its limit, and more records may be removable */
+    bool is_held_by_job; /* a job that is not purged everywhere keeps records which are old enough */
+    uint64_t due_ms;     /* how long the oldest record has been past the retention; 0: it is not */
+    bool has_more;       /* the scan stopped at its limit, and more records may be removable */
 };
 
 struct bounds {
@@ -173,8 +174,9 @@ static bool make_plan(struct group *group, bool force, struct plan *ret)
         ret->is_forced = true;
         ret->requested_after = ret->floor_after = MAX(bounds.here, state.floor);
     }
-    if (unproven.unpurged_job != 0)
-        ret->requested_after = MAX(MIN(ret->requested_after, unproven.unpurged_job - 1), ret->requested_before);
+    ret->is_held_by_job = unproven.unpurged_job != 0 && unproven.unpurged_job <= ret->requested_after;
+    if (ret->is_held_by_job)
+        ret->requested_after = MAX(unproven.unpurged_job - 1, ret->requested_before);
     for (uint32_t i = 0; i < status.peers_count && !force; i++)
         if (status.peers[i].applied < by_age && ret->held_by_count < ARRAY_LEN(ret->held_by))
             ret->held_by[ret->held_by_count++] = status.peers[i].peer;
@@ -243,9 +245,9 @@ void delete_log_second(struct group *group)
         owed_set(&upkeep->delete_log, node->now_ms, "damaged");
         return;
     }
-    const char *blocked_by = replica_is_halted(group) ? "damaged"
-                             : plan.held_by_count > 0 ? "replica_behind"
-                                                      : "running";
+    const char *blocked_by = replica_is_halted(group)                        ? "damaged"
+                             : plan.held_by_count > 0 || plan.is_held_by_job ? "replica_behind"
+                                                                             : "running";
     upkeep->delete_log = (struct owed){plan.due_ms == 0 ? NULL : blocked_by, (int64_t)(node->now_ms - plan.due_ms)};
     struct raft_pos pos;
     /* If the proposal is refused, the next check retries. */
