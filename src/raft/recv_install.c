@@ -41,14 +41,9 @@ static void refuse(struct raft *raft, const struct raft_packet *packet)
 {
     struct raft_packet *reply = reply_to(raft, packet, packet->install.session);
     reply->flags |= RAFT_REFUSED;
-}
-
-/* Whether this node may have left the group: its rows were removed (the install marker has no target), or its
- * unfinished install does not make it a voter. No commit depends on such a node, so it can refuse an offer and wait
- * for a later target. A voter must not wait, because the leader may be unable to commit more without it. */
-static bool may_have_left(const struct raft *raft)
-{
-    return raft->installing && (raft->install.target.index == 0 || !member_is_voter(&raft->install.config, raft->self));
+    /* This node acknowledges nothing during an install, so a new leader may be unable to commit, and so to offer a later
+     * target. It learns here how far the log is committed. */
+    reply->commit = raft->amnesia ? 0 : raft->commit;
 }
 
 /* Whether this node can start the install. An unfinished full install has removed the old rows, so it needs another full
@@ -57,7 +52,7 @@ static bool is_acceptable(const struct raft *raft, const struct raft_install *of
 {
     if (!raft->suspect && offer->target.index < raft->applied)
         return false; /* applied entries cannot be undone: the leader must first apply more */
-    if (may_have_left(raft) && offer->target.index < raft->log.base.index)
+    if (!raft->suspect && offer->target.index < raft->log.base.index)
         return false; /* the node has acknowledged the entries up to its base, and must not go back */
     if (offer->kind == RAFT_FULL)
         return true;
@@ -185,6 +180,7 @@ enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
          * index below the delta's base: a delta from that lower index can still succeed. */
         p->ordered |= p->install.kind == RAFT_DELTA && p->install.base <= p->applied;
         install_fail(raft, p);
+        state_set_commit(raft, MIN(packet->commit, raft->log.last));
         return OK;
     }
     if (packet->flags & RAFT_INSTALLING) {

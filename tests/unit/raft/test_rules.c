@@ -360,6 +360,29 @@ START_TEST(a_removed_replica_does_not_go_back)
 }
 END_TEST
 
+/* The voter has begun a full install, so its applied index no longer protects the entries up to its base. */
+START_TEST(a_voter_does_not_go_back_with_a_second_install)
+{
+    struct raft_boot boot = plain_boot();
+    boot.install = (struct raft_install){.session = 50, .kind = RAFT_FULL, .target = {2, 40}};
+    boot.install.config = boot.configs[0].config;
+    boot.applied = 0;
+    struct raft *raft = node_of(&boot);
+    struct raft_update update;
+    struct raft_packet offer = packet_of(RAFT_INSTALL, 3, 4); /* the next leader has applied less */
+    offer.install = (struct raft_install){.session = 1,
+                                          .kind = RAFT_FULL,
+                                          .target = {1, boot.base.index - 1},
+                                          .config_pos = {1, 1},
+                                          .config = boot.configs[0].config};
+    ck_assert_int_eq(raft_receive(raft, &offer), OK);
+    struct raft_packet reply = take(raft, RAFT_INSTALL_REPLY, &update);
+    ck_assert_uint_ne(reply.flags & RAFT_REFUSED, 0);
+    ck_assert_uint_ge(reply.commit, boot.base.index); /* so that the leader can apply that far */
+    raft_free(raft);
+}
+END_TEST
+
 START_TEST(an_install_continues_after_a_restart)
 {
     struct raft_boot boot = plain_boot();
@@ -419,6 +442,7 @@ Suite *suite_rules(void)
     return UNIT_SUITE("rules", 10, a_vote_waits_until_it_is_durable, an_election_waits_until_the_term_is_durable,
                       acknowledgements_are_durable_and_verified, appends_that_do_not_match_are_refused,
                       amnesia_ends_with_the_lost_entries, a_damaged_log_needs_a_full_install,
-                      a_damaged_log_may_lose_applied_entries, an_install_continues_after_a_restart,
-                      a_removed_replica_does_not_go_back, memory_of_an_idle_group);
+                      a_damaged_log_may_lose_applied_entries, a_voter_does_not_go_back_with_a_second_install,
+                      an_install_continues_after_a_restart, a_removed_replica_does_not_go_back,
+                      memory_of_an_idle_group);
 }
