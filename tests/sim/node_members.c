@@ -108,7 +108,9 @@ bool world_is_settled(struct world *world, slot_id slot, const struct raft_statu
         return true;
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
-        if (members_is_live(row) && world_has_lost_disk(world, row->id) && !world_heals_itself(world, table, row))
+        bool has_majority = table->places[slot].count > 2; /* without the lost node; its replacement needs that */
+        if (members_is_live(row) && world_has_lost_disk(world, row->id) &&
+            !(has_majority && world_heals_itself(world, table, row)))
             return true;
     }
     for (uint32_t i = 0; i < table->rows_count; i++)
