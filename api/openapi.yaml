@@ -4004,10 +4004,12 @@ components:
       - state
       - lag_ms
     CertificateConsumers:
-      type: object
+      type:
+      - object
+      - 'null'
       description: >-
         How many of the consumers that may have had the messages have confirmed their deletion, and how many have not. Absent if
-        there is no such consumer.
+        there is no such consumer. null if slot 0, which has the consumers, cannot be read.
       properties:
         confirmed:
           type: integer

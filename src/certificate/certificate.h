@@ -101,7 +101,8 @@ struct certificate {
     /* The consumers that may have had the messages, as the issuing node saw them; at most CONSUMERS_MAX of each kind. They
      * are only counted: any client that may read chooses the name of its consumer, and other clients must not see it. */
     uint32_t consumers_confirmed, consumers_pending;
-    uint64_t issuer; /* the node that signs the document */
+    bool are_consumers_unknown; /* slot 0, which has them, could not be read */
+    uint64_t issuer;            /* the node that signs the document */
     uint8_t issuer_key[CERTIFICATE_KEY_BYTES];
 };
 

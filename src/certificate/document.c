@@ -177,9 +177,13 @@ static void put_slots(struct buf *out, const struct certificate_statement *state
     buf_put_u8(out, '"');
 }
 
-/* Writes the consumers and the claim about them, or nothing if there are none. */
+/* Writes the consumers and the claim about them, nothing if there are none, and null if they are not known. */
 static void put_consumers(struct buf *out, const struct certificate *certificate)
 {
+    if (certificate->are_consumers_unknown) {
+        jwrite_member_null(out, "consumers");
+        return;
+    }
     if (certificate->consumers_confirmed + certificate->consumers_pending == 0)
         return;
     jwrite_member_text(out, "consumers_claim", consumers_claim);

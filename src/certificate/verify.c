@@ -188,6 +188,7 @@ static void read_slots(struct bytes text, struct arena *arena, struct certificat
 /* Parses the numbers of consumers. Cuts numbers that are too high, so that the later comparison fails. */
 static void read_consumers(const struct jvalue *counts, struct certificate *ret)
 {
+    ret->are_consumers_unknown = counts != NULL && counts->kind == JVALUE_NULL;
     ret->consumers_confirmed = (uint32_t)MIN(get_number(counts, "confirmed"), (uint64_t)CONSUMERS_MAX);
     ret->consumers_pending = (uint32_t)MIN(get_number(counts, "pending"), (uint64_t)CONSUMERS_MAX);
 }

@@ -126,3 +126,21 @@ def test_what_is_proven_stays_proven(_daemon):
                 retry(lambda: Client(node).post("/v1/messages:count", {"from_uid": "ann"}, expect=200), 60, "all slots have a leader")
                 equal(proven(Client(node)), (facts, {other.id for other in others}))
             cluster.start([down], timeout=60)
+
+
+def test_the_certificate_of_a_delete_needs_only_its_slot(_daemon):
+    with TemporaryCluster(*STEADY, "--cluster-replica-count", "1") as cluster:
+        client = Client(cluster.nodes[0])
+
+        def holder(slot):
+            return retry(lambda: client.get(f"/v1/slots/{slot}", expect=200).json["leader"], 60, "a leader")
+        deletes = []
+        for number in range(20):
+            client.send((2, f"alone-{number}"))
+            deletes.append(client.delete(f"/v1/channels/2/alone-{number}?erase=true", expect=200).json["delete_id"])
+        delete = next(one for one in deletes if holder(one.split("-")[0]) != holder(0))
+        before = client.get(f"/v1/deletes/{delete}/certificate?wait=45s", expect=200).json
+        client, down = Client(cluster.node(holder(delete.split("-")[0]))), cluster.node(holder(0))
+        down.stop(30)
+        after = client.get(f"/v1/deletes/{delete}/certificate", expect=200).json
+        equal((after["delete"], after["consumers"]), (before["delete"], None))

@@ -120,6 +120,9 @@ static void print_remains(const struct certificate *certificate, struct buf *out
     buf_append_string(out, "\n\nWhat remains:\n");
     for (uint32_t i = 0; i < count; i++)
         buf_printf(out, "- %s\n", words[i]);
+    if (certificate->are_consumers_unknown)
+        buf_append_string(
+            out, "- Consumers may have copies. The issuer could not tell whether they have confirmed the delete.\n");
     if (certificate->consumers_confirmed > 0)
         buf_printf(out, "- Consumers that say that they have deleted their copies: %u. No node can check that.\n",
                    certificate->consumers_confirmed);

@@ -169,18 +169,15 @@ static void replicas_answered(struct request *req)
         reply_or_wait(req);
 }
 
-/* Finds out which consumers have confirmed the delete. If slot 0 could not be read, a request for a certificate fails;
- * a request for the status reports the confirmations as unknown. */
+/* Finds out which consumers have confirmed the delete. If slot 0 could not be read, they are unknown. */
 static void consumers_read(struct request *req)
 {
     struct status_state *state = req->state;
     const struct confirmable deletes = {selection_of_record(state->record.channel, state->record.trace),
                                         &state->log_index, req->slot, .slots_count = 1};
-    struct why why = {.err = OK};
-    enum err err = confirmations_take(req, &deletes, &state->confirmations, &why);
-    if (err != OK && state->is_certificate) {
-        reply_problem(req, err, &why);
-    } else if (state->proof.is_purged || state->has_asked_replicas) {
+    enum err err = confirmations_take(req, &deletes, &state->confirmations, NULL);
+    (void)err;
+    if (state->proof.is_purged || state->has_asked_replicas) {
         reply_or_wait(req);
     } else {
         req->timed_from_ms = clock_mono_ms();

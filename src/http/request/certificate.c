@@ -63,6 +63,7 @@ static enum err assemble(struct request *req, struct arena *arena, struct why *w
     for (uint32_t i = 0; i < issuing->confirmations->count; i++)
         certificate.consumers_confirmed += issuing->confirmations->items[i].is_confirmed;
     certificate.consumers_pending = issuing->confirmations->count - certificate.consumers_confirmed;
+    certificate.are_consumers_unknown = !issuing->confirmations->is_known;
     buf_clear(&req->out);
     certificate_write(&certificate, node_key(node), &req->out);
     return certificate_verify(buf_bytes(&req->out), arena, &(struct certificate){0}, why);

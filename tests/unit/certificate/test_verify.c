@@ -508,6 +508,10 @@ START_TEST(the_issuer_signs_the_consumers)
     ck_assert(read.consumers_confirmed == 3 && read.consumers_pending == 1);
     memcpy(strstr(buf_string(&document), "\"pending\": 1"), "\"pending\": 0", 12);
     ck_assert_int_eq(certificate_verify(buf_bytes(&document), &arena, &read, NULL), ERR_BAD_FORMAT);
+    sample.certificate.are_consumers_unknown = true;
+    sample_write(&sample, &document);
+    ck_assert_int_eq(certificate_verify(buf_bytes(&document), &arena, &read, NULL), OK);
+    ck_assert(read.are_consumers_unknown && read.consumers_pending == 0);
     buf_done(&document);
     sample_done(&sample);
     arena_done(&arena);
