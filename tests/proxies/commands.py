@@ -48,7 +48,8 @@ def use_messages(ctl, name):
 
 def use_proof(ctl, cluster, name):
     up = cluster.others(ctl.down)
-    keys = [{"node": node.id, "key": node.ask("GET", "/version").json["certificate_key"]} for node in up]
+    keys = [{"node": node.id, "key": node.ask("GET", "/version").json["certificate_key"], "name": str(node.id)}
+            for node in up]
     for _ in cluster.nodes:  # each run begins at the next node
         equal(ctl.json("certificate keys", if_down=UNREACHABLE)["keys"], keys)
     (ctl.proxy.folder / "keys").write_text(ctl("certificate keys", if_down=UNREACHABLE))

@@ -52,8 +52,9 @@ static json_t *keys_json(const json_t *cluster)
     JTREE_EACH (node, json_object_get(cluster, "nodes")) {
         const char *key = jtree_get_text(json_object_get(node, "report"), "certificate_key", NULL);
         if (key != NULL)
-            json_array_append_new(
-                keys, JTREE_OBJECT({"node", jtree_u64(jtree_get_u64(node, "id", 0))}, {"key", jtree_text(key)}));
+            json_array_append_new(keys, JTREE_OBJECT({"node", jtree_u64(jtree_get_u64(node, "id", 0))},
+                                                     {"key", jtree_text(key)},
+                                                     {"name", jtree_text(jtree_get_text(node, "name", ""))}));
     }
     return JTREE_OBJECT({"cluster", jtree_text(jtree_get_text(cluster, "identity", ""))},
                         {"replicas", jtree_u64(count_replicas(cluster))}, {"keys", keys});
@@ -61,13 +62,14 @@ static json_t *keys_json(const json_t *cluster)
 
 static int show_keys(const json_t *root)
 {
-    static const char *const heads[] = {"CLUSTER", "REPLICAS", "NODE", "KEY"};
+    static const char *const heads[] = {"CLUSTER", "REPLICAS", "NODE", "KEY", "NAME"};
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     JTREE_EACH (key, json_object_get(root, "keys")) {
         ctl_add_text(table, root, "cluster");
         ctl_add_u64(table, root, "replicas");
         ctl_add_u64(table, key, "node");
         ctl_add_text(table, key, "key");
+        ctl_add_text(table, key, "name");
     }
     return ctl_write_table_take(table);
 }
@@ -93,6 +95,7 @@ int ctl_run_certificate_keys(struct ctl *ctl)
 struct saved_key {
     uint64_t replicas, node;
     uint8_t key[CERTIFICATE_KEY_BYTES];
+    struct bytes name; /* borrowed from the file's text; empty if the line has none */
 };
 
 /* The saved keys of one cluster. */
@@ -121,18 +124,28 @@ static struct bytes take_until(struct bytes *text, char end)
     return taken;
 }
 
+/* Returns the next line without its line end, which may be CRLF, and moves *text past it. */
+static struct bytes take_line(struct bytes *text)
+{
+    struct bytes line = take_until(text, '\n');
+    if (line.len > 0 && line.data[line.len - 1] == '\r')
+        line.len--;
+    return line;
+}
+
 static struct saved_keys read_keys(struct bytes text, const char *cluster, struct arena *arena)
 {
     struct saved_keys keys = {.count = 0};
     uint32_t capacity = 0;
     while (text.len > 0) {
-        struct bytes line = take_until(&text, '\n');
+        struct bytes line = take_line(&text);
         struct saved_key saved;
         if (!bytes_is_equal(take_until(&line, ' '), bytes_of_string(cluster)) ||
             !number_parse(take_until(&line, ' '), UINT64_MAX, &saved.replicas) ||
             !number_parse(take_until(&line, ' '), UINT64_MAX, &saved.node) ||
             !certificate_key_parse(take_until(&line, ' '), saved.key))
             continue;
+        saved.name = take_until(&line, ' ');
         if (keys.count == capacity)
             keys.items = arena_grow(arena, keys.items, keys.count, &capacity, sizeof(saved));
         keys.items[keys.count++] = saved;
@@ -141,12 +154,35 @@ static struct saved_keys read_keys(struct bytes text, const char *cluster, struc
     return keys;
 }
 
-static bool has_key(const struct saved_keys *keys, uint64_t node, const uint8_t key[CERTIFICATE_KEY_BYTES])
+static const struct saved_key *find_key(const struct saved_keys *keys, uint64_t node,
+                                        const uint8_t key[CERTIFICATE_KEY_BYTES])
 {
     for (uint32_t i = 0; i < keys->count; i++)
         if (keys->items[i].node == node && memcmp(keys->items[i].key, key, CERTIFICATE_KEY_BYTES) == 0)
-            return true;
-    return false;
+            return &keys->items[i];
+    return NULL;
+}
+
+static const struct saved_key *first_with_same_name(const struct saved_keys *keys, const struct saved_key *saved)
+{
+    for (uint32_t i = 0; i < keys->count && saved->name.len > 0; i++)
+        if (bytes_is_equal(keys->items[i].name, saved->name))
+            return &keys->items[i];
+    return saved;
+}
+
+/* Like certificate_count_signers, but all keys of one name count once. A node that replaces itself keeps its name and
+ * gets a new id and key, so whoever runs it can collect keys. The keys of all members must be saved. */
+static uint32_t count_named_signers(const struct certificate *certificate, const struct saved_keys *keys)
+{
+    struct certificate_part parts[CERTIFICATE_MEMBERS_MAX];
+    for (uint32_t i = 0; i < certificate->parts_count; i++) {
+        parts[i] = certificate->parts[i];
+        const struct saved_key *saved = find_key(keys, parts[i].statement.node, parts[i].public_key);
+        memcpy(parts[i].public_key, first_with_same_name(keys, saved)->key, CERTIFICATE_KEY_BYTES);
+    }
+    const struct certificate by_name = {.parts = parts, .parts_count = certificate->parts_count};
+    return MIN(certificate_count_signers(certificate), certificate_count_signers(&by_name));
 }
 
 /* Checks that all keys in the certificate are among the saved keys, and that enough replicas have signed. Errors:
@@ -155,12 +191,12 @@ static enum err check_keys(const struct certificate *certificate, const struct s
 {
     if (keys->count == 0)
         return why_set(why, ERR_BAD_FORMAT, "it has no key of the certificate's cluster");
-    bool are_saved = has_key(keys, certificate->issuer, certificate->issuer_key);
+    bool are_saved = find_key(keys, certificate->issuer, certificate->issuer_key) != NULL;
     for (uint32_t i = 0; i < certificate->parts_count; i++)
-        are_saved &= has_key(keys, certificate->parts[i].statement.node, certificate->parts[i].public_key);
+        are_saved &= find_key(keys, certificate->parts[i].statement.node, certificate->parts[i].public_key) != NULL;
     if (!are_saved)
         return why_set(why, ERR_BAD_FORMAT, "it does not have all keys");
-    uint32_t signers = certificate_count_signers(certificate);
+    uint32_t signers = count_named_signers(certificate, keys);
     if (signers <= keys->replicas / 2)
         return why_set(why, ERR_BAD_FORMAT, "the cluster has %s, and a majority must sign, but only %u did",
                        client_plural(keys->replicas, "replica").text, signers);
@@ -187,8 +223,9 @@ int ctl_read_salt(const char *path, struct buf *salt)
     struct why why = {.text = ""};
     int code = CTL_OK;
     buf_printf(&name, "%s" CTL_SALT_SUFFIX, path);
-    enum err err = file_read(buf_string(&name), CERTIFICATE_SALT_DIGITS + 1, salt, &why);
+    enum err err = file_read(buf_string(&name), CERTIFICATE_SALT_DIGITS + strlen("\r\n"), salt, &why);
     salt->len -= salt->len > 0 && salt->data[salt->len - 1] == '\n';
+    salt->len -= salt->len > 0 && salt->data[salt->len - 1] == '\r';
     if (err != OK && err != ERR_NOT_FOUND)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
     else if (err == OK && !certificate_is_salt(buf_bytes(salt)))
@@ -268,6 +305,7 @@ static int print_verdict(const struct ctl *ctl, const struct verdict *verdict)
             &out, verdict->has_saved_keys
                       ? "\nA majority of the replicas has signed this, with keys that were saved before.\n"
                       : "\nA majority of the replicas has signed this. The keys were not compared with saved ones.\n");
+        summary_append_consumers(&verdict->certificate, &out);
     }
     if (ctl->flags.is_verbose)
         summary_append_details(&verdict->certificate, &out);

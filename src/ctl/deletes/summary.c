@@ -120,6 +120,12 @@ static void print_remains(const struct certificate *certificate, struct buf *out
     buf_append_string(out, "\n\nWhat remains:\n");
     for (uint32_t i = 0; i < count; i++)
         buf_printf(out, "- %s\n", words[i]);
+}
+
+void summary_append_consumers(const struct certificate *certificate, struct buf *out)
+{
+    if (certificate->are_consumers_unknown || certificate->consumers_confirmed + certificate->consumers_pending > 0)
+        buf_printf(out, "\nOnly node %llu states this:\n", (unsigned long long)certificate->issuer);
     if (certificate->are_consumers_unknown)
         buf_append_string(
             out, "- Consumers may have copies. The issuer could not tell whether they have confirmed the delete.\n");

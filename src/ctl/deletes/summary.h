@@ -12,6 +12,8 @@ void summary_append_claim(const struct certificate *certificate, struct buf *out
 /* Appends whose and which messages were erased, when, and what can remain. `named` holds the user and channel names
  * that were verified against the job, or is NULL. */
 void summary_append(const struct certificate *certificate, const struct selection *named, struct buf *out);
+/* Appends the numbers of consumers, if there are any. Only the issuer signs them, and the text says so. */
+void summary_append_consumers(const struct certificate *certificate, struct buf *out);
 /* Appends the cluster, the key of each member and its slots. */
 void summary_append_details(const struct certificate *certificate, struct buf *out);
 

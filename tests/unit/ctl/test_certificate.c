@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "certificate/certificate.h"
+#include "ctl/deletes/summary.h"
 #include "sys/file.h"
 
 #define VALID "tests/fuzz/corpus/certificate/valid"
@@ -28,12 +29,13 @@ END_TEST
 
 START_TEST(keys_are_those_that_nodes_report)
 {
-    struct probe probe = {
-        .rows = {{"GET /v1/cluster", "{\"identity\":\"" CLUSTER "\",\"replica_count\":3,"
-                                     "\"nodes\":[{\"id\":1,\"report\":{\"certificate_key\":\"" KEY "\"}},{\"id\":2}],"
-                                     "\"unreachable\":[{\"node\":2,\"detail\":\"no answer\"}]}"}}};
+    struct probe probe = {.rows = {{"GET /v1/cluster", "{\"identity\":\"" CLUSTER "\",\"replica_count\":3,"
+                                                       "\"nodes\":[{\"id\":1,\"name\":\"db1\","
+                                                       "\"report\":{\"certificate_key\":\"" KEY "\"}},{\"id\":2}],"
+                                                       "\"unreachable\":[{\"node\":2,\"detail\":\"no answer\"}]}"}}};
     ck_assert_int_eq(PROBE(&probe, "certificate", "keys"), CTL_UNREACHABLE);
-    ck_assert_str_eq(probe.out, "CLUSTER           REPLICAS  NODE  KEY\n" CLUSTER "  2         1     " KEY "\n");
+    ck_assert(probe_said(&probe, "CLUSTER           REPLICAS  NODE  KEY  "));
+    ck_assert(probe_said(&probe, "  NAME\n" CLUSTER "  2         1     " KEY "  db1\n"));
     ck_assert(probe_told(&probe, "node 2 is left out: no answer"));
 }
 END_TEST
@@ -94,6 +96,58 @@ START_TEST(verify_compares_the_keys)
 }
 END_TEST
 
+/* Whoever runs a node can empty its volume, and so get a second key with a new id. */
+START_TEST(the_keys_of_one_name_count_once)
+{
+    struct probe probe = {.rows = {{NULL}}};
+    ck_assert_int_eq(verify(&probe, "C 3 1 X db1\nC 3 2 Y db1\nC 3 3 Z db1\n"), CTL_REFUSED);
+    ck_assert(probe_told(&probe, "a majority must sign, but only 1 did"));
+    ck_assert_int_eq(verify(&probe, "C 5 1 X db1\nC 5 2 Y db2\nC 5 3 Z db1\n"), CTL_REFUSED);
+    ck_assert_int_eq(verify(&probe, "C 3 1 X db1\nC 3 2 Y db2\nC 3 3 Z db1\n"), CTL_OK);
+    ck_assert_int_eq(verify(&probe, "C 5 9 " KEY " db1\nC 5 1 X db1\nC 5 2 Y db2\nC 5 3 Z db3\n"), CTL_OK);
+}
+END_TEST
+
+START_TEST(keys_and_salt_may_have_windows_line_ends)
+{
+    struct probe probe = {.rows = {{NULL}}};
+    ck_assert_int_eq(verify(&probe, "C 3 1 X\r\nC 3 2 Y db2\r\nC 3 3 Z db3\r\n"), CTL_OK);
+    ck_assert_int_eq(verify(&probe, "C 3 1 X db1\r\nC 3 2 Y db1\nC 3 3 Z db1\n"), CTL_REFUSED);
+    struct buf document = BUF_INIT;
+    char *folder = unit_temp_dir(), path[4096], salt_path[4096];
+    snprintf(path, sizeof(path), "%s/job", folder);
+    snprintf(salt_path, sizeof(salt_path), "%s/job.salt", folder);
+    free(folder);
+    ck_assert_int_eq(file_read(VALID_JOB, CERTIFICATE_MAX_BYTES, &document, NULL), OK);
+    ck_assert_int_eq(file_write_atomic(path, buf_bytes(&document), 0600, NULL), OK);
+    ck_assert_int_eq(file_write_atomic(salt_path, bytes_of_string(SALT "\r\n"), 0600, NULL), OK);
+    buf_done(&document);
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", path, "--from-uid", "ann"), CTL_UNPROVEN);
+    ck_assert(probe_said(&probe, "Whose:       ann\n"));
+}
+END_TEST
+
+START_TEST(the_summary_says_that_one_node_counts_the_consumers)
+{
+    struct buf document = BUF_INIT, out = BUF_INIT;
+    struct certificate found;
+    struct arena arena;
+    arena_init(&arena);
+    ck_assert_int_eq(file_read(VALID, CERTIFICATE_MAX_BYTES, &document, NULL), OK);
+    ck_assert_int_eq(certificate_verify(buf_bytes(&document), &arena, &found, NULL), OK);
+    found.issuer = 2;
+    found.consumers_confirmed = 7;
+    found.consumers_pending = 0;
+    summary_append_consumers(&found, &out);
+    ck_assert_str_eq(buf_string(&out),
+                     "\nOnly node 2 states this:\n"
+                     "- Consumers that say that they have deleted their copies: 7. No node can check that.\n");
+    arena_done(&arena);
+    buf_done(&document);
+    buf_done(&out);
+}
+END_TEST
+
 START_TEST(verify_says_what_a_job_has_deleted)
 {
     struct probe probe = {.rows = {{NULL}}};
@@ -139,5 +193,7 @@ END_TEST
 Suite *suite_certificate(void)
 {
     return UNIT_SUITE("certificate", 30, get_does_not_format_the_certificate, keys_are_those_that_nodes_report,
-                      verify_compares_the_keys, verify_says_what_a_job_has_deleted, verify_checks_the_names_of_a_job);
+                      verify_compares_the_keys, the_keys_of_one_name_count_once,
+                      keys_and_salt_may_have_windows_line_ends, the_summary_says_that_one_node_counts_the_consumers,
+                      verify_says_what_a_job_has_deleted, verify_checks_the_names_of_a_job);
 }
