@@ -2052,7 +2052,7 @@ paths:
       - admin
       summary: >-
         Returns a job of any node, or one of the cluster. The reply is 503 while the job's node cannot be reached,
-        and 404 if the node no longer has the job.
+        or its state depends on a slot that cannot be read, and 404 if the node no longer has the job.
       parameters:
       - $ref: '#/components/parameters/job_id'
       - name: wait_for

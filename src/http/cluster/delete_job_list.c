@@ -125,7 +125,7 @@ static bool is_confirmed(const struct listing *listing, const struct job_sum *jo
 static void offer(struct request *req, struct listing *listing, const struct job_sum *job)
 {
     const struct job_reading *reading = &listing->reading;
-    if (!job_sum_exists(reading, job))
+    if (!job_sum_exists(reading, job) || job_sum_is_unknown(reading, job))
         return;
     struct job_view view = job_sum_view(reading, job);
     bool is_settled = job_sum_is_purged(reading, job) && listing->has_consumers && is_confirmed(listing, job);

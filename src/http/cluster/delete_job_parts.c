@@ -139,6 +139,11 @@ static bool may_be_beginning(const struct job_reading *reading, const struct job
     return node_time_ms(http_node(http)) < job->first.began_ms + HTTP_TUNED(http, request_timeout_ms);
 }
 
+bool job_sum_is_unknown(const struct job_reading *reading, const struct job_sum *job)
+{
+    return reading->unread > 0 && job->parts[DELETE_JOB_RUNNING] == 0 && job->unapplied == 0;
+}
+
 enum node_job_state job_sum_state(const struct job_reading *reading, const struct job_sum *job)
 {
     if (job->parts[DELETE_JOB_RUNNING] > 0 || reading->unread > 0)

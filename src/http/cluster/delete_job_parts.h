@@ -42,6 +42,9 @@ uint32_t job_sum_slots(const struct job_sum *job); /* the number of slots that h
 /* Whether clients see the job. They do not if no slot has it, if their token does not allow it, or if it has expired in
  * some slots. */
 bool job_sum_exists(const struct job_reading *reading, const struct job_sum *job);
+/* Returns whether only the slots that cannot be read could tell if the job is done. Such a job is not shown, because it
+ * may have been shown as done before. */
+bool job_sum_is_unknown(const struct job_reading *reading, const struct job_sum *job);
 enum node_job_state job_sum_state(const struct job_reading *reading, const struct job_sum *job);
 /* A job that has begun in some slots only can be cancelled too. That takes it off the list of open jobs. */
 bool job_sum_is_cancellable(const struct job_reading *reading, const struct job_sum *job);

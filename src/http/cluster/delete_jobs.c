@@ -273,6 +273,11 @@ static void show(struct request *req, const struct one_job *job)
         certify(req, job);
         return;
     }
+    if (job_sum_is_unknown(&job->reading, sum_of(job))) {
+        free_answers(req, job);
+        reply_call_error(req, &job->reading.fault);
+        return;
+    }
     struct job_view view = job_sum_view(&job->reading, sum_of(job));
     size_t most = job->open_count * (1 + ARRAY_LEN(req->calls->admin->items));
     struct node_job_item *items = arena_alloc(&req->arena, most * sizeof(*items));

@@ -534,7 +534,6 @@ function stepsOf(progress) {
     "aria-label": (i < done ? "" : "not yet ") + step }, step)));
 }
 
-// Saves the reply byte for byte: `lethectl certificate verify` accepts no other form.
 async function saveCertificate(list, id) {
   const address = URL.createObjectURL(await ask(list + id + "/certificate", { asFile: true }));
   el("a", { href: address, download: "certificate-" + id + ".json" }).click();

@@ -73,8 +73,7 @@ struct node {
     struct jobs *jobs;
     uint32_t job_looks;
     uint32_t delete_parts; /* 0: deletes are not cut */
-    bool forgets;
-    bool holds;
+    bool forgets, holds;
     uint32_t held;
     struct cond released;
 };
@@ -1317,6 +1316,16 @@ static bool is_listed(const struct msg_jobs_query *query, const struct msg_delet
 }
 
 /* Every list has all jobs, and a query by ids may have only one. */
+void fake_node_finish_jobs(struct node *node)
+{
+    mutex_lock(&node->lock);
+    for (struct fake_job *at = node->delete_jobs; at != NULL; at = at->next) {
+        at->part.state = DELETE_JOB_DONE;
+        at->part.is_applied_everywhere = at->part.is_purged_everywhere = true;
+    }
+    mutex_unlock(&node->lock);
+}
+
 static enum err list_delete_jobs(struct node *node, const struct msg_jobs_query *query, struct arena *arena,
                                  struct msg_delete_jobs *ret)
 {

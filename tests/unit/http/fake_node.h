@@ -15,6 +15,7 @@ void fake_node_free(struct node *node);
 void fake_node_fail(struct node *node, enum node_call_kind kind, enum err err, node_id leader);
 /* Makes all calls for this slot fail with err. OK ends this. */
 void fake_node_fail_slot(struct node *node, uint32_t slot, enum err err);
+void fake_node_finish_jobs(struct node *node); /* all delete jobs are done, and purged everywhere */
 /* Makes node_call_start itself fail. */
 void fake_node_refuse(struct node *node, enum err err);
 uint64_t fake_node_refused_early(struct node *node); /* number of sends refused before their body was read */

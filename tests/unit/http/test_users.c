@@ -173,6 +173,23 @@ START_TEST(a_job_that_waits_names_the_nodes)
 }
 END_TEST
 
+START_TEST(a_job_that_is_done_does_not_run_again)
+{
+    char job[64];
+    start();
+    ck_assert_int_eq(ask_ann("delete", ""), 202);
+    take_job(job);
+    fake_node_finish_jobs(node);
+    ck_assert_int_eq(ask("GET", job), 200);
+    ck_assert(client_has(&client, "\"state\":\"done\""));
+    fake_node_fail_slot(node, 7, ERR_NO_LEADER);
+    ck_assert_int_eq(ask("GET", job), 503);
+    ck_assert_int_eq(ask("GET", "/v1/jobs"), 200);
+    ck_assert(client_has(&client, "\"unknown\":\"told to fail\"") && !client_has(&client, "delete_messages"));
+    stop();
+}
+END_TEST
+
 START_TEST(slots_without_a_leader)
 {
     char job[64];
@@ -238,6 +255,6 @@ END_TEST
 Suite *suite_users(void)
 {
     return UNIT_SUITE("users", 60, counts, refuses_bad_requests, begins_a_job_in_all_slots,
-                      a_job_that_waits_names_the_nodes, slots_without_a_leader, exports_can_be_resumed,
-                      a_running_job_has_no_certificate);
+                      a_job_that_waits_names_the_nodes, a_job_that_is_done_does_not_run_again, slots_without_a_leader,
+                      exports_can_be_resumed, a_running_job_has_no_certificate);
 }
