@@ -3,7 +3,7 @@
  * a search of the data directories finds them, erases them, and checks that the search no longer does.
  *
  * The values are: payloads that are deleted with each form of delete request, a payload that is refused, a payload
- * of a blocked user, the names of a user and a channel, and a client_msg_no. The first message is edited twice; its
+ * of a blocked user (which no node stores), the names of a user and a channel, and a client_msg_no. The first message is edited twice; its
  * earlier versions must disappear while the other messages still exist. After the deletes, the first message and
  * that of the blocked user are sent again, and then the user and the channel are erased. The last search also looks
  * for hashes of the payloads. */
@@ -118,8 +118,7 @@ static void append_message(const struct drill *drill, size_t value, struct buf *
 }
 
 /* Sends the values [first, first + count) in one batch, and checks that the server accepts exactly `stored` of them.
- * *ret_ms gets the timestamp of the first. Each batch also has the blocked user's message (BLOCKED): as part of a
- * batch, it is written to the Raft log although it is refused. */
+ * *ret_ms gets the timestamp of the first. Each batch also has the blocked user's message (BLOCKED), which is refused. */
 static int send_values(const struct drill *drill, size_t first, size_t count, size_t stored, uint64_t *ret_ms)
 {
     struct buf body = BUF_INIT;
@@ -184,12 +183,17 @@ static int search_hashes(const struct drill *drill, const char *dir, struct buf 
     return code;
 }
 
-/* Searches all data directories for the values. Before the deletes, waits until each directory has all of them.
+/* Before the deletes, a node has all values except BLOCKED, which the leader keeps out of the log. */
+static bool is_expected(const struct ctl_found *found, bool is_deleted)
+{
+    return is_deleted ? found->payloads == 0 : found->payloads >= VALUES - 1;
+}
+
+/* Searches all data directories for the values. Before the deletes, waits until each directory has them.
  * Afterwards (is_deleted), none may be found. */
 static int search_all(struct drill *drill, bool is_deleted)
 {
     const struct flag_list *dirs = &drill->ctl->flags.data_dirs;
-    size_t wanted = is_deleted ? 0 : VALUES;
     uint64_t until_ms = clock_mono_ms() + (is_deleted ? 0 : FIND_MS);
     struct buf out = BUF_INIT;
     int code = CTL_OK, result = CTL_OK;
@@ -197,8 +201,8 @@ static int search_all(struct drill *drill, bool is_deleted)
     json_object_set_new(drill->json, is_deleted ? "after" : "before", list);
     for (size_t i = 0; i < dirs->count && code == CTL_OK; i++) {
         struct ctl_found found = {.place = BUF_INIT};
-        while ((code = search_dir(drill->search, dirs->items[i], &found)) == CTL_OK && found.payloads != wanted &&
-               clock_mono_ms() < until_ms) {
+        while ((code = search_dir(drill->search, dirs->items[i], &found)) == CTL_OK &&
+               !is_expected(&found, is_deleted) && clock_mono_ms() < until_ms) {
             buf_done(&found.place);
             ctl_sleep_ms(RETRY_MS);
         }
@@ -208,7 +212,7 @@ static int search_all(struct drill *drill, bool is_deleted)
         }
         if (code == CTL_OK && is_deleted)
             code = search_hashes(drill, dirs->items[i], &out, json_array_get(list, i), &result);
-        if (found.payloads != wanted)
+        if (!is_expected(&found, is_deleted))
             result = CTL_REFUSED;
         buf_done(&found.place);
     }
