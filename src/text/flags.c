@@ -58,6 +58,12 @@ static enum err set_time(const struct flag *flag, const char *text, struct why *
     return OK;
 }
 
+static bool is_time(const char *text)
+{
+    uint64_t ms = 0;
+    return times_parse_duration(bytes_of_string(text), UINT64_MAX, &ms);
+}
+
 static enum err set_switch(const struct flag *flag, const char *text, struct why *why)
 {
     bool is_true = strcmp(text, "true") == 0;
@@ -165,6 +171,10 @@ enum err flags_parse(const struct flag *flags, size_t count, int argc, char *con
             if (i + 1 >= argc)
                 return why_set(why, ERR_BAD_PARAMETER, "--%s needs a value", flag->name);
             value = argv[++i];
+        } else if (value == NULL && i + 1 < argc && is_time(argv[i + 1])) {
+            /* It would become an argument, such as the user whose messages are erased. */
+            return why_set(why, ERR_BAD_PARAMETER, "write --%s=%.60s, or put the argument before --%s", flag->name,
+                           argv[i + 1], flag->name);
         }
         bool is_empty = value != NULL && value[strspn(value, flag->kind == FLAG_LIST ? "," : "")] == '\0';
         if (is_empty && flag->set == NULL)

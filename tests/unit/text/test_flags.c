@@ -81,6 +81,7 @@ START_TEST(test_refusals)
                                           {"--list", "", "--list is empty"},
                                           {"--list", ",", "--list is empty"},
                                           {"--time", "5y", "must be a time"},
+                                          {"--maybe", "8s", "write --maybe=8s"},
                                           {"--numbr", "1", "did you mean '--number'?"},
                                           {"--secret=s", NULL, "flag '--secret'; see --help"},
                                           {"--zone", NULL, "did you mean '--time-zone'?"},
