@@ -86,6 +86,8 @@ static void print_job(const json_t *job, bool has_bar, struct buf *out)
         client_print_bar(progress, out);
     else
         buf_printf(out, "%d %%", (int)(progress * 100));
+    if (json_object_get(job, "messages") != NULL) /* progress stays at 0 while a node is down */
+        buf_printf(out, ", %s deleted", client_plural(jtree_get_u64(job, "messages", 0), "message").text);
     if (eta_ms > 0 && !is_over(job)) {
         buf_append_string(out, ", ");
         ctl_print_duration(eta_ms, out);

@@ -28,7 +28,7 @@ START_TEST(test_delete_waits_for_nodes)
 {
 #define RUNNING                                                                                                        \
     "{\"id\":\"" JOB "\",\"kind\":\"delete_messages\",\"state\":\"running\",\"progress\":0.5,"                         \
-    "\"node\":null,\"items\":[{\"slot\":1,\"nodes\":[{\"node\":1,\"result\":\"applied\","                              \
+    "\"messages\":12,\"node\":null,\"items\":[{\"slot\":1,\"nodes\":[{\"node\":1,\"result\":\"applied\","              \
     "\"reason\":null},{\"node\":2,\"result\":\"pending\",\"reason\":null},"                                            \
     "{\"node\":3,\"result\":\"pending\",\"reason\":\"node_down\"}]},"                                                  \
     "{\"slot\":2,\"nodes\":[{\"node\":3,\"result\":\"pending\",\"reason\":\"node_down\"}]}]}"
@@ -38,8 +38,9 @@ START_TEST(test_delete_waits_for_nodes)
                  {"GET /v1/jobs/" JOB " ", "{\"id\":\"" JOB "\",\"state\":\"done\",\"messages\":12}"}}};
     ck_assert_int_eq(PROBE(&probe, "messages", "delete", "--from-uid", "a/b", "--yes"), CTL_OK);
     ck_assert(!probe_sent(&probe, "dry_run"));
-    ck_assert_msg(probe_told(&probe, "delete_messages " JOB ": running 50 %; waits for node 3 (it is down)\n"), "%s",
-                  probe.err);
+    ck_assert_msg(probe_told(&probe, "delete_messages " JOB
+                                     ": running 50 %, 12 messages deleted; waits for node 3 (it is down)\n"),
+                  "%s", probe.err);
     ck_assert(probe_said(&probe, "deleted 12 messages of a/b on all nodes\n"));
     ck_assert(probe_said(&probe, "lethectl certificate get " JOB "\n"));
     struct probe late = {.rows = {BEGUN, {"GET /v1/jobs/" JOB " ", RUNNING}}};
