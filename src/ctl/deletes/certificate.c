@@ -185,17 +185,27 @@ static uint32_t count_named_signers(const struct certificate *certificate, const
     return MIN(certificate_count_signers(certificate), certificate_count_signers(&by_name));
 }
 
+static enum err lacks_key(uint64_t node, struct why *why)
+{
+    return why_set(
+        why, ERR_BAD_FORMAT,
+        "it lacks the key that signed for node %llu (if that node is new, add its key with 'certificate keys')",
+        (unsigned long long)node);
+}
+
 /* Checks that all keys in the certificate are among the saved keys, and that enough replicas have signed. Errors:
  * ERR_BAD_FORMAT. */
 static enum err check_keys(const struct certificate *certificate, const struct saved_keys *keys, struct why *why)
 {
     if (keys->count == 0)
         return why_set(why, ERR_BAD_FORMAT, "it has no key of the certificate's cluster");
-    bool are_saved = find_key(keys, certificate->issuer, certificate->issuer_key) != NULL;
-    for (uint32_t i = 0; i < certificate->parts_count; i++)
-        are_saved &= find_key(keys, certificate->parts[i].statement.node, certificate->parts[i].public_key) != NULL;
-    if (!are_saved)
-        return why_set(why, ERR_BAD_FORMAT, "it does not have all keys");
+    if (find_key(keys, certificate->issuer, certificate->issuer_key) == NULL)
+        return lacks_key(certificate->issuer, why);
+    for (uint32_t i = 0; i < certificate->parts_count; i++) {
+        const struct certificate_part *part = &certificate->parts[i];
+        if (find_key(keys, part->statement.node, part->public_key) == NULL)
+            return lacks_key(part->statement.node, why);
+    }
     uint32_t signers = count_named_signers(certificate, keys);
     if (signers <= keys->replicas / 2)
         return why_set(why, ERR_BAD_FORMAT, "the cluster has %s, and a majority must sign, but only %u did",

@@ -78,11 +78,11 @@ START_TEST(verify_compares_the_keys)
     } rows[] = {
         {"", "it has no key of the certificate's cluster"},
         {"other 3 1 X\nother 3 2 Y\nother 3 3 Z\n", "it has no key of the certificate's cluster"},
-        {"C 3 1 X\nC 3 2 Y\nother 3 3 Z\n", "it does not have all keys"},
-        {"C 3 1 X\nC 3 2 Y\nC 3 3 Y\n", "it does not have all keys"},
-        {"C 3 1 X\nC 3 2 Y\nC 3 3Z\n", "it does not have all keys"},
-        {"C 3 1 X\nC 3 2 Y\nC 3 3 Zx\n", "it does not have all keys"},
-        {"C 3 1 X\nC 3 2 Y\nC 3 4 Z\n", "it does not have all keys"},
+        {"C 3 1 X\nC 3 2 Y\nother 3 3 Z\n", "it lacks the key that signed for node 3"},
+        {"C 3 1 X\nC 3 2 Y\nC 3 3 Y\n", "it lacks the key that signed for node 3"},
+        {"C 3 1 X\nC 3 2 Y\nC 3 3Z\n", "it lacks the key that signed for node 3"},
+        {"C 3 1 X\nC 3 2 Y\nC 3 3 Zx\n", "it lacks the key that signed for node 3"},
+        {"C 3 1 X\nC 3 2 Y\nC 3 4 Z\n", "it lacks the key that signed for node 3"},
         {"C 3 1 X\nC 6 2 Y\nC 3 3 Z\n", "the cluster has 6 replicas, and a majority must sign, but only 3 did"}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         ck_assert_int_eq(verify(&probe, rows[i].lines), CTL_REFUSED);
