@@ -375,6 +375,7 @@ static void begin_job(struct model *model, struct model_slot *slot, uint64_t ind
                               .fence = index,
                               .before_ms = command->selection.before_ms,
                               .changed_index = index,
+                              .is_partial = slot == &model->slots[0],
                               .blocks = command->blocks};
     ck_assert_uint_lt(command->job.len, sizeof(job->name));
     memcpy(job->name, command->job.data, command->job.len);
@@ -395,13 +396,14 @@ static void apply_delete_job(struct model *model, struct model_slot *slot, uint6
             job->changed_index = changes ? index : job->changed_index;
         } else if (!bytes_is_equal(bytes_of_string(job->name), command->job)) {
             continue;
-        } else if (job->state != 0 && job->blocks && command->step == DELETE_JOB_CANCEL) {
-            job->blocks = false;
+        } else if (job->state != 0 && (job->blocks || job->is_partial) && command->step == DELETE_JOB_CANCEL) {
+            job->blocks = job->is_partial = false;
             job->changed_index = index;
         } else if (job->state == 0) {
             bool is_done = command->step == DELETE_JOB_END;
             job->state = is_done ? 1 : 2;
             job->blocks = job->blocks && is_done;
+            job->is_partial = job->is_partial && is_done;
             job->changed_index = index;
         }
     }

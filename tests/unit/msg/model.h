@@ -43,7 +43,7 @@ struct model_job {
     char name[24];
     struct bytes user, prefix; /* in the model's arena */
     uint64_t fence, before_ms, changed_index;
-    bool blocks;
+    bool blocks, is_partial;
     uint8_t state; /* as in struct msg_delete_job */
 };
 

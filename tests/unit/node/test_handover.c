@@ -486,6 +486,7 @@ START_TEST(a_new_leader_shows_everything_that_was_acknowledged)
     struct world *world = world_of(7, 1, false);
     node_id leader = elected(world);
     struct test_call send, read;
+    world_run(world, 1000); /* so that the followers know themselves to be up to date */
     ck_assert_int_eq(test_call_command(world, leader, &send, 0, test_append("c", "x", NULL), 5000), OK);
     world_settle(world, NULL);
     ck_assert(send.is_done);
