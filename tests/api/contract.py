@@ -79,7 +79,7 @@ class Contract:
         for keyword, limit in schema.items():
             if keyword not in LIMITS:
                 check(keyword in OTHER_KEYWORDS or keyword.startswith("x-"), keyword, "is not checked by this test")
-            elif not LIMITS[keyword](value, limit):
+            elif (value is not None or keyword == "enum") and not LIMITS[keyword](value, limit):
                 raise Failure(f"{where} {value!r} breaks {keyword}: {limit}")
         for part in schema.get("allOf", []):
             self.fits_part(value, part, where)

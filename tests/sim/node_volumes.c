@@ -101,7 +101,9 @@ enum step verb_return(struct world *world, const struct words *words)
         return STEP_NOTHING;
     node_id now = world_at(world, machine->name)->id;
     bool is_member = members_is_live(members_find(table, now));
-    if (is_member && !may_lose(world, now))
+    /* If the machine is down, the nodes that are up may not know that it has joined. */
+    bool may_be_member = is_member || (members_find(table, now) == NULL && world->machines[now].node == NULL);
+    if (may_be_member && !may_lose(world, now))
         return STEP_NOTHING;
     const char *event = !members_is_live(row) ? "RETURNED_AFTER" : is_member ? "RETURNED_DURING" : "RETURNED_BEFORE";
     tally_add(&world->sim->events, event, 1);
