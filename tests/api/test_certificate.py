@@ -3,7 +3,7 @@
 import hashlib
 import os
 
-from ..cluster.lib import STEADY, TemporaryCluster, check, equal, retry
+from ..cluster.lib import STEADY, TemporaryCluster, check, equal, retry, wait_until
 from .lib import Client, path_of
 
 
@@ -112,13 +112,15 @@ def test_what_is_proven_stays_proven(_daemon):
         delete = "/v1/deletes/" + client.delete("/v1/channels/2/proven/messages/1?erase=true", expect=200).json["delete_id"]
         job = client.post("/v1/messages:delete", {"from_uid": "ann", "erase": True}, expect=202).headers["location"]
 
-        def proven(client, wait=""):
-            of_delete, of_job = (client.get(f"{path}/certificate{wait}", expect=200).json for path in (delete, job))
+        def proven(client):
+            of_delete, of_job = (client.get(f"{path}/certificate", expect=200).json for path in (delete, job))
             state = client.get(delete, expect=200).json
             equal((state["purged_everywhere"], [one["state"] for one in state["replicas"]]), (True, ["purged"] * 3))
             equal([client.get(job, expect=200).json[name] for name in ("state", "purged_everywhere")], ["done", True])
             return (of_delete["delete"], of_job["total"], state["purged_at"]), {one["member"]["node"] for one in of_job["members"]}
-        facts, _ = proven(client, "?wait=45s")
+        for path in (delete, job):
+            wait_until(lambda: client.get(f"{path}/certificate?wait=5s").status == 200, 180, f"{path} is purged")
+        facts, _ = proven(client)
         for down in cluster.nodes:
             down.stop(30)
             others = [node for node in cluster.nodes if node is not down]
@@ -139,7 +141,8 @@ def test_the_certificate_of_a_delete_needs_only_its_slot(_daemon):
             client.send((2, f"alone-{number}"))
             deletes.append(client.delete(f"/v1/channels/2/alone-{number}?erase=true", expect=200).json["delete_id"])
         delete = next(one for one in deletes if holder(one.split("-")[0]) != holder(0))
-        before = client.get(f"/v1/deletes/{delete}/certificate?wait=45s", expect=200).json
+        wait_until(lambda: client.get(f"/v1/deletes/{delete}/certificate?wait=5s").status == 200, 180, "the delete is purged")
+        before = client.get(f"/v1/deletes/{delete}/certificate", expect=200).json
         client, down = Client(cluster.node(holder(delete.split("-")[0]))), cluster.node(holder(0))
         down.stop(30)
         after = client.get(f"/v1/deletes/{delete}/certificate", expect=200).json
