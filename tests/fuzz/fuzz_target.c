@@ -54,7 +54,8 @@ static void probe_query(struct bytes text, struct arena *arena)
     for (uint32_t i = 0; i < query.count; i++) {
         buf_append_bytes(&escaped, bytes_of_string(i > 0 ? "&" : ""));
         put_escaped(&escaped, query.items[i].name);
-        buf_put_u8(&escaped, '=');
+        if (query.items[i].value.len > 0) /* "name=" is refused */
+            buf_put_u8(&escaped, '=');
         put_escaped(&escaped, query.items[i].value);
     }
     demand(query_parse(buf_bytes(&escaped), NAMES, arena, &again, NULL) == OK);
