@@ -90,6 +90,8 @@ void witness_check_expiry(struct witness *witness, slot_id slot, const struct wi
     bool is_ttl = bytes_is_equal(reason, bytes_of_string("ttl"));
     bool is_idle = bytes_is_equal(reason, bytes_of_string("max_idle"));
     const struct witness_message *message = &channel->messages[(is_idle ? channel->last_seq : seq) - 1];
+    while (is_idle && message->is_hole && message > channel->messages) /* a hole is no activity */
+        message--;
     uint64_t least_ms = is_ttl ? message->ttl_ms : is_idle ? limits.max_idle_ms : limits.max_age_ms;
     bool is_by_count = bytes_is_equal(reason, bytes_of_string("max_messages"));
     if (is_by_count ? limits.max_messages == 0 || count_from(channel, seq) <= limits.max_messages : least_ms == 0) {
