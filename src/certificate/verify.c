@@ -344,7 +344,7 @@ static enum err check_slots(const struct certificate *certificate, struct why *w
     const struct certificate_statement *first = &certificate->parts[0].statement;
     uint32_t begin = first->job == NULL ? first->record->slot : 0;
     uint32_t end = first->job == NULL ? begin + 1 : first->job->slots_count;
-    struct cover covers[SLOTS_MAX] = {{NULL}};
+    struct cover covers[SLOTS_MAX] = {{.first = NULL}};
     enum err err =
         end > 0 && end <= SLOTS_MAX ? OK : why_set(why, ERR_BAD_FORMAT, "a cluster cannot have %u slots", end);
     for (uint32_t i = 0; i < certificate->parts_count && err == OK; i++)

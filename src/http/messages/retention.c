@@ -124,7 +124,7 @@ static void count(struct request *req, const struct limits *limits)
     request_ask(req, MSG_QUERY_RULES)->rules = (struct msg_rules_query){
         .counts = true,
         .is_one_channel = true,
-        .rule = {bytes_of_string("channel"), type_filter_of(req->channel.type), req->channel.id, limits->own}};
+        .rule = {bytes_of_string("channel"), type_filter_of(req->channel.type), req->channel.id, limits->own, false}};
     req->is_long = true;
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
     request_wait_calls(req, &req->call, 1, counted);
