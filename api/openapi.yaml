@@ -420,7 +420,7 @@ paths:
         Seq, id, sender and timestamp stay. The old payload is purged like a deleted message, and `delete_id` gives its
         state and its certificate. The token needs the roles `write` and `delete` for the channel. After a 504, repeat
         the request. Errors: 404 `seq_not_found`; 410 `seq_deleted`; 412 `version_mismatch`, with the present `version`;
-        403 `user_blocked` if the sender of the message is blocked. A restore deletes a message that was edited after
+        403 `user_blocked` if the sender of the message is blocked; 423 `held`. A restore deletes a message that was edited after
         its backup, because the journal has no payloads.
       parameters:
       - $ref: '#/components/parameters/channel_type'
@@ -1199,6 +1199,100 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/RetentionRule'
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/admin/holds:
+    get:
+      operationId: listHolds
+      tags:
+      - admin
+      summary: Lists the legal holds.
+      parameters:
+      - $ref: '#/components/parameters/pretty'
+      responses:
+        '200':
+          description: The holds, by name.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Holds'
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/admin/holds/{hold}:
+    put:
+      operationId: setHold
+      tags:
+      - admin
+      summary: Sets a legal hold on all present and future channels that match a filter.
+      description: >-
+        After 200, all slots have the hold. Every delete and edit in its channels, and the dry run of such a delete, then
+        gets 423 `held`. Their messages do not expire, and a job that selects some of them ends in the state `held`.
+        Sends, reads and exports continue. After 504, repeat the request; if the list shows the hold, the cluster also
+        completes it by itself. The reply is 409 if the name belongs to a hold with another filter or reason, or if there
+        are 1,000 other holds.
+      parameters:
+      - $ref: '#/components/parameters/hold'
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/HoldRequest'
+            example:
+              channel_type: 2
+              channel_prefix: sales-
+              reason: case 2291
+      responses:
+        '200':
+          description: The hold. A dry run adds what it would cover now.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Hold'
+        default:
+          $ref: '#/components/responses/Error'
+    delete:
+      operationId: liftHold
+      tags:
+      - admin
+      summary: Lifts a legal hold. After 200 or 404, no slot has it.
+      description: >-
+        Messages that have expired meanwhile are deleted, unless another hold covers them. Refused deletes and held jobs are
+        not repeated: send them again, a job with a new `salt`.
+      parameters:
+      - $ref: '#/components/parameters/hold'
+      - name: reason
+        in: query
+        required: true
+        description: Why the hold ends, for the audit log.
+        schema:
+          type: string
+          maxLength: 256
+        example: case closed
+      - $ref: '#/components/parameters/pretty'
+      responses:
+        '200':
+          description: The hold that was lifted.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Hold'
         default:
           $ref: '#/components/responses/Error'
   /v1/consumers:
@@ -1999,6 +2093,7 @@ paths:
           - queued
           - running
           - done
+          - held
           - failed
           - cancelled
       - $ref: '#/components/parameters/limit'
@@ -2026,7 +2121,8 @@ paths:
       summary: Returns a signed certificate that all nodes have purged what a job deleted.
       description: >-
         409 says that the job is still deleting, or names the nodes that have not purged its messages yet. Once all have, a
-        majority of each slot's replicas is enough to sign. A job that was cancelled has no certificate.
+        majority of each slot's replicas is enough to sign. A job that was cancelled has no certificate. Neither has one in the
+        state `held`: the reply is 423.
       parameters:
       - $ref: '#/components/parameters/job_id'
       - $ref: '#/components/parameters/certificate_wait'
@@ -2861,6 +2957,9 @@ components:
         job_id:
           type: string
           description: the job that has begun in some slots only
+        hold:
+          type: string
+          description: 'with `held`, only for the role `admin`: the name of a hold that covers the channel'
         slot:
           type: integer
           format: int64
@@ -2876,7 +2975,7 @@ components:
           format: int64
         ranges:
           type: array
-          description: the seqs that a delete of unknown outcome selected
+          description: the seqs that a delete of unknown outcome selected, or that remain of one that a new hold has interrupted
           items:
             $ref: '#/components/schemas/SeqRange'
         checks:
@@ -2938,6 +3037,7 @@ components:
       - seq_skipped
       - batch_failed
       - user_blocked
+      - held
       - needs_quorum
       - no_leader
       - not_leader
@@ -2992,6 +3092,7 @@ components:
         seq_skipped: '409: this seq may have been used before'
         batch_failed: '422: another message of the batch failed'
         user_blocked: '403: messages of this user are refused'
+        held: '423: a legal hold covers this channel'
         needs_quorum: '412: a slot would lose its majority without this node'
         no_leader: '503: the slot has no leader at the moment'
         not_leader: '503: this node does not lead the slot'
@@ -3617,6 +3718,12 @@ components:
           format: int64
         import_position:
           $ref: '#/components/schemas/ImportPosition'
+        held:
+          type: boolean
+          description: whether a legal hold covers the channel
+        hold:
+          type: string
+          description: only for the role `admin`, the name of such a hold
         retention:
           type: object
           description: The channel's own limits, if it has any. Only in lists.
@@ -3655,6 +3762,7 @@ components:
       - last_timestamp
       - delete_version
       - skipped
+      - held
     Channels:
       type: object
       properties:
@@ -4783,7 +4891,8 @@ components:
           - 'null'
           format: int64
           description: >-
-            Only with `erase`: how many messages matched the selector when this request arrived. null if they could not be
+            Only with `erase`: how many messages matched the selector when this request arrived, held ones included.
+            null if they could not be
             counted within a second; `POST /v1/messages:count` has no such limit.
       required:
       - id
@@ -4814,8 +4923,12 @@ components:
           - queued
           - running
           - done
+          - held
           - failed
           - cancelled
+          description: >-
+            `held`: a delete job has deleted the rest, but a legal hold keeps some of its messages, or empty channels that it was
+            to forget. It gets no certificate. After the hold is lifted, begin a new job.
         node:
           type:
           - integer
@@ -4848,6 +4961,10 @@ components:
           type: integer
           format: int64
           description: 'for a delete job: the number of messages deleted so far'
+        held_messages:
+          type: integer
+          format: int64
+          description: 'for a delete job: the selected messages that it has left because of a legal hold'
         deletes:
           type: integer
           format: int64
@@ -4879,7 +4996,7 @@ components:
           type: boolean
         purged_everywhere:
           type: boolean
-          description: for a delete job, whether all nodes have purged its messages. With `wait_for=purged`, `detail` names one that has not
+          description: for a delete job, whether all nodes have purged the messages that it has deleted. With `wait_for=purged`, `detail` names one that has not
         consumers:
           $ref: '#/components/schemas/Confirmations'
         confirmed_everywhere:
@@ -6139,6 +6256,12 @@ components:
         bytes:
           type: integer
           format: int64
+        held_messages:
+          type: integer
+          format: int64
+          description: >-
+            The selected messages that a legal hold covers. A count includes them in the other members. A dry run does not,
+            because the job would leave them.
         blocked:
           type: boolean
           description: whether new messages of the user are refused; only if the selector names one user, and the token is not limited
@@ -6160,6 +6283,7 @@ components:
       - messages
       - channels
       - bytes
+      - held_messages
       - example_channels
     Blocks:
       type: object
@@ -6450,6 +6574,97 @@ components:
         dry_run:
           type: boolean
           description: only count what the rule would delete now
+    Hold:
+      type: object
+      description: In the filter, null means all.
+      properties:
+        name:
+          type: string
+        channel_type:
+          type:
+          - integer
+          - 'null'
+          format: int64
+        channel_prefix:
+          type:
+          - string
+          - 'null'
+        channel_id:
+          type:
+          - string
+          - 'null'
+        reason:
+          type: string
+        operator:
+          type:
+          - string
+          - 'null'
+          description: the name of the token that has set it
+        set_at:
+          type: integer
+          format: int64
+        complete:
+          type:
+          - boolean
+          - 'null'
+          description: whether all slots have the hold. null if a slot cannot be read
+        dry_run:
+          type: boolean
+        channels:
+          type: integer
+          format: int64
+          description: 'for a dry run: the channels that the hold would cover now'
+        messages:
+          type: integer
+          format: int64
+          description: 'for a dry run: their messages'
+        bytes:
+          type: integer
+          format: int64
+          description: 'for a dry run: the bytes of their payloads'
+      required:
+      - name
+      - channel_type
+      - channel_prefix
+      - channel_id
+      - reason
+      - operator
+      - set_at
+    Holds:
+      type: object
+      properties:
+        holds:
+          type: array
+          items:
+            $ref: '#/components/schemas/Hold'
+      required:
+      - holds
+    HoldRequest:
+      type: object
+      description: Either `all`, or at least one of `channel_type`, `channel_id` and `channel_prefix`. The last two exclude each other.
+      properties:
+        channel_type:
+          type: integer
+          minimum: 0
+          maximum: 255
+        channel_prefix:
+          type: string
+          minLength: 1
+        channel_id:
+          type: string
+          minLength: 1
+        all:
+          type: boolean
+          description: the hold is for all channels
+        reason:
+          type: string
+          minLength: 1
+          maxLength: 256
+        dry_run:
+          type: boolean
+          description: only count what the hold would cover now
+      required:
+      - reason
     RetentionRequest:
       type: object
       description: At least one limit. Limits that are absent or null are removed.
@@ -6603,6 +6818,14 @@ components:
       schema:
         type: string
       example: support
+    hold:
+      name: hold
+      in: path
+      required: true
+      description: The name of a legal hold. It has the same form as that of a rule.
+      schema:
+        type: string
+      example: case-2291
     ttl:
       name: ttl
       in: query

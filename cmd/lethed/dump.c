@@ -226,7 +226,7 @@ static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why 
 
 static enum err dump_delete_jobs(struct dump *dump, uint32_t slot, struct why *why)
 {
-    static const char *const states[] = {"running", "done", "cancelled"};
+    static const char *const states[DELETE_JOB_STATES] = {"running", "done", "cancelled", "held"};
     struct store_iter *iter = store_iter_delete_jobs(dump->store, NULL, slot);
     struct buf *line = &dump->line;
     enum err err = OK;

@@ -3,7 +3,7 @@
 """bench-limits: measures overload, failover and other limits of three nodes on this machine.
 
     scripts/bench/limits.py [overload] [greedy] [failover] [idle] [start] [deletes] [erasure] [purge] [users] [backlog] [blocks]
-                            [memory] [slow-reads] [restart] [sync] [readers] [nine] [feed] [stalled] [expiry] [backup]
+                            [memory] [slow-reads] [restart] [sync] [readers] [nine] [feed] [stalled] [expiry] [holds] [backup]
                             [--quick | --scale PART] [--json FILE] [--store DIR]
 
 overload   the maximum rate, then 0.9, 2 and 10 times that rate on a fixed schedule with clients that respect
@@ -31,6 +31,8 @@ feed       how far a feed is behind when a chat at its full rate ends, and the C
 stalled    memory and snapshots for 200 tails and feeds that are not read, and when their buffers are freed
 expiry     how late messages go: on an idle cluster (at most 5 s), and when 100,000 channels are due in one minute (at most
            60 s), by max_age, ttl and max_idle; CPU time while nothing is due in them, without and with a rule
+holds      CPU time of an idle node with 100,000 held channels whose messages have expired, beside one without hold and expiry;
+           after the hold is lifted, how long expiry needs, and how late it is in other channels
 backup     one node with a chat of 1 and 4 million messages: size, CPU time and memory of a backup, a journal and a restore, and
            the latency of sends without and beside a backup
 
@@ -756,6 +758,31 @@ def expiry(report, scale):
         run(f"{count:,} channels, max_idle", 15, count, age_s, "max_idle")
 
 
+def holds(report, scale):
+    count = round(100000 * scale)
+    with Nodes(count=1) as plain, Nodes(count=1) as held:
+        node = held.node(1)
+        ask(node, "/v1/admin/holds/case", {"channel_type": 12, "reason": "lawsuit"}, timeout=60, method="PUT")
+        ask(node, "/v1/retention/short", {"channel_type": 12, "max_age": "1s"}, timeout=60, method="PUT")
+        write_channels(plain.node(1), 12, count)
+        write_channels(node, 12, count, ttl="1s")
+        time.sleep(15)
+        before, seconds = [plain.cpu_s()[0], held.cpu_s()[0]], max(20, 60 * scale)
+        time.sleep(seconds)
+        plain_s, held_s = plain.cpu_s()[0] - before[0], held.cpu_s()[0] - before[1]
+        show(report, f"holds: idle with {count:,} channels", plain_cpu_ms_per_s=1000 * plain_s / seconds,
+             held_and_expired_cpu_ms_per_s=1000 * held_s / seconds, times=held_s / plain_s,
+             alarms=len(ask(node, "/v1/alarms")["alarms"]))
+
+        others = write_channels(node, 13, 200, ttl="2s")
+        began = time.monotonic()
+        ask(node, "/v1/admin/holds/case?reason=settled", timeout=60, method="DELETE")
+        late = lateness(node, 13, others, 2, "ttl")
+        lib.wait_until(lambda: ask(node, "/v1/messages:count", {"channel_type": 12}, timeout=120)["messages"] == 0, 600,
+                       "expiry catches up", pause=2)
+        show(report, "holds: after the hold", caught_up_s=time.monotonic() - began, others_most_late_s=max(late))
+
+
 def usage_of(*words):
     """Runs a program, and returns its CPU time in seconds and its largest size in MiB."""
     with subprocess.Popen(words, stdout=subprocess.DEVNULL) as process:
@@ -800,7 +827,7 @@ def backup(report, scale):
 
 PARTS = {"overload": overload, "greedy": greedy, "failover": failover, "idle": idle, "start": start, "deletes": deletes, "erasure": erasure, "purge": purge, "users": users,
          "backlog": backlog, "blocks": blocks, "memory": memory, "slow-reads": slow_reads, "restart": restart, "sync": sync,
-         "readers": readers, "nine": nine, "feed": feed, "stalled": stalled, "expiry": expiry, "backup": backup}
+         "readers": readers, "nine": nine, "feed": feed, "stalled": stalled, "expiry": expiry, "holds": holds, "backup": backup}
 
 
 def main():

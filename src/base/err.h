@@ -47,6 +47,7 @@
     X(SEQ_SKIPPED, "seq_skipped", STATE, "this seq may have been used before")                                         \
     X(BATCH_FAILED, "batch_failed", STATE, "another message of the batch failed")                                      \
     X(USER_BLOCKED, "user_blocked", STATE, "messages of this user are refused")                                        \
+    X(HELD, "held", STATE, "a legal hold covers this channel")                                                         \
     X(NEEDS_MAINTENANCE, "needs_quorum", STATE, "a slot would lose its majority without this node")                    \
     /* REFUSED: certainly not applied */                                                                               \
     X(NO_LEADER, "no_leader", REFUSED, "the slot has no leader at the moment")                                         \

@@ -38,9 +38,10 @@ enum err retention_check_rule(const struct retention_rule *rule, struct why *why
 
 enum err retention_check_rules(const struct retention_rules *rules, struct why *why)
 {
-    if (rules->count > RULES_MAX || (rules->revision == 0 && rules->count > 0) || rules->revision > INT64_MAX)
+    bool is_empty = rules->count == 0 && rules->holds.count == 0;
+    if (rules->count > RULES_MAX || (rules->revision == 0 && !is_empty) || rules->revision > INT64_MAX)
         return why_set(why, ERR_BAD_PARAMETER, "too many rules, or an invalid revision");
-    enum err err = OK;
+    enum err err = holds_check(&rules->holds, why);
     for (uint32_t i = 0; err == OK && i < rules->count; i++) {
         err = retention_check_rule(&rules->items[i], why);
         if (err == OK && i > 0 && bytes_compare(rules->items[i - 1].name, rules->items[i].name) >= 0)
@@ -64,6 +65,7 @@ void retention_rules_fields(struct codec *codec, struct retention_rules *rules)
 {
     CODEC_NUMBERS(codec, &rules->revision, &rules->restored_ms);
     CODEC_ARRAY(codec, rules->items, rules->count, RULES_MAX, retention_rule_fields);
+    holds_fields(codec, &rules->holds);
     codec_check(codec, retention_check_rules(rules, NULL) == OK);
 }
 

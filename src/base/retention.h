@@ -4,6 +4,7 @@
 #define BASE_RETENTION_H
 
 #include "base/codec.h"
+#include "base/hold.h"
 #include "base/selection.h"
 
 enum { RULES_MAX = 256, RULE_NAME_MAX_BYTES = 64 };
@@ -50,14 +51,15 @@ struct retention_rule {
     bool is_of_limited_token; /* a limited token has set it. Only then may such a token change or remove it */
 };
 
-/* All rules of a cluster. They are changed in slot 0, and every other slot has a copy. */
+/* All retention rules and legal holds of a cluster. They are changed in slot 0, and every other slot has a copy. */
 struct retention_rules {
-    uint64_t revision; /* rises with each change; 0: there never was a rule */
+    uint64_t revision; /* rises with each change; 0: there never was a rule or a hold */
     /* Time of the last restore at which some rule had max_idle_ms; 0: none. A channel counts as idle only from this
      * time on. */
     uint64_t restored_ms;
     const struct retention_rule *items; /* ascending by name */
     uint32_t count;
+    struct holds holds;
 };
 
 /* Validate a name, a rule and a set of rules. Names have the same form as those of consumers. Errors:

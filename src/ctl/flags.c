@@ -56,7 +56,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("block", 0, SWITCH, &flags->is_blocking, NULL, "also refuse new messages of the user, until user unblock"),
         FLAG("clamp", 0, SWITCH, &flags->is_clamped, NULL, "allow a range to end after the last message"),
         FLAG("erase", 0, SWITCH, &flags->is_erasing, NULL, "remove the messages from the data files now, not within erasure.deadline; backups keep them"),
-        FLAG("reason", 0, TEXT, &flags->reason, "TEXT", "reason in the delete log"),
+        FLAG("reason", 0, TEXT, &flags->reason, "TEXT", "reason in the delete log, or for a hold"),
         FLAG("operator", 0, TEXT, &flags->operator_name, "NAME", "operator in the delete log; with a token, the token's name is recorded"),
         FLAG("dry-run", 0, SWITCH, &flags->is_dry_run, NULL, "show what would be done, without doing it"),
         FLAG("yes", 'y', SWITCH, &flags->is_yes, NULL, "do not ask for confirmation"),

@@ -110,6 +110,12 @@ const struct route routes[] = {
     {"DELETE", "/v1/retention/{rule}", "remove_rule", rule_delete_run, ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON},
     {"GET", "/v1/retention", "rules", rules_run, SEES_RULE, .offers = JSON},
 
+    {"PUT", "/v1/admin/holds/{hold}", "set_hold", hold_put_run, ROLE_ADMIN, .offers = JSON, .takes = TAKES_JSON,
+     .members = "channel_type channel_id channel_prefix all reason dry_run"},
+    {"DELETE", "/v1/admin/holds/{hold}", "lift_hold", hold_delete_run, ROLE_ADMIN, .offers = JSON,
+     .parameters = "reason"},
+    {"GET", "/v1/admin/holds", "holds", holds_run, ROLE_ADMIN, .offers = JSON},
+
     {"PUT", "/v1/consumers/{name}", "set_consumer", consumer_put_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON,
      .takes = TAKES_JSON, .members = "channel_type channel_prefix cursor"},
     {"GET", "/v1/consumers/{name}", "consumer", consumer_get_run, SEES_CONSUMER, .offers = JSON},

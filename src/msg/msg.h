@@ -168,7 +168,8 @@ struct msg_forgets {
      * returns none. */
     const struct command_forget *commands;
     uint32_t count;
-    bool more; /* there may be channels after `last` */
+    bool has_held; /* a legal hold keeps a channel that would have a command */
+    bool more;     /* there may be channels after `last` */
     struct channel last;
     uint64_t applied_index;
 };

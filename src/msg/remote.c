@@ -286,6 +286,7 @@ static void channel_fields(struct codec *codec, struct msg_channel *channel)
                   &channel->bytes, &channel->last_timestamp_ms, &channel->delete_version, &channel->created_ms,
                   &channel->retention_max_age_ms, &channel->retention_max_messages, &channel->retention_max_bytes,
                   &channel->applied_index, &channel->import_position.time_ms, &channel->import_position.count);
+    codec_block(codec, &channel->hold, HOLD_NAME_MAX_BYTES);
     codec_ranges(codec, &channel->skipped, &channel->skipped_count, DELETE_RANGES_MAX);
 }
 
@@ -316,6 +317,7 @@ static void listed_record_fields(struct codec *codec, struct msg_delete_record *
 static void delete_result_fields(struct codec *codec, struct msg_delete_result *result)
 {
     codec_err(codec, &result->err);
+    codec_block(codec, &result->hold, HOLD_NAME_MAX_BYTES);
     codec_bool(codec, &result->logged);
     codec_ranges(codec, &result->ranges, &result->ranges_count, DELETE_RANGES_MAX);
     CODEC_NUMBERS(codec, &result->start_seq, &result->end_seq, &result->deleted_count, &result->already_deleted,
@@ -327,6 +329,7 @@ static void selected_channel_fields(struct codec *codec, struct msg_selected_cha
     uint32_t messages = channel->messages == NULL ? 0 : (uint32_t)channel->count;
     codec_channel(codec, &channel->channel, false);
     CODEC_NUMBERS(codec, &channel->count, &channel->bytes);
+    codec_bool(codec, &channel->is_held);
     CODEC_ARRAY(codec, channel->messages, messages, MSG_SELECTED_ROWS_MAX, found_message_fields);
     codec_check(codec, messages == 0 || messages == channel->count);
     if (codec_is_reading(codec) && messages == 0)
@@ -358,7 +361,7 @@ static void delete_job_fields(struct codec *codec, struct msg_delete_job *job)
     fields_codec(codec, selection_fields(&job->selection));
     fields_codec(codec, delete_origin_fields(&job->origin));
     CODEC_NUMBERS(codec, &job->log_index, &job->began_ms, &job->ended_ms, &job->deletes, &job->messages,
-                  &job->last_index, &job->ended_index, &job->changed_index);
+                  &job->last_index, &job->ended_index, &job->changed_index, &job->held_messages);
 }
 
 static void lag_fields(struct codec *codec, uint64_t *since_ms)
@@ -554,6 +557,7 @@ struct msg_result *msg_decode_result(struct bytes bytes)
     struct msg_result *ret = msg_result_new(0);
     struct codec codec = codec_reader(bytes, &ret->arena);
     result_fields(&codec, ret);
+    ret->deleted.hold = arena_copy(&ret->arena, ret->deleted.hold); /* the result outlives `bytes` */
     if (codec_is_done(&codec))
         return ret;
     msg_result_free(ret);

@@ -38,6 +38,7 @@ struct msg_selected_channel {
     const struct msg_message *messages; /* MESSAGES: `count` of them */
     const struct range *ranges;         /* RANGES: their seqs, at most DELETE_RANGES_MAX ranges */
     uint32_t ranges_count;
+    bool is_held; /* a legal hold covers the channel. It then has no `ranges` */
 };
 
 struct msg_selected {
@@ -69,7 +70,7 @@ struct msg_delete_job {
     uint64_t began_ms, ended_ms; /* ended_ms 0: running */
     /* The number of its deletes and deleted messages so far, and the log index of its last delete. */
     uint64_t deletes, messages, last_index;
-    uint64_t ended_index, changed_index; /* as in struct row_delete_job */
+    uint64_t ended_index, changed_index, held_messages; /* as in struct row_delete_job */
     /* Whether the job has ended, and the slot has recorded that all nodes have applied that, or purged it. */
     bool is_applied_everywhere, is_purged_everywhere;
     bool is_confirmed; /* by all consumers of the query that it concerns */

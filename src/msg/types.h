@@ -43,7 +43,8 @@ struct msg_append_result {
 };
 
 struct msg_delete_result {
-    enum err err;               /* OK; END_BEYOND_LAST: nothing was deleted */
+    enum err err;               /* OK; END_BEYOND_LAST, HELD: nothing was deleted */
+    struct bytes hold;          /* with HELD: the name of a hold that covers the channel */
     bool logged;                /* false: nothing has changed, so there is no delete record */
     const struct range *ranges; /* ascending; ranges that touch are joined */
     uint32_t ranges_count;
@@ -54,7 +55,7 @@ struct msg_delete_result {
 };
 
 struct msg_edit_result {
-    enum err err; /* OK; SEQ_NOT_FOUND, SEQ_DELETED, USER_BLOCKED, VERSION_MISMATCH: nothing has changed */
+    enum err err; /* OK; SEQ_NOT_FOUND, SEQ_DELETED, USER_BLOCKED, VERSION_MISMATCH, HELD: nothing has changed */
     bool duplicate;
     uint64_t version, edited_ms; /* current values of the message; 0: there is no message */
     uint64_t delete_index;       /* with OK: log index of the delete record; for a duplicate, an earlier one */
@@ -80,7 +81,8 @@ struct msg_result {
     uint64_t log_index, term;
     struct msg_append_result *appends; /* APPEND: one per message, in the order of the command */
     uint32_t appends_count;
-    /* for DELETE. Its `logged` is also set by a FORGET that has removed the channel, and by an EDIT that took effect */
+    /* for DELETE. Its `logged` is also set by a FORGET that has removed the channel, and by an EDIT that took effect.
+     * Its `err` and `hold` are also set if a hold refuses one of these two */
     struct msg_delete_result deleted;
     struct msg_edit_result edited;          /* EDIT */
     uint64_t floor;                         /* RAISE_FLOOR: the new floor */
@@ -143,6 +145,7 @@ struct msg_channel {
     uint64_t last_timestamp_ms, delete_version, created_ms;
     struct import_position import_position;
     uint64_t retention_max_age_ms, retention_max_messages, retention_max_bytes;
+    struct bytes hold; /* the name of a legal hold that covers the channel; empty: none does */
     uint64_t applied_index;
     /* Seqs that were never used, because a restore continued after them; ascending */
     const struct range *skipped;

@@ -16,7 +16,8 @@
     X(RUNNING, "running")                                                                                              \
     X(DONE, "done")     /* the items have the results */                                                               \
     X(FAILED, "failed") /* text says why */                                                                            \
-    X(CANCELLED, "cancelled")
+    X(CANCELLED, "cancelled")                                                                                          \
+    X(HELD, "held") /* only delete jobs: a legal hold keeps a part of what it selects */
 
 #define X(symbol, slug) NODE_JOB_##symbol,
 enum node_job_kind { NODE_JOB_KIND_TABLE(X) NODE_JOB_KINDS };

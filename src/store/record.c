@@ -424,7 +424,7 @@ static void delete_job_fields(struct codec *codec, void *row)
     fields_codec(codec, selection_fields(&job->selection));
     fields_codec(codec, delete_origin_fields(&job->origin));
     CODEC_NUMBERS(codec, &job->began_ms, &job->ended_ms, &job->deletes, &job->messages, &job->last_index,
-                  &job->changed_ms);
+                  &job->changed_ms, &job->held_messages);
     /* The name of a blocked user is a part of a key. */
     codec_check(codec, !job->blocks || job->selection.from_uid.len <= MESSAGE_FROM_UID_MAX_BYTES);
 }

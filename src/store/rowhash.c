@@ -223,6 +223,7 @@ struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *r
     add_number(&run, row->last_index);
     add_number(&run, row->changed_ms);
     add_number(&run, row->is_partial);
+    add_number(&run, row->held_messages);
     return end(&run, KEY_DELETE_JOB);
 }
 

@@ -140,6 +140,7 @@ struct row_delete_job {
     /* Number of deletes, number of deleted messages, and log index of the last delete. While the job runs they can
      * lag behind the delete log; see delete_job_counted. */
     uint64_t deletes, messages, last_index;
+    uint64_t held_messages; /* DELETE_JOB_HELD: the selected messages that it had to leave */
 };
 
 /* By time_ms, every node had purged the deletes of the slot up to the log index `purged`. */

@@ -169,7 +169,7 @@ enum store_slot_key {
     STORE_SLOT_SUSPECT,
     STORE_SLOT_PREDECESSOR,        /* slot 0: the cluster that a restore has replaced; format of STORE_SLOT_CLUSTER */
     STORE_SLOT_CONSUMERS,          /* slot 0: the named readers of the feed; see msg/apply/consumers.c */
-    STORE_SLOT_RULES,              /* the retention rules; see msg/apply/expiry.c */
+    STORE_SLOT_RULES,              /* retention rules and legal holds; see msg/apply/expiry.c */
     STORE_SLOT_CURRENT,            /* when this replica was last known to be up to date: struct row_current */
     STORE_SLOT_RESTORED,           /* this restored replica serves no reads until it has deleted overdue messages */
     STORE_SLOT_NAME_KEY,           /* the key of pseudonyms (forgotten.h), set by the first FORGET command */

@@ -329,7 +329,7 @@ static void delete_job_fields(struct codec *codec, struct command_delete_job *jo
     codec_bool(codec, &job->erases);
     fields_codec(codec, selection_fields(&job->selection));
     fields_codec(codec, delete_origin_fields(&job->origin));
-    CODEC_NUMBERS(codec, &job->deletes, &job->messages, &job->last_index, &job->began_ms);
+    CODEC_NUMBERS(codec, &job->deletes, &job->messages, &job->last_index, &job->began_ms, &job->held_messages);
 }
 
 static void forgotten_user(struct codec *codec, struct bytes *from_uid)

@@ -39,7 +39,7 @@ enum command_kind {
     COMMAND_FORGET = 9,     /* removes a channel that has no messages, and its name */
     COMMAND_CONSUMER = 10,  /* creates a consumer, moves its cursor, or removes it */
     COMMAND_EDIT = 11,      /* replaces the payload of a message */
-    COMMAND_RULES = 12,     /* replaces the retention rules */
+    COMMAND_RULES = 12,     /* replaces the retention rules and the legal holds */
     COMMAND_DROP_TTLS = 13, /* removes rows of deleted messages from the index of ttls */
     COMMAND_PROOF = 14,     /* records how far all replicas have applied and purged */
     COMMAND_KIND_LAST = COMMAND_PROOF
@@ -151,7 +151,8 @@ enum delete_job_step {
     DELETE_JOB_CANCEL,    /* stops the job; also lifts its block on the user, even if the job is done */
     DELETE_JOB_UNBLOCK,   /* lifts all blocks on the user in from_uid */
     DELETE_JOB_SPREAD,    /* in slot 0: the job has begun in all slots */
-    DELETE_JOB_STEP_LAST = DELETE_JOB_SPREAD
+    DELETE_JOB_END_HELD,  /* like END, but a legal hold keeps some of the selected messages or channels */
+    DELETE_JOB_STEP_LAST = DELETE_JOB_END_HELD
 };
 
 struct command_delete_job {
@@ -161,7 +162,8 @@ struct command_delete_job {
     struct delete_origin origin;            /* BEGIN */
     bool blocks, erases;                    /* BEGIN: as in struct row_delete_job (store/rows.h) */
     uint64_t began_ms;                      /* BEGIN: when the job began in slot 0; 0: the time of this command */
-    uint64_t deletes, messages, last_index; /* END: as in struct row_delete_job */
+    uint64_t deletes, messages, last_index; /* END, END_HELD: as in struct row_delete_job */
+    uint64_t held_messages;                 /* END_HELD: likewise */
 };
 
 enum { FORGET_USERS_MAX = 1000 };

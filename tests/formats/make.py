@@ -107,6 +107,7 @@ class Story:
         self.ask("PUT", f"{room}/messages/{self.first(room) + 3}",
                  {"payload": "edited", "expected_version": 1, "operator": "dpo", "reason": "asked"})
         self.ask("PUT", limited + "/retention", {"max_messages": 2, "max_bytes": 1 << 20, "max_age": "36500d"})
+        self.ask("PUT", f"/v1/admin/holds/{tag}", {"channel_type": 4, "channel_prefix": tag, "reason": "lawsuit"})
         self.ask("PUT", f"/v1/retention/{tag}", {"channel_type": 3, "channel_prefix": tag, "max_messages": 9, "max_idle": "36500d"})
         job = self.job("/v1/messages:delete", {"from_uid": f"{tag}-bob", "block": True, "forget_channels": True,
                                                "operator": "dpo", "reason": "asked"})
@@ -135,7 +136,7 @@ class Story:
     def questions(self):
         paths = [f"/v1/channels/2/{name}{more}" for name in self.channels for more in ("", "/messages", "/deletes")]
         paths += [f"/v1/channels/2/{name}/retention" for name in self.channels if name.endswith("limited")]
-        paths += ["/v1/channels", "/v1/retention", "/v1/consumers", "/v1/blocks", *self.paths]
+        paths += ["/v1/channels", "/v1/retention", "/v1/admin/holds", "/v1/consumers", "/v1/blocks", *self.paths]
         return [["GET", path, None] for path in paths] + [["FEED", "", None]]
 
     def certificate(self, name, out):

@@ -26,7 +26,8 @@ DURATIONS = ["1s", "1h", "30d", "30d"]
 # For parameters and members with these names. A new name needs a row only if its example in the contract does not work.
 VALUES = {"channel_type": [TYPE] * 12 + [1, 0], "channel_prefix": [PREFIX] * 4 + ["room-1", "room-1", "room", "other-"],
           "from_uid": USERS * 3 + ["blocked"], "login_uid": USERS, "client_msg_no": [f"k{n}" for n in range(40)],
-          "name": ["index", "search", "other"], "rule": ["short", "long", "other"], "payload": ["aGk="],
+          "name": ["index", "search", "other"], "rule": ["short", "long", "other"], "hold": ["case"],
+          "payload": ["aGk="],
           "before": TIMES, "since": TIMES, "until": TIMES, "ttl": DURATIONS, "max_age": DURATIONS, "max_idle": DURATIONS,
           "wait": ["1ms", "5ms", "2s"], "slot": list(range(SLOTS)), "slots": ["0", "1-3", "0,2"], "exclude": ["leaders"],
           "node": [1, 2, 3], "to": [1, 2, 3], "node_id": [1, 2, 3, 4, 4, 5], "replaces": [3, 4],

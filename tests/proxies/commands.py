@@ -41,6 +41,7 @@ def use_messages(ctl, name):
                  f"messages export --from-uid {name}", f"delete {room} 2 --yes", f"deletes {room}",
                  f"messages delete --from-uid {name}-2 --block --no-wait --yes", f"user unblock {name}-2",
                  "retention set r --channel-type 9 --max-age 1h --yes", "retention list", "retention remove r --yes",
+                 "hold set h --channel-type 9 --reason case", "hold list", "hold lift h --reason settled --yes",
                  f"retention limit {room} --max-messages 9 --yes", "consumer set c --channel-type 9", "consumer show c",
                  "consumer list", "consumer remove c --yes"):
         ctl(line)

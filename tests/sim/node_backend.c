@@ -225,6 +225,7 @@ CLIENT_VERB(do_retain, clients_retain)
 CLIENT_VERB(do_forget, clients_forget)
 CLIENT_VERB(do_consume, clients_consume)
 CLIENT_VERB(do_rule, clients_rule)
+CLIENT_VERB(do_legal_hold, clients_hold)
 CLIENT_VERB(do_read, clients_read)
 CLIENT_VERB(do_sync, clients_sync)
 
@@ -552,6 +553,7 @@ static const struct {
     {"edit", do_edit},
     {"retain", do_retain},
     {"rule", do_rule},
+    {"legal-hold", do_legal_hold},
     {"read", do_read},
     {"sync", do_sync},
     {"deliver", do_deliver},

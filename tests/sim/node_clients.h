@@ -54,6 +54,7 @@ struct op *clients_find(struct clients *clients, const char *as);
 enum step clients_send(struct clients *clients, struct machine *machine, const struct words *words);
 enum step clients_retry(struct clients *clients, struct machine *machine, const struct words *words);
 enum step clients_rule(struct clients *clients, struct machine *machine, const struct words *words); /* node_expiry.c */
+enum step clients_hold(struct clients *clients, struct machine *machine, const struct words *words); /* node_holds.c */
 /* retain N channel [age=ms] [messages=n]: sets the retention. Without limits, it removes them. */
 enum step clients_forget(struct clients *clients, struct machine *machine, const struct words *words);
 enum step clients_retain(struct clients *clients, struct machine *machine, const struct words *words);

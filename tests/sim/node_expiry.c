@@ -38,16 +38,18 @@ enum step clients_rule(struct clients *clients, struct machine *machine, const s
         items[count++] = rule;
     for (i += i < old->count && bytes_is_equal(old->items[i].name, rule.name); i < old->count; i++)
         items[count++] = old->items[i];
-    const struct command command = {.kind = COMMAND_RULES, .rules.rules = {old->revision + 1, 0, items, count}};
+    const struct command command = {.kind = COMMAND_RULES,
+                                    .rules.rules = {old->revision + 1, 0, items, count, old->holds}};
     return command_check(&command, NULL) == OK ? clients_command(clients, machine, words, 0, &command) : STEP_UNKNOWN;
 }
 
 /* ---- the model -------------------------------------------------------------------------------- */
-void witness_apply_rules(struct witness *witness, slot_id slot, const struct command_rules *command)
+void witness_apply_rules(struct witness *witness, slot_id slot, uint64_t index, const struct command_rules *command)
 {
     struct retention_rules *rules = &witness->slots[slot].rules;
     if (command->is_copy ? command->rules.revision <= rules->revision : command->rules.revision != rules->revision + 1)
         return;
+    witness_note_held(&witness->slots[slot], index);
     struct buf encoded = BUF_INIT;
     retention_rules_encode(&command->rules, &encoded);
     bool is_valid = retention_rules_decode(buf_bytes(&encoded), &witness->arena, rules);
@@ -136,6 +138,8 @@ static const char *late_by(struct world *world, slot_id slot, const struct witne
 {
     const struct command_limits limits = witness_limits(&world->sim->witness->slots[slot], channel);
     uint64_t count = count_from(channel, 1), max = limits.max_messages;
+    if (witness_is_held(&world->sim->witness->slots[slot], channel->name))
+        return NULL;
     for (uint64_t i = 0; i < channel->last_seq; i++) {
         const struct witness_message *message = &channel->messages[i];
         if (message->delete_index == 0 && is_overdue(world, slot, message->timestamp_ms, message->ttl_ms, waited_ms))

@@ -166,6 +166,12 @@ void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index, co
             tally_add(&witness->world->sim->events, "USER_DELETED", 1);
         }
         break;
+    case DELETE_JOB_END_HELD:
+        if (job != NULL && !job->has_ended) {
+            witness_check_held_job(witness, slot, job, command->held_messages);
+            job->has_ended = true;
+        }
+        break;
     case DELETE_JOB_SPREAD:
     case DELETE_JOB_CANCEL:
         break;

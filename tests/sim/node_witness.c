@@ -435,6 +435,8 @@ static void apply_command(struct witness *witness, slot_id slot, uint64_t index,
 {
     if (command->kind != COMMAND_MEMBERS) /* that one does not wait for a time */
         check_stamp(witness, slot, index, command->time_ms);
+    if (witness_refuses_for_hold(witness, slot, index, command))
+        return;
     if (command->kind == COMMAND_APPEND)
         apply_append(witness, slot, index, command);
     else if (command->kind == COMMAND_DELETE)
@@ -454,7 +456,7 @@ static void apply_command(struct witness *witness, slot_id slot, uint64_t index,
     else if (command->kind == COMMAND_PROOF)
         check_proof(witness->world, slot, &command->proof);
     else if (command->kind == COMMAND_RULES)
-        witness_apply_rules(witness, slot, &command->rules);
+        witness_apply_rules(witness, slot, index, &command->rules);
 }
 
 static void model_apply(struct witness *witness, slot_id slot, uint64_t index, struct bytes payload)

@@ -37,6 +37,7 @@ struct witness_channel {
     struct import_position import_position;
     uint64_t row_index;    /* of its creation, last delete or last limits; 0: it does not exist */
     uint64_t forget_index; /* when it was forgotten last; 0: never */
+    uint64_t held_index;   /* of the last change of the rules before which it was held; 0: none */
 };
 
 struct witness_dedup {
@@ -159,7 +160,7 @@ bool witness_refuses_original(const struct witness_channel *channel, const struc
 /* node_expiry.c */
 struct command_limits witness_limits(const struct witness_slot *slot,
                                      const struct witness_channel *channel); /* in force */
-void witness_apply_rules(struct witness *witness, slot_id slot, const struct command_rules *command);
+void witness_apply_rules(struct witness *witness, slot_id slot, uint64_t index, const struct command_rules *command);
 /* I44: retention deletes the message with this entry. */
 void witness_check_expiry(struct witness *witness, slot_id slot, const struct witness_channel *channel, uint64_t seq,
                           struct bytes reason);
@@ -167,6 +168,13 @@ void witness_check_restored_rules(struct witness *witness, struct msg *msg); /* 
 /* I44: what is forgotten after a time is at least that old. stamp_ms: UINT64_MAX if there is none. */
 void witness_check_age(const struct witness *witness, slot_id slot, uint64_t from_index, uint64_t stamp_ms,
                        uint64_t least_ms, const char *what, bool is_original);
+/* node_holds.c */
+bool witness_is_held(const struct witness_slot *slot, struct channel channel);
+void witness_note_held(struct witness_slot *slot, uint64_t index); /* call it before the rules change */
+/* If a hold forbids the command, sets its result and returns true. */
+bool witness_refuses_for_hold(struct witness *witness, slot_id slot, uint64_t index, const struct command *command);
+void witness_check_held_job(struct witness *witness, slot_id slot, const struct witness_job *job,
+                            uint64_t counted); /* I96 */
 /* node_consumers.c */
 void witness_apply_consumer(struct witness *witness, slot_id slot, uint64_t index,
                             const struct command_consumer *command);

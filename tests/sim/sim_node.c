@@ -781,6 +781,20 @@ static void draw_rule(struct rng *rng, struct buf *line, void *state)
     buf_put_u8(line, '\n');
 }
 
+/* Holds overlap, and about half of them are lifted again. */
+static void draw_legal_hold(struct rng *rng, struct buf *line, void *state)
+{
+    unsigned node = any_node(rng, state);
+    buf_printf(line, "legal-hold %u h%u", node, (unsigned)rng_below(rng, 2));
+    if (one_in(rng, 2)) {
+        buf_append_string(line, " lift=1");
+    } else if (!one_in(rng, 3)) {
+        const char *key = one_in(rng, 2) ? "id" : "prefix";
+        buf_printf(line, " %s=%c", key, any_channel(rng));
+    }
+    buf_put_u8(line, '\n');
+}
+
 static void draw_clock(struct rng *rng, struct buf *line, void *state)
 {
     static const char *const rates[] = {"0.5", "0.8", "1", "1.3", "2"};
@@ -1007,6 +1021,7 @@ static void draw_command(struct rng *rng, struct buf *line, void *state, unsigne
         {d->has_clocks ? 3 : 0, draw_clock},
         {d->has_expiry ? 2 : 0, draw_retain},
         {d->has_expiry ? 3 : 0, draw_rule},
+        {d->has_expiry ? 3 : 0, draw_legal_hold},
         {d->has_cuts ? 2 : 0, draw_pause},
         {one_in(rng, 2) ? 1 : 0, draw_serve},
     };
@@ -1025,6 +1040,7 @@ static const struct generator generator = {
     .last = draw_last,
     .menu = "run tick disk deliver settle send retry delete erase-user unblock forget read retain campaign "
             "transfer drain member consume CONSUMED rule TTL_EXPIRED AGE_EXPIRED IDLE_EXPIRED "
+            "legal-hold HOLD_REFUSED JOB_HELD "
             "build wipe crash restart forget-log link-down cut heal drop dup reorder hold release clog "
             "unclog "
             "backup journal restore fail-write fail-sync fail-promise fail-read damage "

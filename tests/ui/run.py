@@ -253,6 +253,15 @@ def test_rules(nodes, browser):
     call(nodes, "DELETE", "/v1/retention/support")
 
 
+def test_holds(nodes, browser):
+    """The channels view lists the legal holds, and a channel says that it is held."""
+    call(nodes, "PUT", "/v1/admin/holds/case-7", {"channel_id": "evidence", "reason": "<b>Smith</b> against Acme"})
+    browser.go(nodes.node(1), "/ui/#channels/2/evidence")
+    soon(browser, "the hold", HAS, "#holds", "<b>Smith</b> against Acme")
+    soon(browser, "the hold of the channel", HAS, "#channel", "Legal hold case-7")
+    call(nodes, "DELETE", "/v1/admin/holds/case-7?reason=settled")
+
+
 STEPS_DONE = "return [...document.querySelectorAll(arguments[0] + ' .steps')].map((s) => s.querySelectorAll('.done').length)"
 
 
@@ -463,7 +472,7 @@ def test_no_leader(nodes, browser):
 
 
 TESTS = (test_overview, test_slots, test_addresses, test_times, test_gaps, test_strip, test_growth, test_channels, test_audit,
-         test_deletes, test_rules, test_user_job, test_edit, test_theme_and_jobs, test_silence, test_phone,
+         test_deletes, test_rules, test_holds, test_user_job, test_edit, test_theme_and_jobs, test_silence, test_phone,
          test_unreachable, test_proxy, test_no_leader) + ((test_picture,) if SHOTS else ())
 
 

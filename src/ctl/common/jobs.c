@@ -88,6 +88,8 @@ static void print_job(const json_t *job, bool has_bar, struct buf *out)
         buf_printf(out, "%d %%", (int)(progress * 100));
     if (json_object_get(job, "messages") != NULL) /* progress stays at 0 while a node is down */
         buf_printf(out, ", %s deleted", client_plural(jtree_get_u64(job, "messages", 0), "message").text);
+    if (jtree_get_u64(job, "held_messages", 0) > 0)
+        buf_printf(out, ", %llu kept by a legal hold", (unsigned long long)jtree_get_u64(job, "held_messages", 0));
     if (eta_ms > 0 && !is_over(job)) {
         buf_append_string(out, ", ");
         ctl_print_duration(eta_ms, out);

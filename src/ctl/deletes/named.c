@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements named.h, the code that the consumer and retention commands share. */
+/* Implements named.h, the code that the consumer, retention and hold commands share. */
 #include "ctl/deletes/named.h"
 
 #include "client/url.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the directory: the list, show, set and remove commands that consumers and retention rules share. Both
- * are API resources at PATH/NAME, and NAME is the first argument of the command.
+/* Private to the directory: the list, show, set and remove commands that consumers, retention rules and holds
+ * share. All are API resources at PATH/NAME, and NAME is the first argument of the command.
  * Thread: main. */
 #ifndef CTL_NAMED_H
 #define CTL_NAMED_H

@@ -2,6 +2,7 @@
 /* Commands that act on messages in all channels. `user show` and `user unblock` concern one sender (`from_uid`).
  * `messages count`, `messages delete` and `erase` concern the messages that a selector matches. The export commands
  * are in messages/export.c. */
+#include <stdio.h>
 #include <string.h>
 
 #include "client/url.h"
@@ -50,6 +51,22 @@ static void print_counts(const struct ctl *ctl, const json_t *counts, struct buf
     print_examples(counts, out);
 }
 
+/* Appends a line about the messages that a legal hold keeps, if there are any. A dry run does not count them among those
+ * that it would delete. */
+static void print_held(const json_t *counts, struct buf *out)
+{
+    uint64_t held = jtree_get_u64(counts, "held_messages", 0);
+    if (held == 0)
+        return;
+    if (jtree_get_bool(counts, "dry_run", false))
+        buf_printf(out,
+                   "\nA legal hold keeps %s more, so there will be no certificate. Repeat this command after the hold "
+                   "is lifted.",
+                   client_plural(held, "message").text);
+    else
+        buf_printf(out, "\nA legal hold keeps %llu of them.", (unsigned long long)held);
+}
+
 int ctl_run_user_unblock(struct ctl *ctl)
 {
     struct buf path = BUF_INIT, out = BUF_INIT;
@@ -81,7 +98,10 @@ static int show_counts(struct ctl *ctl, const char *verb, const json_t *counts)
         return ctl_write_tree(ctl, counts, NULL);
     buf_append_string(&out, verb);
     print_counts(ctl, counts, &out);
-    buf_append_string(&out, jtree_get_bool(counts, "blocked", false) ? "; new messages are refused\n" : "\n");
+    if (jtree_get_bool(counts, "blocked", false))
+        buf_append_string(&out, "; new messages are refused");
+    print_held(counts, &out);
+    buf_put_u8(&out, '\n');
     int code = ctl_write(buf_bytes(&out));
     buf_done(&out);
     return code;
@@ -94,6 +114,7 @@ static int confirm(struct ctl *ctl, const char *verb, const json_t *counts, cons
     print_counts(ctl, counts, &text);
     if (ctl->flags.is_blocking)
         buf_append_string(&text, ", and refuse new ones");
+    print_held(counts, &text);
     if (ctl->flags.is_forgetting)
         buf_append_string(
             &text, "\nSelected channels that are then empty are removed, with their names and retention limits.");
@@ -261,6 +282,19 @@ static int save_certificate(struct ctl *ctl, struct bytes job_path, uint64_t unt
     return code;
 }
 
+/* Ends an erasure that a legal hold has kept from finishing. Removes its salt file: no certificate needs that salt, and
+ * the same command must begin a new job after the hold. */
+static void end_held(const struct ctl *ctl, const json_t *job)
+{
+    struct buf path = BUF_INIT;
+    buf_printf(&path, "%s" CTL_SALT_SUFFIX, ctl->flags.file);
+    ctl_fail(CTL_OK, "deleted the other %s, which the nodes now purge; after the hold is lifted, repeat this command",
+             client_plural(jtree_get_u64(job, "messages", 0), "message").text);
+    if (remove(buf_string(&path)) != 0)
+        ctl_fail(CTL_OK, "before that, remove %s", buf_string(&path));
+    buf_done(&path);
+}
+
 static int erase(struct ctl *ctl, json_t *selector, const char *salt)
 {
     const char *file = ctl->flags.file;
@@ -273,6 +307,8 @@ static int erase(struct ctl *ctl, json_t *selector, const char *salt)
         code = ctl_job_follow(ctl, buf_string(&job_path), &job);
     if (code == CTL_OK)
         code = save_certificate(ctl, buf_bytes(&job_path), until_ms);
+    else if (job != NULL && strcmp(jtree_get_text(job, "state", ""), "held") == 0)
+        end_held(ctl, job);
     else if (job != NULL) /* the job failed or was cancelled */
         ctl_fail(code, "to begin a new job, remove %s" CTL_SALT_SUFFIX, file);
     bool may_continue =

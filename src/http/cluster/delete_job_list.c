@@ -118,7 +118,7 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
 
 static bool is_confirmed(const struct listing *listing, const struct job_sum *job)
 {
-    return job->parts[DELETE_JOB_DONE] == listing->reading.scan.end && job->unconfirmed == 0;
+    return job_sum_finished(job) == listing->reading.scan.end && job->unconfirmed == 0;
 }
 
 /* Adds a job to the page if the filter selects it. */

@@ -2,6 +2,7 @@
 /* Reads each slot's part of delete jobs, and adds the parts up (delete_job_parts.h). */
 #include "http/cluster/delete_job_parts.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "http/request/access.h"
@@ -30,9 +31,14 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
     }
 }
 
+uint32_t job_sum_finished(const struct job_sum *job)
+{
+    return job->parts[DELETE_JOB_DONE] + job->parts[DELETE_JOB_HELD];
+}
+
 uint32_t job_sum_slots(const struct job_sum *job)
 {
-    return job->parts[DELETE_JOB_RUNNING] + job->parts[DELETE_JOB_DONE] + job->parts[DELETE_JOB_CANCELLED];
+    return job->parts[DELETE_JOB_RUNNING] + job_sum_finished(job) + job->parts[DELETE_JOB_CANCELLED];
 }
 
 static void add_part(struct request *req, struct job_sum *job, const struct msg_delete_job *part)
@@ -47,13 +53,14 @@ static void add_part(struct request *req, struct job_sum *job, const struct msg_
         fields_keep(&req->arena, selection_fields(&job->first.selection));
     }
     job->parts[part->state]++;
-    if (part->state == DELETE_JOB_DONE) {
+    if (delete_job_is_finished(part->state)) {
         job->unapplied += !part->is_applied_everywhere;
         job->unpurged += !part->is_purged_everywhere;
         job->unconfirmed += !part->is_confirmed;
     }
     job->deletes += part->deletes;
     job->messages += part->messages;
+    job->held_messages += part->held_messages;
     job->ended_ms = MAX(job->ended_ms, part->ended_ms);
 }
 
@@ -152,7 +159,9 @@ enum node_job_state job_sum_state(const struct job_reading *reading, const struc
         return NODE_JOB_CANCELLED;
     if (!is_in_all_slots(reading, job))
         return may_be_beginning(reading, job) ? NODE_JOB_RUNNING : NODE_JOB_FAILED;
-    return job->unapplied > 0 ? NODE_JOB_RUNNING : NODE_JOB_DONE;
+    if (job->unapplied > 0)
+        return NODE_JOB_RUNNING;
+    return job->parts[DELETE_JOB_HELD] > 0 ? NODE_JOB_HELD : NODE_JOB_DONE;
 }
 
 bool job_sum_is_cancellable(const struct job_reading *reading, const struct job_sum *job)
@@ -162,11 +171,21 @@ bool job_sum_is_cancellable(const struct job_reading *reading, const struct job_
 
 bool job_sum_is_purged(const struct job_reading *reading, const struct job_sum *job)
 {
-    return job->parts[DELETE_JOB_DONE] == reading->scan.end && job->unpurged == 0;
+    return job_sum_finished(job) == reading->scan.end && job->unpurged == 0;
 }
 
-/* Returns why the job's state is incomplete, or NULL: slots cannot be read, or have no record of the job. The latter
- * happens if the request that began the job did not reach a slot, or if the record has expired. */
+const char *job_sum_describe_held(const struct job_reading *reading, const struct job_sum *job)
+{
+    char kept[64] = "empty channels that the job was to forget", text[256];
+    if (job->held_messages > 0)
+        snprintf(kept, sizeof(kept), "%" PRIu64 " of the selected messages", job->held_messages);
+    snprintf(text, sizeof(text),
+             "a legal hold keeps %s, so the job gets no certificate; after the hold is lifted, begin a new job", kept);
+    return arena_string(&reading->req->arena, bytes_of_string(text));
+}
+
+/* Returns why the job is incomplete, or NULL: slots cannot be read, or have no record of the job, or a hold has stopped
+ * it. A record is missing if the request that began the job did not reach a slot, or if the record has expired. */
 static const char *detail_of(const struct job_reading *reading, const struct job_sum *job)
 {
     char text[sizeof(reading->fault.why.text) + 128];
@@ -179,6 +198,8 @@ static const char *detail_of(const struct job_reading *reading, const struct job
                  "there is no record of the job in %u of %u slots: it did not begin there, or the record "
                  "has expired",
                  reading->scan.end - job_sum_slots(job), reading->scan.end);
+    else if (job_sum_state(reading, job) == NODE_JOB_HELD)
+        return job_sum_describe_held(reading, job);
     else
         return NULL;
     return arena_string(&reading->req->arena, bytes_of_string(text));
@@ -211,7 +232,8 @@ static json_t *details_of(const struct job_sum *job)
     struct fields given = delete_origin_given(&job->first.origin);
     json_t *ret = JTREE_OBJECT(
         {selection_count_users(selected) > 1 ? "from_uids" : "from_uid", has_users ? users_json(selected) : NULL},
-        {"messages", jtree_u64(job->messages)}, {"deletes", jtree_u64(job->deletes)},
+        {"messages", jtree_u64(job->messages)}, {"held_messages", jtree_u64(job->held_messages)},
+        {"deletes", jtree_u64(job->deletes)},
         {"before", selected->before_ms != 0 ? jtree_u64(selected->before_ms) : NULL},
         {"channel_type", type_filter_is_set(selected->channel_type)
                              ? jtree_u64((uint64_t)type_filter_get(selected->channel_type))
@@ -234,7 +256,7 @@ struct job_view job_sum_view(const struct job_reading *reading, const struct job
                              .state = state,
                              .cancel = job_sum_is_cancellable(reading, job) ? JOB_CANCEL_ALLOWED : JOB_CANCEL_REFUSED,
                              .slot = -1,
-                             .done = job->parts[DELETE_JOB_DONE] - job->unapplied,
+                             .done = job_sum_finished(job) - job->unapplied,
                              .total = reading->scan.end,
                              .created_ms = job->first.began_ms,
                              .started_ms = job->first.began_ms,

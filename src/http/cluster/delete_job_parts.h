@@ -12,9 +12,9 @@ struct job_sum {
     /* the first part that was found, or the first running one; its strings are in the request's arena */
     struct msg_delete_job first;
     uint32_t parts[DELETE_JOB_STATES]; /* the number of slots, by the state of their part */
-    /* the done parts that are not applied everywhere, not purged everywhere, and not confirmed */
+    /* the finished parts that are not applied everywhere, not purged everywhere, and not confirmed */
     uint32_t unapplied, unpurged, unconfirmed;
-    uint64_t deletes, messages, ended_ms;
+    uint64_t deletes, messages, held_messages, ended_ms;
 };
 
 /* The state of job_parts_read. It must be the first member of req->state. The caller sets the fields up to `unread`. */
@@ -38,7 +38,8 @@ void job_parts_read(struct request *req, request_handler *next);
 const struct consumer_position *job_parts_positions(struct request *req, const struct consumers *consumers,
                                                     uint32_t slot);
 
-uint32_t job_sum_slots(const struct job_sum *job); /* the number of slots that have the job */
+uint32_t job_sum_slots(const struct job_sum *job);    /* the number of slots that have the job */
+uint32_t job_sum_finished(const struct job_sum *job); /* the number of slots in which it is done or held */
 /* Whether clients see the job. They do not if no slot has it, if their token does not allow it, or if it has expired in
  * some slots. */
 bool job_sum_exists(const struct job_reading *reading, const struct job_sum *job);
@@ -48,8 +49,10 @@ bool job_sum_is_unknown(const struct job_reading *reading, const struct job_sum 
 enum node_job_state job_sum_state(const struct job_reading *reading, const struct job_sum *job);
 /* A job that has begun in some slots only can be cancelled too. That takes it off the list of open jobs. */
 bool job_sum_is_cancellable(const struct job_reading *reading, const struct job_sum *job);
-/* Whether every slot has done its part, and every node has purged it. */
+/* Whether every slot has finished its part, and every node has purged it. */
 bool job_sum_is_purged(const struct job_reading *reading, const struct job_sum *job);
+/* Says what a job with held parts has left, and what to do. The text is in the request's arena. */
+const char *job_sum_describe_held(const struct job_reading *reading, const struct job_sum *job);
 /* Returns the job without items. The caller owns view.details. */
 struct job_view job_sum_view(const struct job_reading *reading, const struct job_sum *job);
 

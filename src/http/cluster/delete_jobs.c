@@ -133,7 +133,7 @@ static void note_part(struct job_reading *reading, const struct msg_delete_job *
      * covers messages of the user that other requests deleted shortly before the job. */
     uint64_t last_index = MAX(part->log_index, part->last_index);
     job->indexes[reading->scan.at] = last_index;
-    bool is_done = part->state == DELETE_JOB_DONE;
+    bool is_done = delete_job_is_finished(part->state);
     bool is_reached = job->wait == WAIT_PURGED ? part->is_purged_everywhere : part->is_applied_everywhere;
     if (part->state != DELETE_JOB_CANCELLED && !is_reached && job->open_count < SHOWN_SLOTS_MAX)
         job->open[job->open_count++] = (struct open_part){reading->scan.at, is_done, part->is_applied_everywhere,
@@ -240,6 +240,13 @@ static void free_answers(struct request *req, const struct one_job *job)
         node_call_free_result(&req->calls[i]);
 }
 
+/* Whether the client asks for the certificate of a job that has finished, but had to leave something. */
+static bool is_refused_for_hold(const struct one_job *job)
+{
+    const struct job_sum *sum = sum_of(job);
+    return job->wants_certificate && sum->parts[DELETE_JOB_HELD] > 0 && job_sum_finished(sum) == job->reading.scan.end;
+}
+
 /* Replies with the certificate, or says why there is none yet. req->calls has the answers for job->open. */
 static void certify(struct request *req, const struct one_job *job)
 {
@@ -252,6 +259,11 @@ static void certify(struct request *req, const struct one_job *job)
         reply_call_error(req, &job->reading.fault);
         return;
     }
+    if (is_refused_for_hold(job)) {
+        why_set(&why, ERR_HELD, "%s", job_sum_describe_held(&job->reading, sum));
+        reply_problem(req, ERR_HELD, &why);
+        return;
+    }
     if (job_sum_is_purged(&job->reading, sum)) {
         certificate_reply(req, NULL, &job->confirmations);
         return;
@@ -259,7 +271,7 @@ static void certify(struct request *req, const struct one_job *job)
     if (state == NODE_JOB_CANCELLED || state == NODE_JOB_FAILED)
         why_set(&why, ERR_CONFLICT, "the job %s, so it gets no certificate",
                 state == NODE_JOB_CANCELLED ? "was cancelled" : "did not begin in all slots");
-    else if (sum->parts[DELETE_JOB_DONE] < job->reading.scan.end)
+    else if (job_sum_finished(sum) < job->reading.scan.end)
         why_set(&why, ERR_CONFLICT, "the job is still deleting");
     else
         why_set(&why, ERR_CONFLICT, "the purge %s", waits == NULL ? "is not recorded yet" : waits);
@@ -339,8 +351,11 @@ static void replicas_answered(struct request *req)
 static bool is_awaited(const struct one_job *job)
 {
     enum node_job_state state = job_sum_state(&job->reading, sum_of(job));
+    bool will_be_purged = state != NODE_JOB_FAILED && state != NODE_JOB_CANCELLED;
+    if (is_refused_for_hold(job))
+        return false;
     if (job->wait == WAIT_PURGED)
-        return (state == NODE_JOB_RUNNING || state == NODE_JOB_DONE) && !job_sum_is_purged(&job->reading, sum_of(job));
+        return will_be_purged && !job_sum_is_purged(&job->reading, sum_of(job));
     return job->wait == WAIT_CONFIRMED && state != NODE_JOB_FAILED && !job->confirmations.is_confirmed;
 }
 

@@ -162,7 +162,7 @@ static enum err read_filter(struct bytes text, struct job_list *list, struct why
         if (bytes_is_equal(text, bytes_of_string(node_job_state_slug(list->state))))
             return OK;
     return why_set(why, ERR_BAD_PARAMETER,
-                   "'state' must be 'open', 'queued', 'running', 'done', 'failed' or 'cancelled'");
+                   "'state' must be 'open', 'queued', 'running', 'done', 'held', 'failed' or 'cancelled'");
 }
 
 static enum err read_list(struct request *req, struct job_list *list, struct why *why)

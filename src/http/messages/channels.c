@@ -9,6 +9,7 @@
 #include "http/messages/delete_reply.h"
 #include "http/messages/handlers.h"
 #include "text/jwrite.h"
+#include "http/request/held.h"
 #include "http/request/read_options.h"
 #include "http/request/reply.h"
 #include "http/messages/etag.h"
@@ -17,7 +18,8 @@
 
 /* Writes a channel as JSON. Retention limits are included only in lists. The reply for a single channel has an ETag
  * that does not change when the limits do, so a cached copy would show old limits. */
-static void write_channel(struct buf *out, const struct msg_channel *channel, node_id leader, bool is_listed)
+static void write_channel(const struct request *req, struct buf *out, const struct msg_channel *channel, node_id leader,
+                          bool is_listed)
 {
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "channel_type", channel->channel.type);
@@ -32,6 +34,9 @@ static void write_channel(struct buf *out, const struct msg_channel *channel, no
     jwrite_member_u64(out, "last_timestamp", channel->last_timestamp_ms);
     jwrite_member_u64(out, "delete_version", channel->delete_version);
     delete_reply_write_ranges(out, "skipped", channel->skipped, channel->skipped_count);
+    jwrite_member_bool(out, "held", channel->hold.len > 0);
+    if (channel->hold.len > 0)
+        held_write_name(req, out, channel->hold);
     if (channel->import_position.count != 0) {
         jwrite_key(out, "import_position");
         buf_put_u8(out, '{');
@@ -58,9 +63,9 @@ static void channel_read(struct request *req)
     channel.channel = req->channel; /* also for a channel that does not exist yet */
     channel.slot = req->slot;
     etag_set_channel(req, &channel);
-    if (reply_is_unchanged(req))
+    if (channel.hold.len == 0 && reply_is_unchanged(req)) /* the ETag does not tell one hold from another */
         return;
-    write_channel(&req->out, &channel, req->call.leader, false);
+    write_channel(req, &req->out, &channel, req->call.leader, false);
     reply_send(req, 200, MEDIA_JSON);
 }
 
@@ -221,7 +226,7 @@ static void take_piece(struct request *req, struct channels_state *state, const 
         if (is_earlier || is_left_out || is_beyond(state, &rank))
             continue;
         buf_clear(&json);
-        write_channel(&json, channel, slot_scan_call(scan)->leader, true);
+        write_channel(req, &json, channel, slot_scan_call(scan)->leader, true);
         add_candidate(req, state, (struct candidate){rank, buf_bytes(&json)});
     }
     buf_done(&json);

@@ -249,8 +249,17 @@ static void write_unfinished(struct request *req, const struct delete_state *sta
 }
 
 /* Replies that the channel's state forbids the delete. */
-static void write_refusal(struct request *req, enum err err, struct why *why, uint64_t last_seq)
+static void write_refusal(struct request *req, enum err err, struct why *why, const struct msg_delete_result *result)
 {
+    const struct delete_state *state = req->state;
+    uint64_t last_seq = result->last_seq;
+    if (err == ERR_HELD) {
+        delete_parts_held_begin(req, &state->parts, result->hold);
+        if (state->parts.deleted_count > 0)
+            delete_reply_write_ranges(&req->out, "ranges", state->parts.left, state->parts.left_count);
+        reply_problem_end(req);
+        return;
+    }
     if (err == ERR_END_BEYOND_LAST)
         why_set(why, err, "a range ends above the last seq, which is %llu: to end it there, set 'clamp'",
                 (unsigned long long)last_seq);
@@ -278,7 +287,7 @@ static void delete_done(struct request *req)
     if (!result->deleted.logged)
         reply_set_applied(req, result->log_index);
     if (result->deleted.err != OK)
-        write_refusal(req, result->deleted.err, &(struct why){.err = OK}, result->deleted.last_seq);
+        write_refusal(req, result->deleted.err, &(struct why){.err = OK}, &result->deleted);
     else
         write_result(req, state, &result->deleted, result->deleted.logged ? result->log_index : 0);
     msg_result_free(result);
@@ -316,7 +325,7 @@ static void delete_resolved(struct request *req)
         err = preview->err;
     reply_set_applied(req, answer.applied_index);
     if (err != OK)
-        write_refusal(req, err, &why, preview->last_seq);
+        write_refusal(req, err, &why, preview);
     else if (state->dry_run || preview->ranges_count == 0 || (preview->deleted_count == 0 && !state->request.erase))
         write_result(req, state, preview, 0);
     else

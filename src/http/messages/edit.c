@@ -10,6 +10,7 @@
 #include "http/messages/handlers.h"
 #include "http/messages/message_input.h"
 #include "http/request/access.h"
+#include "http/request/held.h"
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
 #include "text/jwrite.h"
@@ -119,7 +120,9 @@ static void edit_done(struct request *req)
     reply_set_applied(req, req->call.applied_index);
     if (reply_calls_error(req))
         return;
-    if (result->edited.err != OK)
+    if (result->edited.err == ERR_HELD)
+        held_problem(req, result->deleted.hold, "the message was not edited");
+    else if (result->edited.err != OK)
         refuse(req, result->edited.err, result->edited.version);
     else
         write_result(req, &result->edited);

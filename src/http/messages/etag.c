@@ -6,22 +6,23 @@
 #include <stdlib.h>
 #include <string.h>
 
-static void format(char *ret_text, size_t size, uint64_t last_seq, uint64_t delete_version)
+/* The ETag of a held channel has a suffix, so that a cache notices when the hold is lifted. If-Match ignores it. */
+static void format(char *ret_text, size_t size, uint64_t last_seq, uint64_t delete_version, bool is_held)
 {
-    int len =
-        snprintf(ret_text, size, "\"%llx-%llx\"", (unsigned long long)last_seq, (unsigned long long)delete_version);
+    int len = snprintf(ret_text, size, "\"%llx-%llx%s\"", (unsigned long long)last_seq,
+                       (unsigned long long)delete_version, is_held ? "-h" : "");
     assert(len > 0 && (size_t)len < size);
 }
 
 void etag_set_channel(struct request *req, const struct msg_channel *channel)
 {
-    format(req->etag, sizeof(req->etag), channel->last_seq, channel->delete_version);
+    format(req->etag, sizeof(req->etag), channel->last_seq, channel->delete_version, channel->hold.len > 0);
 }
 
 void etag_set_sent(struct request *req, const struct etag *if_match, const struct msg_append_result *result)
 {
     format(req->etag, sizeof(req->etag), result->seq,
-           if_match->kind == ETAG_EXACT ? if_match->delete_version : result->delete_version);
+           if_match->kind == ETAG_EXACT ? if_match->delete_version : result->delete_version, false);
 }
 
 /* Formats the ETag of a message. It includes the time of the last edit, because a version number can be reused after
@@ -76,8 +77,8 @@ enum err etag_read(const struct request *req, struct etag *ret, struct why *why)
     }
     if (text[0] == '"') {
         ret->last_seq = strtoull(text + 1, &end, 16);
-        ret->delete_version = *end == '-' ? strtoull(end + 1, NULL, 16) : 0;
-        format(tag, sizeof(tag), ret->last_seq, ret->delete_version);
+        ret->delete_version = *end == '-' ? strtoull(end + 1, &end, 16) : 0;
+        format(tag, sizeof(tag), ret->last_seq, ret->delete_version, *end == '-');
         if (strcmp(tag, text) == 0) /* accept only the exact form that format() writes */
             ret->kind = ETAG_EXACT;
     }

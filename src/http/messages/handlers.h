@@ -15,6 +15,8 @@ request_handler sync_run, tail_run, feed_run, export_run;
 request_handler retention_get_run, retention_put_run, retention_delete_run;
 /* rules.c */
 request_handler rules_run, rule_put_run, rule_delete_run;
+/* holds.c */
+request_handler holds_run, hold_put_run, hold_delete_run;
 /* deletes.c */
 request_handler delete_range_run, delete_one_run, delete_run, delete_channel_run;
 /* edit.c */

@@ -1,18 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* /v1/retention: rules that set retention limits for all channels of a type and prefix.
- *
- * Slot 0 has the authoritative list. A change reads the list there, proposes the next revision, and starts again if
- * another request has changed it first. It then sends a copy to every other slot. If that fails, the leader of slot
- * 0 does it later (node/upkeep/rule_copies.c). */
+/* /v1/retention: rules that set retention limits for all channels of a type and prefix. */
 #include <string.h>
 
 #include "http/messages/handlers.h"
 #include "http/messages/retention_limits.h"
+#include "http/messages/rules_update.h"
 #include "http/request/access.h"
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
-#include "http/request/slot_commands.h"
-#include "http/request/slot_scan.h"
 #include "sys/log.h"
 #include "text/jwrite.h"
 
@@ -21,11 +16,10 @@
 enum { LIMITED_RULES_MAX = 16 };
 
 struct rules {
-    struct slot_scan scan;      /* for a dry run; must be the first member */
+    struct rules_update update; /* must be the first member */
     struct retention_rule rule; /* PUT: the rule of the request. DELETE: the rule that is removed */
     bool removes, is_dry_run;
-    struct retention_rules all; /* the list of slot 0; after edit(), the next revision */
-    struct msg_rules counted;   /* totals of a dry run; next.id points to next_id */
+    struct msg_rules counted; /* totals of a dry run; next.id points to next_id */
     uint8_t next_id[CHANNEL_ID_MAX_BYTES];
 };
 
@@ -36,36 +30,9 @@ static enum err check_access(struct request *req, const struct retention_rule *r
     return access_check_selection(req, &filter, why);
 }
 
-static void read_rules(struct request *req, request_handler *next)
+static struct rules *new_state(struct request *req)
 {
-    request_prepare_read(req, &req->call, 0, NODE_LINEARIZABLE);
-    request_wait_calls(req, &req->call, 1, next);
-}
-
-/* If err is OK, reads the rules from slot 0 and runs next. Otherwise replies with err. */
-static void begin(struct request *req, enum err err, const struct why *why, request_handler *next)
-{
-    if (err != OK) {
-        reply_problem(req, err, why);
-        return;
-    }
-    request_ask(req, MSG_QUERY_RULES)->slot = 0;
-    req->is_long = true;
-    read_rules(req, next);
-}
-
-/* Gets the rules from the finished read of slot 0. Returns false if it has replied with an error. */
-static bool take_rules(struct request *req, struct retention_rules *ret)
-{
-    struct msg_answer answer;
-    struct why why = {.err = OK};
-    if (reply_calls_error(req))
-        return false;
-    enum err err = request_answer(req, &req->call, 0, &answer, &why);
-    if (err != OK)
-        reply_problem(req, err, &why);
-    *ret = answer.rules.rules;
-    return err == OK;
+    return req->state = arena_zero(&req->arena, sizeof(struct rules));
 }
 
 /* Returns the index that a rule of this name has, or would get, in the sorted list. */
@@ -108,9 +75,7 @@ static void reply_rule(struct request *req, const struct retention_rule *rule)
 
 static void show_list(struct request *req)
 {
-    struct retention_rules all;
-    if (!take_rules(req, &all))
-        return;
+    const struct retention_rules all = ((const struct rules *)req->state)->update.all;
     buf_append_string(&req->out, "{\"rules\":[");
     for (uint32_t i = 0; i < all.count; i++) {
         if (check_access(req, &all.items[i], NULL) != OK)
@@ -125,7 +90,8 @@ static void show_list(struct request *req)
 
 void rules_run(struct request *req)
 {
-    begin(req, OK, NULL, show_list);
+    new_state(req)->update.decide = show_list;
+    rules_update_begin(req);
 }
 
 /* ---- the dry run ------------------------------------------------------------------------------ */
@@ -171,46 +137,25 @@ static void show_counts(struct request *req)
 
 static void count(struct request *req, struct rules *state)
 {
-    state->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
-                                     .consistency = NODE_LINEARIZABLE,
-                                     .left = 1,
-                                     .ask = ask,
-                                     .visit = visit,
-                                     .finish = show_counts,
-                                     .is_unbounded = true};
+    state->update.scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
+                                            .consistency = NODE_LINEARIZABLE,
+                                            .left = 1,
+                                            .ask = ask,
+                                            .visit = visit,
+                                            .finish = show_counts,
+                                            .is_unbounded = true};
     slot_scan_start(req);
 }
 
 /* ---- changes ---------------------------------------------------------------------------------- */
-static bool make_copy(struct request *req, uint32_t slot, struct command *ret)
-{
-    const struct rules *state = req->state;
-    *ret = (struct command){.kind = COMMAND_RULES, .rules = {state->all, .is_copy = true}};
-    return slot != 0 && state->all.revision != 0;
-}
-
 static void copied(struct request *req)
 {
     const struct rules *state = req->state;
-    reply_rule(req, state->rule.name.len > 0 ? &state->rule : NULL);
-}
-
-static void change(struct request *req);
-
-static void changed(struct request *req)
-{
-    const struct rules *state = req->state;
-    if (reply_calls_error(req))
-        return;
-    bool is_set = req->call.result->has_set_rules;
-    node_call_free_result(&req->call);
-    if (!is_set) {
-        read_rules(req, change);
-        return;
-    }
-    log_info("http", state->removes ? "removed a retention rule" : "set a retention rule", "rule=%.*s token=%s",
-             (int)req->name.len, (const char *)req->name.data, req->caller.name == NULL ? "-" : req->caller.name);
-    slot_commands_send_each(req, make_copy, copied);
+    bool exists = state->rule.name.len > 0;
+    if (exists)
+        log_info("http", state->removes ? "removed a retention rule" : "set a retention rule", "rule=%.*s token=%s",
+                 (int)req->name.len, (const char *)req->name.data, req->caller.name == NULL ? "-" : req->caller.name);
+    reply_rule(req, exists ? &state->rule : NULL);
 }
 
 static enum err check_rule_limit(struct request *req, const struct retention_rules *all, struct why *why)
@@ -226,11 +171,11 @@ static enum err check_rule_limit(struct request *req, const struct retention_rul
     return OK;
 }
 
-/* Makes the next revision of the list: drops the rule at index `at` if replaces is set, and inserts state->rule
+/* Changes the list: drops the rule at index `at` if replaces is set, and inserts state->rule
  * there unless the request removes it. */
 static void edit(struct request *req, struct rules *state, uint32_t at, bool replaces)
 {
-    struct retention_rules *all = &state->all;
+    struct retention_rules *all = &state->update.all;
     struct retention_rule *items = arena_alloc(&req->arena, (all->count + 1) * sizeof(*items));
     uint32_t count = 0;
     for (uint32_t i = 0; i <= all->count; i++) {
@@ -239,7 +184,8 @@ static void edit(struct request *req, struct rules *state, uint32_t at, bool rep
         if (i < all->count && (i != at || !replaces))
             items[count++] = all->items[i];
     }
-    *all = (struct retention_rules){all->revision + 1, all->restored_ms, items, count};
+    all->items = items;
+    all->count = count;
 }
 
 static void change(struct request *req)
@@ -247,19 +193,18 @@ static void change(struct request *req)
     struct rules *state = req->state;
     struct why why = {.err = OK};
     bool exists;
-    if (!take_rules(req, &state->all))
-        return;
-    uint32_t at = find(&state->all, req->name, &exists);
-    bool is_own = exists && check_access(req, &state->all.items[at], NULL) == OK;
+    const struct retention_rules *all = &state->update.all;
+    uint32_t at = find(all, req->name, &exists);
+    bool is_own = exists && check_access(req, &all->items[at], NULL) == OK;
     if (state->removes)
-        state->rule = is_own ? state->all.items[at] : (struct retention_rule){0};
+        state->rule = is_own ? all->items[at] : (struct retention_rule){0};
     enum err err = OK;
-    if (is_own && !state->all.items[at].is_of_limited_token && !access_is_unlimited(req))
+    if (is_own && !all->items[at].is_of_limited_token && !access_is_unlimited(req))
         err = why_set(&why, ERR_FORBIDDEN,
                       "a token for all channels has set the rule '%.*s', and only such a token can change it",
                       (int)req->name.len, (const char *)req->name.data);
     else if (!state->removes && !exists)
-        err = check_rule_limit(req, &state->all, &why);
+        err = check_rule_limit(req, all, &why);
     else if (!state->removes && !is_own)
         err = why_set(&why, ERR_FORBIDDEN, "a rule for other channels has the name '%.*s': use another name",
                       (int)req->name.len, (const char *)req->name.data);
@@ -269,12 +214,10 @@ static void change(struct request *req)
         count(req, state);
     } else if (state->removes && !is_own) {
         /* Send the copies anyway: this may be the retry of a removal whose copies did not arrive. */
-        slot_commands_send_each(req, make_copy, copied);
+        rules_update_copy(req);
     } else {
         edit(req, state, at, exists);
-        const struct command command = {.kind = COMMAND_RULES, .rules.rules = state->all};
-        request_prepare_command(req, &req->call, 0, command_encode(&command));
-        request_wait_calls(req, &req->call, 1, changed);
+        rules_update_propose(req);
     }
 }
 
@@ -305,17 +248,26 @@ static enum err read_body(struct request *req, struct rules *state, struct why *
     return err == OK ? check_access(req, rule, why) : err;
 }
 
+static void begin_change(struct request *req, enum err err, const struct why *why)
+{
+    struct rules *state = req->state;
+    state->update.decide = change;
+    state->update.done = copied;
+    if (err == OK)
+        rules_update_begin(req);
+    else
+        reply_problem(req, err, why);
+}
+
 void rule_put_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct rules *state = req->state = arena_zero(&req->arena, sizeof(*state));
-    begin(req, read_body(req, state, &why), &why, change);
+    begin_change(req, read_body(req, new_state(req), &why), &why);
 }
 
 void rule_delete_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct rules *state = req->state = arena_zero(&req->arena, sizeof(*state));
-    state->removes = true;
-    begin(req, retention_check_name(req->name, &why), &why, change);
+    new_state(req)->removes = true;
+    begin_change(req, retention_check_name(req->name, &why), &why);
 }

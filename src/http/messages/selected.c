@@ -26,7 +26,7 @@ enum { EXAMPLES_MAX = 10 };
 struct count_state {
     struct slot_scan scan; /* must be the first member */
     struct selection_walk walk;
-    uint64_t bytes;
+    uint64_t bytes, held_messages;
     bool is_blocked, dry_run;
     struct channel examples[EXAMPLES_MAX]; /* the first channels; in the arena */
 };
@@ -54,6 +54,10 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
         const struct msg_selected *found = &answer.selected;
         for (uint32_t i = 0; i < found->channels_count; i++) {
             struct channel channel = found->channels[i].channel;
+            if (found->channels[i].is_held)
+                state->held_messages += found->channels[i].count;
+            if (found->channels[i].is_held && state->dry_run) /* the other counts say what the job would delete */
+                continue;
             if (selection_walk_enter(&state->walk, channel) && state->walk.channels <= EXAMPLES_MAX)
                 state->examples[state->walk.channels - 1] =
                     (struct channel){channel.type, arena_copy(&req->arena, channel.id)};
@@ -93,6 +97,7 @@ static void write_counts(struct request *req)
     jwrite_member_u64(out, "messages", state->walk.messages);
     jwrite_member_u64(out, "channels", state->walk.channels);
     jwrite_member_u64(out, "bytes", state->bytes);
+    jwrite_member_u64(out, "held_messages", state->held_messages);
     write_examples(state, out);
     if (shows_block)
         jwrite_member_bool(out, "blocked", state->is_blocked);

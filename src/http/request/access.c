@@ -301,10 +301,10 @@ void access_audit(const struct request *req, const char *remote)
     /* status 0: the client disconnected before the reply, so the result is unknown */
     const char *result = req->status == 0 ? "unknown" : err_slug(req->err);
     log_info("audit", "delete or admin request",
-             "operator=%s method=%s path=%s%s%s status=%d result=%s " ORIGIN_FIELDS " client=%s",
+             "operator=%s method=%s path=%s%s%s%s status=%d result=%s " ORIGIN_FIELDS " client=%s",
              req->caller.name == NULL ? "-" : req->caller.name, req->route->method, LOG_QUOTED(path_of(req, path)),
-             req->job[0] == '\0' ? "" : " job=", req->job, req->status, result, ORIGIN_ARGS(req->id, req->trace),
-             remote);
+             req->job[0] == '\0' ? "" : " job=", req->job, req->audit_fields == NULL ? "" : req->audit_fields,
+             req->status, result, ORIGIN_ARGS(req->id, req->trace), remote);
 }
 
 /* ---- access log ------------------------------------------------------------------------------ */

@@ -2,10 +2,12 @@
 /* Sends a delete as a series of commands, one after the other, and adds up their results (delete_parts.h). */
 #include "http/request/delete_parts.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "base/ranges.h"
 #include "http/request/access.h"
+#include "http/request/held.h"
 #include "http/request/limits.h"
 #include "sys/clock.h"
 #include "wire/command.h"
@@ -80,6 +82,15 @@ static void send(struct request *req)
         req->timed_from_ms = parts->sent_ms;
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
     request_wait_calls(req, &req->call, 1, part_done);
+}
+
+void delete_parts_held_begin(struct request *req, const struct delete_parts *parts, struct bytes hold)
+{
+    char outcome[96] = "nothing was deleted";
+    if (parts->deleted_count > 0)
+        snprintf(outcome, sizeof(outcome), "it was set during this request, which had deleted %llu of the messages",
+                 (unsigned long long)parts->deleted_count);
+    held_problem_begin(req, hold, outcome);
 }
 
 bool delete_parts_is_long(const struct msg_delete_request *request)

@@ -63,6 +63,8 @@ int reply_status_of(enum err err)
     case ERR_TIMESTAMP_IN_FUTURE:
     case ERR_BATCH_FAILED:
         return 422;
+    case ERR_HELD:
+        return 423;
     case ERR_HEADERS_TOO_LARGE:
         return 431;
     case ERR_INTERNAL:

@@ -116,6 +116,7 @@ struct request {
     request_handler *on_end;           /* frees what `state` owns, however the request ends; NULL: nothing */
     struct delete_parts *delete_parts; /* borrowed; see delete_parts.h */
     char job[NODE_JOB_ID_BYTES];       /* the job that the request began, for the audit log; or "" */
+    const char *audit_fields;          /* in arena; more " key=value" for the audit log; NULL: none */
 
     /* the reply, set by reply.h */
     int status;   /* 0: not set yet */

@@ -612,8 +612,30 @@ async function drawRules() {
   }
 }
 
+function holdState(hold) {
+  if (hold.complete === null) return "unknown: a slot cannot be read";
+  return hold.complete ? "in force" : "incomplete: some slots lack it";
+}
+
+async function drawHolds() {
+  try {
+    const { holds } = await ask("/v1/admin/holds");
+    fill("holds", table([
+      { name: "Hold", of: (h) => h.name },
+      { name: "Channels", of: (h) => (h.channel_type ?? "*") + "/" + (h.channel_id ?? (h.channel_prefix ?? "") + "*") },
+      { name: "State", of: holdState },
+      { name: "Since (UTC)", of: (h) => time(h.set_at) },
+      { name: "Operator", of: (h) => h.operator ?? "" },
+      { name: "Reason", class: "wrap", of: (h) => h.reason },
+    ], holds, "No legal holds."));
+  } catch (problem) {
+    fill("holds", empty(problem.status === 403 ? "Only the role admin sees the list of holds." : problem.message));
+  }
+}
+
 async function findChannels() {
   drawRules();
+  drawHolds();
   const query = new URLSearchParams({ limit: "100" });
   if ($("prefix").value) query.set("channel_prefix", $("prefix").value);
   if ($("type").value) query.set("channel_type", $("type").value);
@@ -624,7 +646,7 @@ async function findChannels() {
         href: hashOf(channel), "data-key": hashOf(channel),
         "aria-current": location.hash.startsWith(hashOf(channel)) ? "true" : false,
       }, el("span", { class: "name" }, channel.channel_type + "/" + channel.channel_id),
-      el("span", { class: "muted" }, count(channel.message_count))))),
+      el("span", { class: "muted" }, (channel.held ? "held, " : "") + count(channel.message_count))))),
     ), found.more ? el("p", { class: "muted" }, "Only the first 100 are shown. Enter more of the name.") : null);
   } catch (problem) {
     fill("channel-list", empty(problem.message));
@@ -717,6 +739,7 @@ async function drawChannel() {
     el("h3", {}, type + "/" + id + " ", el("span", { class: "muted" }, "slot ", el("a", { href: "#slots/" + info.slot }, String(info.slot)),
       info.leader ? ", leader node " + info.leader : ", no leader")),
     el("p", { class: "muted" }, plural(info.message_count, "message") + ", " + bytes(info.bytes) + "; " + count(info.deleted_count) + " deleted; last seq " + count(info.last_seq)),
+    info.held ? el("p", {}, el("b", {}, info.hold ? "Legal hold " + info.hold : "Legal hold"), ": nothing here is deleted, edited or expired.") : null,
     strip(info, ranges, page),
     el("div", { class: "between" }, el("span", {}, "1"), el("span", {}, "deleted messages are red" + (info.skipped.length ? ", seqs that a restore skipped are gray" : "") + (deletes.more ? " (only the first 1,000 deletes)" : "")), el("span", {}, count(info.last_seq))),
     el("form", { class: "row", on: { submit: jump } },

@@ -290,7 +290,12 @@ static void range_done(struct request *req)
     if (reply_calls_error(req))
         return;
     assert(result != NULL);
-    write_deleted(req, result->deleted.deleted_count, result->deleted.start_seq, result->deleted.end_seq);
+    if (result->deleted.err == ERR_HELD) {
+        delete_parts_held_begin(req, req->delete_parts, result->deleted.hold);
+        reply_problem_end(req);
+    } else {
+        write_deleted(req, result->deleted.deleted_count, result->deleted.start_seq, result->deleted.end_seq);
+    }
     msg_result_free(result);
 }
 

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Applies RULES, which replaces the retention rules of a slot, and DROP_TTLS, which removes rows from the ttl index.
+ * Applies RULES, which replaces the retention rules and legal holds of a slot, and DROP_TTLS, which removes rows from the ttl index.
  * Also queues notifications for this node's retention scheduler (node/upkeep/expiry.c).
  *
  * No row stores when a channel is due for a retention check: the scheduler on the leader keeps that in memory. The
  * scheduler is notified of the few changes that can make a channel due earlier: a message with a ttl, a message in
- * an empty channel, a message that exceeds a size limit, new limits, and new rules. A delete never makes a channel
- * due earlier.
+ * an empty channel, a message that exceeds a size limit, new limits, and new rules or holds. A delete never makes a
+ * channel due earlier.
  */
 #include "msg/apply/expiry.h"
 

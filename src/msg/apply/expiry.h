@@ -8,7 +8,7 @@
 
 #include "msg/apply/state.h"
 
-/* Reads the retention rules of a slot into arena. */
+/* Reads the retention rules and legal holds of a slot into arena. */
 MUST_USE enum err rules_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                              struct arena *arena, struct retention_rules *ret, struct why *why);
 void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry);

@@ -7,6 +7,9 @@
  * the user stays blocked. It does not wait for replicas that are down: the slot's proof (proof.c) tells when all have
  * applied it.
  *
+ * A job that a legal hold has kept from finishing ends with END_HELD instead. The index of users then keeps its rows,
+ * because a later job finds the held messages through them.
+ *
  * Only running jobs and blocked users take memory. Everything else is found through the indexes of store/jobs.h.
  */
 #include "msg/apply/jobs.h"
@@ -222,6 +225,8 @@ static uint8_t next_state(uint8_t state, uint8_t step)
 {
     if (state == DELETE_JOB_RUNNING && step == DELETE_JOB_END)
         return DELETE_JOB_DONE;
+    if (state == DELETE_JOB_RUNNING && step == DELETE_JOB_END_HELD)
+        return DELETE_JOB_HELD;
     if (state == DELETE_JOB_RUNNING && step == DELETE_JOB_CANCEL)
         return DELETE_JOB_CANCELLED;
     return state;
@@ -246,6 +251,7 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
     row->deletes = command->deletes;
     row->messages = command->messages;
     row->last_index = command->last_index;
+    row->held_messages = command->held_messages;
     remove_running(slot, row);
     /* For an erase, purge even if the job has deleted nothing in this slot: messages that the users had deleted
      * themselves may still be in the files. */

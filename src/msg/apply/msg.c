@@ -111,6 +111,9 @@ static enum err finish_entry(struct msg *msg, struct slot *slot, uint64_t index,
 
 static enum err run_command(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
+    const struct hold *hold = hold_against(slot, entry->command);
+    if (hold != NULL)
+        return hold_refuse(msg, slot, entry, hold, why);
     switch ((enum command_kind)entry->command->kind) {
     case COMMAND_APPEND:
         return append_apply(msg, slot, entry, why);

@@ -351,6 +351,13 @@ MUST_USE enum err floor_apply(struct msg *msg, struct slot *slot, const struct e
 void retention_decode(struct bytes stored, struct msg_channel *ret);
 MUST_USE enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 
+/* holds.c */
+/* Returns the legal hold that forbids the command, or NULL. */
+const struct hold *hold_against(const struct slot *slot, const struct command *command);
+/* Applies an entry that `hold` forbids: sets its result, and changes no replicated row. */
+MUST_USE enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *entry, const struct hold *hold,
+                              struct why *why);
+
 /* proof.c */
 void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry);
 

@@ -2,6 +2,15 @@
 /* Queries about one channel, the channels of a slot, and a slot as a whole. */
 #include "msg/query/view.h"
 
+static enum err describe(const struct view *view, struct arena *arena, struct msg_channel *ret, struct why *why)
+{
+    struct holds holds;
+    enum err err = view_read_holds(view, arena, &holds, why);
+    if (err == OK)
+        view_channel(view, &holds, arena, ret);
+    return err;
+}
+
 enum err msg_get_channel(struct msg *msg, struct channel channel, struct arena *arena, struct msg_channel *ret,
                          struct why *why)
 {
@@ -9,9 +18,9 @@ enum err msg_get_channel(struct msg *msg, struct channel channel, struct arena *
     enum err err = view_open(msg, channel, &view, why);
     if (err != OK)
         return err;
-    view_channel(&view, arena, ret);
+    err = describe(&view, arena, ret, why);
     view_close(&view);
-    return OK;
+    return err;
 }
 
 enum err msg_get_damaged_channel(struct msg *msg, struct channel channel, struct arena *arena, struct msg_channel *ret,
@@ -23,7 +32,7 @@ enum err msg_get_damaged_channel(struct msg *msg, struct channel channel, struct
         return err;
     err = view_load_readable(&view, why);
     if (err == OK)
-        view_channel(&view, arena, ret);
+        err = describe(&view, arena, ret, why);
     view_close(&view);
     return err;
 }
@@ -40,7 +49,8 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
     struct msg_channel *channels = NULL;
     uint64_t bytes = 0;
     bool more = false;
-    enum err err = OK;
+    struct holds holds;
+    enum err err = view_read_holds(view, arena, &holds, why);
     struct store_iter *iter =
         store_iter_channels(view->store, view->snapshot, view->slot, query->type, query->prefix, query->after);
     while (err == OK && !more && store_iter_next(iter)) {
@@ -54,7 +64,7 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
         if (err == ERR_CORRUPT && query->takes_damaged)
             err = view_load_readable(view, why);
         if (err == OK) {
-            view_channel(view, arena, &channels[count]);
+            view_channel(view, &holds, arena, &channels[count]);
             bytes += sizeof(*channels) + channels[count++].channel.id.len;
         }
     }

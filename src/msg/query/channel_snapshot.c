@@ -7,6 +7,7 @@
  * running totals in these two rows.
  */
 
+#include "msg/apply/expiry.h"
 #include "msg/query/view.h"
 
 enum err view_fault(const struct view *view, enum err err, const char *what, uint64_t seq, struct why *why)
@@ -221,8 +222,17 @@ enum err view_find_newest(struct view *view, uint64_t number, uint64_t *ret_seq,
     return err == OK ? OK : view_fault(view, err, "deleted ranges", high, why);
 }
 
-void view_channel(const struct view *view, struct arena *arena, struct msg_channel *ret)
+enum err view_read_holds(const struct view *view, struct arena *arena, struct holds *ret, struct why *why)
 {
+    struct retention_rules rules;
+    enum err err = rules_read(view->store, view->snapshot, view->slot, arena, &rules, why);
+    *ret = err == OK ? rules.holds : (struct holds){0};
+    return err;
+}
+
+void view_channel(const struct view *view, const struct holds *holds, struct arena *arena, struct msg_channel *ret)
+{
+    const struct hold *hold = holds_covering(holds, view->channel);
     *ret = (struct msg_channel){
         .channel = {view->channel.type, arena_copy(arena, view->channel.id)},
         .slot = view->slot,
@@ -235,6 +245,7 @@ void view_channel(const struct view *view, struct arena *arena, struct msg_chann
         .delete_version = view->row.delete_version,
         .created_ms = view->row.created_ms,
         .import_position = view->row.import_position,
+        .hold = hold == NULL ? BYTES_NONE : arena_copy(arena, hold->name),
         .applied_index = view->applied.index,
     };
     retention_decode(view->row.retention, ret);

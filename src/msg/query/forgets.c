@@ -21,6 +21,7 @@ struct planner {
     struct arena *arena;
     uint32_t channels_max;           /* limit of the channels that one plan examines */
     struct candidate *first, **last; /* in arena */
+    struct holds holds;              /* in arena */
     struct map *by_name;             /* owned; name_key -> struct candidate */
 };
 
@@ -154,6 +155,10 @@ static void make_commands(const struct planner *planner, struct msg_forgets *ret
     for (struct candidate *one = planner->first; one != NULL; one = one->next) {
         if (planner->query->selection.from_uid.len > 0 && one->selected.len == 0)
             continue;
+        if (holds_covering(&planner->holds, one->channel) != NULL) {
+            ret->has_held = true;
+            continue;
+        }
         if (one->selected.len > 0 && !one->has_more)
             append_user(planner->arena, one, one->selected);
         commands[ret->count++] = (struct command_forget){.channel = one->channel,
@@ -175,7 +180,7 @@ static enum err read_slot(struct planner *planner, struct why *why)
     if (err != OK)
         return err;
     planner->channels_max = (uint32_t)MIN(MAX(state.channels / PLANS_PER_SLOT, PLAN_CHANNELS_MIN), UINT32_MAX);
-    return OK;
+    return view_read_holds(view, planner->arena, &planner->holds, why);
 }
 
 enum err msg_plan_forgets(struct msg *msg, const struct msg_forgets_query *query, struct arena *arena,

@@ -61,6 +61,7 @@ static struct msg_delete_job item_of(uint32_t slot, const struct row_delete_job 
                                    .deletes = row->deletes,
                                    .messages = row->messages,
                                    .last_index = row->last_index,
+                                   .held_messages = row->held_messages,
                                    .ended_index = row->ended_index,
                                    .changed_index = row->changed_index};
 }
@@ -152,7 +153,7 @@ static enum err list_with_ids(struct listing *listing)
         struct msg_delete_job *item = add_item(listing, row);
         /* A list stops soon after a CANCEL, because the delete log after it grows without a limit. */
         bool stops = row->state == DELETE_JOB_CANCELLED && query->ids_count > 1;
-        if (row->state != DELETE_JOB_DONE)
+        if (!delete_job_is_finished(row->state))
             err = count_deletes(listing->source, stops ? row->ended_index : UINT64_MAX, item);
     }
     return err;
@@ -174,7 +175,7 @@ static bool is_listed(const struct listing *listing, const struct row_delete_job
     if (query->operator_name.len > 0 && !bytes_is_equal(query->operator_name, row->origin.operator_name))
         return false;
     struct msg_delete_job item = describe(listing, row);
-    bool is_running = row->state == DELETE_JOB_RUNNING, is_done = row->state == DELETE_JOB_DONE;
+    bool is_running = row->state == DELETE_JOB_RUNNING, is_done = delete_job_is_finished(row->state);
     switch (query->list) {
     case MSG_JOBS_UNAPPLIED:
         return !item.is_applied_everywhere && (is_running || is_done);

@@ -173,6 +173,31 @@ static enum err fill_result(const struct preview *preview, struct msg_delete_res
     return err;
 }
 
+static enum err preview_delete(struct view *view, const struct msg_delete_request *request, struct arena *arena,
+                               struct msg_delete_result *ret, struct why *why)
+{
+    struct holds holds;
+    enum err err = view_read_holds(view, arena, &holds, why);
+    if (err != OK)
+        return err;
+    const struct hold *hold = holds_covering(&holds, view->channel);
+    if (hold != NULL) {
+        *ret = (struct msg_delete_result){.err = ERR_HELD, .hold = hold->name};
+        return OK;
+    }
+    struct preview preview = {.view = view};
+    uint32_t capacity = request->form == MSG_DELETE_RANGES ? request->ranges_count : 1;
+    preview.ranges = arena_alloc(arena, (capacity + 1) * sizeof(*preview.ranges));
+    err = resolve(&preview, request, why);
+    if (err == OK && request->erase && (request->form == MSG_DELETE_KEEP || request->form == MSG_DELETE_BEFORE))
+        err = widen_for_erase(&preview, why);
+    if (err == ERR_END_BEYOND_LAST) { /* not a failure of the query: the result reports the last seq */
+        *ret = (struct msg_delete_result){.err = err, .last_seq = view->last_seq};
+        return OK;
+    }
+    return err == OK ? fill_result(&preview, ret, why) : err;
+}
+
 enum err msg_preview_delete(struct msg *msg, const struct msg_delete_request *request, struct arena *arena,
                             struct msg_delete_result *ret, uint64_t *ret_applied_index, struct why *why)
 {
@@ -180,19 +205,8 @@ enum err msg_preview_delete(struct msg *msg, const struct msg_delete_request *re
     enum err err = view_open(msg, request->channel, &view, why);
     if (err != OK)
         return err;
-    struct preview preview = {.view = &view};
-    uint32_t capacity = request->form == MSG_DELETE_RANGES ? request->ranges_count : 1;
-    preview.ranges = arena_alloc(arena, (capacity + 1) * sizeof(*preview.ranges));
     struct msg_delete_result result;
-    err = resolve(&preview, request, why);
-    if (err == OK && request->erase && (request->form == MSG_DELETE_KEEP || request->form == MSG_DELETE_BEFORE))
-        err = widen_for_erase(&preview, why);
-    if (err == OK)
-        err = fill_result(&preview, &result, why);
-    if (err == ERR_END_BEYOND_LAST) { /* not a failure of the query: the result reports the last seq */
-        result = (struct msg_delete_result){.err = err, .last_seq = view.last_seq};
-        err = OK;
-    }
+    err = preview_delete(&view, request, arena, &result, why);
     if (err == OK)
         *ret = result;
     if (ret_applied_index != NULL)

@@ -404,11 +404,14 @@ static enum err note_damage(struct msg_expired_channel *item, enum err err)
     return err == ERR_CORRUPT ? OK : err;
 }
 
-/* Checks the limits and the ttls of the view's channel. Damage that stops one of the two does not stop the other. */
+/* Checks the limits and the ttls of the view's channel. Damage that stops one of the two does not stop the other. A held
+ * channel is never due: lifting the hold changes the rules, which starts a scan of the slot. */
 static enum err check_channel(struct checker *checker, struct msg_expired_channel *item, bool reads_ttls,
                               struct why *why)
 {
     const struct view *view = &checker->view;
+    if (holds_covering(&checker->ret->rules.holds, view->channel) != NULL)
+        return OK;
     struct retention limits = retention_of(&checker->ret->rules, view->channel, own_limits(&view->row));
     enum err err = OK;
     if (view->exists && !retention_is_none(&limits))
@@ -516,6 +519,8 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
 static enum err count_channel(struct view *view, const struct msg_rules_query *query, struct msg_rules *ret,
                               struct why *why)
 {
+    if (holds_covering(&ret->rules.holds, view->channel) != NULL)
+        return OK;
     struct plan plan = {
         .view = view, .now_ms = query->now_ms, .limits = query->rule.limits, .restored_ms = ret->rules.restored_ms};
     enum err err = make_plan(&plan, why);

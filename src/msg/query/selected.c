@@ -8,6 +8,7 @@
  */
 #include <stdlib.h>
 
+#include "msg/apply/expiry.h"
 #include "msg/apply/jobs.h"
 #include "msg/query/view.h"
 
@@ -18,7 +19,8 @@ struct walk {
     struct store *store;                   /* borrowed */
     const struct store_snapshot *snapshot; /* borrowed */
     struct arena *arena;
-    struct map *users; /* owned; the names of the selection. NULL: all users */
+    struct map *users;            /* owned; the names of the selection. NULL: all users */
+    struct retention_rules rules; /* in arena; for its legal holds */
     struct msg_selected *ret;
     struct msg_selected_channel *channels; /* in arena; has room for `capacity` items */
     uint32_t capacity;
@@ -79,7 +81,8 @@ static bool add_range(struct walk *walk, struct msg_selected_channel *channel, u
 
 static bool add(struct walk *walk, struct msg_selected_channel *channel, uint64_t seq, const struct row_message *row)
 {
-    if (walk->query->wants == MSG_SELECTED_RANGES && !add_range(walk, channel, seq))
+    bool wants_ranges = walk->query->wants == MSG_SELECTED_RANGES && !channel->is_held;
+    if (wants_ranges && !add_range(walk, channel, seq))
         return false;
     if (walk->query->wants == MSG_SELECTED_MESSAGES) {
         uint32_t at = (uint32_t)channel->count;
@@ -128,7 +131,8 @@ static enum err open_deleted_ranges(const struct walk *walk, struct channel name
 static enum err walk_messages(struct walk *walk, struct channel name, uint64_t seq)
 {
     struct msg_selected *ret = walk->ret;
-    struct msg_selected_channel channel = {.channel = name};
+    struct msg_selected_channel channel = {.channel = name,
+                                           .is_held = holds_covering(&walk->rules.holds, name) != NULL};
     walk->messages = NULL;
     walk->ranges = NULL;
     walk->messages_capacity = walk->ranges_capacity = 0;
@@ -315,6 +319,8 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
     struct walk walk = {.query = query, .store = msg->store, .snapshot = snapshot, .arena = arena, .ret = &found};
     enum err err = store_get_applied(msg->store, walk.snapshot, query->slot, &applied);
+    if (err == OK)
+        err = rules_read(msg->store, snapshot, query->slot, arena, &walk.rules, NULL);
     if (err == OK && query->wants == MSG_SELECTED_COUNTS)
         err = read_block(&walk);
     if (err == OK)

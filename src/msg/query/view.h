@@ -65,7 +65,9 @@ MUST_USE enum err view_get_page(struct view *view, const struct msg_page_query *
                                 struct msg_page *ret, struct why *why);
 void delete_record_copy(struct arena *arena, uint32_t slot, const struct row_delete_record *row,
                         struct msg_delete_record *ret); /* deletelog.c */
-void view_channel(const struct view *view, struct arena *arena, struct msg_channel *ret);
+/* Reads the legal holds of the view's slot into arena. */
+MUST_USE enum err view_read_holds(const struct view *view, struct arena *arena, struct holds *ret, struct why *why);
+void view_channel(const struct view *view, const struct holds *holds, struct arena *arena, struct msg_channel *ret);
 void message_copy(struct arena *arena, uint64_t seq, const struct row_message *row, struct msg_message *ret);
 uint64_t message_bytes(const struct row_message *row); /* the size that counts towards the byte limit of an answer */
 void reverse_messages(struct msg_message *items, uint32_t count);

@@ -5,7 +5,8 @@
  * A *sweep* is one pass of a job over all channels of its slot. It consists of *steps*. In each step, a background
  * thread finds the next messages or channels, the loop proposes ordinary commands for them, and the slot waits until
  * these are applied. A job sweeps again and again until a sweep finds nothing, and then enters its next state (enum
- * job_state).
+ * job_state). What a legal hold covers does not count as found. If the last sweep of a state has passed any of it, the
+ * job ends as held.
  *
  * The node runs one step at a time. The slots are served in rotation, and each works on its oldest job, so jobs
  * usually end in the order in which they began. A sweep skips damaged rows, and its job does not end until they are
@@ -47,12 +48,19 @@ struct plan {
     uint32_t next, end; /* the current step has the commands in [next, end) */
 };
 
+/* What legal holds have kept a job from removing. */
+struct left_behind {
+    uint64_t messages;
+    bool has_empty_channel; /* which the job would have forgotten */
+};
+
 /* The progress of a job's current sweep. */
 struct sweep {
     struct channel next; /* the next step begins here; its id is owned. Empty id: at the first channel */
     uint64_t next_seq;
     bool has_found;  /* some step has found messages or channels */
     bool has_damage; /* some step has skipped damaged rows */
+    struct left_behind held;
 };
 
 /* A running job in a slot that this node leads. */
@@ -70,6 +78,7 @@ struct job {
     uint64_t damage_retry_ms; /* if damaged rows hold the job up, its next step waits until this time; else 0 */
 
     uint64_t deletes, messages, last_index; /* after DELETING: the totals for its END */
+    struct left_behind held;                /* what its last sweeps have passed */
 };
 
 struct led_slot {
@@ -105,7 +114,8 @@ struct task {
     struct job *job;                  /* NULL if the job has ended meanwhile. Thread: loop */
     struct msg_selection_query query; /* its below_index is the job's log_index */
     struct msg_delete_job stored;     /* the job's row */
-    struct msg_selected found;        /* FIND_MESSAGES */
+    struct msg_selected found;        /* FIND_MESSAGES; without the held channels */
+    uint64_t held_messages;           /* FIND_MESSAGES: the selected messages in those */
     struct plan *plan;                /* FIND_CHANNELS; owned */
 };
 
@@ -287,14 +297,32 @@ static enum err skip_damaged(const struct group *group, struct task *task)
     return OK;
 }
 
+/* Removes the held channels from task->found, and counts their messages. */
+static void skip_held(struct task *task)
+{
+    struct msg_selected *found = &task->found;
+    struct msg_selected_channel *kept = arena_alloc(&task->arena, found->channels_count * sizeof(*kept) + 1);
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < found->channels_count; i++)
+        if (found->channels[i].is_held)
+            task->held_messages += found->channels[i].count;
+        else
+            kept[count++] = found->channels[i];
+    found->channels = kept;
+    found->channels_count = count;
+}
+
 static enum err find_messages_run(const struct group *group, struct task *task)
 {
     task->found = (struct msg_selected){0};
+    task->held_messages = 0;
     enum err err = read_job(group, task, false);
     if (err == OK)
         err = msg_get_selected(group->node->msg, &task->query, &task->arena, &task->found, &task->why);
-    if (err == OK)
-        err = skip_damaged(group, task);
+    if (err != OK)
+        return err;
+    skip_held(task);
+    err = skip_damaged(group, task);
     /* this may be the job's last sweep: read the totals for its END */
     if (err == OK && task->found.channels_count == 0 && !task->found.more)
         err = read_job(group, task, true);
@@ -323,6 +351,8 @@ static void find_messages_done(struct group *group, struct task *task)
     }
     job->sweep.has_found |= found->channels_count > 0;
     job->sweep.has_damage |= found->has_damage;
+    job->sweep.held.messages += task->held_messages;
+    job->held.messages = job->sweep.held.messages;
     if (!found->more)
         job->damage_retry_ms = job->sweep.has_damage ? group->node->now_ms + NODE_SECOND_MS : 0;
     if (end_step(&job->sweep, found->more, found->next, found->next_seq)) {
@@ -375,6 +405,8 @@ static void find_channels_done(struct group *group, struct task *task)
             break;
     }
     job->sweep.has_found |= forgets->count > 0;
+    job->sweep.held.has_empty_channel |= forgets->has_held;
+    job->held.has_empty_channel = job->sweep.held.has_empty_channel;
     job->damage_retry_ms = 0;
     if (task->plan->end < forgets->count) { /* the next step continues this plan */
         job->plan = task->plan;
@@ -536,12 +568,14 @@ static bool are_rows_needed(const struct led_slot *slot, const struct job *job)
 
 static enum err propose_end(struct group *group, const struct job *job)
 {
+    bool is_held = job->held.messages > 0 || job->held.has_empty_channel;
     struct command command = {.kind = COMMAND_DELETE_JOB,
-                              .delete_job = {.step = DELETE_JOB_END,
+                              .delete_job = {.step = is_held ? DELETE_JOB_END_HELD : DELETE_JOB_END,
                                              .job = job->id,
                                              .deletes = job->deletes,
                                              .messages = job->messages,
-                                             .last_index = job->last_index}};
+                                             .last_index = job->last_index,
+                                             .held_messages = job->held.messages}};
     return route_propose_own(group, &command, &(struct raft_pos){0});
 }
 
@@ -662,7 +696,7 @@ void delete_jobs_get_overdue(const struct group *group, struct node_metrics *ret
 
 static bool ends_job(uint8_t step)
 {
-    return step == DELETE_JOB_END || step == DELETE_JOB_CANCEL;
+    return step == DELETE_JOB_END || step == DELETE_JOB_END_HELD || step == DELETE_JOB_CANCEL;
 }
 
 void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Copies the retention rules from slot 0, which has the authoritative version, to all other slots. The request that
+/* Copies the retention rules and legal holds from slot 0, which has the authoritative version, to all other slots. The request that
  * changes the rules also sends copies, but it can fail or end before it has reached every slot. So the leader of
  * slot 0 keeps sending copies until every slot has applied one. A slot ignores a copy that is not newer than its
  * own. */

@@ -17,7 +17,8 @@ static bool fits(enum err err, int status)
     case ERR_KIND_INPUT:
         return status == 501 || (status >= 400 && status < 500);
     case ERR_KIND_STATE:
-        return status == 403 || status == 404 || status == 409 || status == 410 || status == 412 || status == 422;
+        return status == 403 || status == 404 || status == 409 || status == 410 || status == 412 || status == 422 ||
+               status == 423;
     case ERR_KIND_REFUSED:
         return status == 503 || status == 507;
     case ERR_KIND_UNKNOWN:

@@ -27,8 +27,8 @@ static bool set_rule(struct rig *rig, uint64_t revision, struct retention limits
 {
     const struct retention_rule rule = {bytes_of_string("r"), type_filter_of(CHANNEL_TYPE_ANY), bytes_of_string("ro"),
                                         limits, false};
-    const struct command command = {.kind = COMMAND_RULES,
-                                    .rules = {{revision, restored_ms, &rule, !retention_is_none(&limits)}, true}};
+    const struct command command = {
+        .kind = COMMAND_RULES, .rules = {{revision, restored_ms, &rule, .count = !retention_is_none(&limits)}, true}};
     struct msg_result *result = rig_apply(rig, room_slot(), &command);
     bool ret = result->has_set_rules;
     msg_result_free(result);

@@ -230,6 +230,7 @@ static void gen_delete_job(struct rng *rng, struct arena *arena, struct command_
     ret->deletes = gen_number(rng);
     ret->messages = gen_number(rng);
     ret->last_index = gen_number(rng);
+    ret->held_messages = gen_number(rng);
 }
 
 void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
@@ -292,7 +293,13 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
                                         gen_channel(rng, arena).id,
                                         {1, gen_number(rng), gen_number(rng), 2},
                                         gen_bool(rng)};
-        ret->rules.rules = (struct retention_rules){1 + rng_below(rng, 1000), gen_number(rng), rule, gen_bool(rng)};
+        struct hold *hold = arena_alloc(arena, sizeof(*hold));
+        *hold = (struct hold){.name = rule->name,
+                              .channel_id = rule->channel_prefix,
+                              .reason = bytes_of_string("lawsuit"),
+                              .set_ms = gen_number(rng)};
+        ret->rules.rules = (struct retention_rules){
+            1 + rng_below(rng, 1000), gen_number(rng), rule, gen_bool(rng), {hold, gen_bool(rng)}};
         ret->rules.is_copy = gen_bool(rng);
         break;
     }

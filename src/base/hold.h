@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Legal holds. While a hold covers a channel, none of its messages is deleted or edited, and the channel is not
+ * forgotten. Holds are stored and replicated with the retention rules (retention.h). Thread: any. */
+#ifndef BASE_HOLD_H
+#define BASE_HOLD_H
+
+#include "base/codec.h"
+#include "base/delete_origin.h"
+#include "base/selection.h"
+
+enum { HOLDS_MAX = 1000, HOLD_NAME_MAX_BYTES = 64 };
+
+/* A hold covers all present and future channels that match its filter. Strings are borrowed. */
+struct hold {
+    struct bytes name;
+    struct type_filter channel_type;         /* the filter, with the next two; as in struct selection */
+    struct bytes channel_prefix, channel_id; /* at most one of them is not empty */
+    struct bytes reason, operator_name;      /* UTF-8, at most DELETE_TEXT_MAX_BYTES; the reason is not empty */
+    uint64_t set_ms;
+    uint64_t revision; /* of the rules that first had this hold. A slot with an earlier revision lacks it */
+};
+
+struct holds {
+    const struct hold *items; /* ascending by name */
+    uint32_t count;           /* at most HOLDS_MAX */
+};
+
+/* Validate a name and a hold. Names have the same form as those of consumers. Errors: ERR_BAD_PARAMETER */
+MUST_USE enum err hold_check_name(struct bytes name, struct why *why);
+MUST_USE enum err hold_check(const struct hold *hold, struct why *why);
+MUST_USE enum err holds_check(const struct holds *holds, struct why *why);
+/* Writes or reads holds (base/codec.h). After reading, the caller must call holds_check. */
+void holds_fields(struct codec *codec, struct holds *holds);
+
+struct selection hold_filter(const struct hold *hold);
+/* Returns the first hold that covers the channel, or NULL. */
+const struct hold *holds_covering(const struct holds *holds, struct channel channel);
+
+#endif

@@ -1,0 +1,142 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The commands `hold list`, `set` and `lift`. A legal hold makes the server keep all messages of some channels. */
+#include "client/url.h"
+#include "ctl/deletes/named.h"
+
+/* Appends the channels of a hold: "2/room-1", or with a star for each part that may differ. */
+static void print_filter(const json_t *hold, struct buf *out)
+{
+    const char *id = jtree_get_text(hold, "channel_id", NULL);
+    if (json_is_integer(json_object_get(hold, "channel_type")))
+        buf_printf(out, "%u/", (unsigned)jtree_get_u64(hold, "channel_type", 0));
+    else
+        buf_append_string(out, "*/");
+    client_append_plain(bytes_of_string(id != NULL ? id : jtree_get_text(hold, "channel_prefix", "")), out);
+    if (id == NULL)
+        buf_put_u8(out, '*');
+}
+
+static const char *state_of(const json_t *hold)
+{
+    const json_t *is_complete = json_object_get(hold, "complete");
+    if (!json_is_boolean(is_complete))
+        return "unknown";
+    return json_is_true(is_complete) ? "in force" : "incomplete";
+}
+
+static void add_row(struct client_table *table, const json_t *hold)
+{
+    struct buf filter = BUF_INIT, since = BUF_INIT;
+    print_filter(hold, &filter);
+    ctl_print_time(jtree_get_u64(hold, "set_at", 0), &since);
+    ctl_add_text(table, hold, "name");
+    client_table_add(table, buf_bytes(&filter));
+    client_table_addf(table, "%s", state_of(hold));
+    client_table_add(table, buf_bytes(&since));
+    ctl_add_value(table, json_object_get(hold, "operator"));
+    ctl_add_text(table, hold, "reason");
+    buf_done(&filter);
+    buf_done(&since);
+}
+
+static const char *const heads[] = {"NAME", "CHANNELS", "STATE", "SINCE", "OPERATOR", "REASON"};
+static const struct ctl_named holds = {
+    .path = "/v1/admin/holds",
+    .list = "holds",
+    .heads = heads,
+    .heads_count = ARRAY_LEN(heads),
+    .add_row = add_row,
+    .if_unknown = "some slots may lack the hold, and still delete its messages: repeat the command until it succeeds",
+};
+
+int ctl_run_hold_list(struct ctl *ctl)
+{
+    return ctl_named_list(ctl, &holds);
+}
+
+/* Sends the hold that the flags describe. */
+static int put_hold(struct ctl *ctl, bool is_dry_run, json_t **ret_reply)
+{
+    json_t *body = NULL;
+    int code = ctl_selector(ctl, &body);
+    if (code != CTL_OK)
+        return code;
+    json_object_set_new(body, "reason", jtree_text(ctl->flags.reason));
+    json_object_set_new(body, "dry_run", json_boolean(is_dry_run));
+    return ctl_named_call(ctl, &holds, CLIENT_PUT, body, ret_reply);
+}
+
+static void print_counts(const json_t *counts, struct buf *out)
+{
+    char size[CLIENT_COUNT_SIZE];
+    print_filter(counts, out);
+    buf_printf(out, ": now %s in %s, %s", client_plural(jtree_get_u64(counts, "messages", 0), "message").text,
+               client_plural(jtree_get_u64(counts, "channels", 0), "channel").text,
+               client_size_text(jtree_get_u64(counts, "bytes", 0), size));
+}
+
+static int show_dry_run(struct ctl *ctl, const json_t *counts)
+{
+    struct buf out = BUF_INIT;
+    if (ctl->is_json)
+        return ctl_write_tree(ctl, counts, NULL);
+    buf_append_string(&out, "would hold ");
+    print_counts(counts, &out);
+    buf_put_u8(&out, '\n');
+    return ctl_write_take(&out);
+}
+
+/* Says what a new hold covers, so that a typing error in its filter is noticed. The hold is set first, because counting
+ * can take long, and messages could expire meanwhile. */
+static int show_set(struct ctl *ctl, const json_t *hold)
+{
+    struct buf out = BUF_INIT;
+    json_t *counts = NULL;
+    if (ctl->is_json)
+        return ctl_write_tree(ctl, hold, NULL);
+    buf_printf(&out, "the hold %s is in force for ", jtree_get_text(hold, "name", "?"));
+    if (put_hold(ctl, true, &counts) == CTL_OK)
+        print_counts(counts, &out);
+    else
+        print_filter(hold, &out);
+    buf_put_u8(&out, '\n');
+    json_decref(counts);
+    return ctl_write_take(&out);
+}
+
+int ctl_run_hold_set(struct ctl *ctl)
+{
+    json_t *reply = NULL;
+    if (ctl->flags.reason == NULL)
+        return ctl_fail(CTL_USAGE, "give --reason, which says why the messages must be kept");
+    int code = put_hold(ctl, ctl->flags.is_dry_run, &reply);
+    if (code == CTL_OK)
+        code = ctl->flags.is_dry_run ? show_dry_run(ctl, reply) : show_set(ctl, reply);
+    json_decref(reply);
+    return code;
+}
+
+int ctl_run_hold_lift(struct ctl *ctl)
+{
+    if (ctl->flags.reason == NULL)
+        return ctl_fail(CTL_USAGE, "give --reason, which says why the hold may end");
+    int code = ctl_confirm(ctl, "Messages that have expired during the hold are then deleted at once, and permanently.",
+                           "Lift the hold?");
+    if (code != CTL_OK)
+        return code;
+    struct buf path = BUF_INIT;
+    json_t *hold = NULL;
+    buf_printf(&path, "%s/", holds.path);
+    client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
+    client_url_append_query(&path, "reason", ctl->flags.reason);
+    code = ctl_send(ctl, CLIENT_DELETE, buf_string(&path), NULL, NULL, &hold);
+    if (code == CTL_UNKNOWN)
+        ctl_fail(code, "the hold may be lifted: check with 'hold list'");
+    if (code == CTL_OK && ctl->is_json)
+        code = ctl_write_tree(ctl, hold, NULL);
+    else if (code == CTL_OK)
+        code = ctl_write(bytes_of_string("lifted; repeat the erasures that 'job list --state held' shows\n"));
+    json_decref(hold);
+    buf_done(&path);
+    return code;
+}

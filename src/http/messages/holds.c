@@ -1,0 +1,386 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* /v1/admin/holds: lists, sets and lifts legal holds (base/hold.h). A hold never changes, because a narrower filter
+ * would lift a part of it. msg/apply/holds.c enforces them. */
+#include <string.h>
+
+#include "http/messages/handlers.h"
+#include "http/messages/rules_update.h"
+#include "http/request/access.h"
+#include "http/request/json_fields.h"
+#include "http/request/limits.h"
+#include "http/request/reply.h"
+#include "sys/log.h"
+#include "text/jwrite.h"
+
+struct holds_state {
+    struct rules_update update; /* must be the first member */
+    struct hold hold;           /* the hold to set, or the one that is lifted; no name: there is none to lift */
+    bool is_dry_run;
+
+    /* for the list */
+    uint64_t oldest_revision; /* among the slots that could be read */
+    bool has_unread_slot;
+
+    /* for a dry run */
+    uint64_t channels, messages, bytes;
+    struct channel after; /* the last channel that was read in the current slot; its id points to after_id */
+    uint8_t after_id[CHANNEL_ID_MAX_BYTES];
+};
+
+static struct holds_state *new_state(struct request *req, request_handler *decide)
+{
+    struct holds_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
+    state->update.decide = decide;
+    return state;
+}
+
+static void start_scan(struct request *req, struct slot_scan scan)
+{
+    struct holds_state *state = req->state;
+    scan.consistency = NODE_LINEARIZABLE;
+    state->update.scan = scan;
+    slot_scan_start(req);
+}
+
+static void write_text(struct buf *out, const char *name, struct bytes text)
+{
+    if (text.len > 0)
+        jwrite_member_string(out, name, text);
+    else
+        jwrite_member_null(out, name);
+}
+
+/* Writes a hold as a JSON object, without the closing brace. */
+static void write_hold(struct buf *out, const struct hold *hold)
+{
+    buf_put_u8(out, '{');
+    jwrite_member_string(out, "name", hold->name);
+    jwrite_member_known(out, "channel_type", type_filter_is_set(hold->channel_type),
+                        (uint64_t)type_filter_get(hold->channel_type));
+    write_text(out, "channel_prefix", hold->channel_prefix);
+    write_text(out, "channel_id", hold->channel_id);
+    jwrite_member_string(out, "reason", hold->reason);
+    write_text(out, "operator", hold->operator_name);
+    jwrite_member_u64(out, "set_at", hold->set_ms);
+}
+
+static void end_reply(struct request *req)
+{
+    buf_put_u8(&req->out, '}');
+    reply_send(req, 200, MEDIA_JSON);
+}
+
+/* ---- the list --------------------------------------------------------------------------------- */
+
+static void ask_revision(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+{
+    (void)scan;
+    (void)limit;
+    *ret = (struct msg_query){.kind = MSG_QUERY_RULES, .slot = slot};
+}
+
+static enum err take_revision(struct request *req, struct slot_scan *scan, struct why *why)
+{
+    struct holds_state *state = (struct holds_state *)scan;
+    struct msg_answer answer;
+    struct arena arena;
+    arena_init(&arena);
+    if (slot_scan_call(scan)->err == OK && slot_scan_answer(req, scan, &arena, &answer, why) == OK)
+        state->oldest_revision = MIN(state->oldest_revision, answer.rules.rules.revision);
+    else
+        state->has_unread_slot = true;
+    arena_done(&arena);
+    return OK;
+}
+
+static void write_list(struct request *req)
+{
+    const struct holds_state *state = req->state;
+    const struct holds *holds = &state->update.all.holds;
+    buf_append_string(&req->out, "{\"holds\":[");
+    for (uint32_t i = 0; i < holds->count; i++) {
+        bool is_lacking = holds->items[i].revision > state->oldest_revision;
+        jwrite_comma(&req->out);
+        write_hold(&req->out, &holds->items[i]);
+        if (state->has_unread_slot && !is_lacking)
+            jwrite_member_null(&req->out, "complete");
+        else
+            jwrite_member_bool(&req->out, "complete", !is_lacking);
+        buf_put_u8(&req->out, '}');
+    }
+    buf_put_u8(&req->out, ']');
+    end_reply(req);
+}
+
+/* Reads the revisions of the other slots, which tell whether each of them has a hold. */
+static void list(struct request *req)
+{
+    struct holds_state *state = req->state;
+    state->oldest_revision = state->update.all.revision;
+    if (state->update.all.holds.count == 0) {
+        write_list(req);
+        return;
+    }
+    start_scan(req, (struct slot_scan){.end = node_slot_count(http_node(req->http)),
+                                       .left = 1,
+                                       .ask = ask_revision,
+                                       .visit = take_revision,
+                                       .finish = write_list,
+                                       .takes_errors = true});
+}
+
+void holds_run(struct request *req)
+{
+    new_state(req, list);
+    rules_update_begin(req);
+}
+
+/* ---- the dry run ------------------------------------------------------------------------------ */
+
+static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+{
+    const struct holds_state *state = (const struct holds_state *)scan;
+    const struct hold *hold = &state->hold;
+    *ret = (struct msg_query){.kind = MSG_QUERY_CHANNELS,
+                              .channels = {.slot = slot,
+                                           .type = type_filter_get(hold->channel_type),
+                                           .prefix = hold->channel_id.len > 0 ? hold->channel_id : hold->channel_prefix,
+                                           .limit = limit}};
+    if (slot == scan->at)
+        ret->channels.after = state->after;
+}
+
+static void add_channels(struct holds_state *state, const struct msg_channels *found)
+{
+    struct selection filter = hold_filter(&state->hold);
+    for (uint32_t i = 0; i < found->count; i++) {
+        const struct msg_channel *channel = &found->channels[i];
+        if (!selection_has_channel(&filter, channel->channel))
+            continue;
+        state->channels++;
+        state->messages += channel->message_count;
+        state->bytes += channel->bytes;
+    }
+    state->update.scan.more = found->more;
+    state->after = (struct channel){0};
+    if (found->more) {
+        struct channel last = found->channels[found->count - 1].channel;
+        memcpy(state->after_id, last.id.data, last.id.len);
+        state->after = (struct channel){last.type, bytes_of(state->after_id, last.id.len)};
+    }
+}
+
+static enum err take_channels(struct request *req, struct slot_scan *scan, struct why *why)
+{
+    struct msg_answer answer;
+    struct arena arena;
+    arena_init(&arena);
+    enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
+    if (err == OK)
+        add_channels((struct holds_state *)scan, &answer.channels);
+    arena_done(&arena);
+    return err;
+}
+
+static void write_counts(struct request *req)
+{
+    const struct holds_state *state = req->state;
+    write_hold(&req->out, &state->hold);
+    jwrite_member_bool(&req->out, "dry_run", true);
+    jwrite_member_u64(&req->out, "channels", state->channels);
+    jwrite_member_u64(&req->out, "messages", state->messages);
+    jwrite_member_u64(&req->out, "bytes", state->bytes);
+    end_reply(req);
+}
+
+static void count(struct request *req)
+{
+    start_scan(req, (struct slot_scan){.end = node_slot_count(http_node(req->http)),
+                                       .left = HTTP_PIECE_ITEMS,
+                                       .ask = ask_channels,
+                                       .visit = take_channels,
+                                       .finish = write_counts,
+                                       .is_unbounded = true});
+}
+
+/* ---- changes ---------------------------------------------------------------------------------- */
+
+/* Returns the index that a hold of this name has, or would get, in the sorted list. */
+static uint32_t find(const struct holds *holds, struct bytes name, bool *ret_exists)
+{
+    uint32_t at = 0;
+    while (at < holds->count && bytes_compare(holds->items[at].name, name) < 0)
+        at++;
+    *ret_exists = at < holds->count && bytes_is_equal(holds->items[at].name, name);
+    return at;
+}
+
+/* Inserts `added` at index `at`. If it is NULL, removes the hold there instead. */
+static void edit(struct request *req, struct holds *holds, uint32_t at, const struct hold *added)
+{
+    struct hold *items = arena_alloc(&req->arena, (holds->count + 1) * sizeof(*items));
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < at; i++)
+        items[count++] = holds->items[i];
+    if (added != NULL)
+        items[count++] = *added;
+    for (uint32_t i = added != NULL ? at : at + 1; i < holds->count; i++)
+        items[count++] = holds->items[i];
+    *holds = (struct holds){items, count};
+}
+
+static void audit_text(struct request *req, struct buf *fields, const char *name, struct bytes text)
+{
+    if (text.len > 0)
+        buf_printf(fields, " %s=%s", name, LOG_QUOTED(arena_string(&req->arena, text)));
+}
+
+/* Adds the filter and the reason to the request's line in the audit log. After a hold is lifted, nothing else has them. */
+static void audit(struct request *req, const struct hold *hold, struct bytes reason, bool is_dry_run)
+{
+    struct buf fields = BUF_INIT;
+    if (type_filter_is_set(hold->channel_type))
+        buf_printf(&fields, " channel_type=%d", type_filter_get(hold->channel_type));
+    audit_text(req, &fields, "channel_prefix", hold->channel_prefix);
+    audit_text(req, &fields, "channel_id", hold->channel_id);
+    audit_text(req, &fields, "reason", reason);
+    if (is_dry_run)
+        buf_append_string(&fields, " dry_run=true");
+    req->audit_fields = arena_string(&req->arena, buf_bytes(&fields));
+    buf_done(&fields);
+}
+
+static bool is_repeated(const struct hold *old, const struct hold *hold)
+{
+    return old->channel_type.encoded == hold->channel_type.encoded &&
+           bytes_is_equal(old->channel_prefix, hold->channel_prefix) &&
+           bytes_is_equal(old->channel_id, hold->channel_id) && bytes_is_equal(old->reason, hold->reason);
+}
+
+static void set(struct request *req)
+{
+    struct holds_state *state = req->state;
+    struct holds *holds = &state->update.all.holds;
+    struct why why = {.err = OK};
+    bool exists;
+    uint32_t at = find(holds, req->name, &exists);
+    if (exists && !is_repeated(&holds->items[at], &state->hold))
+        why_set(&why, ERR_CONFLICT,
+                "the hold '%.*s' exists with another filter or reason, and a hold cannot be changed: use another name",
+                (int)req->name.len, (const char *)req->name.data);
+    else if (!exists && holds->count == HOLDS_MAX)
+        why_set(&why, ERR_CONFLICT, "there are %d holds, and no more are allowed: replace some by one for a prefix",
+                HOLDS_MAX);
+    if (why.err != OK) {
+        reply_problem(req, why.err, &why);
+    } else if (state->is_dry_run) {
+        count(req);
+    } else if (exists) {
+        state->hold = holds->items[at];
+        rules_update_copy(req);
+    } else {
+        state->hold.revision = state->update.all.revision + 1;
+        edit(req, holds, at, &state->hold);
+        rules_update_propose(req);
+    }
+}
+
+static void was_set(struct request *req)
+{
+    const struct holds_state *state = req->state;
+    write_hold(&req->out, &state->hold);
+    jwrite_member_bool(&req->out, "complete", true);
+    end_reply(req);
+}
+
+/* Reads the hold of a PUT. A hold for all channels must have "all":true, as a rule must. */
+static enum err read_body(struct request *req, struct holds_state *state, struct why *why)
+{
+    struct hold *hold = &state->hold;
+    const struct jvalue *body = NULL;
+    bool is_all = false;
+    enum err err = json_fields_parse(req, &body, why);
+    if (err == OK)
+        err = json_fields_channel_type(body, &hold->channel_type, why);
+    if (err == OK)
+        err = json_fields_name(body, "channel_prefix", &hold->channel_prefix, why);
+    if (err == OK)
+        err = json_fields_name(body, "channel_id", &hold->channel_id, why);
+    if (err == OK)
+        err = json_fields_bool(body, "all", &is_all, why);
+    if (err == OK)
+        err = json_fields_string(body, "reason", DELETE_TEXT_MAX_BYTES, &hold->reason, why);
+    if (err == OK)
+        err = json_fields_bool(body, "dry_run", &state->is_dry_run, why);
+    if (err != OK)
+        return err;
+    struct selection filter = hold_filter(hold);
+    if (is_all == (fields_present(selection_fields(&filter)) != 0))
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "the body must have either \"all\":true, or at least one of 'channel_type', 'channel_id' and "
+                       "'channel_prefix'");
+    hold->name = req->name;
+    hold->operator_name = req->caller.name == NULL ? BYTES_NONE : bytes_of_string(req->caller.name);
+    hold->set_ms = node_time_ms(http_node(req->http));
+    return hold_check(hold, why);
+}
+
+void hold_put_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    struct holds_state *state = new_state(req, set);
+    state->update.done = was_set;
+    enum err err = read_body(req, state, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+    audit(req, &state->hold, state->hold.reason, state->is_dry_run);
+    rules_update_begin(req);
+}
+
+static void lift(struct request *req)
+{
+    struct holds_state *state = req->state;
+    struct holds *holds = &state->update.all.holds;
+    bool exists;
+    uint32_t at = find(holds, req->name, &exists);
+    state->hold = exists ? holds->items[at] : (struct hold){0};
+    if (exists) {
+        edit(req, holds, at, NULL);
+        rules_update_propose(req);
+    } else {
+        rules_update_copy(req);
+    }
+}
+
+static void was_lifted(struct request *req)
+{
+    const struct holds_state *state = req->state;
+    if (state->hold.name.len > 0) {
+        write_hold(&req->out, &state->hold);
+        end_reply(req);
+        return;
+    }
+    struct why why;
+    why_set(&why, ERR_NOT_FOUND, "there is no hold '%.*s'", (int)req->name.len, (const char *)req->name.data);
+    reply_problem(req, ERR_NOT_FOUND, &why);
+}
+
+void hold_delete_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    struct bytes reason = BYTES_NONE;
+    new_state(req, lift)->update.done = was_lifted;
+    enum err err = hold_check_name(req->name, &why);
+    if (err == OK)
+        err = query_text(&req->query, "reason", DELETE_TEXT_MAX_BYTES, &reason, &why);
+    if (err == OK && reason.len == 0)
+        err = why_set(&why, ERR_BAD_PARAMETER, "lifting a hold needs a 'reason'");
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+    audit(req, &(struct hold){0}, reason, false);
+    rules_update_begin(req);
+}

@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reads and changes the retention rules and legal holds of the cluster (struct retention_rules), for rules.c and holds.c.
+ *
+ * Slot 0 has the authoritative version. A change reads it there, proposes the next revision, and starts again if
+ * another request has changed it first. It then sends a copy to every other slot. If that fails, the leader of slot
+ * 0 does it later (node/upkeep/rule_copies.c). Thread: the request's. */
+#ifndef HTTP_RULES_UPDATE_H
+#define HTTP_RULES_UPDATE_H
+
+#include "http/request/slot_scan.h"
+
+/* Must be the first member of req->state. The caller sets `decide` and `done`. */
+struct rules_update {
+    struct slot_scan scan;      /* for the caller; must be the first member */
+    struct retention_rules all; /* as read from slot 0; in the request's arena */
+    /* Runs after each read. It replies, starts the scan, or calls one of the last two functions below. */
+    request_handler *decide;
+    request_handler *done; /* runs when all slots have `all`, or a later revision */
+};
+
+/* Reads `all`, and runs `decide`. These functions reply with a problem if a slot fails. */
+void rules_update_begin(struct request *req);
+/* Proposes `all`, which the caller has changed, as the next revision. */
+void rules_update_propose(struct request *req);
+/* Only sends the copies. It serves the retry of a change that slot 0 has, but other slots may lack. */
+void rules_update_copy(struct request *req);
+
+#endif

@@ -1,0 +1,57 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Enforces legal holds (base/hold.h). msg_apply asks this file before it runs any command, and only commands change
+ * rows. So no route, job, rule or ttl can remove anything from a held channel, whenever it was planned. Code that
+ * plans deletes also looks at the holds, but only to avoid commands that would be refused. */
+#include "msg/apply/state.h"
+
+/* Returns the channel from which a command removes a payload or a name, or NULL if it removes neither. */
+static const struct channel *channel_at_risk(const struct command *command)
+{
+    switch ((enum command_kind)command->kind) {
+    case COMMAND_DELETE:
+        return &command->delete_.channel;
+    case COMMAND_EDIT:
+        return &command->edit.channel;
+    case COMMAND_FORGET:
+        return &command->forget.channel;
+    case COMMAND_SET_RETENTION: /* these three only cause later commands of the kinds above */
+    case COMMAND_DELETE_JOB:
+    case COMMAND_RULES:
+    case COMMAND_APPEND:
+    case COMMAND_DEDUP_GENERATION:
+    case COMMAND_RAISE_FLOOR:
+    case COMMAND_CHECK:
+    case COMMAND_MEMBERS:
+    case COMMAND_CONSUMER:
+    case COMMAND_DROP_TTLS:
+    case COMMAND_PROOF:
+        break;
+    }
+    return NULL;
+}
+
+const struct hold *hold_against(const struct slot *slot, const struct command *command)
+{
+    const struct channel *channel = channel_at_risk(command);
+    return channel == NULL ? NULL : holds_covering(&slot->rules.holds, *channel);
+}
+
+enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *entry, const struct hold *hold,
+                     struct why *why)
+{
+    /* msg_apply needs the head, to learn whether the entry names a channel that does not exist. */
+    struct head *head;
+    enum err err = head_get(msg, slot, *channel_at_risk(entry->command), &head, why);
+    if (err != OK)
+        return err;
+    /* The payload of a refused edit has no delete record, so schedule its purge from the Raft log. */
+    if (entry->command->kind == COMMAND_EDIT)
+        store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
+                               (struct row_purge_marker){entry->index, entry->command->time_ms});
+    struct msg_result *result = entry->result;
+    if (result != NULL) {
+        result->edited.err = result->deleted.err = ERR_HELD;
+        result->deleted.hold = arena_copy(&result->arena, hold->name);
+    }
+    return OK;
+}
