@@ -42,7 +42,7 @@ def main(path=None, command=None, *names):
     cache, wait, fault = Cache(path), 0, None
     while not fault and (command == "watch" or not wait):
         try:
-            lethe.sync(cache, [*cache.channels(), *names], wait=wait)
+            lethe.sync(cache, [*cache.channels(), *names], newest=50, wait=wait)
         except LetheError as error:
             fault = f"the cache is not up to date: {error}"
         for channel in cache.channels():

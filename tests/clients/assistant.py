@@ -10,7 +10,7 @@ import types
 from ..cluster.lib import ROOT, STEADY, Runner, Skip, TemporaryCluster, ask, background, check, equal, free_port, retry, run, tests_in
 from ..cluster.lib.search import find, read_files
 from ..ui.run import Browser, shows, soon
-from .run import PYTHON
+from ..cluster.lib.programs import CLIENT_PYTHON as PYTHON
 
 EXAMPLE = os.path.join(ROOT, "docs", "examples", "assistant")
 SLOW_MODEL = """

@@ -1,29 +1,101 @@
 // SPDX-License-Identifier: Apache-2.0
-// Calls the TypeScript client for run.py: one JSON line in, one out.
-import { createInterface } from "node:readline";
+// Calls the TypeScript client for the shared suite, in Node and in a browser. The client is behind a deep Proxy, as in
+// a reactive framework, and the cache and the store return promises.
 
-const lethe = await import(process.argv[2]), cache = new Map(), rows = new Map();
-const remove = (isGone) => rows.forEach((one, key) => isGone(one) && rows.delete(key));
-let saved = null;
-const objects = new Map(Object.entries({ $cache: cache, $bytes: new Uint8Array([0, 255]).buffer, $store: {
-  cursor: () => saved, commit: (cursor) => { saved = cursor; }, clear: () => rows.clear(),
-  put: (one) => rows.set(`${one.message_seq} ${one.channel}`, one),
-  drop: (channel, start, end) => remove((m) => m.channel === channel && start <= m.message_seq && m.message_seq <= end),
-  forget: (slot, start, end) => remove((m) => m.slot === slot && start <= m.channel_number && m.channel_number <= end) } }));
-let client;
-const own = { connect: (...values) => { client = new lethe.Client(...values); },
-              names: () => [...Object.getOwnPropertyNames(lethe.Client.prototype), ...Object.keys(lethe)] };
-for await (const line of createInterface({ input: process.stdin })) {
-  const [name, given, options, take] = JSON.parse(line), values = given.map((one) => objects.get(one) ?? one);
-  let reply;
-  try {
-    const result = await (name === "mark_read" ? lethe.mark_read(...values) : (own[name] ? own : client)[name](...values, options));
-    reply = { result: result?.[Symbol.asyncIterator] ? [] : result ?? null };
-    if (result?.[Symbol.asyncIterator]) for await (const item of result) if (reply.result.push(item) === take) break;
-  } catch (error) {
-    if (!(error instanceof lethe.LetheError)) throw error;
-    reply = { error: [error.name, error.code], text: error.stack + JSON.stringify(error), retry_key: error.retry_key };
+function reactive(target) {
+  return new Proxy(target, {
+    get(object, name, receiver) {
+      const value = Reflect.get(object, name, receiver);
+      return typeof value === "object" && value !== null ? reactive(value) : value;
+    },
+  });
+}
+
+/** Returns the value of a call, or the first items of a stream. Heartbeats do not count, unless `take` is 1. */
+async function settle(result, take = 10000) {
+  if (!result?.[Symbol.asyncIterator]) return result;
+  const items = [];
+  for await (const item of result) {
+    if (take === 1 || item.event !== "heartbeat") items.push(item);
+    if (items.length === take) break;
   }
-  console.log(JSON.stringify({ ...reply, cache: Object.fromEntries(cache), rows: [...rows.values()] },
-                             (_, value) => (value instanceof Uint8Array ? [...value] : value)));
+  return items;
+}
+
+/** Returns a function that takes a command and returns its reply, both as JSON. */
+export function driverOf(lethe) {
+  const copies = new Map();
+  const rows = new Map();
+  let cursor = null;
+  let client;
+
+  const remove = (isGone) => rows.forEach((one, key) => isGone(one) && rows.delete(key));
+  const cache = {
+    get: async (channel) => JSON.parse(copies.get(channel) ?? "null"),
+    set: async (channel, copy) => copies.set(channel, JSON.stringify(copy)),
+  };
+  const store = {
+    cursor: async () => cursor,
+    commit: async (value) => (cursor = value),
+    clear: async () => rows.clear(),
+    put: async (one) => rows.set(`${one.message_seq} ${one.channel}`, one),
+    drop: async (channel, start, end) =>
+      remove((one) => one.channel === channel && start <= one.message_seq && one.message_seq <= end),
+    forget: async (slot, start, end) =>
+      remove((one) => one.slot === slot && start <= one.channel_number && one.channel_number <= end),
+  };
+  const objects = new Map([
+    ["$cache", cache],
+    ["$store", store],
+    ["$bytes", new Uint8Array([0, 255]).buffer],
+    ["$half", { text: "secret \ud83d" }],
+    ["$nan", [NaN]],
+    ["$set", { tags: new Set(["secret"]) }],
+  ]);
+
+  const commands = {
+    connect(servers, _isDirect, options) {
+      client = reactive(new lethe.Client(servers, options));
+    },
+    names: () => [...Object.getOwnPropertyNames(lethe.Client.prototype), ...Object.keys(lethe)],
+    markRead: (...values) => lethe.markRead(...values.slice(0, -1)),
+    trim: lethe.trim,
+
+    /** Sends the payloads of a channel, first from its history, and then from its copy. */
+    async sendAgain(source, target) {
+      const messages = [...(await settle(client.history(source))), ...lethe.messagesOf(await cache.get(source))];
+      const again = messages.map(({ payload }) => ({ payload, fromUid: "ann" }));
+      await client.batch(target, again);
+    },
+
+    /** Follows more rooms than a browser has connections, and sends to each. Returns what the tails have yielded. */
+    async sendToOpenRooms(rooms) {
+      const tails = rooms.map((room) => settle(client.tail(room, { afterSeq: 0, heartbeat: 600_000 }), 2));
+      for (const text of ["first", "second"]) {
+        for (const room of rooms) await client.send(room, text, { fromUid: "ann" });
+      }
+      return Promise.all(tails);
+    },
+  };
+
+  return async (line) => {
+    const [name, given, options, take] = JSON.parse(line);
+    const values = given.map((one) => objects.get(one) ?? one);
+    if (name === "channels" || name === "deletes") values[0] ??= undefined; // JSON has only null
+    let reply;
+    try {
+      const result = (commands[name] ? commands : client)[name](...values, options);
+      reply = { result: (await settle(result, take)) ?? null, position: result?.position };
+    } catch (error) {
+      if (!(error instanceof lethe.LetheError)) throw error;
+      const { problem, retryKey, jobId } = error;
+      const text = error.stack + JSON.stringify(error);
+      reply = { error: [error.name, error.code], text, problem, retry_key: retryKey, job_id: jobId };
+    }
+    const state = {
+      cache: Object.fromEntries([...copies].map(([channel, copy]) => [channel, JSON.parse(copy)])),
+      rows: [...rows.values()],
+    };
+    return JSON.stringify({ ...reply, ...state }, (_, value) => (value instanceof Uint8Array ? [...value] : value));
+  };
 }

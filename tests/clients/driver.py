@@ -1,53 +1,173 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Calls the Python client for run.py: one JSON line in, one out. The argument is `plain` or `asyncio`."""
+"""Calls the Python client for the shared suite: one JSON line in, one out. The argument says where the calls run:
+
+plain     Client.
+fork      Client. Before each call the process forks, and the child reads with the same client meanwhile.
+loops     AsyncClient with an async cache and store, alternately in a lasting event loop and in a new one.
+cancels   AsyncClient. During each call, other calls of the same client are cancelled at random moments.
+"""
 import asyncio
+import contextlib
 import inspect
+import itertools
 import json
+import os
+import random
 import sys
 
 import lethe
 
-cache, rows, loop = {}, {}, asyncio.new_event_loop()
+MODE = sys.argv[1]
+OTHER_CHANNEL = "9/other"
+copies = {}  # as JSON
+rows = {}
+
+
+class Cache:
+    def get(self, channel):
+        return json.loads(copies.get(channel, "null"))
+
+    def set(self, channel, copy):
+        copies[channel] = json.dumps(copy, allow_nan=False)
 
 
 class Store:
     saved = None
-    def cursor(self): return self.saved
-    def commit(self, cursor): self.saved = cursor
-    def clear(self): rows.clear()
-    def put(self, one): rows[one["channel"], one["message_seq"]] = one
-    def drop(self, channel, start, end): self.remove(lambda m: m["channel"] == channel and start <= m["message_seq"] <= end)
-    def forget(self, slot, start, end): self.remove(lambda m: m["slot"] == slot and start <= m["channel_number"] <= end)
+
+    def cursor(self):
+        return self.saved
+
+    def commit(self, cursor):
+        self.saved = cursor
+
+    def clear(self):
+        rows.clear()
+
+    def put(self, one):
+        rows[one["channel"], one["message_seq"]] = one
+
+    def drop(self, channel, start, end):
+        self.remove(lambda one: one["channel"] == channel and start <= one["message_seq"] <= end)
+
+    def forget(self, slot, start, end):
+        self.remove(lambda one: one["slot"] == slot and start <= one["channel_number"] <= end)
 
     def remove(self, is_gone):
         for key in [key for key, one in rows.items() if is_gone(one)]:
             del rows[key]
 
 
-async def settle(result, count):
-    if inspect.isgenerator(result):
-        return [item for _, item in zip(range(count), result)]
-    if inspect.isasyncgen(result):
-        items = []
-        while len(items) < count and (item := await anext(result, None)):
+class Later:
+    """Makes the methods of an object async."""
+
+    def __init__(self, target):
+        self.target = target
+
+    def __getattr__(self, name):
+        async def method(*arguments):
+            await asyncio.sleep(0)
+            return getattr(self.target, name)(*arguments)
+
+        return method
+
+
+OBJECTS = {
+    "$cache": Later(Cache()) if MODE == "loops" else Cache(),
+    "$store": Later(Store()) if MODE == "loops" else Store(),
+    "$bytes": b"\0\xff",
+    "$half": {"text": "secret \ud83d"},
+    "$nan": [float("nan")],
+    "$set": {"tags": {"secret"}},
+}
+
+
+async def settle(result, take=10000):
+    """Returns the value of a call, or the first items of a stream. Heartbeats do not count, unless `take` is 1."""
+    if not isinstance(result, (lethe.Stream, lethe.AsyncStream)):
+        return await result if inspect.isawaitable(result) else result
+    items = []
+    while len(items) < take:
+        item = next(result, None) if isinstance(result, lethe.Stream) else await anext(result, None)
+        if item is None:
+            break
+        if take == 1 or not (isinstance(item, dict) and item.get("event") == "heartbeat"):
             items.append(item)
-        await result.aclose()
-        return items
-    return await result if inspect.isawaitable(result) else result
+    return items
 
 
-objects = {"$cache": cache, "$store": Store(), "$bytes": b"\0\xff"}
-for line in sys.stdin:
-    name, arguments, options, take = json.loads(line)
+class Commands:
+    """Those that are not methods of the client."""
+
+    client = None
+    is_direct = False  # False: each request counts for the faults of a proxy
+
+    def connect(self, servers, is_direct, **options):
+        self.client = (lethe.Client if MODE in ("plain", "fork") else lethe.AsyncClient)(servers, **options)
+        self.is_direct = is_direct
+
+    def names(self):
+        return dir(self.client) + [name for name in lethe.__all__ if hasattr(lethe, name)]
+
+    def mark_read(self, *arguments):
+        return (lethe.mark_read_async if MODE == "loops" else lethe.mark_read)(*arguments)
+
+    def trim(self, *arguments):
+        return (lethe.trim_async if MODE == "loops" else lethe.trim)(*arguments)
+
+    async def send_again(self, source, target):
+        """Sends the payloads of a channel, first from its history, and then from its copy."""
+        messages = await settle(self.client.history(source)) + lethe.messages_of(Cache().get(source))
+        await settle(self.client.batch(target, [{"payload": one["payload"], "from_uid": "ann"} for one in messages]))
+
+
+async def cancel_calls(client):
+    while True:
+        with contextlib.suppress(TimeoutError, lethe.Unavailable):
+            async with asyncio.timeout(random.uniform(0, 0.005)):
+                state = await client.channel(OTHER_CHANNEL)
+                assert state["channel"] == OTHER_CHANNEL, state
+        await asyncio.sleep(0.02)
+
+
+@contextlib.contextmanager
+def reading_child(client):
+    if (child := os.fork()) == 0:
+        is_right = False
+        try:
+            is_right = client.channel(OTHER_CHANNEL)["channel"] == OTHER_CHANNEL
+        finally:
+            os._exit(0 if is_right else 1)
     try:
-        if name == "connect":
-            client, called = (lethe.Client if sys.argv[1] == "plain" else lethe.AsyncClient)(*arguments, **options), None
-        elif name == "names":
-            called = dir(client) + [one for one in lethe.__all__ if hasattr(lethe, one)]
-        else:
-            method = lethe.mark_read if name == "mark_read" else getattr(client, name)
-            called = method(*(objects.get(str(one), one) for one in arguments), **options)
-        reply = {"result": loop.run_until_complete(settle(called, take))}
-    except lethe.LetheError as error:
-        reply = {"error": [type(error).__name__, error.code], "text": repr(error), "retry_key": getattr(error, "retry_key", None)}
-    print(json.dumps({**reply, "cache": cache, "rows": list(rows.values())}, default=list), flush=True)
+        yield
+    finally:
+        assert os.waitpid(child, 0)[1] == 0, "the child did not get its own reply"
+
+
+async def perform(commands, name, arguments, options, take):
+    method = getattr(commands, name, None) or getattr(commands.client, name)
+    with contextlib.ExitStack() as stack:
+        is_disturbed = commands.is_direct and name != "connect"
+        if MODE == "fork" and is_disturbed:
+            stack.enter_context(reading_child(commands.client))
+        if MODE == "cancels" and is_disturbed:
+            task = asyncio.create_task(cancel_calls(commands.client))
+            stack.callback(lambda: task.cancel() or task.result())
+        try:
+            result = method(*(OBJECTS.get(str(one), one) for one in arguments), **options)
+            return {"result": await settle(result, take), "position": getattr(result, "position", None)}
+        except lethe.LetheError as error:
+            members = {name: getattr(error, name, None) for name in ("problem", "retry_key", "job_id")}
+            return {"error": [type(error).__name__, error.code], "text": repr(error), **members}
+
+
+def main():
+    commands = Commands()
+    with asyncio.Runner() as lasting:
+        runners = itertools.cycle([lasting.run, asyncio.run] if MODE == "loops" else [lasting.run])
+        for line, run in zip(sys.stdin, runners):
+            reply = run(perform(commands, *json.loads(line)))
+            cache = {channel: json.loads(copy) for channel, copy in copies.items()}
+            print(json.dumps({**reply, "cache": cache, "rows": list(rows.values())}, default=list), flush=True)
+
+
+main()

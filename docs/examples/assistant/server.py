@@ -89,7 +89,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
                 lethe.delete(titles, seqs)
             self.reply({})
         elif route == "DELETE account":  # block refuses the rest of an answer that is still growing
-            self.reply(lethe.erase(user, block=True), cookie=secrets.token_hex(16))
+            self.reply(lethe.erase(user, block=True, forget_channels=True), cookie=secrets.token_hex(16))
         else:
             self.reply({}, status=404)
 

@@ -1,80 +1,67 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The client for plain code. It runs the methods of AsyncClient over a transport that blocks. Such a coroutine never
-suspends, so it needs no event loop, and it calls a cache or a store in the caller's thread."""
+"""The client for plain code. It runs the methods of AsyncClient with waits that block (waiting.py).
+
+It needs no event loop, and it calls a cache or a store in the caller's thread.
+"""
 import functools
 import ssl
-import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator, Sequence
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Concatenate, ParamSpec, Self, TypeVar
 
 import httpx
 
 from .client import AsyncClient
+from .connections import BlockingPool
+from .streams import AsyncStream, Stream
 from .transport import Transport
+from .waiting import finish
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class BlockingTransport(Transport):
-    http_class = httpx.Client
-
-    async def sleep(self, duration: float) -> None:
-        time.sleep(max(duration, 0))
-
-    async def close(self) -> None:
-        self.http.close()
-
-    async def receive(self, **request: Any) -> AsyncGenerator[tuple[httpx.Response, bytes], None]:
-        with self.http.stream(**request) as response:
-            yield response, b""
-            for chunk in response.iter_bytes():
-                yield response, chunk
-
-
 class Core(AsyncClient):
-    _transport_class = BlockingTransport
+    def __init__(self, net: Transport) -> None:
+        self._net = net
 
 
-def finish(call: Awaitable[T]) -> T:
-    try:
-        next(call.__await__())
-    except StopIteration as end:
-        result: T = end.value
-        return result
-    raise RuntimeError("a blocking call has suspended")
-
-
-def blocking(method: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate["Client", P], T]:
+def blocking(
+    method: Callable[Concatenate[AsyncClient, P], Coroutine[object, None, T]]
+) -> Callable[Concatenate["Client", P], T]:
     def call(self: "Client", /, *arguments: P.args, **options: P.kwargs) -> T:
         return finish(method(self._core, *arguments, **options))
+
     functools.update_wrapper(call, method)
     return call
 
 
-def iterating(method: Callable[Concatenate[AsyncClient, P], AsyncGenerator[T, None]]
-              ) -> Callable[Concatenate["Client", P], Generator[T, None, None]]:
-    def call(self: "Client", /, *arguments: P.args, **options: P.kwargs) -> Generator[T, None, None]:
-        items = method(self._core, *arguments, **options)
-        try:
-            while True:
-                yield finish(anext(items))
-        except StopAsyncIteration:
-            return
-        finally:
-            finish(items.aclose())
+def iterating(
+    method: Callable[Concatenate[AsyncClient, P], AsyncStream[T]]
+) -> Callable[Concatenate["Client", P], Stream[T]]:
+    def call(self: "Client", /, *arguments: P.args, **options: P.kwargs) -> Stream[T]:
+        stream = method(self._core, *arguments, **options)
+        return Stream(stream._source, stream._stop)
+
     functools.update_wrapper(call, method)
     return call
 
 
 class Client:
-    """Has the parameters and the methods of AsyncClient, without `await`. Threads can share a client."""
+    """Has the parameters and the methods of AsyncClient, without `await`. Threads and forked processes can share it."""
 
-    def __init__(self, servers: str | Sequence[str] = "http://localhost:5001", *, token: str | None = None,
-                 timeout: float = 15, retry_for: float = 30, verify: ssl.SSLContext | bool = True) -> None:
-        self._core = Core(servers, token=token, timeout=timeout, retry_for=retry_for, verify=verify)
+    def __init__(
+        self,
+        servers: str | Sequence[str] = "http://localhost:5001",
+        *,
+        token: str | None = None,
+        timeout: float = 15,
+        retry_for: float = 30,
+        verify: ssl.SSLContext | bool = True,
+        http_client: httpx.Client | Callable[[], httpx.Client] | None = None,
+    ) -> None:
+        self._core = Core(Transport(BlockingPool, servers, token, timeout, retry_for, verify, http_client))
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -83,12 +70,42 @@ class Client:
     close = blocking(AsyncClient.close)
     send = blocking(AsyncClient.send)
     batch = blocking(AsyncClient.batch)
+    send_many = blocking(AsyncClient.send_many)
     edit = blocking(AsyncClient.edit)
-    delete = blocking(AsyncClient.delete)
-    clear = blocking(AsyncClient.clear)
+    message = blocking(AsyncClient.message)
     history = iterating(AsyncClient.history)
+    channel = blocking(AsyncClient.channel)
     channels = iterating(AsyncClient.channels)
     tail = iterating(AsyncClient.tail)
     sync = blocking(AsyncClient.sync)
+    watch = iterating(AsyncClient.watch)
+    load_older = blocking(AsyncClient.load_older)
     feed = blocking(AsyncClient.feed)
+    consumers = blocking(AsyncClient.consumers)
+    consumer = blocking(AsyncClient.consumer)
+    remove_consumer = blocking(AsyncClient.remove_consumer)
+    delete = blocking(AsyncClient.delete)
+    delete_range = blocking(AsyncClient.delete_range)
+    delete_ranges = blocking(AsyncClient.delete_ranges)
+    delete_before = blocking(AsyncClient.delete_before)
+    clear = blocking(AsyncClient.clear)
+    delete_status = blocking(AsyncClient.delete_status)
+    certificate = blocking(AsyncClient.certificate)
+    deletes = iterating(AsyncClient.deletes)
+    count = blocking(AsyncClient.count)
+    export = iterating(AsyncClient.export)
     erase = blocking(AsyncClient.erase)
+    start_delete = blocking(AsyncClient.start_delete)
+    job = blocking(AsyncClient.job)
+    jobs = iterating(AsyncClient.jobs)
+    job_certificate = blocking(AsyncClient.job_certificate)
+    cancel_job = blocking(AsyncClient.cancel_job)
+    blocks = iterating(AsyncClient.blocks)
+    unblock = blocking(AsyncClient.unblock)
+    retention = blocking(AsyncClient.retention)
+    set_retention = blocking(AsyncClient.set_retention)
+    remove_retention = blocking(AsyncClient.remove_retention)
+    rules = blocking(AsyncClient.rules)
+    set_rule = blocking(AsyncClient.set_rule)
+    remove_rule = blocking(AsyncClient.remove_rule)
+    request = blocking(AsyncClient.request)

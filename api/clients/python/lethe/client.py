@@ -1,321 +1,640 @@
 # SPDX-License-Identifier: Apache-2.0
 """The methods of the client, written once, for asyncio. blocking.py derives the plain client from them."""
-import base64
-import re
-import secrets
 import ssl
-import time
-from collections.abc import AsyncGenerator, Iterable, Sequence
-from contextlib import aclosing, suppress
-from typing import Any
-from urllib.parse import quote
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from operator import itemgetter
+from typing import Literal, Self, TypeVar
 
-from . import copies
-from .errors import Conflict, Invalid, LetheError, NotFound, OutcomeUnknown, Unavailable, error_of, problem_of, require
-from .shapes import Cache, Channel, Deleted, Edited, Erasure, Event, Message, NewMessage, Sent, Store
-from .transport import Attempts, Failed, Transport, given, seconds
+import httpx
 
-MAX_WAIT = 20  # seconds for which a node may hold one request
-SYNC_CHANNELS = 1024  # the limit of one request
+from . import writes
+from .connections import Pool
+from .errors import Unavailable, problem_of, require
+from .feed import Feed
+from .parameters import (
+    Duration,
+    Members,
+    Time,
+    Unset,
+    channel_members,
+    duration_of,
+    filter_members,
+    given,
+    path_of,
+    period_members,
+    seconds,
+    segment,
+    selector_of,
+    time_of,
+    whole,
+    with_name,
+)
+from .payloads import Json, message_of, payload_members
+from .shapes import (
+    AddressedMessage,
+    Cache,
+    Channel,
+    Consumer,
+    Counts,
+    Deleted,
+    DeleteRecord,
+    DeleteStatus,
+    Edited,
+    Erasure,
+    Event,
+    ExportedMessage,
+    Job,
+    Message,
+    NewMessage,
+    Payload,
+    Retention,
+    Rule,
+    Sent,
+    SeqRange,
+    StartedJob,
+    Store,
+)
+from .streams import AsyncStream, Export, Pages, Reversed, Source
+from .sync import Sync, Watch, load_older
+from .tail import Tail
+from .transport import SCAN_TIME, Attempts, Request, Transport, Write
+from .waiting import Stop, Stopped
+
+T = TypeVar("T")
 
 
-def split(name: str, member: str = "channel_id") -> dict[str, Any]:
-    """Turns "TYPE/ID" into the members of a request. The id of a prefix can be empty."""
-    found = re.fullmatch(r"(0|[1-9][0-9]{0,2})/([^\x00-\x1f\x7f\ud800-\udfff]*)", name) if isinstance(name, str) else None
-    if not found or int(found[1]) > 255 or member == "channel_id" and found[2] in ("", ".", ".."):
-        raise Invalid(problem_of("bad_channel", "a channel is TYPE/ID, such as 2/room-1: TYPE is 0 to 255, and ID has "
-                                 "no control character and is not empty, '.' or '..'"))
-    return given({"channel_type": int(found[1]), member: found[2] or None})
-
-
-def path_of(channel: str) -> str:
-    parts = split(channel)
-    return f"/v1/channels/{parts['channel_type']}/{quote(parts['channel_id'], safe='')}"
-
-
-def name_of(item: Any) -> str:
-    return f"{item['channel_type']}/{item['channel_id']}"
-
-
-def payload_of(payload: Any) -> dict[str, Any]:
-    if isinstance(payload, (bytes, bytearray, memoryview)):
-        return {"payload": base64.b64encode(bytes(payload)).decode(), "payload_encoding": "base64"}
-    return {"payload": payload, "payload_encoding": "utf8" if isinstance(payload, str) else "json"}
-
-
-def body_of(message: NewMessage, key: str) -> dict[str, Any]:
-    require("payload" in message, "a message must have a 'payload'")
-    require(message.get("from_uid"), "'from_uid' must name a user, so that its messages can be erased")
-    return given({**message, "client_msg_no": message.get("client_msg_no") or key}) | payload_of(message["payload"])
-
-
-def message_of(item: Any) -> Any:
-    is_binary = item["payload_encoding"] == "base64"
-    return {"version": 1, **item, "payload": base64.b64decode(item["payload"]) if is_binary else item["payload"]}
+def unchanged(item: Json) -> Json:
+    return item
 
 
 class AsyncClient:
-    """servers: the URLs of some nodes, as a list or with commas. timeout: seconds for which a node may be silent.
-    retry_for: seconds for which a call tries again after its first failure. verify: as in httpx.
+    """A client for asyncio. Tasks, event loops and forked processes can share it.
 
-    A channel is "TYPE/ID", such as "2/room-1". Each method can raise a LetheError."""
-    _transport_class = Transport
+    servers: the URLs of some nodes, as a list or with commas.
+    timeout: seconds for which a node may be silent.
+    retry_for: seconds for which a call tries again after its first failure.
+    verify: an SSLContext with your certificate authority, or False to accept any certificate.
+    http_client: your own httpx client, for example with a proxy. It is not closed, and serves only one process and
+        event loop. A function that returns a new client has no such limit; it is called for each connection.
 
-    def __init__(self, servers: str | Sequence[str] = "http://localhost:5001", *, token: str | None = None,
-                 timeout: float = 15, retry_for: float = 30, verify: ssl.SSLContext | bool = True) -> None:
-        self._net = self._transport_class(servers, token, timeout, retry_for, verify)
+    A channel is "TYPE/ID", such as "2/room-1". A prefix is "TYPE/" with the start of an id. Each method can raise a
+    LetheError.
+    """
 
-    async def __aenter__(self) -> "AsyncClient":
+    def __init__(
+        self,
+        servers: str | Sequence[str] = "http://localhost:5001",
+        *,
+        token: str | None = None,
+        timeout: float = 15,
+        retry_for: float = 30,
+        verify: ssl.SSLContext | bool = True,
+        http_client: httpx.AsyncClient | Callable[[], httpx.AsyncClient] | None = None,
+    ) -> None:
+        self._net = Transport(Pool, servers, token, timeout, retry_for, verify, http_client)
+
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
     async def close(self) -> None:
-        """Closes the connections."""
+        """Ends each tail and watch, and closes the connections. A later call opens new ones."""
         await self._net.close()
 
-    async def send(self, channel: str, payload: Any, *, from_uid: str, client_msg_no: str | None = None,
-                   ttl: int | None = None, expected_last_seq: int | None = None, unless_empty: bool = False) -> Sent:
-        """Stores a message once. payload: str, bytes or a JSON value. ttl: seconds until it is deleted.
-        client_msg_no: the retry key, by default a random one. Raises Conflict if the last seq of the channel is not
-        `expected_last_seq`, or with `unless_empty` if the channel has no message."""
-        key = client_msg_no or secrets.token_hex(16)
-        body = body_of({"payload": payload, "from_uid": from_uid, "ttl": ttl}, key)
-        sent: Sent = await self._net.json(
-            "POST", path_of(channel) + "/messages", body | given({"expected_last_seq": expected_last_seq}),
-            headers={"If-Match": "*"} if unless_empty else {}, attempts=Attempts(self._net, True, key))
+    def _stream(self, source: Source[T]) -> AsyncStream[T]:
+        # `close` does not end a history or an export, because a part of it would look like the whole.
+        return AsyncStream(source, Stop(self._net.stop if source.is_endless else None))
+
+    # Writing
+
+    async def send(
+        self,
+        channel: str,
+        payload: Payload,
+        *,
+        from_uid: str,
+        client_msg_no: str | None = None,
+        ttl: int | None = None,
+        timestamp: int | None = None,
+        expected_last_seq: int | None = None,
+        if_match: str | None = None,
+        unless_empty: bool = False,
+    ) -> Sent:
+        """Stores a message once.
+
+        payload: str, bytes or a JSON value.
+        client_msg_no: the retry key; by default a random one. Raises AlreadyDeleted if its message was deleted.
+        ttl: seconds until the message is deleted.
+        timestamp: the original time of the message, in milliseconds since 1970.
+        expected_last_seq, if_match, unless_empty: raises Conflict if the channel has another last seq, another `etag`,
+            or no message.
+        """
+        key = client_msg_no or writes.new_key()
+        members = {"from_uid": from_uid, "ttl": ttl, "timestamp": timestamp, "expected_last_seq": expected_last_seq}
+        body = writes.message_body({"payload": payload, **members}, key)
+        headers = writes.condition(if_match, unless_empty)
+        request = Request("POST", path_of(channel) + "/messages", body, headers=headers, expect="message_seq")
+        sent: Sent = await self._net.write(request, writes.send_write(key))
+        writes.check_stored([sent])
         return sent
 
-    async def batch(self, channel: str, messages: Iterable[NewMessage], *, client_msg_no: str | None = None,
-                    unless_empty: bool = False) -> list[Sent]:
+    async def batch(
+        self,
+        channel: str,
+        messages: Iterable[NewMessage],
+        *,
+        client_msg_no: str | None = None,
+        if_match: str | None = None,
+        unless_empty: bool = False,
+    ) -> list[Sent]:
         """Stores all messages in their order, or none: at most 1,024 messages and 8 MiB. The options are as in send."""
-        key = client_msg_no or secrets.token_hex(16)
-        body = {"messages": [body_of(one, f"{key}-{at}") for at, one in enumerate(messages)]}
-        if not body["messages"]:
+        key = client_msg_no or writes.new_key()
+        path = path_of(channel) + "/messages:batch"
+        bodies = [writes.message_body(one, f"{key}-{at}") for at, one in enumerate(messages)]
+        if not bodies:
             return []
-        reply = await self._net.json("POST", path_of(channel) + "/messages:batch", body, {"atomic": 1},
-                                     {"If-Match": "*"} if unless_empty else {}, attempts=Attempts(self._net, True, key))
-        return list(reply["results"])
+        headers = writes.condition(if_match, unless_empty)
+        request = Request("POST", path, {"messages": bodies}, {"atomic": True}, headers, expect="results")
+        results: list[Sent] = (await self._net.write(request, writes.send_write(key)))["results"]
+        writes.check_stored(results)
+        return results
 
-    async def edit(self, channel: str, seq: int, payload: Any, *, expected_version: int, erase: bool = False) -> Edited:
+    async def send_many(self, messages: Iterable[AddressedMessage], *, client_msg_no: str | None = None) -> list[Sent]:
+        """Stores up to 1,024 messages, each in its own `channel`. Raises Incomplete if some are refused."""
+        key = client_msg_no or writes.new_key()
+        bodies = []
+        for at, one in enumerate(messages):
+            body = writes.message_body(one, f"{key}-{at}")
+            body.pop("channel", None)
+            bodies.append(body | channel_members(one.get("channel", "")))
+        return await writes.send_many(self._net, bodies, key) if bodies else []
+
+    async def edit(
+        self,
+        channel: str,
+        seq: int,
+        payload: Payload,
+        *,
+        expected_version: int,
+        erase: bool = False,
+        reason: str | None = None,
+        operator: str | None = None,
+    ) -> Edited:
         """Replaces a payload. Raises Conflict if the message has another version, and NotFound if it was deleted.
-        erase: removes the old payload from all files now."""
-        require(isinstance(seq, int), "'seq' must be a whole number")
-        edited: Edited = await self._net.json("PUT", f"{path_of(channel)}/messages/{seq}",
-                                              {**payload_of(payload), "expected_version": expected_version, "erase": erase})
+
+        erase, reason, operator: as in delete, for the old payload.
+        """
+        path = f"{path_of(channel)}/messages/{whole('seq', seq)}"
+        options = given({"expected_version": expected_version, "erase": erase, "reason": reason, "operator": operator})
+        edited: Edited = await self._net.write(
+            Request("PUT", path, options | payload_members(payload), expect="version")
+        )
         return edited
 
-    async def delete(self, channel: str, seqs: int | Iterable[int], *, erase: bool = False, reason: str | None = None,
-                     operator: str | None = None) -> Deleted:
-        """Deletes 1 to 10,000 messages. erase: removes them from all files now, not within a day.
-        reason and operator stay in the delete log, so put no personal data there."""
-        deleted: Deleted = await self._net.json("POST", path_of(channel) + "/deletes", given(
-            {"seqs": [seqs] if isinstance(seqs, int) else list(seqs), "erase": erase, "reason": reason, "operator": operator}))
-        return deleted
+    # Reading
 
-    async def clear(self, channel: str, *, keep: int = 0, erase: bool = False, reason: str | None = None,
-                    operator: str | None = None) -> Deleted:
-        """Deletes the messages that the channel has now, except the newest `keep`. Later messages stay, also if the
-        request has to be repeated. The options are as in delete."""
-        path = path_of(channel) + "/deletes"
-        plan = await self._net.json("POST", path, {"keep": keep, "dry_run": True}, attempts=Attempts(self._net))
-        deleted: Deleted = {"delete_id": None, "deleted_count": 0, "already_deleted": 0}
-        end_seq = plan["end_seq"] if keep else plan["last_seq"]
+    async def message(self, channel: str, seq: int) -> Message:
+        """Returns one message. Raises NotFound, with the code "seq_deleted" if it was deleted."""
+        path = f"{path_of(channel)}/messages/{whole('seq', seq)}"
+        message: Message = message_of(await self._net.read(Request("GET", path, expect="message_seq")))
+        return message
+
+    def history(
+        self,
+        channel: str,
+        *,
+        after_seq: int | None = None,
+        before_seq: int | None = None,
+        since: Time | None = None,
+        until: Time | None = None,
+        newest_first: bool = False,
+        limit: int | None = None,
+    ) -> AsyncStream[Message]:
+        """Yields the messages between the bounds, oldest first. It reads pages as it needs them.
+
+        As over HTTP, `limit` selects the newest messages, or with `after_seq` or `since` the oldest. With
+        `newest_first` it always selects the newest.
+        """
+        has_lower_bound = after_seq is not None or since is not None
+        from_the_end = newest_first or (limit is not None and not has_lower_bound)
+        start: Members = {"after_seq": after_seq, "before_seq": before_seq, "order": "desc" if from_the_end else "asc"}
+        start |= period_members(since, until)
+        pages = Pages(self._net, path_of(channel) + "/messages", "messages", message_of, limit, start=start)
+        return self._stream(Reversed(pages) if from_the_end and not newest_first else pages)
+
+    async def channel(self, channel: str) -> Channel:
+        """Returns the state of a channel, with its `etag`. A channel that was never used is empty."""
+        reply = await self._net.call(Request("GET", path_of(channel), expect="last_seq"), Attempts(self._net))
+        state: Channel = with_name(reply.value) | given({"etag": reply.headers.get("ETag")})
+        return state
+
+    def channels(
+        self, prefix: str | None = None, *, recent: bool = False, include_empty: bool = True, limit: int | None = None
+    ) -> AsyncStream[Channel]:
+        """Yields the channels whose names begin with `prefix`, by name.
+
+        recent: the channel with the latest message comes first.
+        include_empty: False leaves out the channels that have no message now.
+        Both need a prefix with a part of the id.
+        """
+        filters = filter_members(prefix) | {"order": "recent" if recent else "name"}
+        if not include_empty:
+            filters["include_empty"] = False
+        return self._stream(Pages(self._net, "/v1/channels", "channels", with_name, limit, filters))
+
+    def tail(
+        self, channel: str, *, after_seq: int | None = None, position: str | None = None, heartbeat: float = 15
+    ) -> AsyncStream[Event]:
+        """Yields new messages, edits and deletes until it is closed, and each message once.
+
+        It begins at the `position` of an event, a history or a Copy, else after `after_seq`, else at the first
+        iteration. Only a position brings earlier deletes. After `heartbeat` quiet seconds, it yields a heartbeat.
+        """
+        return self._stream(Tail(self._net, channel, after_seq, position, heartbeat))
+
+    # Copies
+
+    async def sync(
+        self, cache: Cache, channels: Iterable[str], *, newest: int | None = None, wait: float = 0
+    ) -> list[str]:
+        """Brings the Copy of each channel up to date. Returns the channels whose messages or unread count have changed.
+
+        newest: the copy keeps at least this many of the newest messages. By default a new copy keeps all, and an
+            existing one as many as before. Only `trim` makes a copy smaller.
+        wait: if nothing has changed, it waits up to this many seconds for a change.
+
+        Expired messages are removed first, also offline. If a channel is refused, the others are brought up to date
+        before the error is raised.
+        """
+        stop = self._net.stop if seconds("wait", wait) else None
         try:
-            if end_seq:
-                deleted = await self._net.json("POST", path, given(
-                    {"start_seq": 1, "end_seq": end_seq, "erase": erase, "reason": reason, "operator": operator}))
-        except Invalid as error:
-            if error.problem.get("last_seq") != 0:  # 0: the channel was forgotten meanwhile
-                raise
-        return deleted
+            return await Sync(self._net, cache, channels, newest).run(wait, stop)
+        except Stopped:
+            raise Unavailable(problem_of("closed", "the client was closed")) from None
 
-    async def history(self, channel: str, *, after_seq: int = 0, before_seq: int | None = None,
-                      newest_first: bool = False, limit: int | None = None) -> AsyncGenerator[Message, None]:
-        """Yields the messages between the two seqs, oldest first. It reads pages as it needs them."""
-        query = {"after_seq": after_seq, "before_seq": before_seq, "order": "desc" if newest_first else "asc"}
-        async for item in self._pages(path_of(channel) + "/messages", "messages", query, {}, limit):
-            yield message_of(item)
+    def watch(
+        self, cache: Cache, channels: Iterable[str], *, newest: int | None = None, heartbeat: float = 15
+    ) -> AsyncStream[list[str]]:
+        """Repeats `sync` until it is closed, on one connection, and yields the channels that have changed.
 
-    async def channels(self, prefix: str | None = None, *, recent: bool = False,
-                       limit: int | None = None) -> AsyncGenerator[Channel, None]:
-        """Yields the channels whose names begin with `prefix`, such as "2/room-", by name. recent: the channel with the
-        latest message comes first; this needs a prefix with a part of the id."""
-        query = {**({} if prefix is None else split(prefix, "channel_prefix")), "order": "recent" if recent else "name"}
-        async for item in self._pages("/v1/channels", "channels", query, query, limit):
-            yield item | {"channel": name_of(item)}
+        The first list comes as soon as the copies are up to date. After `heartbeat` quiet seconds, the list is empty.
+        """
+        sync = Sync(self._net, cache, channels, newest)
+        return self._stream(Watch(sync, seconds("heartbeat", heartbeat, 0.001)))
 
-    async def _pages(self, path: str, member: str, query: dict[str, Any], repeated: dict[str, Any],
-                     limit: int | None) -> AsyncGenerator[Any, None]:
-        while limit != 0:
-            page = await self._net.json("GET", path, query={**query, "limit": min(limit or 500, 500)})
-            if "damaged" in page:
-                raise Unavailable(problem_of("damaged", f"damaged messages: {page['damaged']}"))
-            for item in page[member]:
-                yield item
-            if not page["more"]:
-                return
-            query = {**repeated, "cursor": page["next_cursor"]}
-            limit = None if limit is None else limit - len(page[member])
+    async def load_older(self, cache: Cache, channel: str, *, limit: int = 50) -> list[Message]:
+        """Adds older messages to the Copy of a channel, and returns them, oldest first.
 
-    async def tail(self, channel: str, *, after_seq: int | None = None,
-                   position: str | None = None) -> AsyncGenerator[Event, None]:
-        """Yields new messages, edits and deletes without end, and each message once. It begins at the `position` of an
-        event or a Copy, else after `after_seq`, else at the first iteration. Only a position brings earlier deletes."""
-        path, attempts = path_of(channel) + "/messages:tail", Attempts(self._net)
-        while True:
-            try:
-                query = {"position": position or None, "after_seq": None if position else after_seq}
-                async with aclosing(self._net.events(attempts.node, path, query)) as events:
-                    async for event in events:
-                        position, kind, data = event["id"], event["event"], event["data"]
-                        if kind == "head" and not data["has_leader"]:  # the node may be cut off
-                            raise Failed(problem_of("no_leader", "the slot has no leader", 503))
-                        attempts.progress()
-                        if kind == "delete":
-                            yield {"event": "delete", "ranges": data["ranges"], "position": event["id"]}
-                        elif kind != "head":
-                            yield {"event": kind, "message": message_of(data), "position": event["id"]}
-            except Failed as failure:
-                await attempts.failed(failure)
-            except NotFound as error:
-                if error.code != "unknown_history" or not position:
-                    raise
-                position, after_seq = None, after_seq or 0
-                yield {"event": "reset", "position": None}
-
-    async def sync(self, cache: Cache, channels: Iterable[str], *, newest: int = 50, wait: float = 0) -> list[str]:
-        """Makes `cache[channel]` a Copy of the `newest` messages of each channel. Returns the channels whose messages or
-        unread count have changed; if there are none, it waits up to `wait` seconds for one. Expired messages are removed
-        first, also offline. If a channel is refused, the others are brought up to date before the error is raised."""
-        require(not isinstance(channels, str), "'channels' must be a list")
-        end, names = time.monotonic() + seconds("wait", wait, 0), {name: split(name) for name in channels}
-        before = {name: copies.load(cache, name) for name in names}
-        for name, copy in before.items():
-            if cache.get(name) != (fresh := copies.without_expired(copy)):
-                cache[name] = fresh
-        parts = [list(names)[at:at + SYNC_CHANNELS] for at in range(0, len(names), SYNC_CHANNELS)]
-
-        def changed() -> list[str]:
-            return [name for name, old in before.items() if (new := copies.load(cache, name))
-                    and (new["messages"], new["unread"]) != (old["messages"], old["unread"])]
-        while True:  # one request cannot wait for several parts, so these are polled
-            hold = min(end - time.monotonic(), MAX_WAIT) if len(parts) == 1 and not changed() else 0
-            if errors := [error for part in parts for error in await self._sync(cache, part, newest, hold)]:
-                raise errors[0]
-            if (result := changed()) or time.monotonic() >= end:
-                return result
-            await self._net.sleep(min(end - time.monotonic(), 0.1 if hold else 1))
-
-    async def _sync(self, cache: Cache, names: list[str], newest: int, wait: float) -> list[LetheError]:
-        attempts, errors = Attempts(self._net), []
-        while names:
-            asked = {name: copies.load(cache, name) for name in names}
-            positions = {name: copy["position"] if copy["newest"] == newest else None for name, copy in asked.items()}
-            body = {"newest": newest, "channels": [
-                given({**split(name), "position": positions[name], "read_seq": asked[name]["read_seq"]}) for name in names]}
-            reply = await self._net.json("POST", "/v1/channels:sync", body, wait=wait, attempts=attempts)
-            again, failure, wait = set(names if reply["more"] else ()), None, 0
-            for change in reply["channels"]:
-                name = name_of(change)
-                copy = copies.load(cache, name)
-                if change["status"] >= 500:
-                    failure = Failed(change)
-                elif copy["position"] != asked[name]["position"]:
-                    pass  # another call has changed the copy meanwhile
-                elif change["status"] == 200:
-                    copy = copies.with_change(copy, change, newest, positions[name] is None)
-                    if copy["read_seq"] != asked[name]["read_seq"]:
-                        copy = copies.with_read_seq(copy, copy["read_seq"])
-                    cache[name] = copy
-                    if copy["position"]:
-                        continue
-                elif change["code"] in ("unknown_history", "bad_position"):
-                    cache[name] = copies.empty(copy["read_seq"])
-                else:
-                    errors.append(error_of(change))
-                    again.discard(name)
-                    continue
-                again.add(name)
-            names = [name for name in names if name in again]
-            if failure:
-                await attempts.failed(failure)
-            else:
-                attempts.progress()
-        return errors
+        From then on, `sync` and `watch` keep them right, and new messages do not displace them, until `trim`.
+        """
+        return await load_older(self._net, cache, channel, limit)
 
     async def feed(self, consumer: str, store: Store, *, prefix: str | None = None) -> None:
-        """Brings a Store of all channels that begin with `prefix` up to date, and confirms that to Lethe under the name
-        `consumer`. Certificates list the consumer. Call it about once a second, from one process. After a restore, or with
-        another prefix, it clears the store and fills it again."""
-        require(re.fullmatch(r"[A-Za-z0-9][\w.-]*", consumer, re.ASCII), "'consumer' must be letters, digits, '-', '_' or '.'")
-        path, selector = "/v1/consumers/" + consumer, {} if prefix is None else split(prefix, "channel_prefix")
-        if cursor := store.cursor():
-            try:
-                return await self._feed(path, selector, store, cursor)
-            except LetheError as error:  # with these, the cluster does not know this cursor or this consumer
-                if error.status not in (400, 404, 409, 410) or error.code == "http_error":
-                    raise
-        store.clear()
-        store.commit(None)
-        with suppress(NotFound):
-            await self._net.json("DELETE", path)
-        await self._feed(path, selector, store, (await self._net.json("PUT", path, selector))["cursor"])
+        """Brings a Store of all channels that begin with `prefix` up to date, and confirms that as `consumer`.
 
-    async def _feed(self, path: str, selector: dict[str, Any], store: Store, cursor: str) -> None:
-        attempts = Attempts(self._net)
-        while True:
-            changes, end = [], time.monotonic() + 2
-            try:
-                async with aclosing(self._net.events(attempts.node, "/v1/changes", {**selector, "cursor": cursor})) as events:
-                    async for event in events:
-                        place = event["data"]
-                        if event["event"] != "cursor":
-                            changes.append((event["event"], event["data"]))
-                        elif place["caught_up"] or len(changes) >= 10000 or time.monotonic() > end:
-                            break
-            except Failed as failure:
-                await attempts.failed(failure)
-                continue
-            for kind, data in changes:
-                if kind == "delete":
-                    for gone in data["ranges"]:
-                        store.drop(name_of(data), gone["start_seq"], gone["end_seq"])
-                elif kind == "forget":
-                    for gone in data["channel_numbers"]:
-                        store.forget(data["slot"], gone["start_number"], gone["end_number"])
-                elif kind in ("message", "edit"):
-                    store.put(message_of(data) | {"channel": name_of(data)})
-                else:  # to skip the event could keep deleted messages
-                    raise LetheError(problem_of("not_supported", f"unknown event '{kind}'"))
-            store.commit(cursor := place["cursor"])
-            await self._net.json("PUT", path, {**selector, "cursor": cursor}, attempts=Attempts(self._net))
-            if place["unavailable_slots"]:
-                await attempts.failed(Failed(problem_of("no_leader", "some slots cannot be read", 503)))
-            elif place["caught_up"]:
-                return
-            else:
-                attempts.progress()
+        Certificates count the consumer. Call it about once a second, from one process. After a restore, or with
+        another prefix, it clears the store and fills it again.
+        """
+        await Feed(self._net, consumer, store, prefix).run()
 
-    async def erase(self, from_uid: str, *, block: bool = False, forget_channels: bool = True, reason: str | None = None,
-                    operator: str | None = None, salt: str | None = None, wait: float = 300) -> Erasure:
-        """Removes all that a user has sent from every file of every node, and returns the certificate.
-        block: refuses later messages of the user. forget_channels: removes the user's channels that are then empty.
-        Raises OutcomeUnknown after `wait` seconds, for example while a node is down; the erasure continues."""
-        require(from_uid, "'from_uid' must name a user")
-        end = time.monotonic() + seconds("wait", wait, 0)
-        attempts = Attempts(self._net, True, salt := salt or secrets.token_hex(16))
-        attempts.is_unknown = True  # even after a 503, the job may have begun in some slots
-        job = await self._net.json("POST", "/v1/messages:delete", given(
-            {"from_uid": from_uid, "erase": True, "block": block, "forget_channels": forget_channels,
-             "reason": reason, "operator": operator, "salt": salt}), attempts=attempts)
-        while True:
-            try:
-                text = await self._net.json("GET", f"/v1/jobs/{job['id']}/certificate", as_text=True,
-                                            wait=max(0, min(end - time.monotonic(), MAX_WAIT)))
-                return {"job_id": job["id"], "certificate": text, "salt": salt}
-            except (Conflict, Unavailable) as pending:  # its detail names the nodes that have not finished
-                if time.monotonic() >= end:
-                    raise OutcomeUnknown(pending.problem, salt) from None
-            await self._net.sleep(0.2)
+    async def consumers(self) -> list[Consumer]:
+        return list((await self._net.read(Request("GET", "/v1/consumers", expect="consumers")))["consumers"])
+
+    async def consumer(self, name: str) -> Consumer:
+        path = "/v1/consumers/" + segment("name", name)
+        consumer: Consumer = await self._net.read(Request("GET", path, expect="name"))
+        return consumer
+
+    async def remove_consumer(self, name: str) -> None:
+        """Deletes and certificates no longer include the consumer. Destroy its store first."""
+        await writes.remove(self._net, "/v1/consumers/" + segment("name", name))
+
+    # Deleting in one channel
+
+    async def delete(
+        self,
+        channel: str,
+        seqs: int | Iterable[int],
+        *,
+        erase: bool = False,
+        reason: str | None = None,
+        operator: str | None = None,
+        dry_run: bool = False,
+        if_match: str | None = None,
+    ) -> Deleted:
+        """Deletes 1 to 10,000 messages.
+
+        erase: the nodes remove them from all files now, not within a day.
+        reason, operator: they stay in the delete log, so put no personal data there.
+        dry_run: returns the same result, and deletes nothing.
+        if_match: raises Conflict if the channel has another `etag`.
+        """
+        selection: Members = {"seqs": list(seqs) if isinstance(seqs, Iterable) else [seqs]}
+        options: Members = {"erase": erase, "reason": reason, "operator": operator, "dry_run": dry_run}
+        return await writes.delete(self._net, channel, selection, options, if_match)
+
+    async def delete_range(
+        self,
+        channel: str,
+        start_seq: int,
+        end_seq: int,
+        *,
+        clamp: bool = False,
+        erase: bool = False,
+        reason: str | None = None,
+        operator: str | None = None,
+        dry_run: bool = False,
+        if_match: str | None = None,
+    ) -> Deleted:
+        """Deletes the messages from `start_seq` to `end_seq`, both included. The options are as in delete.
+
+        clamp: a range that ends after the last message is not refused, but ends there.
+        """
+        selection: Members = {"start_seq": start_seq, "end_seq": end_seq, "clamp": clamp or None}
+        options: Members = {"erase": erase, "reason": reason, "operator": operator, "dry_run": dry_run}
+        return await writes.delete(self._net, channel, selection, options, if_match)
+
+    async def delete_ranges(
+        self,
+        channel: str,
+        ranges: Iterable[SeqRange],
+        *,
+        clamp: bool = False,
+        erase: bool = False,
+        reason: str | None = None,
+        operator: str | None = None,
+        dry_run: bool = False,
+        if_match: str | None = None,
+    ) -> Deleted:
+        """Deletes 1 to 10,000 ranges, such as those of a dry run. The options are as in delete_range."""
+        selection: Members = {"ranges": list(ranges), "clamp": clamp or None}
+        options: Members = {"erase": erase, "reason": reason, "operator": operator, "dry_run": dry_run}
+        return await writes.delete(self._net, channel, selection, options, if_match)
+
+    async def delete_before(
+        self,
+        channel: str,
+        before: Time,
+        *,
+        erase: bool = False,
+        reason: str | None = None,
+        operator: str | None = None,
+        dry_run: bool = False,
+        if_match: str | None = None,
+    ) -> Deleted:
+        """Deletes the messages from before a time. The options are as in delete."""
+        options: Members = {"erase": erase, "reason": reason, "operator": operator, "dry_run": dry_run}
+        return await writes.delete(self._net, channel, {"before": time_of("before", before)}, options, if_match)
+
+    async def clear(
+        self,
+        channel: str,
+        *,
+        keep: int = 0,
+        erase: bool = False,
+        reason: str | None = None,
+        operator: str | None = None,
+        dry_run: bool = False,
+        if_match: str | None = None,
+    ) -> Deleted:
+        """Deletes the messages that the channel has now, except the newest `keep`. The options are as in delete.
+
+        Later messages stay, also if the request has to be repeated.
+        """
+        options: Members = {"erase": erase, "reason": reason, "operator": operator, "dry_run": dry_run}
+        return await writes.delete(self._net, channel, {"keep": whole("keep", keep)}, options, if_match)
+
+    async def delete_status(
+        self, delete_id: str, *, wait_for: Literal["applied", "purged", "confirmed"] | None = None, wait: float = 30
+    ) -> DeleteStatus:
+        """Returns the state of a delete or an edit.
+
+        With `wait_for`, it returns when that state is reached or `wait` seconds have passed: check the result.
+        """
+        path = "/v1/deletes/" + segment("delete_id", delete_id)
+        status: DeleteStatus = await writes.state(self._net, path, "delete_id", wait_for, seconds("wait", wait))
+        return status
+
+    async def certificate(self, delete_id: str, *, wait: float = 0) -> str:
+        """Returns the certificate of a delete, as JSON. Raises Conflict if it is not purged after `wait` seconds."""
+        path = "/v1/deletes/" + segment("delete_id", delete_id)
+        return await writes.certificate(self._net, path, seconds("wait", wait))
+
+    def deletes(
+        self,
+        channel: str | None = None,
+        *,
+        prefix: str | None = None,
+        since: Time | None = None,
+        until: Time | None = None,
+        operator: str | None = None,
+        reason: str | None = None,
+        all: bool | None = None,
+        limit: int | None = None,
+    ) -> AsyncStream[DeleteRecord]:
+        """Yields the delete log of a channel, of a prefix, or of the cluster.
+
+        all: also expiries and edits. By default, they are listed only with `operator` or `reason`.
+        """
+        require(channel is None or prefix is None, "give 'channel' or 'prefix', not both")
+        path = "/v1/deletes" if channel is None else path_of(channel) + "/deletes"
+        filters = filter_members(prefix) | period_members(since, until)
+        filters |= {"operator": operator, "reason": reason, "all": all}
+        return self._stream(Pages(self._net, path, "deletes", with_name, limit, filters))
+
+    # Many channels: these methods take a selector
+
+    async def count(
+        self,
+        from_uid: str | Iterable[str] | Unset = ...,
+        *,
+        channel: str | Unset = ...,
+        prefix: str | Unset = ...,
+        before: Time | Unset = ...,
+        all: bool = False,
+    ) -> Counts:
+        """Counts the messages that meet all given conditions. They are what `erase` would delete.
+
+        from_uid: one user, or up to 1,000.
+        channel, prefix: a token for a prefix must give one of them.
+        all: every message of the cluster. It must be True if there is no condition, and only then.
+        A condition that is None is refused, so that a missing value cannot select more than was meant.
+        """
+        selector = selector_of(from_uid, channel, prefix, before, all)
+        request = Request("POST", "/v1/messages:count", selector, expect="messages", silence=SCAN_TIME)
+        counts: Counts = await self._net.read(request)
+        return counts
+
+    def export(
+        self,
+        from_uid: str | Iterable[str] | Unset = ...,
+        *,
+        channel: str | Unset = ...,
+        prefix: str | Unset = ...,
+        before: Time | Unset = ...,
+        all: bool = False,
+    ) -> AsyncStream[ExportedMessage]:
+        """Yields the messages that `count` would count, each once. Those of one channel are in order."""
+        return self._stream(Export(self._net, selector_of(from_uid, channel, prefix, before, all)))
+
+    async def erase(
+        self,
+        from_uid: str | Iterable[str] | Unset = ...,
+        *,
+        channel: str | Unset = ...,
+        prefix: str | Unset = ...,
+        before: Time | Unset = ...,
+        all: bool = False,
+        block: bool = False,
+        forget_channels: bool = False,
+        reason: str | None = None,
+        operator: str | None = None,
+        wait: float = 300,
+    ) -> Erasure:
+        """Removes the messages that `count` would count from every file of every node, and returns the certificate.
+
+        block: refuses later messages of the user.
+        forget_channels: also removes the selected channels that are then empty, with their names.
+
+        Raises OutcomeUnknown after `wait` seconds, for example while a node is down; the erasure continues. Raises Held
+        if a legal hold keeps some messages, and Incomplete if the job is cancelled.
+        """
+        body = selector_of(from_uid, channel, prefix, before, all)
+        body |= {"block": block, "forget_channels": forget_channels, "reason": reason, "operator": operator}
+        return await writes.erase(self._net, body, seconds("wait", wait))
+
+    async def start_delete(
+        self,
+        from_uid: str | Iterable[str] | Unset = ...,
+        *,
+        channel: str | Unset = ...,
+        prefix: str | Unset = ...,
+        before: Time | Unset = ...,
+        all: bool = False,
+        erase: bool = False,
+        block: bool = False,
+        forget_channels: bool = False,
+        reason: str | None = None,
+        operator: str | None = None,
+    ) -> StartedJob:
+        """Starts a job that deletes the messages that `count` would count, and does not wait for it."""
+        body = selector_of(from_uid, channel, prefix, before, all) | {"erase": erase}
+        body |= {"block": block, "forget_channels": forget_channels, "reason": reason, "operator": operator}
+        return await writes.start_job(self._net, body)
+
+    async def job(
+        self, job_id: str, *, wait_for: Literal["purged", "confirmed"] | None = None, wait: float = 30
+    ) -> Job:
+        """Returns the state of a job. `wait_for` and `wait` are as in delete_status."""
+        job: Job = await writes.state(self._net, writes.job_path(job_id), "state", wait_for, seconds("wait", wait))
+        return job
+
+    def jobs(self, *, state: str | None = None, limit: int | None = None) -> AsyncStream[Job]:
+        """Yields the jobs that the token may see. state: that of a Job, or "open"."""
+        return self._stream(Pages(self._net, "/v1/jobs", "jobs", unchanged, limit, {"state": state}))
+
+    async def job_certificate(self, job_id: str, *, wait: float = 0) -> str:
+        """Returns the certificate of a job, as JSON. Raises Conflict if it is not purged after `wait` seconds.
+
+        Raises Held or Incomplete as `erase` does.
+        """
+        return await writes.certificate(self._net, writes.job_path(job_id), seconds("wait", wait), job_id)
+
+    async def cancel_job(self, job_id: str) -> Job:
+        """Stops a job. What it has deleted stays deleted."""
+        job: Job = await self._net.write(Request("POST", writes.job_path(job_id) + ":cancel", {}, expect="state"))
+        return job
+
+    def blocks(self, *, limit: int | None = None) -> AsyncStream[str]:
+        """Yields the users whose messages are refused."""
+        return self._stream(Pages(self._net, "/v1/blocks", "blocks", itemgetter("from_uid"), limit))
+
+    async def unblock(self, from_uid: str) -> None:
+        path = f"/v1/users/{segment('from_uid', from_uid)}/block"
+        await self._net.write(Request("DELETE", path, expect="blocked"), Write(is_partial=True))
+
+    # Retention
+
+    async def retention(self, channel: str) -> Retention:
+        """Returns the channel's own limits. Rules can set lower ones."""
+        limits: Retention = await self._net.read(Request("GET", path_of(channel) + "/retention", expect="max_age"))
+        return limits
+
+    async def set_retention(
+        self,
+        channel: str,
+        *,
+        max_age: Duration | None = None,
+        max_messages: int | None = None,
+        max_bytes: int | None = None,
+        dry_run: bool = False,
+    ) -> Retention:
+        """Replaces all limits of a channel. The oldest messages above a limit are deleted within seconds."""
+        body = {"max_age": duration_of(max_age), "max_messages": max_messages, "max_bytes": max_bytes}
+        request = Request("PUT", path_of(channel) + "/retention", given(body | {"dry_run": dry_run}), expect="max_age")
+        limits: Retention = await (self._net.read(request) if dry_run else self._net.write(request))
+        return limits
+
+    async def remove_retention(self, channel: str) -> None:
+        await self._net.write(Request("DELETE", path_of(channel) + "/retention", expect="max_age"))
+
+    async def rules(self) -> list[Rule]:
+        return list((await self._net.read(Request("GET", "/v1/retention", expect="rules")))["rules"])
+
+    async def set_rule(
+        self,
+        name: str,
+        *,
+        prefix: str | None = None,
+        all: bool = False,
+        max_age: Duration | None = None,
+        max_messages: int | None = None,
+        max_bytes: int | None = None,
+        max_idle: Duration | None = None,
+        dry_run: bool = False,
+    ) -> Rule:
+        """Creates or replaces a retention rule for each channel of a prefix, or for `all` channels.
+
+        max_idle: this long after its last message, all messages of a channel are deleted.
+        """
+        body = filter_members(prefix) | {"all": all or None, "dry_run": dry_run}
+        body |= {"max_age": duration_of(max_age), "max_idle": duration_of(max_idle)}
+        body |= {"max_messages": max_messages, "max_bytes": max_bytes}
+        request = Request("PUT", "/v1/retention/" + segment("name", name), given(body), expect="name")
+        request.silence = SCAN_TIME if dry_run else 0
+        rule: Rule = await (self._net.read(request) if dry_run else self._net.write(request))
+        return rule
+
+    async def remove_rule(self, name: str) -> None:
+        await writes.remove(self._net, "/v1/retention/" + segment("name", name))
+
+    # All other operations
+
+    async def request(
+        self,
+        method: str,
+        path: str,
+        *,
+        body: object = None,
+        query: Mapping[str, object] | None = None,
+        headers: Mapping[str, str] | None = None,
+        repeatable: bool | None = None,
+        wait: float = 0,
+    ) -> Json:
+        """Sends any request of the HTTP API, with the same retries and errors. Returns decoded JSON, text or bytes.
+
+        path: such as "/v1/cluster", percent-encoded.
+        body: a JSON value.
+        repeatable: whether the request may be sent again after an attempt that may have been applied. By default, only
+            GET, HEAD and PUT are; the others then raise OutcomeUnknown.
+        wait: seconds for which the node may be silent, in addition to the timeout.
+        """
+        require(path.startswith("/"), "'path' must begin with '/'")
+        method = method.upper()
+        request = Request(method, path, body, query or {}, headers or {}, silence=seconds("wait", wait))
+        if method in ("GET", "HEAD"):
+            return await self._net.read(request)
+        is_repeatable = method == "PUT" if repeatable is None else repeatable
+        return await self._net.write(request, Write(is_repeatable=is_repeatable))

@@ -1,13 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The errors of the client. None of them contains a payload, so they are safe to log."""
+"""The errors of the client. None of them contains a payload or a token, so they are safe to log."""
 from typing import Any
+
+Problem = dict[str, Any]  # the body of an error (RFC 9457)
 
 
 class LetheError(Exception):
-    """`status`, `code` and `detail` are those of the server, and `problem` is its whole reply (RFC 9457).
-    `status` is 0 if no server has replied."""
+    """`status`, `code` and `detail` are those of the server, and `problem` is its whole reply.
 
-    def __init__(self, problem: dict[str, Any]) -> None:
+    `status` is 0 if the error comes from the client. A call that fails has changed nothing, unless its error is
+    OutcomeUnknown or Incomplete, or the error's own description says so.
+    """
+
+    def __init__(self, problem: Problem) -> None:
         super().__init__(problem)
         self.problem = problem
         self.status: int = problem["status"]
@@ -31,7 +36,21 @@ class NotFound(LetheError):
 
 
 class Conflict(LetheError):
-    """The channel or the message has changed (409, 412). Read it again, then decide."""
+    """The channel or the message has changed, or a certificate is not ready (409, 412)."""
+
+
+class AlreadyDeleted(Conflict):
+    """The `client_msg_no` of a send belongs to a message that was deleted. It was not stored again.
+
+    `problem["results"]` has a Sent for each message of the call. Those of a batch without `deleted` are stored.
+    """
+
+
+class Held(LetheError):
+    """A legal hold forbids the delete or the edit (423).
+
+    A job has then deleted all that is not held, and `problem["held_messages"]` counts what it has left.
+    """
 
 
 class Unavailable(LetheError):
@@ -39,21 +58,46 @@ class Unavailable(LetheError):
 
 
 class OutcomeUnknown(LetheError):
-    """The write may have been applied. To finish it, repeat the call with `retry_key` as its `client_msg_no`
-    (send, batch) or `salt` (erase). An edit or a delete needs no key. A new `clear` would also delete later messages."""
+    """The write may have been applied. To finish it:
 
-    def __init__(self, problem: dict[str, Any], retry_key: str | None = None) -> None:
+    - send, batch, send_many: repeat the call with `retry_key` as its `client_msg_no`.
+    - clear, delete_before, clamp: pass `problem["ranges"]` to delete_ranges. A repetition could select later messages.
+    - erase: if `job_id` is set, the job continues. Keep `salt`, and ask job_certificate.
+    - Otherwise, repeat the call.
+    """
+
+    def __init__(self, problem: Problem, retry_key: str | None = None) -> None:
         super().__init__(problem)
         self.retry_key = retry_key
+        self.job_id: str | None = None
+        self.salt: str | None = None
 
 
-def problem_of(code: str, detail: str, status: int = 0) -> dict[str, Any]:
+class Incomplete(LetheError):
+    """Only a part was applied: a job was cancelled or has failed, or send_many could not store some messages.
+
+    For send_many, `problem["results"]` has a Sent or a problem for each message.
+    """
+
+
+KINDS: dict[int, type[LetheError]] = {
+    401: Denied,
+    403: Denied,
+    404: NotFound,
+    409: Conflict,
+    410: NotFound,
+    412: Conflict,
+    423: Held,
+}
+
+
+def problem_of(code: str, detail: str, status: int = 0) -> Problem:
     return {"status": status, "code": code, "detail": detail}
 
 
-def error_of(problem: dict[str, Any]) -> LetheError:
-    kinds = {401: Denied, 403: Denied, 404: NotFound, 410: NotFound, 409: Conflict, 412: Conflict}
-    return kinds.get(problem["status"], Invalid)(problem)
+def error_of(problem: Problem) -> LetheError:
+    """Returns the error for a refusal of the server."""
+    return KINDS.get(problem["status"], Invalid)(problem)
 
 
 def require(condition: object, detail: str, code: str = "bad_parameter") -> None:

@@ -1,13 +1,31 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What the client takes and returns: plain dicts, with the names of the HTTP API. Times are milliseconds since 1970."""
+"""What the client takes and returns: plain dicts, with the names of the HTTP API. Times are milliseconds since 1970.
+
+A result can have more members than are listed here. api/openapi.yaml describes all of them.
+"""
+from collections.abc import Awaitable
 from typing import Any, Literal, NotRequired, Protocol, TypedDict
+
+Payload = Any  # str, bytes or a JSON value; at most 1 MiB
+
+
+class SeqRange(TypedDict):
+    """Includes both ends."""
+
+    start_seq: int
+    end_seq: int
 
 
 class NewMessage(TypedDict):
-    payload: Any  # str, bytes or any JSON value; at most 1 MiB
+    payload: Payload
     from_uid: str
     client_msg_no: NotRequired[str]
     ttl: NotRequired[int | None]  # seconds
+    timestamp: NotRequired[int]
+
+
+class AddressedMessage(NewMessage):
+    channel: str
 
 
 class Message(TypedDict):
@@ -19,12 +37,15 @@ class Message(TypedDict):
     version: int  # 1 until the first edit
     edited_at: NotRequired[int]
     expires_at: NotRequired[int]
-    payload: Any
+    payload: Payload
     payload_encoding: Literal["utf8", "json", "base64"]
 
 
-class FeedMessage(Message):
+class ExportedMessage(Message):
     channel: str
+
+
+class FeedMessage(ExportedMessage):
     slot: int
     channel_number: int  # identifies the channel in its slot, also after its name was forgotten
 
@@ -35,7 +56,7 @@ class Sent(TypedDict):
     client_msg_no: str
     timestamp: int
     duplicate: bool  # an earlier attempt has stored the message
-    deleted: NotRequired[bool]  # and the message was deleted since
+    deleted: NotRequired[bool]  # only in the results of an error: the message was deleted since
 
 
 class Edited(TypedDict):
@@ -46,15 +67,99 @@ class Edited(TypedDict):
 
 class Deleted(TypedDict):
     delete_id: str | None  # None if nothing was left to delete
+    ranges: list[SeqRange]
     deleted_count: int
     already_deleted: int  # includes the messages of an attempt whose reply was lost
+    dry_run: bool
+
+
+class DeleteRecord(TypedDict):
+    channel: str
+    delete_id: str
+    ranges: list[SeqRange]
+    deleted_count: int
+    deleted_at: int
+    operator: str
+    reason: str
+
+
+class ReplicaState(TypedDict):
+    node: int
+    state: Literal["pending", "applied", "unknown", "purged"]
+    blocked_by: list[str]
+
+
+class Confirmation(TypedDict):
+    name: str
+    state: Literal["pending", "confirmed"]
+
+
+class DeleteStatus(TypedDict):
+    delete_id: str
+    replicas: list[ReplicaState]
+    applied_everywhere: bool
+    purged_everywhere: bool
+    purged_at: int | None
+    consumers: list[Confirmation]
+    confirmed_everywhere: bool | None
 
 
 class Channel(TypedDict):
     channel: str
+    first_seq: int
     last_seq: int
     message_count: int
+    bytes: int
     last_timestamp: int
+    etag: NotRequired[str]  # for `if_match`; not in lists
+
+
+class Counts(TypedDict):
+    messages: int
+    channels: int
+    bytes: int
+
+
+class StartedJob(TypedDict):
+    job_id: str
+    salt: str  # shows whom the certificate is for; no node keeps it
+
+
+class Erasure(StartedJob):
+    certificate: str  # JSON; keep the text unchanged for `lethectl certificate verify`
+
+
+class Job(TypedDict):
+    id: str
+    kind: str
+    state: Literal["queued", "running", "done", "failed", "cancelled", "held"]
+    progress: float  # 0 to 1
+    messages: NotRequired[int]  # deleted so far
+    held_messages: NotRequired[int]
+    purged_everywhere: NotRequired[bool]
+    confirmed_everywhere: NotRequired[bool | None]
+    detail: NotRequired[str]
+
+
+class Retention(TypedDict):
+    max_age: str | None  # a duration, such as "30d"
+    max_messages: int | None
+    max_bytes: int | None
+    messages: NotRequired[int]  # what a dry run would delete
+
+
+class Rule(Retention):
+    name: str
+    channel_type: int | None
+    channel_prefix: str | None
+    max_idle: str | None
+
+
+class Consumer(Confirmation):
+    channel_type: int | None
+    channel_prefix: str | None
+    updated_at: int
+    lag_ms: int
 
 
 class MessageEvent(TypedDict):
@@ -65,58 +170,88 @@ class MessageEvent(TypedDict):
 
 class DeleteEvent(TypedDict):
     event: Literal["delete"]
-    ranges: list[dict[str, int]]  # each has start_seq and end_seq, both inclusive
+    ranges: list[SeqRange]
+    position: str
+
+
+class HeartbeatEvent(TypedDict):
+    event: Literal["heartbeat"]  # nothing has happened
     position: str
 
 
 class ResetEvent(TypedDict):
     event: Literal["reset"]  # the cluster was restored: drop all messages, because they come again
-    position: None
+    position: str
 
 
-Event = MessageEvent | DeleteEvent | ResetEvent
+Event = MessageEvent | DeleteEvent | HeartbeatEvent | ResetEvent
 
 
-class Erasure(TypedDict):
-    job_id: str
-    certificate: str  # JSON; keep the text unchanged for `lethectl certificate verify`
-    salt: str  # shows whom the certificate is for; no node keeps it
+class CopiedMessage(Message):
+    """A message as plain JSON: bytes are in base64, and a JsonNumber is a string. messages_of restores both."""
+
+    payload_json: NotRequired[str]  # the exact payload, if it has a JsonNumber
 
 
 class Copy(TypedDict):
-    """The newest messages of a channel. A copy is plain JSON, so a binary payload is in base64 here."""
-    messages: list[Message]  # oldest first
+    """All messages of a channel from `first_seq` to `position`. A copy is plain JSON."""
+
+    messages: list[CopiedMessage]  # oldest first
     unread: int  # the number of messages after read_seq, including those that the copy lacks
+    unread_is_lower_bound: bool  # show "at least"
     read_seq: int
-    has_older: bool  # the channel may have messages before these
-    newest: int
-    position: str | None
+    has_older: bool  # load_older may find more
+    # The client keeps these for itself.
+    position: str | None  # None: the next sync reads the channel anew
+    first_seq: int
+    newest: int | None  # how many messages it keeps; None: all; 0: the next sync decides
+    is_scrolled: bool  # load_older has added messages, so new ones displace none
+    needs_count: bool  # the next sync must ask for `unread`
 
 
-class Cache(Protocol):
-    """Where `sync` keeps a Copy of each channel. A dict is a cache."""
+class MappingCache(Protocol):
+    """A cache such as a dict or a shelf."""
 
-    def get(self, channel: str, /) -> Copy | None: ...
-    def __setitem__(self, channel: str, copy: Copy, /) -> None: ...
+    def get(self, channel: str, /) -> Copy | None:
+        """Returns the copy of the channel, or None."""
+
+    def __setitem__(self, channel: str, copy: Copy, /) -> None:
+        """Replaces the copy, in one transaction."""
+
+
+class MethodCache(Protocol):
+    """A cache with `get` and `set`. For AsyncClient, both can be `async`."""
+
+    def get(self, channel: str, /) -> Copy | None | Awaitable[Copy | None]:
+        """Returns the copy of the channel, or None."""
+
+    def set(self, channel: str, copy: Copy, /) -> object:
+        """Replaces the copy, in one transaction."""
+
+
+Cache = MappingCache | MethodCache
 
 
 class Store(Protocol):
-    """Where `feed` keeps all messages. Ranges include both ends, and any call can be repeated."""
+    """Where `feed` keeps all messages. For AsyncClient, each method can be `async`.
 
-    def cursor(self) -> str | None:
+    Ranges include both ends. Any call can be repeated. A method reports a failure by raising an exception.
+    """
+
+    def cursor(self) -> str | None | Awaitable[str | None]:
         """Returns the cursor of the last commit, or None."""
 
-    def put(self, message: FeedMessage, /) -> None:
+    def put(self, message: FeedMessage, /) -> object:
         """Stores the message with its slot and channel_number. It replaces one with the same channel and seq."""
 
-    def drop(self, channel: str, start_seq: int, end_seq: int, /) -> None:
+    def drop(self, channel: str, start_seq: int, end_seq: int, /) -> object:
         """Removes these messages of the channel."""
 
-    def forget(self, slot: int, start_number: int, end_number: int, /) -> None:
+    def forget(self, slot: int, start_number: int, end_number: int, /) -> object:
         """Removes the messages of this slot whose channel_number is in the range."""
 
-    def clear(self) -> None:
+    def clear(self) -> object:
         """Removes all messages."""
 
-    def commit(self, cursor: str | None, /) -> None:
+    def commit(self, cursor: str | None, /) -> object:
         """Saves the changes and the cursor in one transaction. Afterwards no file may have a removed text."""

@@ -1,161 +1,270 @@
 # SPDX-License-Identifier: Apache-2.0
 """Sends requests to the nodes of a cluster, and repeats them at the next node after a failure."""
-import asyncio
-import json
+import dataclasses
+import logging
 import math
 import random
 import re
 import ssl
 import time
-from collections.abc import AsyncGenerator, Sequence
-from contextlib import aclosing
-from typing import Any
+from collections.abc import Callable, Mapping, Sequence
 
 import httpx
 
-from .errors import LetheError, OutcomeUnknown, Unavailable, error_of, problem_of, require
+from .connections import Exchange, HttpClient, Pool
+from .errors import Invalid, LetheError, OutcomeUnknown, Problem, Unavailable, error_of, problem_of, require
+from .parameters import given, seconds
+from .payloads import Json, from_json, to_json
+from .waiting import Stop
 
-HEARTBEAT = 15  # seconds between the events of an idle stream
-UNKNOWN, NOT_APPLIED = (408, 500, 502, 504), (429, 503, 507, 511)  # the statuses of a failed attempt
-# A payload can have a number of any length, and int() refuses long ones. They become strings.
-DECODER = json.JSONDecoder(parse_int=lambda digits: int(digits) if len(digits) <= 100 else digits)
+MAX_WAIT = 20  # seconds for which a node is asked to hold one request
+SCAN_TIME = 60  # seconds for which a node may be silent while it reads many channels
+FIRST_PAUSE = 0.05
+MAX_PAUSE = 2
+MAYBE_APPLIED = (408, 500, 502, 504)
+NOT_APPLIED = (429, 503, 507, 511)
+MALFORMED = (400, 413, 415)  # each attempt of a request gets the same one of these
 
-
-def seconds(name: str, value: float, lowest: float = 0.001) -> float:
-    require(isinstance(value, (int, float)) and lowest <= value <= 86400, f"'{name}' must be {lowest} to 86400 seconds")
-    return value
-
-
-def given(members: dict[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in members.items() if value is not None}
-
-
-def encode(body: Any) -> bytes:
-    try:  # a lone surrogate becomes an escape, which the server refuses
-        return json.dumps(body, ensure_ascii=False, allow_nan=False).encode("utf-8", "backslashreplace")
-    except (TypeError, ValueError, RecursionError):
-        pass  # not the cause of the next error, because its text can quote the payload
-    raise error_of(problem_of("bad_json", "a payload must be str, bytes or a JSON value"))
+logger = logging.getLogger("lethe")
+chance = random.SystemRandom()  # leaves the sequence of the program's own `random` alone
 
 
 class Failed(Exception):
     """One attempt has failed, and another one may succeed."""
 
-    def __init__(self, problem: dict[str, Any], is_unknown: bool = False, retry_after: float = 0) -> None:
-        self.problem, self.is_unknown, self.retry_after = problem, is_unknown, retry_after
+    def __init__(self, problem: Problem, is_unknown: bool = False, retry_after: float = 0) -> None:
+        self.problem = problem
+        self.is_unknown = is_unknown
+        self.retry_after = retry_after
 
 
-def decode(data: bytes) -> Any:
+def strange_reply() -> Failed:
+    """The reply was cut off, or is the login page of a network."""
+    return Failed(problem_of("no_reply", "the reply is incomplete, or not from Lethe"), is_unknown=True)
+
+
+def decode(data: bytes | bytearray, expect: str | None = None) -> Json:
     try:
-        return DECODER.decode(data.decode())
-    except ValueError:  # the reply was cut off, or is the login page of a network
-        raise Failed(problem_of("no_reply", "the reply is not JSON"), True) from None
+        value = from_json(bytes(data))
+    except ValueError:
+        raise strange_reply() from None
+    if expect and not (isinstance(value, dict) and expect in value):
+        raise strange_reply()
+    return value
 
 
-def failure_of(response: httpx.Response, body: bytes) -> Failed | LetheError:
-    status, after = response.status_code, response.headers.get("Retry-After", "")
-    is_ours = response.headers.get("Content-Type", "").startswith("application/problem+json")  # and not from a proxy
-    problem = decode(body) if is_ours else problem_of("http_error", f"HTTP status {status}", status)
-    if status >= 400 and status not in UNKNOWN + NOT_APPLIED:
-        return error_of(problem)
-    # A 503 has `ranges` if only a part of a delete was applied. A full disk (507) is not worth waiting for.
-    return Failed(problem, status in UNKNOWN or "ranges" in problem,
-                  math.inf if status == 507 else int(after) if after.isdecimal() else 0)
+class Lines:
+    """Reads lines of JSON, up to the first one that `is_last` accepts. It also gets the number of bytes so far."""
+
+    def __init__(self, is_last: Callable[[Json, int], bool]) -> None:
+        self.is_last = is_last
+        self.items: list[Json] = []
+        self.size = 0
+        self.rest = b""
+        self.is_complete = False
+
+    def take(self, part: bytes) -> bool:
+        *lines, self.rest = (self.rest + part).split(b"\n")
+        for line in filter(None, lines):
+            self.size += len(line)
+            self.items.append(decode(line))
+            if self.is_last(self.items[-1], self.size):
+                self.is_complete = True
+                break
+        return self.is_complete
+
+
+@dataclasses.dataclass
+class Request:
+    method: str
+    path: str
+    body: object = None
+    query: Mapping[str, object] = dataclasses.field(default_factory=dict)
+    headers: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    expect: str | None = None  # a member of each reply that is from Lethe
+    wait: float = 0  # seconds for which the node should wait for a change
+    silence: float = 0  # seconds for which the node may be silent, in addition to `wait` and the timeout
+    is_last_line: Callable[[Json, int], bool] | None = None  # the reply is lines of JSON; see Lines
+
+
+@dataclasses.dataclass
+class Reply:
+    value: Json
+    body: bytes
+    headers: httpx.Headers
+
+
+@dataclasses.dataclass
+class Write:
+    """What the attempts of a call must know about its effect."""
+
+    retry_key: str | None = None
+    is_repeatable: bool = True
+    is_partial: bool = False  # a 503 can come after a part was applied
+    final_statuses: tuple[int, ...] = ()  # these refusals show that no earlier attempt was applied either
 
 
 class Attempts:
     """The attempts of one call: which node is next, how long to pause, and when to give up."""
 
-    def __init__(self, transport: "Transport", is_write: bool = False, retry_key: str | None = None) -> None:
-        self.transport, self.is_write, self.retry_key = transport, is_write, retry_key
-        self.node, self.is_unknown = transport.node, False
+    def __init__(self, transport: "Transport", write: Write | None = None, stop: Stop | None = None) -> None:
+        self.transport = transport
+        self.write = write
+        self.stop = stop
+        self.node = transport.node
+        self.is_unknown = False
         self.progress()
 
     def progress(self) -> None:
         self.end: float | None = None
-        self.pause = 0.05
+        self.pause = FIRST_PAUSE
+
+    def refused(self, problem: Problem) -> LetheError:
+        """Returns the error for a refusal. It says nothing about an earlier attempt whose reply was lost."""
+        if self.write and self.is_unknown and problem["status"] not in MALFORMED + self.write.final_statuses:
+            return OutcomeUnknown(problem, self.write.retry_key)
+        return error_of(problem)
 
     async def failed(self, failure: Failed) -> None:
         """Pauses before the next attempt, or raises the error of the call."""
-        self.node = self.transport.node = (self.node + 1) % len(self.transport.servers)
-        self.is_unknown |= self.is_write and failure.is_unknown
-        self.end = self.end or time.monotonic() + self.transport.retry_for
-        pause = max(failure.retry_after, self.pause * random.uniform(0.5, 1))
-        self.pause = min(2 * self.pause, 2)
-        if time.monotonic() + pause < self.end:
-            return await self.transport.sleep(pause)
-        raise (OutcomeUnknown(failure.problem, self.retry_key) if self.is_unknown else Unavailable(failure.problem)) from None
+        transport = self.transport
+        server = transport.servers[self.node]
+        self.node = transport.node = (self.node + 1) % len(transport.servers)
+        if self.write:
+            self.is_unknown |= failure.is_unknown or (self.write.is_partial and failure.problem["status"] >= 500)
+        self.end = self.end or time.monotonic() + transport.retry_for
+        pause = max(failure.retry_after, self.pause * chance.uniform(0.5, 1))
+        self.pause = min(2 * self.pause, MAX_PAUSE)
+        is_late = time.monotonic() + pause >= self.end
+        if self.write and self.is_unknown and (is_late or not self.write.is_repeatable):
+            raise OutcomeUnknown(failure.problem, self.write.retry_key) from None
+        if is_late:
+            raise Unavailable(failure.problem) from None
+        logger.info("retrying in %.2f s after %s at %s", pause, failure.problem["code"], server)
+        await transport.waiter.wait(self.stop, timeout=pause)
+
+
+def urls_of(servers: str | Sequence[str]) -> list[str]:
+    names = servers.split(",") if isinstance(servers, str) else servers
+    names = [name.strip().rstrip("/") for name in names]
+    urls = [name if "://" in name else "http://" + name for name in names]
+    pattern = r"https?://([\w.-]+|\[[0-9a-fA-F:.]+\])(:[0-9]{1,5})?(/[^\s?#]*)?"
+    is_valid = urls and all(re.fullmatch(pattern, url) for url in urls)
+    require(is_valid, "'servers' must be URLs without a user name, such as http://localhost:5001")
+    return urls
+
+
+def tls_context(urls: list[str], verify: ssl.SSLContext | bool) -> ssl.SSLContext:
+    """All connections share one context, because it takes long to load the certificates."""
+    if isinstance(verify, ssl.SSLContext):
+        return verify
+    if any(url.startswith("https:") for url in urls):
+        return httpx.create_ssl_context(verify=verify)
+    return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 
 class Transport:
-    """For asyncio. BlockingTransport replaces the methods that wait."""
-    http_class: Any = httpx.AsyncClient
-
-    def __init__(self, servers: str | Sequence[str], token: str | None, timeout: float, retry_for: float,
-                 verify: ssl.SSLContext | bool) -> None:
-        names = [name.strip().rstrip("/") for name in (servers.split(",") if isinstance(servers, str) else servers)]
-        self.servers = [name if "://" in name else "http://" + name for name in names]
-        require(names and all(re.fullmatch(r"https?://[^\s?#]+", name) for name in self.servers),
-                "'servers' must be URLs, such as http://localhost:5001")
+    def __init__(
+        self,
+        pool_class: type[Pool],
+        servers: str | Sequence[str],
+        token: str | None,
+        timeout: float,
+        retry_for: float,
+        verify: ssl.SSLContext | bool,
+        http_client: HttpClient | None,
+    ) -> None:
         require(not token or re.fullmatch(r"[!-~]+", token), "'token' must be ASCII without white space")
-        self.timeout, self.retry_for = seconds("timeout", timeout), seconds("retry_for", retry_for, 0)
-        self.node = random.randrange(len(names))  # where the next call begins
-        self.http = self.http_class(headers={"Authorization": f"Bearer {token}"} if token else {}, verify=verify,
-                                    limits=httpx.Limits(max_connections=None, max_keepalive_connections=20))
-
-    async def sleep(self, duration: float) -> None:
-        await asyncio.sleep(duration)
+        self.servers = urls_of(servers)
+        self.headers = {"Authorization": f"Bearer {token}"} if token else {}
+        self.timeout = seconds("timeout", timeout, 0.001)
+        self.retry_for = seconds("retry_for", retry_for)
+        self.node = chance.randrange(len(self.servers))  # where the next call begins
+        self.pool = pool_class(tls_context(self.servers, verify), http_client)
+        self.waiter = self.pool.waiter
+        self.stop = Stop()  # of each tail, watch and waiting sync
 
     async def close(self) -> None:
-        await self.http.aclose()
+        stop, self.stop = self.stop, Stop()
+        stop.set()
+        await self.pool.close()
 
-    async def receive(self, **request: Any) -> AsyncGenerator[tuple[httpx.Response, bytes], None]:
-        async with self.http.stream(**request) as response:
-            yield response, b""
-            async for chunk in response.aiter_bytes():
-                yield response, chunk
+    async def read(self, request: Request, stop: Stop | None = None) -> Json:
+        return (await self.call(request, Attempts(self, stop=stop))).value
 
-    async def attempt(self, node: int, path: str, wait: float, **request: Any) -> AsyncGenerator[bytes, None]:
-        """Yields the parts of a successful reply."""
-        refusal = b""
-        try:
-            async with aclosing(self.receive(url=self.servers[node] + path, **request,
-                                             timeout=httpx.Timeout(self.timeout, read=self.timeout + wait))) as parts:
-                async for response, chunk in parts:
-                    if response.is_success:
-                        yield chunk
-                    else:
-                        refusal += chunk
-        except httpx.RequestError as error:
-            raise Failed(problem_of("no_reply", f"{self.servers[node]}: {error!r}"),
-                         not isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout))) from None
-        if not response.is_success:
-            raise failure_of(response, refusal)
+    async def write(self, request: Request, write: Write | None = None) -> Json:
+        return (await self.call(request, Attempts(self, write or Write()))).value
 
-    async def json(self, method: str, path: str, body: Any = None, query: dict[str, Any] | None = None,
-                   headers: dict[str, str] | None = None, wait: float = 0, attempts: Attempts | None = None,
-                   as_text: bool = False) -> Any:
-        """The request must be safe to repeat. wait: how long the server may hold it, in seconds."""
-        attempts = attempts or Attempts(self, method != "GET")
-        content = None if body is None else encode(body)
-        headers = {**(headers or {}), **({"Content-Type": "application/json"} if content else {})}
-        params = given({**(query or {}), "wait": f"{int(wait * 1000)}ms" if wait > 0 else None})
+    async def call(self, request: Request, attempts: Attempts) -> Reply:
+        content = None if request.body is None else to_json(request.body).encode()
         while True:
             try:
-                data = b"".join([part async for part in self.attempt(
-                    attempts.node, path, wait, method=method, content=content, headers=headers, params=params or None)])
-                value = decode(data)
-                return data.decode() if as_text else value
+                return await self.attempt(request, content, attempts)
             except Failed as failure:
                 await attempts.failed(failure)
 
-    async def events(self, node: int, path: str, query: dict[str, Any]) -> AsyncGenerator[Any, None]:
-        """Yields the events of one connection. A stream has no regular end, so it ends with Failed."""
-        rest = b""
-        async with aclosing(self.attempt(node, path, HEARTBEAT, method="GET", params=given(query),
-                                         headers={"Accept": "application/x-ndjson"})) as parts:
-            async for part in parts:
-                *lines, rest = (rest + part).split(b"\n")
-                for line in filter(None, lines):
-                    yield decode(line)
-        raise Failed(problem_of("no_reply", f"{self.servers[node]} has ended the stream"))
+    async def attempt(self, request: Request, content: bytes | None, attempts: Attempts) -> Reply:
+        server = self.servers[attempts.node]
+        lines = Lines(request.is_last_line) if request.is_last_line else None
+        exchange = Exchange(server, self.arguments_of(request, server, content), lines)
+        try:
+            await self.pool.run(exchange, attempts.stop)
+        except (httpx.InvalidURL, httpx.LocalProtocolError, UnicodeError):
+            raise Invalid(problem_of("bad_parameter", "the path, the query or a header is not valid in HTTP")) from None
+        except (httpx.RequestError, ssl.SSLError) as error:
+            was_sent = not isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout))
+            raise Failed(problem_of("no_reply", f"{server}: {error!r}"), was_sent) from None
+        response, body = exchange.response, bytes(exchange.body)
+        logger.debug("%s at %s: status %d", request.method, server, response.status_code)
+        if not response.is_success:
+            raise failure_of(response, body, attempts)
+        if lines is None:
+            return Reply(value_of(request, response, body), body, response.headers)
+        if not lines.is_complete:
+            raise strange_reply()
+        return Reply(lines.items, body, response.headers)
+
+    def arguments_of(self, request: Request, server: str, content: bytes | None) -> dict[str, object]:
+        headers = httpx.Headers(self.headers)
+        if content:
+            headers["Content-Type"] = "application/json"
+        if request.is_last_line:
+            headers["Accept"] = "application/x-ndjson"
+        headers.update(request.headers)
+        query = given(request.query)
+        if request.wait > 0:
+            query["wait"] = f"{math.ceil(request.wait * 1000)}ms"
+        return {
+            "method": request.method,
+            "url": server + request.path,
+            "params": query or None,
+            "headers": headers,
+            "content": content,
+            "timeout": httpx.Timeout(self.timeout, read=self.timeout + max(request.wait, 0) + request.silence),
+            "follow_redirects": False,  # a redirect would turn a POST into a GET, which succeeds without writing
+        }
+
+
+def value_of(request: Request, response: httpx.Response, body: bytes) -> Json:
+    """Returns decoded JSON, or the text or the bytes of a reply of another type."""
+    kind = response.headers.get("Content-Type", "")
+    if request.expect or (body and kind.startswith("application/json")):
+        return decode(body, request.expect)
+    if kind.startswith("text/html"):
+        raise strange_reply()
+    return body.decode(errors="replace") if kind.startswith("text/") or "json" in kind else body
+
+
+def failure_of(response: httpx.Response, body: bytes, attempts: Attempts) -> Failed | LetheError:
+    status = response.status_code
+    if response.headers.get("Content-Type", "").startswith("application/problem+json"):
+        problem = decode(body, "code")
+    else:  # from a proxy
+        problem = problem_of("http_error", f"HTTP status {status}", status)
+    if status >= 400 and status not in MAYBE_APPLIED + NOT_APPLIED:
+        return attempts.refused(problem)
+    is_unknown = status in MAYBE_APPLIED or "ranges" in problem  # a 503 has `ranges` if a part was deleted
+    if status == 507:  # a full disk is not worth waiting for
+        return Failed(problem, is_unknown, math.inf)
+    retry_after = response.headers.get("Retry-After", "")
+    return Failed(problem, is_unknown, float(retry_after) if retry_after.isdecimal() else 0)

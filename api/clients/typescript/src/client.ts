@@ -1,291 +1,507 @@
 // SPDX-License-Identifier: Apache-2.0
 // The methods of the client.
-import * as copies from "./copies.js";
-import { Conflict, Invalid, LetheError, NotFound, OutcomeUnknown, Unavailable, demand, errorOf } from "./errors.js";
-import type { Cache, Channel, Copy, DeleteOptions, Deleted, Edited, Erasure, Event, Message, NewMessage, Options, Sent,
-              Store } from "./shapes.js";
-import { Attempts, Failed, Transport, now, seconds, sleep } from "./transport.js";
+import { MAX_NEWEST } from "./copies.js";
+import { demand } from "./errors.js";
+import { Feed } from "./feed.js";
+import type {
+  AddressedMessage,
+  BatchOptions,
+  CallOptions,
+  CertificateOptions,
+  ChannelsOptions,
+  ClearOptions,
+  ClientOptions,
+  DeleteOptions,
+  DeletesOptions,
+  EditOptions,
+  EraseOptions,
+  FeedOptions,
+  HistoryOptions,
+  JobsOptions,
+  ListOptions,
+  LoadOlderOptions,
+  NewMessage,
+  RangeOptions,
+  RequestOptions,
+  RetentionOptions,
+  RuleOptions,
+  Selector,
+  SendManyOptions,
+  SendOptions,
+  StartDeleteOptions,
+  StateOptions,
+  SyncOptions,
+  TailOptions,
+  Time,
+  WatchOptions,
+} from "./options.js";
+import {
+  type Members,
+  SELECTOR,
+  channelMembers,
+  durationOf,
+  filterMembers,
+  milliseconds,
+  only,
+  optionalTime,
+  pathOf,
+  segment,
+  selectorMembers,
+  selectorOptions,
+  timeOf,
+  whole,
+  withName,
+} from "./parameters.js";
+import { type Json, messageOf, payloadMembers } from "./payloads.js";
+import { Poller } from "./poller.js";
+import type {
+  Channel,
+  Consumer,
+  CopyCache,
+  Counts,
+  DeleteRecord,
+  DeleteStatus,
+  Deleted,
+  Edited,
+  Erasure,
+  ExportedMessage,
+  Job,
+  Message,
+  Retention,
+  Rule,
+  Sent,
+  SeqRange,
+  StartedJob,
+  Store,
+  Stream,
+  TailEvent,
+} from "./shapes.js";
+import { Export, Pages, Reversed, streamOf } from "./streams.js";
+import { Sync, Watch } from "./sync.js";
+import { Tail } from "./tail.js";
+import { type Call, SCAN_TIME, Transport } from "./transport.js";
+import * as writes from "./writes.js";
 
-const MAX_WAIT = 20; // seconds for which a node may hold one request
-const SYNC_CHANNELS = 1024; // the limit of one request
+const MESSAGE = ["fromUid", "clientMsgNo", "ttl", "timestamp"] as const;
+const BATCH = ["clientMsgNo", "ifMatch", "unlessEmpty"] as const;
+const DELETE = ["erase", "reason", "operator", "dryRun", "ifMatch"] as const;
+const JOB = [...SELECTOR, "block", "forgetChannels", "reason", "operator"] as const;
+const RETENTION = ["maxAge", "maxMessages", "maxBytes", "dryRun"] as const;
 
-/** Turns "TYPE/ID" into the members of a request. The id of a prefix can be empty. */
-function split(name: string, member = "channel_id"): Record<string, any> {
-  const found = /^(0|[1-9][0-9]{0,2})\/([^\x00-\x1f\x7f\p{Surrogate}]*)$/u.exec(name);
-  demand(found && +found[1] <= 255 && (member !== "channel_id" || !["", ".", ".."].includes(found[2])),
-         "a channel is TYPE/ID, such as 2/room-1: TYPE is 0 to 255, and ID has no control character and is not empty, " +
-         "'.' or '..'", "bad_channel");
-  return { channel_type: +found[1], [member]: found[2] || undefined };
+function retentionMembers({ maxAge, maxMessages, maxBytes, dryRun }: RetentionOptions): Members {
+  return { max_age: durationOf(maxAge), max_messages: maxMessages, max_bytes: maxBytes, dry_run: dryRun };
 }
 
-function pathOf(channel: string): string {
-  const { channel_type, channel_id } = split(channel);
-  return `/v1/channels/${channel_type}/${encodeURIComponent(channel_id)}`;
+function periodMembers({ since, until }: { since?: Time; until?: Time }): Members {
+  return { since: optionalTime("since", since), until: optionalTime("until", until) };
 }
 
-const nameOf = (item: any) => `${item.channel_type}/${item.channel_id}`;
-const ifMatch = (unless_empty?: boolean): Record<string, string> => (unless_empty ? { "If-Match": "*" } : {});
-
-async function randomKey(): Promise<string> {
-  const source = globalThis.crypto ?? (await import("node:crypto" as string)).webcrypto; // Node 18 lacks the global
-  return Array.from(source.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
-}
-
-function payloadOf(payload: unknown): object {
-  demand(payload !== undefined, "a message must have a 'payload'");
-  const bytes = ArrayBuffer.isView(payload) ? new Uint8Array(payload.buffer, payload.byteOffset, payload.byteLength)
-    : payload instanceof ArrayBuffer ? new Uint8Array(payload) : null;
-  if (!bytes) return { payload, payload_encoding: typeof payload === "string" ? "utf8" : "json" };
-  return { payload: btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join("")), payload_encoding: "base64" };
-}
-
-function bodyOf(message: NewMessage, key: string): object {
-  demand(message.from_uid, "'from_uid' must name a user, so that its messages can be erased");
-  return { ...message, ...payloadOf(message.payload), client_msg_no: message.client_msg_no || key };
-}
-
-function messageOf(item: any): any {
-  const payload = item.payload_encoding === "base64" ? Uint8Array.from(atob(item.payload), (c) => c.charCodeAt(0)) : item.payload;
-  return { version: 1, ...item, payload };
-}
-
-/** A channel is "TYPE/ID", such as "2/room-1". Each method can throw a LetheError. */
+/**
+ * A channel is "TYPE/ID", such as "2/room-1". A prefix is "TYPE/" with the start of an id.
+ * Each method can throw a LetheError. options.ts describes the options.
+ */
 export class Client {
-  #net: Transport;
+  // Functions hide the state from a reactive Proxy around the client, and the token from a log of the client.
+  private readonly net: () => Transport;
+  private readonly poller: () => Poller;
 
   /** servers: the URLs of some nodes, as a list or with commas. */
-  constructor(servers: string | string[] = "http://localhost:5001", options: Options = {}) {
-    this.#net = new Transport(servers, options);
+  constructor(servers: string | readonly string[] = "http://localhost:5001", options: ClientOptions = {}) {
+    const net = new Transport(servers, options);
+    const poller = new Poller(net);
+    this.net = () => net;
+    this.poller = () => poller;
   }
 
-  /** Stores a message once. Throws Conflict if the last seq of the channel is not `expected_last_seq`, or with
-   * `unless_empty` if the channel has no message. */
-  async send(channel: string, payload: unknown,
-             options: Omit<NewMessage, "payload"> & { expected_last_seq?: number; unless_empty?: boolean }): Promise<Sent> {
-    const { unless_empty, ...message } = { ...options, payload }, key = message.client_msg_no || await randomKey();
-    return this.#net.json("POST", pathOf(channel) + "/messages", {
-      body: bodyOf(message, key), headers: ifMatch(unless_empty), attempts: new Attempts(this.#net, true, key) });
+  // Writing
+
+  /** Stores a message once. payload: a string, bytes or a JSON value. */
+  async send(channel: string, payload: unknown, options: SendOptions): Promise<Sent> {
+    only(options, [...MESSAGE, "expectedLastSeq", "ifMatch", "unlessEmpty"]);
+    const key = options.clientMsgNo || writes.newKey();
+    const call: Call = {
+      method: "POST",
+      path: pathOf(channel) + "/messages",
+      body: { ...writes.messageBody({ ...options, payload }, key), expected_last_seq: options.expectedLastSeq },
+      headers: writes.condition(options),
+      expect: "message_seq",
+      signal: options.signal,
+    };
+    const sent = await this.net().write(call, writes.sendWrite(key));
+    writes.checkStored([sent]);
+    return sent;
   }
 
-  /** Stores all messages in their order, or none: at most 1,024 messages and 8 MiB. The options are as in send. */
-  async batch(channel: string, messages: Iterable<NewMessage>,
-              options: { client_msg_no?: string; unless_empty?: boolean } = {}): Promise<Sent[]> {
-    const key = options.client_msg_no || await randomKey();
-    const body = { messages: Array.from(messages, (one, at) => bodyOf(one, `${key}-${at}`)) };
-    if (body.messages.length === 0) return [];
-    return (await this.#net.json("POST", pathOf(channel) + "/messages:batch", {
-      body, query: { atomic: 1 }, headers: ifMatch(options.unless_empty), attempts: new Attempts(this.#net, true, key) })).results;
+  /** Stores all messages in their order, or none: at most 1,024 messages and 8 MiB. */
+  async batch(channel: string, messages: Iterable<NewMessage>, options: BatchOptions = {}): Promise<Sent[]> {
+    only(options, BATCH);
+    const path = pathOf(channel) + "/messages:batch";
+    const key = options.clientMsgNo || writes.newKey();
+    const bodies = [...messages].map((one, at) => {
+      only(one, ["payload", ...MESSAGE]);
+      return writes.messageBody(one, `${key}-${at}`);
+    });
+    if (bodies.length === 0) return [];
+    const call: Call = {
+      method: "POST",
+      path,
+      body: { messages: bodies },
+      query: { atomic: true },
+      headers: writes.condition(options),
+      expect: "results",
+      signal: options.signal,
+    };
+    const { results } = await this.net().write(call, writes.sendWrite(key));
+    writes.checkStored(results);
+    return results;
   }
 
-  /** Replaces a payload. Throws Conflict if the message has another version, and NotFound if it was deleted.
-   * `erase` removes the old payload from all files now. */
-  async edit(channel: string, seq: number, payload: unknown, options: { expected_version: number; erase?: boolean }): Promise<Edited> {
-    demand(Number.isInteger(seq), "'seq' must be a whole number");
-    return this.#net.json("PUT", `${pathOf(channel)}/messages/${seq}`, { body: { ...options, ...payloadOf(payload) } });
+  /** Stores up to 1,024 messages, each in its own `channel`. Throws Incomplete if some are refused. */
+  async sendMany(messages: Iterable<AddressedMessage>, options: SendManyOptions = {}): Promise<Sent[]> {
+    only(options, ["clientMsgNo"]);
+    const key = options.clientMsgNo || writes.newKey();
+    const bodies = [...messages].map((one, at) => {
+      only(one, ["channel", "payload", ...MESSAGE]);
+      return { ...writes.messageBody(one, `${key}-${at}`), ...channelMembers(one.channel) };
+    });
+    return bodies.length === 0 ? [] : writes.sendMany(this.net(), bodies, key, options.signal);
   }
+
+  /** Replaces a payload. Throws Conflict if the message has another version, and NotFound if it was deleted. */
+  async edit(channel: string, seq: number, payload: unknown, options: EditOptions): Promise<Edited> {
+    only(options, ["expectedVersion", "erase", "reason", "operator"]);
+    const { expectedVersion, erase, reason, operator, signal } = options;
+    const path = `${pathOf(channel)}/messages/${whole("seq", seq)}`;
+    const body = { ...payloadMembers(payload), expected_version: expectedVersion, erase, reason, operator };
+    return this.net().write({ method: "PUT", path, body, expect: "version", signal });
+  }
+
+  // Reading
+
+  /** Returns one message. Throws NotFound, with the code "seq_deleted" if it was deleted. */
+  async message(channel: string, seq: number, options: CallOptions = {}): Promise<Message> {
+    return messageOf(await this.get(`${pathOf(channel)}/messages/${whole("seq", seq)}`, "message_seq", options));
+  }
+
+  /**
+   * Yields the messages between the bounds, oldest first. It reads pages as it needs them.
+   *
+   * As over HTTP, `limit` selects the newest messages, or with `afterSeq` or `since` the oldest. With `newestFirst` it
+   * always selects the newest.
+   */
+  history(channel: string, options: HistoryOptions = {}): Stream<Message> {
+    only(options, ["afterSeq", "beforeSeq", "since", "until", "newestFirst", "limit"]);
+    const { afterSeq, beforeSeq, since, newestFirst, limit, signal } = options;
+    const hasLowerBound = afterSeq !== undefined || since !== undefined;
+    const fromTheEnd = newestFirst || (limit !== undefined && !hasLowerBound);
+    const order = fromTheEnd ? "desc" : "asc";
+    const start = { after_seq: afterSeq, before_seq: beforeSeq, ...periodMembers(options), order };
+    const path = pathOf(channel) + "/messages";
+    const pages = new Pages<Message>(this.net(), { path, member: "messages", convert: messageOf, limit, start });
+    return streamOf(fromTheEnd && !newestFirst ? new Reversed(pages) : pages, signal);
+  }
+
+  /** Returns the state of a channel, with its `etag`. A channel that was never used is empty. */
+  async channel(channel: string, options: CallOptions = {}): Promise<Channel> {
+    only(options, []);
+    const call: Call = { method: "GET", path: pathOf(channel), expect: "last_seq", signal: options.signal };
+    const reply = await this.net().call(call);
+    return { ...withName(reply.value), etag: reply.headers.get("ETag") ?? undefined };
+  }
+
+  /** Yields the channels whose names begin with `prefix`, by name. */
+  channels(prefix?: string, options: ChannelsOptions = {}): Stream<Channel> {
+    only(options, ["recent", "includeEmpty", "limit"]);
+    const filters: Members = { ...filterMembers(prefix), order: options.recent ? "recent" : "name" };
+    if (options.includeEmpty === false) filters.include_empty = false;
+    return this.list("/v1/channels", "channels", withName, filters, options);
+  }
+
+  /**
+   * Yields new messages, edits and deletes until it is closed, and each message once.
+   *
+   * It begins at the `position` of an event, a history or a Copy, else after `afterSeq`, else at the first iteration.
+   * Only a position brings earlier deletes. All tails, watches and syncs of a client wait on one connection.
+   */
+  tail(channel: string, options: TailOptions = {}): Stream<TailEvent> {
+    only(options, ["afterSeq", "position", "heartbeat"]);
+    return streamOf(new Tail(this.net(), this.poller(), channel, options), options.signal);
+  }
+
+  // Copies
+
+  /**
+   * Brings the Copy of each channel up to date. Returns the channels whose messages or unread count have changed.
+   *
+   * Expired messages are removed first, also offline. If a channel is refused, the others are brought up to date before
+   * the error is thrown.
+   */
+  async sync(cache: CopyCache, channels: Iterable<string>, options: SyncOptions = {}): Promise<string[]> {
+    only(options, ["newest", "wait"]);
+    const sync = new Sync(this.net(), this.poller(), cache, channels, options.newest);
+    return sync.run(milliseconds("wait", options.wait === undefined ? 0 : options.wait), options.signal);
+  }
+
+  /**
+   * Repeats `sync` until it is closed, and yields the channels that have changed.
+   * The first list comes as soon as the copies are up to date.
+   */
+  watch(cache: CopyCache, channels: Iterable<string>, options: WatchOptions = {}): Stream<string[]> {
+    only(options, ["newest", "heartbeat"]);
+    const sync = new Sync(this.net(), this.poller(), cache, channels, options.newest);
+    return streamOf(new Watch(sync, milliseconds("heartbeat", options.heartbeat ?? 15_000, 1)), options.signal);
+  }
+
+  /**
+   * Adds older messages to the Copy of a channel, and returns them, oldest first.
+   * From then on, `sync` and `watch` keep them right, and new messages do not displace them, until `trim`.
+   */
+  async loadOlder(cache: CopyCache, channel: string, options: LoadOlderOptions = {}): Promise<Message[]> {
+    only(options, ["limit"]);
+    const limit = whole("limit", options.limit ?? 50, 1, MAX_NEWEST);
+    return new Sync(this.net(), this.poller(), cache, [channel], limit).loadOlder(limit, options.signal);
+  }
+
+  /**
+   * Brings a Store of all channels that begin with `prefix` up to date, and confirms that as `consumer`.
+   *
+   * Certificates count the consumer. Call it about once a second, from one process. After a restore, or with another
+   * prefix, it clears the store and fills it again. It needs a `fetch` with `response.body`.
+   */
+  async feed(consumer: string, store: Store, options: FeedOptions = {}): Promise<void> {
+    only(options, ["prefix"]);
+    await new Feed(this.net(), consumer, store, options).run();
+  }
+
+  async consumers(options: CallOptions = {}): Promise<Consumer[]> {
+    return (await this.get("/v1/consumers", "consumers", options)).consumers;
+  }
+
+  async consumer(name: string, options: CallOptions = {}): Promise<Consumer> {
+    return this.get("/v1/consumers/" + segment("name", name), "name", options);
+  }
+
+  /** Deletes and certificates no longer include the consumer. Destroy its store first. */
+  async removeConsumer(name: string, options: CallOptions = {}): Promise<void> {
+    only(options, []);
+    await writes.remove(this.net(), "/v1/consumers/" + segment("name", name), options.signal);
+  }
+
+  // Deleting in one channel
 
   /** Deletes 1 to 10,000 messages. */
   async delete(channel: string, seqs: number | Iterable<number>, options: DeleteOptions = {}): Promise<Deleted> {
-    const body = { ...options, seqs: typeof seqs === "object" ? [...seqs] : [seqs] };
-    return this.#net.json("POST", pathOf(channel) + "/deletes", { body });
+    only(options, DELETE);
+    const isList = typeof seqs === "object" && seqs !== null && Symbol.iterator in seqs;
+    return writes.deleteIn(this.net(), channel, { seqs: isList ? [...seqs] : [seqs] }, options);
   }
 
-  /** Deletes the messages that the channel has now, except the newest `keep`. Later messages stay, also if the request
-   * has to be repeated. */
-  async clear(channel: string, { keep = 0, ...options }: DeleteOptions & { keep?: number } = {}): Promise<Deleted> {
-    const path = pathOf(channel) + "/deletes";
-    const plan = await this.#net.json("POST", path, { body: { keep, dry_run: true }, attempts: new Attempts(this.#net) });
-    const end_seq = keep ? plan.end_seq : plan.last_seq;
-    try {
-      if (end_seq) return await this.#net.json("POST", path, { body: { ...options, start_seq: 1, end_seq } });
-    } catch (error) {
-      if (!(error instanceof Invalid && error.problem.last_seq === 0)) throw error; // 0: the channel was forgotten meanwhile
-    }
-    return { delete_id: null, deleted_count: 0, already_deleted: 0 };
+  /** Deletes the messages from `startSeq` to `endSeq`, both included. */
+  async deleteRange(channel: string, startSeq: number, endSeq: number, options: RangeOptions = {}): Promise<Deleted> {
+    only(options, [...DELETE, "clamp"]);
+    const selection = { start_seq: startSeq, end_seq: endSeq, clamp: options.clamp };
+    return writes.deleteIn(this.net(), channel, selection, options);
   }
 
-  /** Yields the messages between the two seqs, oldest first. It reads pages as it needs them. */
-  async *history(channel: string, { after_seq = 0, before_seq, newest_first, limit }:
-                 { after_seq?: number; before_seq?: number; newest_first?: boolean; limit?: number } = {}): AsyncGenerator<Message> {
-    const query = { after_seq, before_seq, order: newest_first ? "desc" : "asc" };
-    for await (const item of this.#pages(pathOf(channel) + "/messages", "messages", query, {}, limit)) yield messageOf(item);
+  /** Deletes 1 to 10,000 ranges, such as those of a dry run. */
+  async deleteRanges(channel: string, ranges: Iterable<SeqRange>, options: RangeOptions = {}): Promise<Deleted> {
+    only(options, [...DELETE, "clamp"]);
+    return writes.deleteIn(this.net(), channel, { ranges: [...ranges], clamp: options.clamp }, options);
   }
 
-  /** Yields the channels whose names begin with `prefix`, such as "2/room-", by name. `recent`: the channel with the
-   * latest message comes first; this needs a prefix with a part of the id. */
-  async *channels(prefix?: string, { recent, limit }: { recent?: boolean; limit?: number } = {}): AsyncGenerator<Channel> {
-    const query = { ...(prefix === undefined ? {} : split(prefix, "channel_prefix")), order: recent ? "recent" : "name" };
-    for await (const item of this.#pages("/v1/channels", "channels", query, query, limit)) yield { ...item, channel: nameOf(item) };
+  /** Deletes the messages from before a time. */
+  async deleteBefore(channel: string, before: Time, options: DeleteOptions = {}): Promise<Deleted> {
+    only(options, DELETE);
+    return writes.deleteIn(this.net(), channel, { before: String(timeOf("before", before)) }, options);
   }
 
-  async *#pages(path: string, member: string, query: object, repeated: object, limit = Infinity): AsyncGenerator<any> {
-    while (limit !== 0) {
-      const page = await this.#net.json("GET", path, { query: { ...query, limit: Math.min(limit, 500) } });
-      if (page.damaged)
-        throw new Unavailable({ status: 0, code: "damaged", detail: `damaged messages: ${JSON.stringify(page.damaged)}` });
-      limit -= page[member].length;
-      yield* page[member];
-      if (!page.more) return;
-      query = { ...repeated, cursor: page.next_cursor };
-    }
+  /** Deletes the messages that the channel has now. Later messages stay, also if the request has to be repeated. */
+  async clear(channel: string, options: ClearOptions = {}): Promise<Deleted> {
+    only(options, [...DELETE, "keep"]);
+    return writes.deleteIn(this.net(), channel, { keep: whole("keep", options.keep ?? 0) }, options);
   }
 
-  /** Yields new messages, edits and deletes until `signal` aborts, and each message once. It begins at the `position` of
-   * an event or a Copy, else after `after_seq`, else at the first iteration. Only a position brings earlier deletes. */
-  async *tail(channel: string, { after_seq, position, signal }:
-              { after_seq?: number; position?: string | null; signal?: AbortSignal } = {}): AsyncGenerator<Event> {
-    const path = pathOf(channel) + "/messages:tail", attempts = new Attempts(this.#net);
-    while (!signal?.aborted) {
-      try {
-        for await (const { event, id, data } of this.#net.events(attempts.node, path, position ? { position } : { after_seq }, signal)) {
-          position = id;
-          if (event === "head" && !data.has_leader) // the node may be cut off
-            throw new Failed({ status: 503, code: "no_leader", detail: "the slot has no leader" });
-          attempts.progress();
-          if (event === "delete") yield { event, ranges: data.ranges, position: id };
-          else if (event !== "head") yield { event, message: messageOf(data), position: id };
-        }
-      } catch (failure) {
-        if (failure instanceof NotFound && failure.code === "unknown_history" && position) {
-          [position, after_seq] = [null, after_seq ?? 0];
-          yield { event: "reset", position };
-        } else if (!signal?.aborted) await attempts.failed(failure, signal);
-      }
-    }
+  /** Returns the state of a delete or an edit. */
+  async deleteStatus(
+    deleteId: string,
+    options: StateOptions<"applied" | "purged" | "confirmed"> = {},
+  ): Promise<DeleteStatus> {
+    only(options, ["waitFor", "wait"]);
+    return writes.state(this.net(), "/v1/deletes/" + segment("deleteId", deleteId), "delete_id", options);
   }
 
-  /** Makes `cache.get(channel)` a Copy of the `newest` messages of each channel. Returns the channels whose messages or
-   * unread count have changed; if there are none, it waits up to `wait` seconds for one. Expired messages are removed
-   * first, also offline. If a channel is refused, the others are brought up to date before the error is thrown. */
-  async sync(cache: Cache, channels: Iterable<string>, { newest = 50, wait = 0, signal }:
-             { newest?: number; wait?: number; signal?: AbortSignal } = {}): Promise<string[]> {
-    demand(typeof channels !== "string", "'channels' must be a list");
-    const end = now() + seconds("wait", wait, 0), names = [...new Set(channels)], before = new Map<string, string>();
-    names.forEach((name) => split(name));
-    for (const name of names) {
-      await copies.update(cache, name, (copy) => {
-        const fresh = copies.withoutExpired(copy);
-        before.set(name, copies.summary(copy));
-        return copy.newest === 0 || fresh.messages.length < copy.messages.length ? fresh : undefined;
-      });
-    }
-    const changed = async () => {
-      const ret = [];
-      for (const name of names) if (copies.summary((await cache.get(name)) ?? copies.empty()) !== before.get(name)) ret.push(name);
-      return ret;
+  /** Returns the certificate of a delete, as JSON. */
+  async certificate(deleteId: string, options: CertificateOptions = {}): Promise<string> {
+    only(options, ["wait"]);
+    const path = "/v1/deletes/" + segment("deleteId", deleteId);
+    return writes.certificate(this.net(), path, milliseconds("wait", options.wait ?? 0), options.signal);
+  }
+
+  /** Yields the delete log of a channel, of a prefix, or of the cluster. */
+  deletes(channel?: string, options: DeletesOptions = {}): Stream<DeleteRecord> {
+    only(options, ["prefix", "since", "until", "operator", "reason", "all", "limit"]);
+    const { prefix, operator, reason, all } = options;
+    demand(channel === undefined || prefix === undefined, "give 'channel' or 'prefix', not both");
+    const path = channel === undefined ? "/v1/deletes" : pathOf(channel) + "/deletes";
+    const filters = { ...filterMembers(prefix), ...periodMembers(options), operator, reason, all };
+    return this.list(path, "deletes", withName, filters, options);
+  }
+
+  // Many channels. These methods take a user, a list of users or a Selector:
+  // count("ann"), count("ann", { prefix: "2/" }), count({ prefix: "2/", before: date }).
+
+  /** Counts the selected messages. They are what `erase` would delete. */
+  async count(first: string | string[] | Selector, options?: Selector): Promise<Counts> {
+    const selector = selectorOptions(first, options);
+    only(selector, SELECTOR);
+    return this.net().read({
+      method: "POST",
+      path: "/v1/messages:count",
+      body: selectorMembers(selector),
+      expect: "messages",
+      silence: SCAN_TIME,
+      signal: selector.signal,
+    });
+  }
+
+  /** Yields the selected messages, each once. Those of one channel are in order. */
+  export(first: string | string[] | Selector, options?: Selector): Stream<ExportedMessage> {
+    const selector = selectorOptions(first, options);
+    only(selector, SELECTOR);
+    return streamOf(new Export(this.net(), selectorMembers(selector)), selector.signal);
+  }
+
+  /**
+   * Removes the selected messages from every file of every node, and returns the certificate.
+   *
+   * Throws OutcomeUnknown after `wait`, for example while a node is down; the erasure continues. Throws Held if a legal
+   * hold keeps some messages, and Incomplete if the job is cancelled.
+   */
+  async erase(first: string | string[] | EraseOptions, options?: EraseOptions): Promise<Erasure> {
+    const job = selectorOptions(first, options);
+    only(job, [...JOB, "wait"]);
+    return writes.erase(this.net(), job, milliseconds("wait", job.wait ?? 300_000));
+  }
+
+  /** Starts a job that deletes the selected messages, and does not wait for it. */
+  async startDelete(first: string | string[] | StartDeleteOptions, options?: StartDeleteOptions): Promise<StartedJob> {
+    const job = selectorOptions(first, options);
+    only(job, [...JOB, "erase"]);
+    return writes.startJob(this.net(), job, job.erase);
+  }
+
+  /** Returns the state of a job. */
+  async job(jobId: string, options: StateOptions<"purged" | "confirmed"> = {}): Promise<Job> {
+    only(options, ["waitFor", "wait"]);
+    return writes.state(this.net(), writes.jobPath(jobId), "state", options);
+  }
+
+  /** Yields the jobs that the token may see. */
+  jobs(options: JobsOptions = {}): Stream<Job> {
+    only(options, ["state", "limit"]);
+    return this.list("/v1/jobs", "jobs", (job) => job, { state: options.state }, options);
+  }
+
+  /** Returns the certificate of a job, as JSON. Throws Held or Incomplete as `erase` does. */
+  async jobCertificate(jobId: string, options: CertificateOptions = {}): Promise<string> {
+    only(options, ["wait"]);
+    const wait = milliseconds("wait", options.wait ?? 0);
+    return writes.certificate(this.net(), writes.jobPath(jobId), wait, options.signal);
+  }
+
+  /** Stops a job. What it has deleted stays deleted. */
+  async cancelJob(jobId: string, options: CallOptions = {}): Promise<Job> {
+    only(options, []);
+    const path = writes.jobPath(jobId) + ":cancel";
+    return this.net().write({ method: "POST", path, body: {}, expect: "state", signal: options.signal });
+  }
+
+  /** Yields the users whose messages are refused. */
+  blocks(options: ListOptions = {}): Stream<string> {
+    only(options, ["limit"]);
+    return this.list("/v1/blocks", "blocks", (block) => block.from_uid, {}, options);
+  }
+
+  async unblock(fromUid: string, options: CallOptions = {}): Promise<void> {
+    only(options, []);
+    const path = `/v1/users/${segment("fromUid", fromUid)}/block`;
+    await this.net().write({ method: "DELETE", path, expect: "blocked", signal: options.signal }, { isPartial: true });
+  }
+
+  // Retention
+
+  /** Returns the channel's own limits. Rules can set lower ones. */
+  async retention(channel: string, options: CallOptions = {}): Promise<Retention> {
+    return this.get(pathOf(channel) + "/retention", "max_age", options);
+  }
+
+  /** Replaces all limits of a channel. The oldest messages above a limit are deleted within seconds. */
+  async setRetention(channel: string, options: RetentionOptions): Promise<Retention> {
+    only(options, RETENTION);
+    const path = pathOf(channel) + "/retention";
+    const body = retentionMembers(options);
+    const call: Call = { method: "PUT", path, body, expect: "max_age", signal: options.signal };
+    return options.dryRun ? this.net().read(call) : this.net().write(call);
+  }
+
+  async removeRetention(channel: string, options: CallOptions = {}): Promise<void> {
+    only(options, []);
+    const path = pathOf(channel) + "/retention";
+    await this.net().write({ method: "DELETE", path, expect: "max_age", signal: options.signal });
+  }
+
+  async rules(options: CallOptions = {}): Promise<Rule[]> {
+    return (await this.get("/v1/retention", "rules", options)).rules;
+  }
+
+  /** Creates or replaces a retention rule for each channel of a prefix, or for `all` channels. */
+  async setRule(name: string, options: RuleOptions): Promise<Rule> {
+    only(options, [...RETENTION, "prefix", "all", "maxIdle"]);
+    const path = "/v1/retention/" + segment("name", name);
+    const body = {
+      ...filterMembers(options.prefix),
+      ...retentionMembers(options),
+      all: options.all || undefined,
+      max_idle: durationOf(options.maxIdle),
     };
-    for (const canWait = names.length > 0 && names.length <= SYNC_CHANNELS; !signal?.aborted;) { // more channels are polled
-      const hold = canWait && (await changed()).length === 0 ? Math.min(end - now(), MAX_WAIT) : 0, errors = [];
-      for (let at = 0; at < names.length; at += SYNC_CHANNELS)
-        errors.push(...await this.#sync(cache, names.slice(at, at + SYNC_CHANNELS), newest, hold, signal));
-      if (errors.length > 0) throw errors[0];
-      const result = await changed();
-      if (result.length > 0 || now() >= end) return result;
-      await sleep(Math.min(end - now(), hold ? 0.1 : 1), signal);
-    }
-    throw signal.reason;
+    const call: Call = { method: "PUT", path, body, expect: "name", signal: options.signal };
+    return options.dryRun ? this.net().read({ ...call, silence: SCAN_TIME }) : this.net().write(call);
   }
 
-  async #sync(cache: Cache, names: string[], newest: number, wait: number, signal?: AbortSignal): Promise<LetheError[]> {
-    const attempts = new Attempts(this.#net), errors = [];
-    for (; names.length > 0; wait = 0) {
-      const asked = new Map<string, Copy>();
-      for (const name of names) asked.set(name, (await cache.get(name)) ?? copies.empty());
-      const positionOf = (copy: Copy) => (copy.newest === newest && copy.position) || undefined;
-      const channels = [...asked].map(([name, copy]) => ({ ...split(name), position: positionOf(copy), read_seq: copy.read_seq }));
-      const reply = await this.#net.json("POST", "/v1/channels:sync", { body: { newest, channels }, wait, attempts, signal });
-      const again = new Set(reply.more ? names : []);
-      let failure;
-      for (const change of reply.channels) {
-        const name = nameOf(change), old = asked.get(name)!;
-        if (change.status >= 500) {
-          failure = new Failed(change);
-          again.add(name);
-        } else if (change.status === 200 || ["unknown_history", "bad_position"].includes(change.code)) {
-          const stored = await copies.update(cache, name, (copy) => {
-            if (copy.position !== old.position) return undefined; // another call has changed the copy meanwhile
-            if (change.status !== 200) return copies.empty(copy.read_seq);
-            const changed = copies.withChange(copy, change, newest, !positionOf(old));
-            return copy.read_seq === old.read_seq ? changed : copies.withReadSeq(changed, copy.read_seq);
-          });
-          if (!stored?.position) again.add(name);
-        } else {
-          errors.push(errorOf(change));
-          again.delete(name);
-        }
-      }
-      names = [...again];
-      if (failure) await attempts.failed(failure, signal);
-      else attempts.progress();
-    }
-    return errors;
+  async removeRule(name: string, options: CallOptions = {}): Promise<void> {
+    only(options, []);
+    await writes.remove(this.net(), "/v1/retention/" + segment("name", name), options.signal);
   }
 
-  /** Brings a Store of all channels that begin with `prefix` up to date, and confirms that to Lethe under the name
-   * `consumer`. Certificates list the consumer. Call it about once a second, from one process. After a restore, or with
-   * another prefix, it clears the store and fills it again. */
-  async feed(consumer: string, store: Store, { prefix }: { prefix?: string } = {}): Promise<void> {
-    demand(typeof consumer === "string" && /^[A-Za-z0-9][\w.-]*$/.test(consumer), "'consumer' must be letters, digits, '-', '_' or '.'");
-    const path = "/v1/consumers/" + consumer, selector = prefix === undefined ? {} : split(prefix, "channel_prefix");
-    const cursor = await store.cursor();
-    try {
-      if (cursor) return await this.#feed(path, selector, store, cursor);
-    } catch (error) { // with these, the cluster does not know this cursor or this consumer
-      if (!(error instanceof LetheError && [400, 404, 409, 410].includes(error.status)) || error.code === "http_error") throw error;
-    }
-    await store.clear();
-    await store.commit(null);
-    await this.#net.json("DELETE", path).catch((error) => { if (!(error instanceof NotFound)) throw error; });
-    await this.#feed(path, selector, store, (await this.#net.json("PUT", path, { body: selector })).cursor);
+  // All other operations
+
+  /**
+   * Sends any request of the HTTP API, with the same retries and errors. Returns decoded JSON, or text.
+   * path: such as "/v1/cluster", percent-encoded.
+   */
+  async request<T = unknown>(method: string, path: string, options: RequestOptions = {}): Promise<T> {
+    only(options, ["body", "query", "headers", "repeatable", "wait"]);
+    demand(path.startsWith("/"), "'path' must begin with '/'");
+    const { body, query, headers, signal } = options;
+    const silence = milliseconds("wait", options.wait ?? 0);
+    const call: Call = { method: method.toUpperCase(), path, body, query, headers, silence, signal };
+    if (call.method === "GET" || call.method === "HEAD") return this.net().read(call);
+    const isRepeatable = options.repeatable ?? call.method === "PUT";
+    return this.net().write(call, { isUnrepeatable: !isRepeatable });
   }
 
-  async #feed(path: string, selector: object, store: Store, cursor: string): Promise<void> {
-    for (const attempts = new Attempts(this.#net); ;) {
-      const changes = [], end = now() + 2;
-      let place;
-      try {
-        for await (const event of this.#net.events(attempts.node, "/v1/changes", { ...selector, cursor })) {
-          if (event.event !== "cursor") changes.push(event);
-          else if ((place = event.data).caught_up || changes.length >= 10000 || now() > end) break;
-        }
-      } catch (failure) {
-        await attempts.failed(failure);
-        continue;
-      }
-      for (const { event, data } of changes) {
-        if (event === "delete") for (const gone of data.ranges) await store.drop(nameOf(data), gone.start_seq, gone.end_seq);
-        else if (event === "forget") for (const gone of data.channel_numbers) await store.forget(data.slot, gone.start_number, gone.end_number);
-        else if (event === "message" || event === "edit") await store.put({ ...messageOf(data), channel: nameOf(data) });
-        else throw new LetheError({ status: 0, code: "not_supported", detail: `unknown event '${event}'` }); // it may be a delete
-      }
-      await store.commit((cursor = place.cursor));
-      await this.#net.json("PUT", path, { body: { ...selector, cursor }, attempts: new Attempts(this.#net) });
-      if (place.unavailable_slots.length > 0)
-        await attempts.failed(new Failed({ status: 503, code: "no_leader", detail: "some slots cannot be read" }));
-      else if (place.caught_up) return;
-      else attempts.progress();
-    }
+  private get(path: string, expect: string, options: CallOptions): Promise<Json> {
+    only(options, []);
+    return this.net().read({ method: "GET", path, expect, signal: options.signal });
   }
 
-  /** Removes all that a user has sent from every file of every node, and returns the certificate. `block` refuses later
-   * messages of the user. `forget_channels` (default: true) removes the user's channels that are then empty.
-   * Throws OutcomeUnknown after `wait` seconds (default: 300), for example while a node is down; the erasure continues. */
-  async erase(from_uid: string, { wait = 300, forget_channels = true, ...options }: {
-    block?: boolean; forget_channels?: boolean; reason?: string; operator?: string; salt?: string; wait?: number } = {},
-  ): Promise<Erasure> {
-    demand(from_uid, "'from_uid' must name a user");
-    const end = now() + seconds("wait", wait, 0), salt = options.salt || await randomKey(), attempts = new Attempts(this.#net, true, salt);
-    attempts.isUnknown = true; // even after a 503, the job may have begun in some slots
-    const body = { ...options, from_uid, erase: true, forget_channels, salt };
-    const job = await this.#net.json("POST", "/v1/messages:delete", { body, attempts });
-    for (; ; await sleep(0.2)) {
-      try {
-        const request = { wait: Math.max(0, Math.min(end - now(), MAX_WAIT)), asText: true };
-        return { job_id: job.id, certificate: await this.#net.json("GET", `/v1/jobs/${job.id}/certificate`, request), salt };
-      } catch (pending) { // its detail names the nodes that have not finished
-        if (!(pending instanceof Conflict || pending instanceof Unavailable)) throw pending;
-        if (now() >= end) throw new OutcomeUnknown(pending.problem, salt);
-      }
-    }
+  private list<T>(
+    path: string,
+    member: string,
+    convert: (item: Json) => T,
+    filters: Members,
+    { limit, signal }: ListOptions,
+  ): Stream<T> {
+    return streamOf(new Pages(this.net(), { path, member, convert, limit, filters }), signal);
   }
 }

@@ -1,6 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-// A client for Lethe, for Node and browsers.
+// A client for Lethe, for every runtime that has `fetch`.
 export { Client } from "./client.js";
-export { mark_read } from "./copies.js";
-export { Conflict, Denied, Invalid, LetheError, NotFound, OutcomeUnknown, Unavailable } from "./errors.js";
+export { markRead, messagesOf, trim } from "./copies.js";
+export {
+  AlreadyDeleted,
+  Conflict,
+  Denied,
+  Held,
+  Incomplete,
+  Invalid,
+  LetheError,
+  NotFound,
+  OutcomeUnknown,
+  Unavailable,
+} from "./errors.js";
+export { JsonNumber } from "./payloads.js";
+export * from "./options.js";
 export * from "./shapes.js";

@@ -1,25 +1,27 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the client takes and returns: plain objects, with the names of the HTTP API. Times are milliseconds since 1970.
-
-export interface Options {
-  token?: string;
-  /** Seconds for which a node may be silent. Default: 15. */
-  timeout?: number;
-  /** Seconds for which a call tries again after its first failure. Default: 30. */
-  retry_for?: number;
-}
+// What the client returns: plain objects, with the names of the HTTP API. Times are milliseconds since 1970.
+// A result can have more members than are listed here. api/openapi.yaml describes all of them.
 
 /** The body of an error (RFC 9457). */
-export interface Problem { status: number; code: string; detail: string; [member: string]: unknown }
+export interface Problem {
+  status: number;
+  code: string;
+  detail: string;
+  [member: string]: unknown;
+}
 
-export interface NewMessage {
-  /** A string, bytes (an ArrayBuffer or a view of one) or any JSON value; at most 1 MiB. */
-  payload: unknown;
-  from_uid: string;
-  /** The retry key. Default: a random one. */
-  client_msg_no?: string;
-  /** Seconds until the message is deleted. */
-  ttl?: number;
+/** Results that come in several replies, for `for await`. After an error, the iteration can continue. */
+export interface Stream<T> extends AsyncIterableIterator<T> {
+  /** Of `history`, after its last message: a `tail` from here has all later messages, edits and deletes. */
+  readonly position: string | null;
+  /** Ends the iteration at once, also while it waits. */
+  close(): void;
+}
+
+/** Includes both ends. */
+export interface SeqRange {
+  start_seq: number;
+  end_seq: number;
 }
 
 export interface Message {
@@ -33,73 +35,200 @@ export interface Message {
   version: number;
   edited_at?: number;
   expires_at?: number;
-  /** Bytes are a Uint8Array. As in JSON.parse, a number above 2^53 is rounded, so send 64-bit ids as strings. */
+  /** Bytes are a Uint8Array. An integer beyond 2^53 is a bigint. Another inexact number is a JsonNumber. */
   payload: any;
   payload_encoding: "utf8" | "json" | "base64";
 }
 
-/** `channel_number` identifies the channel in its slot, also after its name was forgotten. */
-export interface FeedMessage extends Message { channel: string; slot: number; channel_number: number }
-
-/** `duplicate`: an earlier attempt has stored the message. `deleted`: and the message was deleted since. */
-export interface Sent {
-  message_seq: number; message_id: string; client_msg_no: string; timestamp: number; duplicate: boolean; deleted?: boolean;
+export interface ExportedMessage extends Message {
+  channel: string;
 }
 
-/** `delete_id` is that of the old payload. */
-export interface Edited { version: number; edited_at: number; delete_id: string }
+export interface FeedMessage extends ExportedMessage {
+  slot: number;
+  /** Identifies the channel in its slot, also after its name was forgotten. */
+  channel_number: number;
+}
 
-/** `erase` removes the bytes from all files now, not within a day. `reason` and `operator` stay in the delete log, so
- * put no personal data there. */
-export interface DeleteOptions { erase?: boolean; reason?: string; operator?: string }
+export interface Sent {
+  message_seq: number;
+  message_id: string;
+  client_msg_no: string;
+  timestamp: number;
+  /** An earlier attempt has stored the message. */
+  duplicate: boolean;
+  /** Only in the results of an error: the message was deleted since. */
+  deleted?: boolean;
+}
 
-/** `delete_id` is null if nothing was left to delete. `already_deleted` includes the messages of an attempt whose reply
- * was lost. */
-export interface Deleted { delete_id: string | null; deleted_count: number; already_deleted: number }
+export interface Edited {
+  version: number;
+  edited_at: number;
+  /** Of the old payload. */
+  delete_id: string;
+}
 
-export interface Channel { channel: string; last_seq: number; message_count: number; last_timestamp: number }
+export interface Deleted {
+  /** null if nothing was left to delete. */
+  delete_id: string | null;
+  ranges: SeqRange[];
+  deleted_count: number;
+  /** Includes the messages of an attempt whose reply was lost. */
+  already_deleted: number;
+  dry_run: boolean;
+}
 
-/** Both ends are inclusive. */
-export interface Range { start_seq: number; end_seq: number }
+export interface DeleteRecord {
+  channel: string;
+  delete_id: string;
+  ranges: SeqRange[];
+  deleted_count: number;
+  deleted_at: number;
+  operator: string;
+  reason: string;
+}
 
-/** edit: replace the message if you have it. reset: the cluster was restored; drop all messages, because they come again. */
-export type Event =
+export interface Confirmation {
+  name: string;
+  state: "pending" | "confirmed";
+}
+
+export interface DeleteStatus {
+  delete_id: string;
+  replicas: { node: number; state: "pending" | "applied" | "unknown" | "purged"; blocked_by: string[] }[];
+  applied_everywhere: boolean;
+  purged_everywhere: boolean;
+  purged_at: number | null;
+  consumers: Confirmation[];
+  confirmed_everywhere: boolean | null;
+}
+
+export interface Channel {
+  channel: string;
+  first_seq: number;
+  last_seq: number;
+  message_count: number;
+  bytes: number;
+  last_timestamp: number;
+  /** For `ifMatch`. Not in lists. */
+  etag?: string;
+}
+
+export interface Counts {
+  messages: number;
+  channels: number;
+  bytes: number;
+}
+
+export interface StartedJob {
+  job_id: string;
+  /** Shows whom the certificate is for. No node keeps it. */
+  salt: string;
+}
+
+export interface Erasure extends StartedJob {
+  /** JSON. Keep the text unchanged for `lethectl certificate verify`. */
+  certificate: string;
+}
+
+export interface Job {
+  id: string;
+  kind: string;
+  state: "queued" | "running" | "done" | "failed" | "cancelled" | "held";
+  /** 0 to 1. */
+  progress: number;
+  /** Deleted so far. */
+  messages?: number;
+  held_messages?: number;
+  purged_everywhere?: boolean;
+  confirmed_everywhere?: boolean | null;
+  detail?: string;
+}
+
+export interface Retention {
+  /** A duration, such as "30d". */
+  max_age: string | null;
+  max_messages: number | null;
+  max_bytes: number | null;
+  /** What a dry run would delete. */
+  messages?: number;
+}
+
+export interface Rule extends Retention {
+  name: string;
+  channel_type: number | null;
+  channel_prefix: string | null;
+  max_idle: string | null;
+}
+
+export interface Consumer extends Confirmation {
+  channel_type: number | null;
+  channel_prefix: string | null;
+  updated_at: number;
+  lag_ms: number;
+}
+
+/**
+ * - edit: replace the message if you have it.
+ * - heartbeat: nothing has happened.
+ * - reset: the cluster was restored. Drop all messages, because they come again.
+ */
+export type TailEvent =
   | { event: "message" | "edit"; message: Message; position: string }
-  | { event: "delete"; ranges: Range[]; position: string }
-  | { event: "reset"; position: null };
+  | { event: "delete"; ranges: SeqRange[]; position: string }
+  | { event: "heartbeat" | "reset"; position: string };
 
-/** Keep the text of `certificate` unchanged for `lethectl certificate verify`. `salt` shows whom it is for. */
-export interface Erasure { job_id: string; certificate: string; salt: string }
+/** A message as plain JSON: bytes are in base64, and a bigint or a JsonNumber is a string. messagesOf restores them. */
+export interface CopiedMessage extends Message {
+  /** The exact payload, if it has such a number. */
+  payload_json?: string;
+}
 
-/** The newest messages of a channel. A copy is plain JSON, so a binary payload is in base64 here. */
+/** All messages of a channel from `first_seq` to `position`. A copy is plain JSON. */
 export interface Copy {
   /** Oldest first. */
-  messages: Message[];
+  messages: CopiedMessage[];
   /** The number of messages after `read_seq`, including those that the copy lacks. */
   unread: number;
+  /** Show "at least". */
+  unread_is_lower_bound: boolean;
   read_seq: number;
-  /** The channel may have messages before these. */
+  /** loadOlder may find more. */
   has_older: boolean;
-  newest: number;
+
+  // The client keeps these for itself.
+  /** null: the next sync reads the channel anew. */
   position: string | null;
+  first_seq: number;
+  /** How many messages it keeps. null: all. 0: the next sync decides. */
+  newest: number | null;
+  /** loadOlder has added messages, so new ones displace none. */
+  is_scrolled: boolean;
+  /** The next sync must ask for `unread`. */
+  needs_count: boolean;
 }
 
 /** Where `sync` keeps a Copy of each channel. A Map is a cache. Both methods may return promises. */
-export interface Cache {
-  get(channel: string): Copy | null | undefined | Promise<Copy | null | undefined>;
+export interface CopyCache {
+  get(channel: string): Copy | null | undefined | PromiseLike<Copy | null | undefined>;
+  /** Replaces the copy, in one transaction. */
   set(channel: string, copy: Copy): unknown;
 }
 
-/** Where `feed` keeps all messages. Ranges include both ends. Any call can be repeated, and may return a promise. */
+/**
+ * Where `feed` keeps all messages. Ranges include both ends. Any call can be repeated.
+ *
+ * A method that has not finished when it returns must return a promise. It reports a failure by throwing or rejecting.
+ */
 export interface Store {
   /** Returns the cursor of the last commit, or null. */
-  cursor(): string | null | undefined | Promise<string | null | undefined>;
+  cursor(): string | null | undefined | PromiseLike<string | null | undefined>;
   /** Stores the message with its slot and channel_number. It replaces one with the same channel and seq. */
   put(message: FeedMessage): unknown;
   /** Removes these messages of the channel. */
-  drop(channel: string, start_seq: number, end_seq: number): unknown;
+  drop(channel: string, startSeq: number, endSeq: number): unknown;
   /** Removes the messages of this slot whose channel_number is in the range. */
-  forget(slot: number, start_number: number, end_number: number): unknown;
+  forget(slot: number, startNumber: number, endNumber: number): unknown;
   /** Removes all messages. */
   clear(): unknown;
   /** Saves the changes and the cursor in one transaction. Afterwards no file may have a removed text. */

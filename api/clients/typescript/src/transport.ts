@@ -1,43 +1,54 @@
 // SPDX-License-Identifier: Apache-2.0
 // Sends requests to the nodes of a cluster, and repeats them at the next node after a failure.
-import { OutcomeUnknown, Unavailable, demand, errorOf } from "./errors.js";
-import type { Options, Problem } from "./shapes.js";
+import { LetheError, OutcomeUnknown, Unavailable, demand, errorOf, problemOf } from "./errors.js";
+import type { ClientOptions } from "./options.js";
+import { type Members, milliseconds, only } from "./parameters.js";
+import { type Json, fromJson, hasLoneSurrogate, toJson } from "./payloads.js";
+import type { Problem } from "./shapes.js";
+import { checkSignal, now, onAbort, sleep } from "./waiting.js";
 
-const HEARTBEAT = 15; // seconds between the events of an idle stream
-const UNKNOWN = [408, 500, 502, 504], NOT_APPLIED = [429, 503, 507, 511]; // the statuses of a failed attempt
+/** How long a node is asked to hold one request. */
+export const MAX_WAIT = 20_000;
+/** How long a node may be silent while it reads many channels. */
+export const SCAN_TIME = 60_000;
+export const MAYBE_APPLIED = [408, 500, 502, 504];
+const NOT_APPLIED = [429, 503, 507, 511];
+const MALFORMED = [400, 413, 415]; // each attempt of a request gets the same one of these
+const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "ENETUNREACH", "EHOSTUNREACH", "UND_ERR_CONNECT_TIMEOUT"];
+const FIRST_PAUSE = 50;
+const MAX_PAUSE = 2000;
 
-/** `wait`: how long the server may hold the request, in seconds. */
-interface Request {
-  body?: unknown; query?: object; headers?: Record<string, string>; wait?: number; signal?: AbortSignal; attempts?: Attempts;
-  asText?: boolean;
+export interface Call {
+  method: string;
+  path: string;
+  signal: AbortSignal | undefined;
+  body?: unknown;
+  query?: Members;
+  headers?: Record<string, string>;
+  /** A member of each reply that is from Lethe. */
+  expect?: string;
+  /** How long the node should wait for a change. */
+  wait?: number;
+  /** How long the node may be silent, in addition to `wait` and the timeout. */
+  silence?: number;
+  /** The reply is lines of JSON, read up to the first one that this accepts. `size` counts the text so far. */
+  isLastLine?: (line: Json, size: number) => boolean;
 }
 
-export const now = () => performance.now() / 1000;
-
-export function seconds(name: string, value: number, lowest = 0.001): number {
-  demand(typeof value === "number" && lowest <= value && value <= 86400, `'${name}' must be ${lowest} to 86400 seconds`);
-  return value;
+export interface Reply {
+  value: Json;
+  text: string;
+  headers: Headers;
 }
 
-export function sleep(duration: number, signal?: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    const end = () => { clearTimeout(timer); signal?.removeEventListener("abort", end); resolve(); };
-    const timer = setTimeout(end, signal?.aborted ? 0 : Math.max(duration, 0) * 1000);
-    signal?.addEventListener("abort", end);
-  });
-}
-
-/** JSON.stringify alone would turn NaN into null, and a Map, a Blob or nested bytes into an object. */
-function encode(body: unknown): string {
-  try {
-    return JSON.stringify(body, (_, value) => {
-      const kind = Object.prototype.toString.call(value).slice(8, -1);
-      demand(kind === "Number" ? isFinite(value) : ["String", "Boolean", "Null", "Undefined", "Array", "Object"].includes(kind), "");
-      return value;
-    });
-  } catch { // not the cause of the next error, because its text can quote the payload
-    demand(false, "a payload must be a string, bytes or a JSON value", "bad_json");
-  }
+/** What the attempts of a call must know about its effect. */
+export interface Write {
+  retryKey?: string;
+  isUnrepeatable?: boolean;
+  /** A 503 can come after a part was applied. */
+  isPartial?: boolean;
+  /** These refusals show that no earlier attempt was applied either. */
+  finalStatuses?: number[];
 }
 
 /** One attempt has failed, and another one may succeed. */
@@ -45,128 +56,239 @@ export class Failed {
   constructor(readonly problem: Problem, readonly isUnknown = false, readonly retryAfter = 0) {}
 }
 
-function decode(text: string): any {
+/** The reply was cut off, or is the login page of a network. */
+function strangeReply(): Failed {
+  return new Failed(problemOf("no_reply", "the reply is incomplete, or not from Lethe"), true);
+}
+
+function decode(text: string, expect?: string): Json {
+  let value;
   try {
-    return JSON.parse(text);
-  } catch { // the reply was cut off, or is the login page of a network
-    throw new Failed({ status: 0, code: "no_reply", detail: "the reply is not JSON" }, true);
+    value = fromJson(text);
+  } catch {
+    throw strangeReply();
+  }
+  if (expect && value?.[expect] === undefined) throw strangeReply();
+  return value;
+}
+
+/** Returns decoded JSON, or the text of a reply of another type. */
+function valueOf(call: Call, response: Response, text: string): Json {
+  const kind = response.headers.get("Content-Type") ?? "";
+  if (call.expect || (text && kind.startsWith("application/json"))) return decode(text, call.expect);
+  if (kind.startsWith("text/html")) throw strangeReply();
+  return text;
+}
+
+/** Returns a LetheError for a refusal, and Failed if another attempt may succeed. */
+function failureOf({ status, headers }: Response, text: string): LetheError | Failed {
+  const isOurs = headers.get("Content-Type")?.startsWith("application/problem+json"); // and not from a proxy
+  const problem = isOurs ? decode(text, "code") : problemOf("http_error", `HTTP status ${status}`, status);
+  if (status >= 400 && ![...MAYBE_APPLIED, ...NOT_APPLIED].includes(status)) return errorOf(problem);
+  const isUnknown = MAYBE_APPLIED.includes(status) || "ranges" in problem; // a 503 has `ranges` if a part was deleted
+  if (status === 507) return new Failed(problem, isUnknown, Infinity); // a full disk is not worth waiting for
+  return new Failed(problem, isUnknown, 1000 * Number(headers.get("Retry-After")) || 0);
+}
+
+/** Yields the text of a reply as it arrives. The `fetch` of React Native has no `body`, and gives it all at the end. */
+async function* partsOf(response: Response): AsyncGenerator<string> {
+  if (!response.body?.getReader) {
+    yield await response.text();
+    return;
+  }
+  const reader = response.body.getReader();
+  const decoder = new TextDecoder();
+  for (let part = await reader.read(); !part.done; part = await reader.read()) {
+    yield decoder.decode(part.value, { stream: true });
   }
 }
 
-function failureOf({ status, headers }: Response, text: string): unknown {
-  const isOurs = headers.get("Content-Type")?.startsWith("application/problem+json"); // and not from a proxy
-  const problem = isOurs ? decode(text) : { status, code: "http_error", detail: `HTTP status ${status}` };
-  if (status >= 400 && ![...UNKNOWN, ...NOT_APPLIED].includes(status)) return errorOf(problem);
-  // A 503 has `ranges` if only a part of a delete was applied. A full disk (507) is not worth waiting for.
-  return new Failed(problem, UNKNOWN.includes(status) || "ranges" in problem,
-                    status === 507 ? Infinity : Number(headers.get("Retry-After")) || 0);
+async function readReply(call: Call, response: Response, onPart: () => void): Promise<Reply> {
+  const isLastLine = response.ok ? call.isLastLine : undefined;
+  const items = [];
+  let size = 0;
+  let text = "";
+  for await (const part of partsOf(response)) {
+    onPart();
+    text += part;
+    if (!isLastLine) continue;
+    const lines = text.split("\n");
+    text = lines.pop()!;
+    for (const line of lines.filter(Boolean)) {
+      const item = decode(line);
+      items.push(item);
+      size += line.length;
+      if (isLastLine(item, size)) return { value: items, text: "", headers: response.headers };
+    }
+  }
+  if (!response.ok) throw failureOf(response, text);
+  if (isLastLine) throw strangeReply();
+  return { value: valueOf(call, response, text), text, headers: response.headers };
+}
+
+function targetOf({ path, query, wait = 0 }: Call): string {
+  const members = { ...query, ...(wait > 0 && { wait: `${Math.ceil(wait)}ms` }) };
+  const pairs = Object.entries(members).filter(([, value]) => value !== undefined && value !== null);
+  demand(!hasLoneSurrogate(pairs.join()), "a parameter must not have half of a character (a lone surrogate)");
+  const search = pairs.map(([name, value]) => `${encodeURIComponent(name)}=${encodeURIComponent(String(value))}`);
+  if (search.length === 0) return path;
+  return path + (path.includes("?") ? "&" : "?") + search.join("&");
+}
+
+function urlsOf(servers: string | readonly string[]): string[] {
+  const names = typeof servers === "string" ? servers.split(",") : servers;
+  const urls = names.map((name) => (name.includes("://") ? "" : "http://") + name.trim().replace(/\/+$/, ""));
+  const pattern = /^https?:\/\/([\w.-]+|\[[0-9a-fA-F:.]+\])(:\d{1,5})?(\/[^\s?#]*)?$/;
+  const isValid = urls.length > 0 && urls.every((url) => pattern.test(url));
+  demand(isValid, "'servers' must be URLs without a user name, such as http://localhost:5001");
+  return urls;
+}
+
+/** A browser's cache would keep deleted messages. Another `fetch` can refuse the option, or change the URL. */
+function cacheOption(): RequestInit {
+  return typeof Request !== "undefined" && "cache" in Request.prototype ? { cache: "no-store" } : {};
 }
 
 /** The attempts of one call: which node is next, how long to pause, and when to give up. */
 export class Attempts {
   node: number;
-  isUnknown = false;
+  private isUnknown = false;
   private end?: number;
-  private pause = 0.05;
+  private pause = FIRST_PAUSE;
 
-  constructor(private net: Transport, private isWrite = false, private retryKey?: string) { this.node = net.node; }
+  constructor(private net: Transport, private signal: AbortSignal | undefined, private write?: Write) {
+    this.node = net.node;
+  }
 
-  progress(): void { [this.end, this.pause] = [undefined, 0.05]; }
+  progress(): void {
+    this.end = undefined;
+    this.pause = FIRST_PAUSE;
+  }
+
+  checkSignal(): void {
+    if (this.signal?.aborted && this.isUnknown) throw this.unknown(problemOf("aborted", "the call was aborted"));
+    checkSignal(this.signal);
+  }
+
+  /** Returns the error for a refusal. It says nothing about an earlier attempt whose reply was lost. */
+  refused(error: LetheError): LetheError {
+    const isFinal = [...MALFORMED, ...(this.write?.finalStatuses ?? [])].includes(error.status);
+    return this.isUnknown && !isFinal ? this.unknown(error.problem) : error;
+  }
 
   /** Pauses before the next attempt, or throws the error of the call. */
-  async failed(failure: unknown, signal?: AbortSignal): Promise<void> {
-    if (signal?.aborted) throw signal.reason;
-    if (!(failure instanceof Failed)) throw failure;
-    this.node = this.net.node = (this.node + 1) % this.net.servers.length;
-    this.isUnknown ||= this.isWrite && failure.isUnknown;
-    this.end ??= now() + this.net.retryFor;
-    const pause = Math.max(failure.retryAfter, this.pause * (1 + Math.random()) / 2);
-    this.pause = Math.min(2 * this.pause, 2);
-    if (now() + pause < this.end) return sleep(pause, signal);
-    throw this.isUnknown ? new OutcomeUnknown(failure.problem, this.retryKey) : new Unavailable(failure.problem);
+  async failed(failure: Failed): Promise<void> {
+    const { net, write } = this;
+    if (write) this.isUnknown ||= failure.isUnknown || (!!write.isPartial && failure.problem.status >= 500);
+    this.checkSignal();
+    const server = net.servers[this.node];
+    this.node = (this.node + 1) % net.servers.length;
+    net.node = this.node;
+    this.end ??= now() + net.retryFor;
+    const pause = Math.max(failure.retryAfter, (this.pause * (1 + Math.random())) / 2);
+    this.pause = Math.min(2 * this.pause, MAX_PAUSE);
+    const isLate = now() + pause >= this.end;
+    if (this.isUnknown && (isLate || write?.isUnrepeatable)) throw this.unknown(failure.problem);
+    if (isLate) throw new Unavailable(failure.problem);
+    net.logger?.info(`lethe: retrying in ${Math.round(pause)} ms after ${failure.problem.code} at ${server}`);
+    await sleep(pause, this.signal).catch(() => this.checkSignal());
+  }
+
+  private unknown(problem: Problem): OutcomeUnknown {
+    return new OutcomeUnknown(problem, this.write?.retryKey);
   }
 }
 
 export class Transport {
   readonly servers: string[];
   readonly retryFor: number;
+  readonly logger: ClientOptions["logger"];
   /** Where the next call begins. */
   node: number;
-  #timeout: number;
-  #headers: Record<string, string>;
+  private readonly timeout: number;
+  private readonly token?: string;
+  private readonly ownFetch: ClientOptions["fetch"];
 
-  constructor(servers: string | string[], { token, timeout = 15, retry_for = 30 }: Options) {
-    this.servers = (typeof servers === "string" ? servers.split(",") : servers)
-      .map((name) => (name.includes("://") ? "" : "http://") + name.trim().replace(/\/+$/, ""));
-    demand(this.servers.length > 0 && this.servers.every((name) => /^https?:\/\/[^\s?#]+$/.test(name)),
-           "'servers' must be URLs, such as http://localhost:5001");
-    demand(!token || /^[!-~]+$/.test(token), "'token' must be ASCII without white space");
-    this.#headers = token ? { Authorization: `Bearer ${token}` } : {};
-    this.#timeout = seconds("timeout", timeout);
-    this.retryFor = seconds("retry_for", retry_for, 0);
+  constructor(servers: string | readonly string[], options: ClientOptions) {
+    only(options, ["token", "timeout", "retryFor", "fetch", "logger"]);
+    demand(!("signal" in options), "'signal' is an option of a call, not of the client");
+    demand(!options.token || /^[!-~]+$/.test(options.token), "'token' must be ASCII without white space");
+    this.servers = urlsOf(servers);
+    this.token = options.token;
+    this.timeout = milliseconds("timeout", options.timeout ?? 15_000, 1);
+    this.retryFor = milliseconds("retryFor", options.retryFor ?? 30_000);
+    this.ownFetch = options.fetch;
+    this.logger = options.logger;
     this.node = Math.floor(Math.random() * this.servers.length);
   }
 
-  /** Yields the parts of a successful reply. */
-  async *#attempt(node: number, method: string, path: string, body: string | undefined,
-                  { query = {}, headers, wait = 0, signal }: Request): AsyncGenerator<string> {
-    const search = String(new URLSearchParams(Object.entries(query).filter(([, value]) => value != null)));
-    const control = new AbortController(), abort = () => control.abort(), decoder = new TextDecoder();
-    const timed = <T>(step: Promise<T>) => { // the time that the caller spends between two parts does not count
-      const timer = setTimeout(abort, (this.#timeout + wait) * 1000);
-      return step.finally(() => clearTimeout(timer));
-    };
-    let response: Response, refusal = "";
-    if (signal?.aborted) throw signal.reason;
-    signal?.addEventListener("abort", abort);
-    try {
-      response = await timed(fetch(this.servers[node] + path + (search && "?" + search), {
-        method, body, signal: control.signal, cache: "no-store", // a browser's cache would keep deleted messages
-        redirect: "manual", // a redirect would turn a POST into a GET, which succeeds without writing
-        headers: { ...this.#headers, ...headers, ...(body && { "Content-Type": "application/json" }) } }));
-      const reader = response.body?.getReader();
-      for (let part; reader && !(part = await timed(reader.read())).done;) {
-        const text = decoder.decode(part.value, { stream: true });
-        if (response.ok) yield text;
-        else refusal += text;
-      }
-    } catch (error: any) {
-      const cause = control.signal.aborted ? "timeout" : error.cause?.code ?? error.message;
-      throw new Failed({ status: 0, code: "no_reply", detail: `${this.servers[node]}: ${cause}` },
-                       !["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "ENETUNREACH"].includes(cause));
-    } finally {
-      signal?.removeEventListener("abort", abort);
-      abort();
-    }
-    if (!response.ok) throw failureOf(response, refusal);
+  async read(call: Call): Promise<Json> {
+    return (await this.call(call)).value;
   }
 
-  /** The request must be safe to repeat. */
-  async json(method: string, path: string, request: Request = {}): Promise<any> {
-    const { wait = 0, attempts = new Attempts(this, method !== "GET") } = request;
-    const body = request.body === undefined ? undefined : encode(request.body);
-    const query = { ...request.query, wait: wait > 0 ? `${Math.floor(wait * 1000)}ms` : null };
+  async write(call: Call, write: Write = {}): Promise<Json> {
+    return (await this.call(call, new Attempts(this, call.signal, write))).value;
+  }
+
+  async call(call: Call, attempts = new Attempts(this, call.signal)): Promise<Reply> {
+    const body = call.body === undefined ? undefined : toJson(call.body);
     for (;;) {
+      attempts.checkSignal();
       try {
-        let text = "";
-        for await (const part of this.#attempt(attempts.node, method, path, body, { ...request, query })) text += part;
-        const value = decode(text);
-        return request.asText ? text : value;
+        return await this.attempt(attempts.node, call, body);
       } catch (failure) {
-        await attempts.failed(failure, request.signal);
+        if (failure instanceof LetheError) throw attempts.refused(failure);
+        if (!(failure instanceof Failed)) throw failure;
+        await attempts.failed(failure);
       }
     }
   }
 
-  /** Yields the events of one connection. A stream has no regular end, so it ends with Failed. */
-  async *events(node: number, path: string, query: object, signal?: AbortSignal): AsyncGenerator<any> {
-    const request = { query, signal, wait: HEARTBEAT, headers: { Accept: "application/x-ndjson" } };
-    let rest = "";
-    for await (const part of this.#attempt(node, "GET", path, undefined, request)) {
-      const lines = (rest + part).split("\n");
-      rest = lines.pop()!;
-      for (const line of lines) if (line) yield decode(line);
+  /** Sends the request once. Throws Failed, or a LetheError for a refusal. */
+  async attempt(node: number, call: Call, body: string | undefined): Promise<Reply> {
+    const url = this.servers[node] + targetOf(call);
+    const control = new AbortController();
+    const init: RequestInit = {
+      method: call.method,
+      headers: this.headersOf(call),
+      body,
+      signal: control.signal,
+      redirect: "manual", // a redirect would turn a POST into a GET, which succeeds without writing
+      ...cacheOption(),
+    };
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    const restartTimer = () => {
+      clearTimeout(timer);
+      timer = setTimeout(() => control.abort(), this.timeout + Math.max(call.wait ?? 0, 0) + (call.silence ?? 0));
+    };
+    const withdraw = onAbort(call.signal, () => control.abort());
+    const send = this.ownFetch ?? fetch; // a browser refuses `fetch` as the method of another object
+    let isRead = false;
+    try {
+      restartTimer();
+      const reply = await readReply(call, await send(url, init), restartTimer);
+      isRead = !call.isLastLine;
+      return reply;
+    } catch (error: any) {
+      if (error instanceof Failed || error instanceof LetheError) throw error;
+      const cause = control.signal.aborted ? "timeout" : error?.cause?.code ?? error?.message;
+      throw new Failed(problemOf("no_reply", `${this.servers[node]}: ${cause}`), !NOT_SENT.includes(cause));
+    } finally {
+      clearTimeout(timer);
+      withdraw();
+      if (!isRead) control.abort();
     }
-    throw new Failed({ status: 0, code: "no_reply", detail: `${this.servers[node]} has ended the stream` });
+  }
+
+  private headersOf(call: Call): Record<string, string> {
+    const headers: Record<string, string> = {};
+    if (this.token) headers["authorization"] = `Bearer ${this.token}`;
+    if (call.body !== undefined) headers["content-type"] = "application/json";
+    if (call.isLastLine) headers["accept"] = "application/x-ndjson";
+    for (const [name, value] of Object.entries(call.headers ?? {})) {
+      demand(/^[\w-]+$/.test(name) && /^[ -~]*$/.test(value), "a header must be printable ASCII");
+      headers[name.toLowerCase()] = value;
+    }
+    return headers;
   }
 }

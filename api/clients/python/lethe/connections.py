@@ -1,0 +1,258 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Connections to the nodes. Three rules keep the reply of one call from reaching another:
+
+1. An exchange has a connection to itself, and returns it to the pool only after a complete reply.
+2. A connection is used only in the process and the event loop that opened it.
+3. A cancel does not reach httpx, whose pool can leak or stay locked then. The exchange runs in a task of its own, and
+   ends because its socket is shut down.
+
+So a connection here is an httpx client with one socket.
+"""
+import asyncio
+import collections
+import concurrent.futures
+import contextlib
+import contextvars
+import os
+import socket
+import ssl
+import threading
+from collections.abc import AsyncGenerator, Callable, Mapping
+from typing import Any, Protocol
+
+import httpx
+
+from .errors import require
+from .waiting import BlockingWaiter, Stop, Waiter, finish
+
+MAX_IDLE = 16  # connections to each node
+
+HttpClient = Any  # an httpx.Client for BlockingPool, and an httpx.AsyncClient for Pool
+
+
+class Reader(Protocol):
+    def take(self, part: bytes) -> bool:
+        """Takes a part of a successful reply. Returns True if the rest is not needed."""
+
+
+class Connection:
+    def __init__(self, http: HttpClient, is_ours: bool) -> None:
+        self.http = http
+        self.is_ours = is_ours  # False: it is the caller's client, which is never closed here
+        self.socket: socket.socket | None = None
+
+
+class Exchange:
+    """One request and its reply. `abort` can be called from any thread."""
+
+    def __init__(self, server: str, request: Mapping[str, object], reader: Reader | None) -> None:
+        self.server = server
+        self.request = request  # the arguments of httpx's `stream`
+        self.reader = reader
+        self.response: httpx.Response
+        self.body = bytearray()  # what the reader has not taken
+        self.lock = threading.Lock()
+        self.connection: Connection | None = None
+        self.is_aborted = False
+
+    def take(self, part: bytes) -> bool:
+        if self.reader and self.response.is_success:
+            return self.reader.take(part)
+        self.body += part
+        return self.is_aborted
+
+    def trace(self, event: str, info: Mapping[str, Any]) -> None:
+        """Learns the socket of a new connection, from the `trace` extension of httpx."""
+        is_connected = event.endswith(("connect_tcp.complete", "start_tls.complete"))
+        if is_connected and self.connection and self.connection.is_ours:
+            self.connection.socket = info["return_value"].get_extra_info("socket")
+        if self.is_aborted:
+            self.abort()
+
+    async def trace_async(self, event: str, info: Mapping[str, Any]) -> None:
+        self.trace(event, info)
+
+    def abort(self) -> None:
+        """Without a socket, the exchange ends with its reply or its timeout."""
+        with self.lock:
+            self.is_aborted = True
+            if self.connection and self.connection.socket:
+                with contextlib.suppress(OSError, TypeError):  # it is closed already, or belongs to uvloop
+                    self.connection.socket.shutdown(socket.SHUT_RDWR)
+
+    def detach(self) -> bool:
+        """Gives up the connection. Returns False if `abort` may have damaged it."""
+        with self.lock:
+            self.connection = None
+            return not self.is_aborted
+
+
+class Idle:
+    """The idle connections of one process and event loop."""
+
+    def __init__(self) -> None:
+        self.by_server: dict[str, collections.deque[Connection]] = collections.defaultdict(collections.deque)
+        self.is_closed = False
+        self.closer: AsyncGenerator[None, None] | None = None
+
+    def take(self, server: str) -> Connection | None:
+        try:
+            return self.by_server[server].pop()
+        except IndexError:
+            return None
+
+    def keep(self, server: str, connection: Connection) -> bool:
+        has_room = not self.is_closed and len(self.by_server[server]) < MAX_IDLE
+        if has_room:
+            self.by_server[server].append(connection)
+        return has_room
+
+    def take_all(self) -> list[Connection]:
+        self.is_closed = True
+        connections = []
+        for server in list(self.by_server):
+            while connection := self.take(server):
+                connections.append(connection)
+        return connections
+
+
+Owner = tuple[int, asyncio.AbstractEventLoop | None]  # a process, and an event loop
+
+
+class Pool:
+    """Runs exchanges in the running event loop."""
+
+    http_class: type = httpx.AsyncClient
+    waiter = Waiter()
+
+    def __init__(self, tls: ssl.SSLContext, http_client: HttpClient | Callable[[], HttpClient] | None) -> None:
+        is_valid = http_client is None or callable(http_client) or isinstance(http_client, self.http_class)
+        require(is_valid, f"'http_client' must be an httpx.{self.http_class.__name__}, or a function that returns one")
+        self.tls = tls
+        self.http_client = http_client
+        self.first_pid = os.getpid()
+        self.first_owner: Owner | None = None
+        self.idle: dict[Owner, Idle] = {}
+        self.tasks: set[asyncio.Task[None]] = set()
+
+    def owner(self) -> Owner:
+        return os.getpid(), asyncio.get_running_loop()
+
+    def own_idle(self) -> Idle:
+        owner = self.owner()
+        if idle := self.idle.get(owner):
+            return idle
+        for pid, loop in list(self.idle):
+            # Inherited connections are only dropped. To shut them down would break them for the parent too.
+            if pid != os.getpid() or (loop and loop.is_closed()):
+                self.idle.pop((pid, loop), None)
+        return self.idle.setdefault(owner, Idle())
+
+    def new_connection(self) -> Connection:
+        if self.http_client is None:
+            return Connection(self.http_class(verify=self.tls, trust_env=False), is_ours=True)
+        if callable(self.http_client):
+            return Connection(self.http_client(), is_ours=True)
+        self.first_owner = self.first_owner or (self.first_pid, self.owner()[1])
+        detail = "'http_client' belongs to another process or event loop: pass a function that returns a new client"
+        require(self.owner() == self.first_owner, detail)
+        return Connection(self.http_client, is_ours=False)
+
+    async def run(self, exchange: Exchange, stop: Stop | None) -> None:
+        """Raises the errors of httpx, or Stopped."""
+        idle = self.own_idle()
+        if idle.closer is None:
+            idle.closer = self.close_with_loop(idle)
+            await anext(idle.closer)
+        task = asyncio.create_task(self.perform(exchange, idle))
+        self.tasks.add(task)
+        task.add_done_callback(self.forget)
+        try:
+            await self.waiter.wait(stop, task)
+        finally:
+            exchange.abort()  # does nothing if the exchange has ended
+        task.result()
+
+    def forget(self, task: asyncio.Task[None]) -> None:
+        self.tasks.discard(task)
+        if not task.cancelled():
+            task.exception()  # the error of an aborted exchange is expected, so asyncio need not log it
+
+    async def close_with_loop(self, idle: Idle) -> AsyncGenerator[None, None]:
+        """asyncio closes a suspended generator before its loop ends, and when it is garbage."""
+        try:
+            yield
+        finally:
+            await self.close_idle(idle)
+
+    async def perform(self, exchange: Exchange, idle: Idle) -> None:
+        connection = idle.take(exchange.server) or self.new_connection()
+        exchange.connection = connection
+        is_complete = False
+        try:
+            is_complete = await self.transfer(exchange, connection.http)
+        finally:
+            is_reusable = exchange.detach() and is_complete
+            if connection.is_ours and not (is_reusable and idle.keep(exchange.server, connection)):
+                await self.disconnect(connection.http)
+
+    async def transfer(self, exchange: Exchange, http: HttpClient) -> bool:
+        """Returns whether the whole reply was read."""
+        async with http.stream(**exchange.request, extensions={"trace": exchange.trace_async}) as response:
+            exchange.response = response
+            async with contextlib.aclosing(response.aiter_bytes()) as parts:
+                async for part in parts:
+                    if exchange.take(part):
+                        return False
+        return True
+
+    async def disconnect(self, http: HttpClient) -> None:
+        with contextlib.suppress(RuntimeError):  # the end of the loop has cancelled httpx while it held a lock
+            await http.aclose()
+
+    async def close_idle(self, idle: Idle) -> None:
+        for connection in idle.take_all():
+            await self.disconnect(connection.http)
+
+    async def close(self) -> None:
+        """Closes the idle connections of the caller's process and loop. Busy ones are closed after their exchange."""
+        if idle := self.idle.pop(self.owner(), None):
+            await self.close_idle(idle)
+
+
+class BlockingPool(Pool):
+    """Runs an exchange in the caller's thread, or in a new one if the caller must be able to stop at once."""
+
+    http_class = httpx.Client
+    waiter = BlockingWaiter()
+
+    def owner(self) -> Owner:
+        return os.getpid(), None
+
+    async def run(self, exchange: Exchange, stop: Stop | None) -> None:
+        if stop is None:
+            await self.perform(exchange, self.own_idle())
+            return
+        done: concurrent.futures.Future[None] = concurrent.futures.Future()
+
+        def work() -> None:
+            try:
+                finish(self.perform(exchange, self.own_idle()))
+                done.set_result(None)
+            except BaseException as error:
+                done.set_exception(error)
+
+        threading.Thread(target=contextvars.copy_context().run, args=(work,), name="lethe", daemon=True).start()
+        try:
+            await self.waiter.wait(stop, done)
+        finally:
+            exchange.abort()
+        done.result()
+
+    async def transfer(self, exchange: Exchange, http: HttpClient) -> bool:
+        with http.stream(**exchange.request, extensions={"trace": exchange.trace}) as response:
+            exchange.response = response
+            return not any(exchange.take(part) for part in response.iter_bytes())
+
+    async def disconnect(self, http: HttpClient) -> None:
+        http.close()

@@ -1,0 +1,129 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Checks the arguments of calls, and turns them into parts of requests."""
+import datetime
+import re
+from collections.abc import Iterable, Mapping
+from types import EllipsisType
+from urllib.parse import quote
+
+from .errors import Invalid, problem_of, require
+from .payloads import Json
+
+Members = dict[str, object]
+Time = datetime.datetime | int  # with a time zone, or milliseconds since 1970
+Duration = datetime.timedelta | float | str  # a number is in seconds; a string has a unit, such as "30d"
+Unset = EllipsisType  # the default of a condition, so that a None by mistake cannot widen an erasure
+
+TEXT = r"[^\x00-\x1f\x7f\ud800-\udfff]*"
+CHANNEL = re.compile(rf"(0|[1-9][0-9]{{0,2}})/({TEXT})")
+NOT_IN_PATHS = ("", ".", "..")
+BAD_CHANNEL = (
+    "a channel is TYPE/ID, such as 2/room-1: TYPE is 0 to 255, and ID has no control character and is not empty, "
+    "'.' or '..'"
+)
+
+
+def given(members: Mapping[str, object]) -> Members:
+    return {name: value for name, value in members.items() if value is not None}
+
+
+def split(name: object) -> tuple[int, str]:
+    found = CHANNEL.fullmatch(name) if isinstance(name, str) else None
+    if not found or int(found[1]) > 255:
+        raise Invalid(problem_of("bad_channel", BAD_CHANNEL))
+    return int(found[1]), found[2]
+
+
+def channel_members(channel: str) -> Members:
+    channel_type, channel_id = split(channel)
+    require(channel_id not in NOT_IN_PATHS, BAD_CHANNEL, "bad_channel")
+    return {"channel_type": channel_type, "channel_id": channel_id}
+
+
+def prefix_members(prefix: str) -> Members:
+    """The id of a prefix can be empty: "2/" selects a whole type."""
+    channel_type, start = split(prefix)
+    return given({"channel_type": channel_type, "channel_prefix": start or None})
+
+
+def filter_members(prefix: str | None) -> Members:
+    return {} if prefix is None else prefix_members(prefix)
+
+
+def segment(name: str, value: object) -> str:
+    """Returns the value as one part of a path."""
+    is_valid = isinstance(value, str) and re.fullmatch(TEXT, value) and value not in NOT_IN_PATHS
+    require(is_valid, f"'{name}' must be a text without control characters, and not empty, '.' or '..'")
+    return quote(str.__str__(value), safe="")
+
+
+def path_of(channel: str) -> str:
+    members = channel_members(channel)
+    return f"/v1/channels/{members['channel_type']}/{segment('channel', members['channel_id'])}"
+
+
+def name_of(item: Json) -> str:
+    return f"{item['channel_type']}/{item['channel_id']}"
+
+
+def with_name(item: Json) -> Json:
+    return {**item, "channel": name_of(item)}
+
+
+def whole(name: str, value: int, lowest: int = 0, highest: int = 2**63 - 1) -> int:
+    is_whole = isinstance(value, int) and not isinstance(value, bool)
+    require(is_whole and lowest <= value <= highest, f"'{name}' must be a whole number from {lowest} to {highest}")
+    return value
+
+
+def seconds(name: str, value: float, lowest: float = 0) -> float:
+    is_valid = isinstance(value, (int, float)) and lowest <= value <= 86400
+    require(is_valid, f"'{name}' must be {lowest} to 86400 seconds")
+    return value
+
+
+def time_of(name: str, value: Time) -> str:
+    """A relative time is not allowed, because it would move between two attempts."""
+    if not isinstance(value, datetime.datetime):
+        require(isinstance(value, int), f"'{name}' must be a datetime, or milliseconds since 1970")
+        return str(whole(name, value))
+    require(value.utcoffset() is not None, f"'{name}' must have a time zone")
+    return value.isoformat(timespec="milliseconds")
+
+
+def period_members(since: Time | None, until: Time | None) -> Members:
+    times = {"since": since, "until": until}
+    return {name: time_of(name, value) for name, value in times.items() if value is not None}
+
+
+def duration_of(value: Duration | None) -> str | None:
+    if isinstance(value, datetime.timedelta):
+        value = value.total_seconds()
+    if isinstance(value, (int, float)):
+        return f"{value * 1000:.0f}ms"
+    return value
+
+
+def selector_of(
+    from_uid: str | Iterable[str] | Unset,
+    channel: str | Unset,
+    prefix: str | Unset,
+    before: Time | Unset,
+    everything: bool,
+) -> Members:
+    selector: Members = {"all": True} if everything else {}
+    if not isinstance(from_uid, Unset):
+        require(from_uid and isinstance(from_uid, Iterable), "'from_uid' must name a user, or a list of users")
+        if isinstance(from_uid, str):
+            selector["from_uid"] = from_uid
+        else:
+            selector["from_uids"] = list(from_uid)
+    if not isinstance(channel, Unset):
+        require(isinstance(prefix, Unset), "give 'channel' or 'prefix', not both")
+        selector |= channel_members(channel)
+    if not isinstance(prefix, Unset):
+        selector |= prefix_members(prefix)
+    if not isinstance(before, Unset):
+        selector["before"] = time_of("before", before)
+    require(selector, "give 'from_uid', 'channel', 'prefix' or 'before', or all=True")
+    return selector

@@ -1,0 +1,172 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Iterators over results that come in several replies.
+
+A stream holds no connection between two items, so one that is abandoned leaks nothing. Its source moves on only after
+a complete reply, so the iteration can continue after an error or a cancel.
+"""
+import collections
+from collections.abc import Callable, Mapping
+from typing import Generic, Self, TypeVar
+
+from .errors import Unavailable, problem_of
+from .parameters import Members, name_of, whole
+from .payloads import Json, message_of
+from .shapes import ExportedMessage
+from .transport import SCAN_TIME, Request, Transport
+from .waiting import Stop, Stopped, finish
+
+T = TypeVar("T")
+
+FIRST_PAGE = 16  # each page is twice as long as the one before, so a caller that stops early has read little
+MAX_PAGE = 1000
+SMALL_LIMIT = 100  # is read in one request
+EXPORT_BYTES = 4 << 20  # of one request
+
+
+class Source(Generic[T]):
+    is_endless = False
+    is_done = False
+    position: str | None = None
+
+    async def read(self, stop: Stop) -> list[T]:
+        """Returns the next items, which may be none."""
+        raise NotImplementedError
+
+
+class BaseStream(Generic[T]):
+    def __init__(self, source: Source[T], stop: Stop) -> None:
+        self._source = source
+        self._stop = stop
+        self._items: collections.deque[T] = collections.deque()
+
+    @property
+    def position(self) -> str | None:
+        """Of `history`, after its last message: a `tail` from here has all later messages, edits and deletes."""
+        return self._source.position
+
+    def close(self) -> None:
+        """Ends the iteration at once, also while it waits. Any thread or task can call it."""
+        self._stop.set()
+
+    async def _has_item(self) -> bool:
+        try:
+            self._stop.check()
+            while not self._items and not self._source.is_done:
+                self._items.extend(await self._source.read(self._stop))
+        except Stopped:
+            return False
+        return bool(self._items)
+
+
+class Stream(BaseStream[T]):
+    """For `for` and `with`."""
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> T:
+        if not finish(self._has_item()):
+            raise StopIteration
+        return self._items.popleft()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class AsyncStream(BaseStream[T]):
+    """For `async for` and `async with`."""
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        if not await self._has_item():
+            raise StopAsyncIteration
+        return self._items.popleft()
+
+    async def aclose(self) -> None:
+        self.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.close()
+
+
+class Pages(Source[T]):
+    """The items in `member` of a list. `filters` go with each request, and `start` only with the first."""
+
+    def __init__(
+        self,
+        net: Transport,
+        path: str,
+        member: str,
+        convert: Callable[[Json], T],
+        limit: int | None,
+        filters: Mapping[str, object] | None = None,
+        start: Mapping[str, object] | None = None,
+    ) -> None:
+        self.net = net
+        self.path = path
+        self.member = member
+        self.convert = convert
+        self.left = None if limit is None else whole("limit", limit)
+        self.filters = filters or {}
+        self.place = start or {}
+        self.size = limit if limit and limit <= SMALL_LIMIT else FIRST_PAGE
+        self.has_more = True
+        self.is_done = limit == 0
+
+    async def read(self, stop: Stop | None) -> list[T]:
+        query: Members = {**self.filters, **self.place, "limit": min(self.size, self.left or self.size)}
+        page = await self.net.read(Request("GET", self.path, query=query, expect=self.member), stop)
+        if "damaged" in page:
+            raise Unavailable(problem_of("damaged", f"damaged messages: {page['damaged']}"))
+        if page.get("unknown"):
+            raise Unavailable(problem_of("no_leader", f"the list is incomplete: {page['unknown']}"))
+        items = page[self.member]
+        self.place = {"cursor": page["next_cursor"]}
+        self.position = page.get("position")
+        self.size = min(2 * self.size, MAX_PAGE)
+        if self.left is not None:
+            self.left -= len(items)
+        self.has_more = page["more"]
+        self.is_done = not self.has_more or (self.left is not None and self.left <= 0)
+        return [self.convert(item) for item in items]
+
+
+class Reversed(Source[T]):
+    """Reads all pages, and then returns their items from the last to the first."""
+
+    def __init__(self, pages: Pages[T]) -> None:
+        self.pages = pages
+        self.items: list[T] = []
+
+    async def read(self, stop: Stop | None) -> list[T]:
+        while not self.pages.is_done:
+            self.items += await self.pages.read(stop)
+        self.position = self.pages.position
+        self.is_done = True
+        return self.items[::-1]
+
+
+class Export(Source[ExportedMessage]):
+    def __init__(self, net: Transport, selector: Members) -> None:
+        self.net = net
+        self.selector = selector
+        self.cursor: str | None = None
+
+    async def read(self, stop: Stop) -> list[ExportedMessage]:
+        request = Request("POST", "/v1/messages:export", self.selector, {"cursor": self.cursor}, silence=SCAN_TIME)
+        request.is_last_line = lambda line, size: "done" in line or size >= EXPORT_BYTES
+        lines = await self.net.read(request, stop)
+        self.is_done = "done" in lines[-1]
+        if self.is_done:
+            lines.pop()
+        for line in lines:
+            self.cursor = line.pop("cursor")
+        return [message_of(line) | {"channel": name_of(line)} for line in lines]

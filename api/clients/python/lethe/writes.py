@@ -1,0 +1,174 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Writes that take more than one request, or whose reply must be checked before it counts as a success."""
+import contextlib
+import secrets
+import time
+from collections.abc import Mapping
+
+from .errors import (
+    AlreadyDeleted,
+    Conflict,
+    Held,
+    Incomplete,
+    LetheError,
+    OutcomeUnknown,
+    Unavailable,
+    problem_of,
+    require,
+)
+from .parameters import Members, given, path_of, segment
+from .payloads import Json, payload_members
+from .shapes import Deleted, Erasure, StartedJob
+from .transport import MAX_WAIT, MAYBE_APPLIED, Attempts, Failed, Request, Transport, Write
+
+JOB_WAIT = 2  # seconds between two looks at the state of a job
+PAUSE = 0.2  # seconds before a node is asked again to wait
+
+
+def new_key() -> str:
+    return secrets.token_hex(16)
+
+
+def send_write(key: str) -> Write:
+    """The server looks for the key before it checks a condition. So a conflict shows that nothing was stored."""
+    return Write(retry_key=key, final_statuses=(409, 412))
+
+
+def message_body(message: Mapping[str, object], key: str) -> Members:
+    require("payload" in message, "a message must have a 'payload'")
+    require(message.get("from_uid"), "'from_uid' must name a user, so that its messages can be erased")
+    return given({**message, "client_msg_no": message.get("client_msg_no") or key}) | payload_members(
+        message["payload"]
+    )
+
+
+def condition(if_match: str | None, unless_empty: bool = False) -> dict[str, str]:
+    if if_match is not None:
+        require(not unless_empty, "give 'if_match' or 'unless_empty', not both")
+        return {"If-Match": if_match}
+    return {"If-Match": "*"} if unless_empty else {}
+
+
+def check_stored(results: list[Json]) -> None:
+    """Raises an error unless each message of a send is in its channel."""
+    if failed := [one for one in results if one.get("status", 200) >= 300]:
+        detail = f"{len(failed)} of {len(results)} messages were not stored, the first because: {failed[0]['detail']}"
+        raise Incomplete(problem_of(failed[0]["code"], detail, failed[0]["status"]) | {"results": results})
+    if any(one.get("deleted") for one in results):
+        detail = "'client_msg_no' belongs to a message that was deleted, so the message was not stored again"
+        raise AlreadyDeleted(problem_of("already_deleted", detail) | {"results": results})
+
+
+async def send_many(net: Transport, messages: list[Members], key: str) -> list[Json]:
+    """Repeats the whole request while a slot is unavailable. The keys keep a message from being stored twice."""
+    request = Request("POST", "/v1/messages:batch", {"messages": messages}, expect="results")
+    attempts = Attempts(net, Write(retry_key=key))
+    while True:
+        results: list[Json] = (await net.call(request, attempts)).value["results"]
+        failed = [one for one in results if one["status"] >= 500]
+        if not failed:
+            check_stored(results)
+            return results
+        may_have_stored = any(one["status"] < 300 or one["status"] in MAYBE_APPLIED for one in results)
+        await attempts.failed(Failed(failed[0], may_have_stored))
+
+
+async def delete(net: Transport, channel: str, selection: Members, options: Members, if_match: str | None) -> Deleted:
+    """A selection that depends on the state of the channel is first turned into ranges, which can be repeated."""
+    path = path_of(channel) + "/deletes"
+    request = Request("POST", path, given(selection | options), headers=condition(if_match), expect="ranges")
+    deleted: Deleted
+    if options["dry_run"]:
+        deleted = await net.read(request)
+    elif not any(selection.get(name) is not None for name in ("keep", "before", "clamp")):
+        deleted = await net.write(request)
+    else:
+        request.body = given(selection | options | {"dry_run": True})
+        deleted = await net.read(request)
+        deleted["dry_run"] = False
+        if ranges := deleted["ranges"]:
+            # With `clamp`, it also succeeds if the channel was forgotten meanwhile.
+            request.body = given(options | {"ranges": ranges, "clamp": True})
+            try:
+                deleted = await net.write(request)
+            except OutcomeUnknown as error:
+                error.problem["ranges"] = ranges
+                raise
+    return deleted
+
+
+async def remove(net: Transport, path: str) -> None:
+    """Removes a rule or a consumer."""
+    try:
+        await net.write(Request("DELETE", path, expect="name"))
+    except OutcomeUnknown as error:
+        if error.code != "not_found":  # an earlier attempt has removed it
+            raise
+
+
+async def start_job(net: Transport, body: Members) -> StartedJob:
+    """The salt is new for each call. With an old one, the server would return the old job and delete nothing."""
+    salt = new_key()
+    request = Request("POST", "/v1/messages:delete", given(body | {"salt": salt}), expect="id")
+    job = await net.write(request, Write(is_partial=True))
+    return {"job_id": job["id"], "salt": salt}
+
+
+async def state(net: Transport, path: str, expect: str, wait_for: str | None, wait: float) -> Json:
+    """Reads a delete or a job, until it has reached the state `wait_for` or `wait` seconds have passed."""
+    end = time.monotonic() + wait
+    while True:
+        hold = min(end - time.monotonic(), MAX_WAIT) if wait_for else 0
+        query = {"wait_for": wait_for if hold > 0 else None}
+        reply = await net.read(Request("GET", path, query=query, expect=expect, wait=hold))
+        has_stopped = reply.get("state") in ("failed", "cancelled")
+        if not wait_for or reply.get(f"{wait_for}_everywhere") or has_stopped or time.monotonic() >= end:
+            return reply
+        await net.waiter.wait(None, timeout=PAUSE)
+
+
+async def certificate(net: Transport, path: str, wait: float, job_id: str | None = None) -> str:
+    """Raises Conflict if the certificate is not ready after `wait` seconds."""
+    end = time.monotonic() + wait
+    while True:
+        hold = min(end - time.monotonic(), JOB_WAIT if job_id else MAX_WAIT)
+        try:
+            request = Request("GET", path + "/certificate", expect="signature", wait=hold)
+            return (await net.call(request, Attempts(net))).body.decode()
+        except (Conflict, Held, Unavailable) as error:
+            if job_id and not isinstance(error, Unavailable):
+                with contextlib.suppress(Unavailable):
+                    check_job(await net.read(Request("GET", path, expect="state")))
+            if isinstance(error, Held) or time.monotonic() >= end:
+                raise
+        await net.waiter.wait(None, timeout=PAUSE)
+
+
+def check_job(job: Json) -> None:
+    """Raises an error if the job will never have a certificate."""
+    if job["state"] == "held":
+        count = job["held_messages"]
+        detail = f"a legal hold keeps {count} messages, and the others are deleted: erase again when it is lifted"
+        raise Held(problem_of("held", detail, 423) | {"job_id": job["id"], "held_messages": count}) from None
+    if job["state"] in ("failed", "cancelled"):
+        detail = f"the job has ended in the state '{job['state']}', so messages may remain: erase again"
+        raise Incomplete(problem_of(job["state"], detail) | {"job_id": job["id"]}) from None
+
+
+def job_path(job_id: str) -> str:
+    return "/v1/jobs/" + segment("job_id", job_id)
+
+
+async def erase(net: Transport, body: Members, wait: float) -> Erasure:
+    end = time.monotonic() + wait
+    job = await start_job(net, body | {"erase": True})
+    try:
+        text = await certificate(net, job_path(job["job_id"]), end - time.monotonic(), job["job_id"])
+    except (Held, Incomplete):
+        raise
+    except LetheError as error:  # the detail of a Conflict names the nodes that have not finished
+        unknown = OutcomeUnknown(error.problem)
+        unknown.job_id = job["job_id"]
+        unknown.salt = job["salt"]
+        raise unknown from None
+    return {"job_id": job["job_id"], "salt": job["salt"], "certificate": text}

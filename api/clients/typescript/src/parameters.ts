@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+// Checks the arguments of calls, and turns them into parts of requests.
+import { demand } from "./errors.js";
+import type { Duration, Selector, Time } from "./options.js";
+import { type Json, hasLoneSurrogate, kindOf } from "./payloads.js";
+
+export type Members = Record<string, unknown>;
+
+const DAY = 86_400_000;
+const NOT_IN_PATHS = ["", ".", ".."];
+const BAD_CHANNEL =
+  "a channel is TYPE/ID, such as 2/room-1: TYPE is 0 to 255, and ID has no control character and is not empty, " +
+  "'.' or '..'";
+
+export const SELECTOR = ["fromUid", "channel", "prefix", "before", "all"] as const;
+
+/** Refuses unknown options. A misspelt `dryRun` would otherwise delete. */
+export function only<T extends object>(options: T, names: readonly (keyof T & string)[]): void {
+  demand(typeof options === "object" && options !== null, "the options must be an object");
+  for (const name of Object.keys(options)) {
+    const isKnown = name === "signal" || (names as readonly string[]).includes(name);
+    demand(isKnown, `unknown option '${name}': the options are ${[...names, "signal"].join(", ")}`);
+  }
+}
+
+function isName(text: unknown): text is string {
+  return typeof text === "string" && !/[\x00-\x1f\x7f]/.test(text) && !hasLoneSurrogate(text);
+}
+
+function split(name: unknown): [number, string] {
+  const found = isName(name) && /^(0|[1-9]\d{0,2})\/([^]*)$/.exec(name);
+  demand(found && Number(found[1]) <= 255, BAD_CHANNEL, "bad_channel");
+  return [Number(found[1]), found[2]];
+}
+
+export function channelMembers(channel: unknown): { channel_type: number; channel_id: string } {
+  const [type, id] = split(channel);
+  demand(!NOT_IN_PATHS.includes(id), BAD_CHANNEL, "bad_channel");
+  return { channel_type: type, channel_id: id };
+}
+
+/** The id of a prefix can be empty: "2/" selects a whole type. */
+function prefixMembers(prefix: unknown): Members {
+  const [type, start] = split(prefix);
+  return { channel_type: type, channel_prefix: start || undefined };
+}
+
+export function filterMembers(prefix: string | undefined): Members {
+  return prefix === undefined ? {} : prefixMembers(prefix);
+}
+
+/** Returns the value as one part of a path. */
+export function segment(name: string, value: unknown): string {
+  const isValid = isName(value) && !NOT_IN_PATHS.includes(value);
+  demand(isValid, `'${name}' must be a text without control characters, and not empty, '.' or '..'`);
+  return encodeURIComponent(value);
+}
+
+export function pathOf(channel: string): string {
+  const { channel_type, channel_id } = channelMembers(channel);
+  return `/v1/channels/${channel_type}/${encodeURIComponent(channel_id)}`;
+}
+
+export function nameOf(item: Json): string {
+  return `${item.channel_type}/${item.channel_id}`;
+}
+
+export function withName(item: Json): Json {
+  return { ...item, channel: nameOf(item) };
+}
+
+export function whole(name: string, value: number, lowest = 0, highest = Number.MAX_SAFE_INTEGER): number {
+  const isValid = Number.isInteger(value) && lowest <= value && value <= highest;
+  demand(isValid, `'${name}' must be a whole number from ${lowest} to ${highest}`);
+  return value;
+}
+
+export function milliseconds(name: string, value: number, lowest = 0): number {
+  const isValid = typeof value === "number" && lowest <= value && value <= DAY;
+  demand(isValid, `'${name}' must be ${lowest} to ${DAY} milliseconds`);
+  return value;
+}
+
+/** A relative time is not allowed, because it would move between two attempts. */
+export function timeOf(name: string, value: Time | undefined): number {
+  const time = kindOf(value) === "Date" ? Number(value) : value;
+  demand(Number.isSafeInteger(time), `'${name}' must be a Date, or milliseconds since 1970`);
+  return time as number;
+}
+
+export function optionalTime(name: string, value: Time | undefined): number | undefined {
+  return value === undefined ? undefined : timeOf(name, value);
+}
+
+export function durationOf(value: Duration | undefined): string | undefined {
+  return typeof value === "number" ? `${value}ms` : value;
+}
+
+/** The first argument of `erase` and its relatives is a user, a list of users, or the options. */
+export function selectorOptions<T extends Selector>(first: string | string[] | T, options: T | undefined): T {
+  const isOptions = kindOf(first) === "Object" && options === undefined;
+  return isOptions ? (first as T) : ({ ...options, fromUid: first } as T);
+}
+
+export function selectorMembers(selector: Selector): Members {
+  const members: Members = selector.all ? { all: selector.all } : {};
+  if ("fromUid" in selector) {
+    const users = selector.fromUid;
+    demand(users?.length, "'fromUid' must name a user, or a list of users");
+    members[typeof users === "string" ? "from_uid" : "from_uids"] = users;
+  }
+  if ("channel" in selector) {
+    demand(!("prefix" in selector), "give 'channel' or 'prefix', not both");
+    Object.assign(members, channelMembers(selector.channel));
+  }
+  if ("prefix" in selector) Object.assign(members, prefixMembers(selector.prefix));
+  if ("before" in selector) members.before = String(timeOf("before", selector.before));
+  demand(Object.keys(members).length > 0, "give 'fromUid', 'channel', 'prefix' or 'before', or 'all: true'");
+  return members;
+}

@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+// Iterators over results that come in several replies.
+//
+// A stream holds no connection between two items, so one that is abandoned leaks nothing. Its source moves on only
+// after a complete reply, so the iteration can continue after an error.
+import { Unavailable, problemOf } from "./errors.js";
+import { type Members, nameOf, whole } from "./parameters.js";
+import { type Json, messageOf } from "./payloads.js";
+import type { ExportedMessage, Stream } from "./shapes.js";
+import { SCAN_TIME, type Transport } from "./transport.js";
+import { checkSignal, inTurn, onAbort } from "./waiting.js";
+
+/** Each page is twice as long as the one before, so a caller that stops early has read little. */
+const FIRST_PAGE = 16;
+const MAX_PAGE = 1000;
+/** Is read in one request. */
+const SMALL_LIMIT = 100;
+/** Of one request. */
+const EXPORT_SIZE = 4 << 20;
+
+export interface Source<T> {
+  /** An abort ends an endless stream without an error. A part of another stream would look like the whole. */
+  readonly isEndless?: boolean;
+  readonly isDone?: boolean;
+  readonly position?: string | null;
+  /** Returns the next items, which may be none. */
+  read(signal: AbortSignal | undefined): Promise<T[]>;
+}
+
+/** The state is in the closure, so the stream also works behind a Proxy. */
+export function streamOf<T>(source: Source<T>, signal: AbortSignal | undefined): Stream<T> {
+  const control = new AbortController();
+  let items: T[] = [];
+  let taken = 0;
+
+  async function next(): Promise<IteratorResult<T>> {
+    const withdraw = onAbort(signal, () => control.abort());
+    try {
+      checkSignal(control.signal);
+      while (taken === items.length && !source.isDone) {
+        items = await source.read(control.signal);
+        taken = 0;
+      }
+      if (taken < items.length) return { done: false, value: items[taken++] };
+    } catch (error) {
+      if (!control.signal.aborted) throw error;
+      if (!source.isEndless) checkSignal(signal);
+    } finally {
+      withdraw();
+    }
+    return { done: true, value: undefined };
+  }
+
+  const stream: Stream<T> = {
+    get position() {
+      return source.position ?? null;
+    },
+    close: () => control.abort(),
+    next: () => inTurn(source, "next", next),
+    return: async () => {
+      control.abort();
+      return { done: true, value: undefined };
+    },
+    [Symbol.asyncIterator]: () => stream,
+  };
+  return stream;
+}
+
+interface List<T> {
+  path: string;
+  /** The member of a page that has the items. */
+  member: string;
+  convert(item: Json): T;
+  limit: number | undefined;
+  /** Go with each request. */
+  filters?: Members;
+  /** Goes only with the first request. */
+  start?: Members;
+}
+
+export class Pages<T> implements Source<T> {
+  isDone: boolean;
+  hasMore = true;
+  position: string | null = null;
+  private place: Members;
+  private left: number;
+  private size: number;
+
+  constructor(private readonly net: Transport, private readonly list: List<T>) {
+    this.place = list.start ?? {};
+    this.left = list.limit === undefined ? Infinity : whole("limit", list.limit);
+    this.size = this.left <= SMALL_LIMIT ? this.left : FIRST_PAGE;
+    this.isDone = this.left === 0;
+  }
+
+  async read(signal: AbortSignal | undefined): Promise<T[]> {
+    const { path, member, filters, convert } = this.list;
+    const query = { ...filters, ...this.place, limit: Math.min(this.size, this.left) };
+    const page = await this.net.read({ method: "GET", path, query, expect: member, signal });
+    if (page.damaged) throw new Unavailable(problemOf("damaged", `damaged messages: ${JSON.stringify(page.damaged)}`));
+    if (page.unknown) throw new Unavailable(problemOf("no_leader", `the list is incomplete: ${page.unknown}`));
+    const items: Json[] = page[member];
+    this.place = { cursor: page.next_cursor };
+    this.position = page.position ?? null;
+    this.size = Math.min(2 * this.size, MAX_PAGE);
+    this.left -= items.length;
+    this.hasMore = page.more;
+    this.isDone = !this.hasMore || this.left <= 0;
+    return items.map((item) => convert(item));
+  }
+}
+
+/** Reads all pages, and then returns their items from the last to the first. */
+export class Reversed<T> implements Source<T> {
+  isDone = false;
+  position: string | null = null;
+  private readonly items: T[] = [];
+
+  constructor(private readonly pages: Pages<T>) {}
+
+  async read(signal: AbortSignal | undefined): Promise<T[]> {
+    while (!this.pages.isDone) this.items.push(...(await this.pages.read(signal)));
+    this.position = this.pages.position;
+    this.isDone = true;
+    return this.items.reverse();
+  }
+}
+
+export class Export implements Source<ExportedMessage> {
+  isDone = false;
+  private cursor?: string;
+
+  constructor(private readonly net: Transport, private readonly selector: Members) {}
+
+  async read(signal: AbortSignal | undefined): Promise<ExportedMessage[]> {
+    const lines: Json[] = await this.net.read({
+      method: "POST",
+      path: "/v1/messages:export",
+      body: this.selector,
+      query: { cursor: this.cursor },
+      silence: SCAN_TIME,
+      isLastLine: (line, size) => "done" in line || size >= EXPORT_SIZE,
+      signal,
+    });
+    const last = lines[lines.length - 1];
+    this.isDone = "done" in last;
+    this.cursor = last.cursor;
+    if (this.isDone) lines.pop();
+    return lines.map(({ cursor: _, ...line }) => ({ ...messageOf(line), channel: nameOf(line) }));
+  }
+}

@@ -1,0 +1,231 @@
+// SPDX-License-Identifier: Apache-2.0
+// Writes that take more than one request, or whose reply must be checked before it counts as a success.
+import {
+  AlreadyDeleted,
+  Conflict,
+  Held,
+  Incomplete,
+  LetheError,
+  OutcomeUnknown,
+  Unavailable,
+  demand,
+  problemOf,
+} from "./errors.js";
+import type { BatchOptions, DeleteOptions, JobOptions, NewMessage, StateOptions } from "./options.js";
+import {
+  type Members,
+  durationOf,
+  milliseconds,
+  optionalTime,
+  pathOf,
+  segment,
+  selectorMembers,
+} from "./parameters.js";
+import { type Json, payloadMembers } from "./payloads.js";
+import type { Deleted, Erasure, Job, Sent, StartedJob } from "./shapes.js";
+import { Attempts, type Call, Failed, MAX_WAIT, MAYBE_APPLIED, type Transport, type Write } from "./transport.js";
+import { now, sleep } from "./waiting.js";
+
+/** The time between two looks at the state of a job. */
+const JOB_WAIT = 2000;
+/** The pause before a node is asked again to wait. */
+const PAUSE = 200;
+
+function hex(bytes: Uint8Array): string {
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
+/** Returns nothing in Node 18 and React Native, which have no global `crypto`. */
+function newSecret(): string | undefined {
+  return globalThis.crypto?.getRandomValues ? hex(globalThis.crypto.getRandomValues(new Uint8Array(16))) : undefined;
+}
+
+/** A retry key must be unique, but need not be secret. */
+export function newKey(): string {
+  return newSecret() ?? Date.now().toString(16) + hex(new Uint8Array(12).map(() => 256 * Math.random()));
+}
+
+/** The server looks for the key before it checks a condition. So a conflict shows that nothing was stored. */
+export function sendWrite(key: string): Write {
+  return { retryKey: key, finalStatuses: [409, 412] };
+}
+
+export function messageBody(message: NewMessage, key: string): Members {
+  demand(message.fromUid, "'fromUid' must name a user, so that its messages can be erased");
+  return {
+    ...payloadMembers(message.payload),
+    from_uid: message.fromUid,
+    client_msg_no: message.clientMsgNo || key,
+    ttl: durationOf(message.ttl),
+    timestamp: optionalTime("timestamp", message.timestamp),
+  };
+}
+
+export function condition({ ifMatch, unlessEmpty }: BatchOptions): Record<string, string> {
+  if (ifMatch === undefined) return unlessEmpty ? { "If-Match": "*" } : {};
+  demand(!unlessEmpty, "give 'ifMatch' or 'unlessEmpty', not both");
+  return { "If-Match": ifMatch };
+}
+
+/** Throws an error unless each message of a send is in its channel. */
+export function checkStored(results: Json[]): void {
+  const failed = results.filter((one) => one.status >= 300);
+  if (failed.length > 0) {
+    const [{ code, status, detail: cause }] = failed;
+    const detail = `${failed.length} of ${results.length} messages were not stored, the first because: ${cause}`;
+    throw new Incomplete({ ...problemOf(code, detail, status), results });
+  }
+  if (results.some((one) => one.deleted)) {
+    const detail = "'clientMsgNo' belongs to a message that was deleted, so the message was not stored again";
+    throw new AlreadyDeleted({ ...problemOf("already_deleted", detail), results });
+  }
+}
+
+/** Repeats the whole request while a slot is unavailable. The keys keep a message from being stored twice. */
+export async function sendMany(
+  net: Transport,
+  messages: Members[],
+  key: string,
+  signal?: AbortSignal,
+): Promise<Sent[]> {
+  const call: Call = { method: "POST", path: "/v1/messages:batch", body: { messages }, expect: "results", signal };
+  const attempts = new Attempts(net, signal, { retryKey: key });
+  for (;;) {
+    const results: Json[] = (await net.call(call, attempts)).value.results;
+    const failed = results.find((one) => one.status >= 500);
+    if (!failed) {
+      checkStored(results);
+      return results;
+    }
+    const mayHaveStored = results.some((one) => one.status < 300 || MAYBE_APPLIED.includes(one.status));
+    await attempts.failed(new Failed(failed, mayHaveStored));
+  }
+}
+
+/** A selection that depends on the state of the channel is first turned into ranges, which can be repeated. */
+export async function deleteIn(
+  net: Transport,
+  channel: string,
+  selection: Members,
+  options: DeleteOptions,
+): Promise<Deleted> {
+  const { erase, reason, operator, dryRun, signal } = options;
+  const callWith = (members: Members): Call => ({
+    method: "POST",
+    path: pathOf(channel) + "/deletes",
+    body: { erase, reason, operator, ...members },
+    headers: condition(options),
+    expect: "ranges",
+    signal,
+  });
+  const dependsOnState = "keep" in selection || "before" in selection || selection.clamp;
+  if (!dryRun && !dependsOnState) return net.write(callWith(selection));
+  const plan: Deleted = await net.read(callWith({ ...selection, dry_run: true }));
+  if (dryRun) return plan;
+  if (plan.ranges.length === 0) return { ...plan, dry_run: false };
+  try {
+    // With `clamp`, it also succeeds if the channel was forgotten meanwhile.
+    return await net.write(callWith({ ranges: plan.ranges, clamp: true }));
+  } catch (error) {
+    if (error instanceof OutcomeUnknown) error.problem.ranges = plan.ranges;
+    throw error;
+  }
+}
+
+/** Removes a rule or a consumer. */
+export async function remove(net: Transport, path: string, signal?: AbortSignal): Promise<void> {
+  try {
+    await net.write({ method: "DELETE", path, expect: "name", signal });
+  } catch (error) {
+    const wasRemovedBefore = error instanceof OutcomeUnknown && error.code === "not_found"; // by an earlier attempt
+    if (!wasRemovedBefore) throw error;
+  }
+}
+
+/**
+ * The salt is new for each call. With an old one, the server would return the old job and delete nothing.
+ * Without `crypto`, the server chooses the salt, and a retry starts a second job for the same messages.
+ */
+export async function startJob(net: Transport, options: JobOptions, erase?: boolean): Promise<StartedJob> {
+  const { block, forgetChannels, reason, operator, signal } = options;
+  const salt = newSecret();
+  const body = { ...selectorMembers(options), erase, block, forget_channels: forgetChannels, reason, operator, salt };
+  const call: Call = { method: "POST", path: "/v1/messages:delete", body, expect: "id", signal };
+  const job = await net.write(call, { isPartial: true });
+  return { job_id: job.id, salt: salt ?? job.salt };
+}
+
+/** Reads a delete or a job, until it has reached the state `waitFor` or the time `wait` has passed. */
+export async function state(
+  net: Transport,
+  path: string,
+  expect: string,
+  options: StateOptions<string>,
+): Promise<Json> {
+  const { waitFor, signal } = options;
+  const end = now() + milliseconds("wait", options.wait ?? 30_000);
+  for (;;) {
+    const wait = waitFor ? Math.min(end - now(), MAX_WAIT) : 0;
+    const query = { wait_for: wait > 0 ? waitFor : undefined };
+    const reply = await net.read({ method: "GET", path, query, wait, expect, signal });
+    const hasStopped = reply.state === "failed" || reply.state === "cancelled";
+    if (!waitFor || reply[`${waitFor}_everywhere`] || hasStopped || now() >= end) return reply;
+    await sleep(PAUSE, signal);
+  }
+}
+
+export function jobPath(jobId: string): string {
+  return "/v1/jobs/" + segment("jobId", jobId);
+}
+
+/** Throws an error if the job will never have a certificate. */
+async function checkJob(net: Transport, path: string, signal?: AbortSignal): Promise<void> {
+  let job: Job;
+  try {
+    job = await net.read({ method: "GET", path, expect: "state", signal });
+  } catch (error) {
+    if (error instanceof Unavailable) return;
+    throw error;
+  }
+  if (job.state === "held") {
+    const count = job.held_messages;
+    const detail = `a legal hold keeps ${count} messages, and the others are deleted: erase again when it is lifted`;
+    throw new Held({ ...problemOf("held", detail, 423), job_id: job.id, held_messages: count });
+  }
+  if (job.state === "failed" || job.state === "cancelled") {
+    const detail = `the job has ended in the state '${job.state}', so messages may remain: erase again`;
+    throw new Incomplete({ ...problemOf(job.state, detail), job_id: job.id });
+  }
+}
+
+/** path: of a delete or a job. Throws Conflict if the certificate is not ready after the time `wait`. */
+export async function certificate(net: Transport, path: string, wait: number, signal?: AbortSignal): Promise<string> {
+  const isJob = path.startsWith("/v1/jobs/");
+  const end = now() + wait;
+  for (;;) {
+    const hold = Math.min(end - now(), isJob ? JOB_WAIT : MAX_WAIT);
+    const call: Call = { method: "GET", path: path + "/certificate", wait: hold, expect: "signature", signal };
+    try {
+      return (await net.call(call)).text;
+    } catch (error) {
+      if (isJob && (error instanceof Conflict || error instanceof Held)) await checkJob(net, path, signal);
+      const mayComeLater = error instanceof Conflict || error instanceof Unavailable;
+      if (!mayComeLater || now() >= end) throw error;
+    }
+    await sleep(PAUSE, signal);
+  }
+}
+
+export async function erase(net: Transport, options: JobOptions, wait: number): Promise<Erasure> {
+  const end = now() + wait;
+  const job = await startJob(net, options, true);
+  try {
+    return { ...job, certificate: await certificate(net, jobPath(job.job_id), end - now(), options.signal) };
+  } catch (error) {
+    if (error instanceof Held || error instanceof Incomplete) throw error;
+    if (!(error instanceof LetheError) && !options.signal?.aborted) throw error;
+    // The detail of a Conflict names the nodes that have not finished.
+    const problem = error instanceof LetheError ? error.problem : problemOf("aborted", "the call was aborted");
+    throw Object.assign(new OutcomeUnknown(problem), { jobId: job.job_id, salt: job.salt });
+  }
+}

@@ -1,0 +1,196 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The Python client in the programs that hold it. Arguments: the address of a node, and a free port."""
+import asyncio
+import concurrent.futures
+import contextlib
+import gc
+import logging
+import multiprocessing
+import os
+import pickle
+import random
+import sys
+import threading
+import time
+
+import httpx
+
+import lethe
+
+SERVER = sys.argv[1]
+NO_SERVER = f"127.0.0.1:{sys.argv[2]}"
+PATIENCE = 60
+LONG = 3600  # a wait that only `close` can end in time
+
+
+def open_files():
+    gc.collect()
+    return len(os.listdir("/proc/self/fd"))
+
+
+@contextlib.contextmanager
+def raises(kind):
+    try:
+        yield
+    except kind as error:
+        assert str(pickle.loads(pickle.dumps(error))) == str(error)  # task queues send errors to another process
+    else:
+        raise AssertionError(f"no {kind.__name__}")
+
+
+def test_threads_and_forks_get_their_own_replies():
+    client = lethe.Client(SERVER)
+
+    def read(channel):
+        for _ in range(20):
+            assert client.channel(channel)["channel"] == channel
+
+    read("9/parent")
+    children = [multiprocessing.get_context("fork").Process(target=read, args=(f"9/{n}",)) for n in range(4)]
+    for child in children:
+        child.start()
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        list(pool.map(read, [f"9/thread-{n}" for n in range(4)]))
+    for child in children:
+        child.join(PATIENCE)
+        assert child.exitcode == 0
+
+
+def test_cancels_leave_no_socket():
+    async def visit(client):
+        for _ in range(60):
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(client.channel("9/cancels"), random.uniform(0, 0.01))
+
+    async def main():
+        async with lethe.AsyncClient(SERVER) as client:
+            await asyncio.gather(*(visit(client) for _ in range(4)))
+            assert (await client.channel("9/after"))["channel"] == "9/after"
+
+    before = open_files()
+    asyncio.run(main())
+    assert open_files() <= before
+
+
+def test_close_ends_a_quiet_stream_and_its_connection():
+    client = lethe.Client(SERVER, timeout=LONG)
+    lethe.tail.MAX_WAIT = lethe.sync.MAX_WAIT = 45
+    for stream in (client.tail("9/quiet", heartbeat=LONG), client.watch({}, ["9/quiet"], heartbeat=LONG)):
+        reader = threading.Thread(target=list, args=(stream,), daemon=True)
+        reader.start()
+        time.sleep(0.2)
+        stream.close()
+        reader.join(30)
+        assert not reader.is_alive()
+        for thread in threading.enumerate():
+            if thread.name == "lethe":
+                thread.join(30)
+                assert not thread.is_alive(), "the long poll goes on"
+
+
+def test_an_async_tail_survives_a_cancel_and_ends_with_its_client():
+    async def main():
+        client = lethe.AsyncClient(SERVER)
+        tail = client.tail("9/survivor", after_seq=0, heartbeat=LONG)
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(anext(tail), 0.1)
+        await client.send("9/survivor", "a", from_uid="ann")
+        assert (await anext(tail))["message"]["payload"] == "a"
+        history = client.history("9/survivor")
+        waiting = asyncio.ensure_future(anext(tail, "ended"))
+        await client.close()
+        assert await asyncio.wait_for(waiting, PATIENCE) == "ended"
+        assert len([one async for one in history]) == 1
+
+    asyncio.run(main())
+
+
+def test_a_delete_during_scrolling_reaches_the_page():
+    """The page is read, then its message is deleted and another thread syncs, and only then the page arrives."""
+    plain, cache, room = lethe.Client(SERVER), {}, "9/race"
+    plain.batch(room, [{"payload": n, "from_uid": "ann"} for n in range(1, 5)])
+    plain.sync(cache, [room], newest=1)
+    syncing = threading.Thread(target=plain.sync, args=(cache, [room]))
+
+    def overtake(response):
+        response.read()
+        plain.delete(room, 2)
+        syncing.start()
+        syncing.join(0.3)
+
+    lethe.Client(SERVER, http_client=httpx.Client(event_hooks={"response": [overtake]})).load_older(cache, room)
+    syncing.join(PATIENCE)
+    assert [one["payload"] for one in cache[room]["messages"]] == [1, 3, 4]
+
+
+def test_more_channels_than_one_request_takes():
+    client, cache = lethe.Client(SERVER), {}
+    rooms = [f"9/many-{n}" for n in range(1100)]
+    client.sync(cache, rooms, newest=1)
+    threading.Timer(0.1, client.send, (rooms[-1], "a"), {"from_uid": "ann"}).start()
+    assert client.sync(cache, rooms, wait=PATIENCE) == rooms[-1:]
+
+
+def test_a_store_that_has_not_finished_confirms_nothing():
+    class Store:
+        def cursor(self):
+            return None
+
+        def clear(self):
+            pass
+
+        def commit(self, _cursor):
+            pass
+
+    async def coroutine(*_):
+        pass
+
+    def generator(*_):
+        yield
+
+    client = lethe.Client(SERVER)
+    client.send("9/store", "a", from_uid="ann")
+    for put in (coroutine, generator):
+        Store.put = put
+        with raises(lethe.Invalid):
+            client.feed("unfinished", Store(), prefix="9/store")
+        assert client.consumer("unfinished")["state"] == "pending"
+    client.remove_consumer("unfinished")
+
+
+def test_own_http_client():
+    seen = []
+    own = httpx.Client(event_hooks={"request": [seen.append]})
+    with lethe.Client(SERVER, token="secret", http_client=own) as client:
+        with contextlib.suppress(lethe.Denied):
+            client.channel("9/own")
+    assert seen[0].headers["Authorization"] == "Bearer secret" and not own.is_closed
+
+    shared = lethe.AsyncClient(SERVER, http_client=httpx.AsyncClient())
+    made = lethe.AsyncClient(SERVER, http_client=httpx.AsyncClient)
+    for client in (shared, made, made):
+        asyncio.run(client.channel("9/own"))
+    with raises(lethe.Invalid):
+        asyncio.run(shared.channel("9/own"))
+
+
+def test_proxy_variables_are_ignored_and_retries_are_logged():
+    os.environ["http_proxy"] = os.environ["all_proxy"] = f"http://{NO_SERVER}"
+    os.environ.pop("no_proxy", None)
+    os.environ.pop("NO_PROXY", None)
+    lethe.Client(SERVER, retry_for=0).channel("9/direct")
+
+    lines = []
+    handler = logging.Handler()
+    handler.emit = lambda record: lines.append(record.getMessage())
+    logging.getLogger("lethe").addHandler(handler)
+    logging.getLogger("lethe").setLevel(logging.INFO)
+    with raises(lethe.Unavailable):
+        lethe.Client(NO_SERVER, retry_for=0.2).send("9/none", "a", from_uid="ann")
+    assert "retrying" in lines[0] and NO_SERVER in lines[0], lines
+
+
+for name, test in list(globals().items()):
+    if name.startswith("test_"):
+        print(name, flush=True)
+        test()
