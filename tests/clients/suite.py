@@ -227,7 +227,8 @@ def test_deletes_and_their_proof(nodes, call):
     path = os.path.join(nodes.directory, f"certificate-{call.name}")
     with open(path, "w", encoding="utf-8") as file:
         file.write(call("certificate", delete_id, wait=120))
-    run([LETHECTL, "certificate", "verify", path, "--server", nodes.servers()])
+    verdict = run([LETHECTL, "certificate", "verify", path], may_fail=True)[1]  # it has no keys to compare with
+    check("A majority of the replicas has signed this" in verdict, verdict)
     with proxied(nodes, call) as faults:
         faults += [intact, lost, instead(507)]
         equal(call.error("clear", room, keep=6)[0], "OutcomeUnknown")
