@@ -252,15 +252,27 @@ def test_an_erasure_that_has_not_finished_fails(nodes, call):
     user = f"unfinished-{call.name}"
     pending = refusal(409, "conflict")
     with proxied(nodes, call) as faults:
-        faults += [intact, pending, altered(lambda job: job.update(state="held", held_messages=3))]
-        equal((call.error("erase", user), call.last["problem"]["held_messages"]), (["Held", "held"], 3))
         faults += [intact, pending, altered(lambda job: job.update(state="cancelled"))]
         equal(call.error("erase", user), ["Incomplete", "cancelled"])
         faults += [intact, pending]
         equal(call.error("erase", user, wait=0), ["OutcomeUnknown", "conflict"])
         check(call("job_certificate", call.last["job_id"], wait=120))
-        faults.append(refusal(423, "held"))
-        equal(call.error("delete", "2/held", 1), ["Held", "held"])
+
+
+def test_a_legal_hold(_nodes, call):
+    name = f"held-{call.name}"
+    room = f"10/{name}"
+    call.fill(room, 3, name)
+    call.fill(f"11/{name}", 1, name)
+    call("request", "PUT", f"/v1/admin/holds/{name}", body={"channel_type": 10, "channel_id": name, "reason": "a case"})
+    equal(call.error("delete", room, 1), ["Held", "held"])
+    equal(call.error("clear", room), ["Held", "held"])
+    equal(call.error("edit", room, 1, "a", expected_version=1), ["Held", "held"])
+    equal((call.error("erase", name), call.last["problem"]["held_messages"]), (["Held", "held"], 3))
+    equal(call("count", name)["messages"], 3)
+    call("request", "DELETE", f"/v1/admin/holds/{name}", query={"reason": "closed"}, repeatable=True)
+    call("erase", name)
+    equal(call("count", name)["messages"], 0)
 
 
 def test_an_export_of_several_requests(nodes, call):
