@@ -1984,8 +1984,24 @@ paths:
           minimum: 0
           maximum: 4095
         example: 0
+      - name: saved
+        in: query
+        description: >-
+          Returns nothing, and records that you have just saved a complete backup, for `last_backup` of `/v1/cluster`. The value
+          is the `identity` of the cluster in that backup (409 for another one). Other parameters are ignored.
+          `lethectl backup` sends this by itself.
+        schema:
+          type: string
+          maxLength: 16
       - $ref: '#/components/parameters/pretty'
       responses:
+        '204':
+          description: With `saved`, the time was recorded.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
         '200':
           description: The snapshot. It is not encrypted.
           headers:
@@ -2526,8 +2542,8 @@ paths:
       - admin
       summary: Lists the alarms of all nodes.
       description: >-
-        `nospace`, `slow_disk`, `stale_credentials`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
-        `clock_jumped` confirms the new time for all nodes, and expiry continues. `diverged`, `corrupt`, `other_cluster` and
+        `nospace`, `slow_disk`, `stale_credentials`, `old_nodes`, `missing_nodes`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
+        `clock_jumped` confirms the new time for all nodes, and expiry continues. `diverged`, `corrupt`, `other_cluster`, `cluster_replaced` and
         `node_replaced` remain until they are cleared, also after a restart.
         `overdue` has the oldest item of each kind of background work that is late, for each node.
       parameters:
@@ -3051,6 +3067,7 @@ components:
       - node_removed
       - new_data_directory
       - old_data_directory
+      - cluster_replaced
       - too_stale
       - proven_lost
       - unready
@@ -3106,6 +3123,7 @@ components:
         node_removed: '503: this node was removed from the cluster'
         new_data_directory: '503: the cluster knows this node with a different data directory'
         old_data_directory: '503: this node''s data directory is an outdated copy'
+        cluster_replaced: '503: a restore has replaced this node''s cluster: see ''lethectl alarm list'''
         too_stale: '503: this node''s replica is behind, or may have missed deletes'
         proven_lost: '503: another leader replaced the command before it was committed'
         unready: '503: this replica is not ready to serve requests'
@@ -4380,6 +4398,10 @@ components:
         replica_count:
           type: integer
           format: int64
+        replicas_up:
+          type: integer
+          format: int64
+          description: Replicas on nodes that are up, after the change, in the slot that has the fewest.
         done:
           type: boolean
           description: Every slot is held by exactly the nodes that should hold it.
@@ -4484,6 +4506,37 @@ components:
           format: int64
           description: replicas of each slot, if there are enough nodes
           example: 3
+        copies:
+          type: object
+          properties:
+            up:
+              type: integer
+              format: int64
+              description: Voting replicas on nodes that are up, in the slot that has the fewest.
+            wanted:
+              type: integer
+              format: int64
+              description: >-
+                `replica_count`, or the number of nodes if that is lower. Nodes of `cluster.members` count before they have
+                joined.
+          required:
+          - up
+          - wanted
+        last_backup:
+          type:
+          - object
+          - 'null'
+          description: The last complete backup, full or differential. null if there was none since the cluster began or was restored.
+          properties:
+            ended_at:
+              type: integer
+              format: int64
+            age_ms:
+              type: integer
+              format: int64
+          required:
+          - ended_at
+          - age_ms
         nodes:
           type: array
           items:
@@ -5278,6 +5331,9 @@ components:
           - stale_credentials
           - other_cluster
           - node_replaced
+          - cluster_replaced
+          - old_nodes
+          - missing_nodes
         node:
           type: integer
           format: int64

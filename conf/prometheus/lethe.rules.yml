@@ -56,6 +56,14 @@ groups:
           summary: "{{ $value }} slots led by {{ $labels.instance }} would lose their majority if one more node fails"
           description: "All nodes are up, but some do not reach each other."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethequorumatrisk
+      - alert: LetheNodesMissing
+        expr: max by (job, cluster) (lethe_alarms{kind="missing_nodes"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Slots have fewer copies than configured"
+          description: "Nodes of cluster.members have not joined the cluster. 'lethectl alarm list' names them."
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethenodesmissing
       - alert: LetheLeadersUnstable
         expr: >
           increase(lethe_leader_changes_total[15m]) > 4 * lethe_slots
@@ -220,6 +228,14 @@ groups:
           summary: "{{ $labels.instance }} has found damaged data on its disk"
           description: "It is repaired from other replicas, if they have it. This alert ends when the alarm is cleared."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethedatadamaged
+      - alert: LetheBackupOld
+        expr: time() - max by (job, cluster) (lethe_last_backup_timestamp_seconds) > 25 * 3600
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ if gt $value 1e9 }}The cluster has never been backed up{{ else }}The last complete backup ended {{ $value | humanizeDuration }} ago{{ end }}"
+          description: "A restore would lose all later messages, and undo all later deletes."
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethebackupold
       - alert: LetheSnapshotOld
         expr: time() - lethe_rocksdb_oldest_snapshot_timestamp_seconds > 7200
         for: 5m
@@ -246,6 +262,13 @@ groups:
           summary: "{{ $labels.instance }} has the data of another cluster than the nodes that call it"
           description: "It refuses writes. It may have started without its volume."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#letheothercluster
+      - alert: LetheOldNodes
+        expr: lethe_alarms{kind=~"cluster_replaced|old_nodes"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Nodes from before a restore are running: {{ $labels.instance }} has the alarm {{ $labels.kind }}"
+          description: "They refuse all requests, and no delete reaches their data."
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#letheoldnodes
       - alert: LetheNodeReplaced
         expr: lethe_alarms{kind="node_replaced"} > 0
         labels: {severity: warning}

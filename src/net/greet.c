@@ -147,12 +147,31 @@ static enum err check_compatible(struct net *net, const struct hello *hello, con
     return OK;
 }
 
+bool net_greet_is_successor(const struct net_link *link, const struct hello *hello)
+{
+    const struct net *net = link->net;
+    bool is_authentic = net->tls == NULL || net_tls_check(net->tls, link->session, hello->name, NULL) == OK;
+    return is_authentic && bytes_is_equal(hello->cluster_id, bytes_of_string(net->cluster_id)) &&
+           cluster_identity_replaces(&hello->identity, &net->identity);
+}
+
 /* Refuses a peer that has data of another cluster. An empty data directory belongs to no cluster, so it passes. */
 static enum err check_cluster(struct net *net, const struct hello *hello, struct why *why)
 {
     const struct cluster_identity *own = &net->identity, *theirs = &hello->identity;
     if (cluster_identity_is_none(own) || cluster_identity_is_none(theirs) || cluster_identity_is_same(own, theirs))
         return OK;
+    if (cluster_identity_replaces(own, theirs)) {
+        (void)why_set(why, ERR_WRONG_IDENTITY,
+                      "a restore has replaced the cluster of node %s: start that node with an empty data directory",
+                      hello->name);
+        return net_greet_refuse(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
+    }
+    if (cluster_identity_replaces(theirs, own)) { /* it may be a spare node, so give no advice */
+        (void)why_set(why, ERR_WRONG_IDENTITY, "node %s belongs to a cluster that was restored from that of node %s",
+                      hello->name, net->name);
+        return net_greet_refuse(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
+    }
     (void)why_set(why, ERR_WRONG_IDENTITY,
                   "node %s has data of the cluster %s, node %s of the cluster %s: start one of "
                   "them with an empty data directory, after an export if its messages are needed",
@@ -286,10 +305,12 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
         has_ids ? net_find_peer(net, hello->node) : find_named(net, hello->name, hello->incarnation);
     *ret_peer = peer;
     enum err err = check_certificate(link, hello, why);
+    /* An old node is reported even if it expects another name here: a restore may rename the nodes. */
+    bool is_old_node = err == OK && cluster_identity_replaces(&net->identity, &hello->identity);
     if (err == OK)
         err = check_compatible(net, hello, expected, why);
     bool is_call = expected == NULL && hello->to != 0; /* a HELLO without a receiver is only a probe (probe.c) */
-    if (err == OK && is_call && !is_peer_blank && net->events.on_called != NULL)
+    if ((err == OK || is_old_node) && is_call && !is_peer_blank && net->events.on_called != NULL)
         net->events.on_called(hello->node, hello->name, &hello->identity, net->events.arg);
     if (err == OK)
         err = check_cluster(net, hello, why);

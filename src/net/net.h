@@ -77,8 +77,9 @@ struct net_events {
     /* A connection broke. is_gone: the peer closed it, so its process has probably ended. Otherwise the peer was
      * silent, sent invalid data or was removed. Unsent data is lost. */
     void (*on_peer_down)(node_id peer, bool is_gone, void *arg);
-    /* A handshake with a member was refused, by the peer if is_by_peer, else by this node. text is valid during the
-     * call. Must not call functions of this module. May be NULL. */
+    /* A handshake with a member was refused, by the peer if is_by_peer, else by this node. err is ERR_REPLACED
+     * if this node has connected to the member's address, and found the successor of its cluster there. text is valid
+     * during the call. Must not call functions of this module. May be NULL. */
     void (*on_peer_refused)(node_id peer, bool is_by_peer, enum err err, const char *text, void *arg);
     /* Called when a node that belongs to a cluster connects and regards this node as a member. A blank node thus learns
      * that the cluster exists, and that it must not create a new one. The handshake may still be refused. If that node

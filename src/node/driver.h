@@ -85,7 +85,8 @@ MUST_USE enum err node_admits(const struct node *node, node_id peer, uint64_t in
 void node_explain_blank(const struct node *node, node_id member, struct why *why);
 /* Reports a failed handshake: the other node refused this one (is_by_peer), or this one refused the other. If this
  * node was refused, it may have been removed (ERR_REMOVED), have another data directory than before
- * (ERR_NEW_DIRECTORY), or have an older copy of its directory (ERR_OLD_DIRECTORY). */
+ * (ERR_NEW_DIRECTORY), or have an older copy of its directory (ERR_OLD_DIRECTORY). ERR_REPLACED: this node has
+ * connected to the member's address, and found a restored cluster there that has replaced its own. */
 void node_peer_refused(struct node *node, node_id peer, bool is_by_peer, enum err err, const char *text);
 /* Reports that a node that is not blank has connected to this node, which it knows from its own member table. Call it
  * before anything from that node is passed on, even if the handshake is refused. While a node that is not a member

@@ -3,6 +3,7 @@
  * the parts of the node that handle them. Also has the table that maps each kind of call to its handler. */
 #include "node/engine/cluster_time.h"
 #include "node/engine/engine.h"
+#include "node/engine/last_backup.h"
 #include "node/engine/space.h"
 #include "node/engine/subscriptions.h"
 #include "node/internal.h"
@@ -106,9 +107,11 @@ enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struc
     if (kind == FRAME_CLOCK) {
         struct frame_clock clock;
         enum err err = frame_decode_clock(body, &clock, why);
-        if (err == OK)
-            time_receive(node, from, &clock);
-        return err;
+        if (err != OK)
+            return err;
+        time_receive(node, from, &clock);
+        last_backup_hear(node, clock.last_backup_ms);
+        return OK;
     }
     const struct wire_digest *digests;
     uint32_t count;

@@ -12,6 +12,7 @@
 #include "node/engine/cluster_time.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
+#include "node/engine/last_backup.h"
 #include "node/engine/reads.h"
 #include "node/engine/space.h"
 #include "node/engine/subscriptions.h"
@@ -157,6 +158,7 @@ static struct node *make(const struct node_options *options, const struct node_w
     arena_init(&node->scratch);
     mutex_init(&node->view_lock);
     time_new(node);
+    last_backup_new(node);
     groups_new(node);
     driver_new(node, boot);
     alarm_new(node);
@@ -186,6 +188,8 @@ enum err node_new(const struct node_options *options, const struct node_world *w
         return err;
     struct node *node = make(options, world, store, msg, boot);
     err = time_boot(node, why);
+    if (err == OK)
+        err = last_backup_boot(node, why);
     if (err == OK)
         err = members_boot(node, why);
     if (err == OK)
@@ -231,6 +235,7 @@ void node_free(struct node *node)
     free(node->groups);
     free((void *)(uintptr_t)node->options.members);
     members_free(node);
+    last_backup_free(node);
     free(node);
 }
 

@@ -79,6 +79,7 @@ struct node_operation {
 struct node_placement {
     uint64_t revision; /* revision of the member table; 0: the table has never changed */
     uint8_t replica_count;
+    uint8_t replicas_up;     /* after the change: replicas on nodes that are up, in the slot that has the fewest */
     uint32_t slots, settled; /* number of slots, and how many of them have their replicas where the member table says */
     uint32_t feature_level;  /* the level that the cluster uses */
     struct node_operation operation;

@@ -85,6 +85,8 @@
       "Size of the deleted messages that may still be in files of this node, before compression. Unknown while some of them were deleted before the start of the process.") \
     X(consumer_lag_s, "consumer_lag_seconds", \
       "Age of the oldest delete that a consumer has not confirmed, in the slots that this node leads.") \
+    X(last_backup_s, "last_backup_timestamp_seconds", \
+      "Time at which the last complete backup of the cluster ended, in seconds since 1970; 0: there was none.") \
     X(disk_soft_free_bytes, "disk_soft_free_bytes", "Free space below which appends are refused.")
 
 /* Gauges that are copied from the fields of the same name in struct store_stats. */

@@ -325,7 +325,7 @@ struct node_call {
 void node_call_free_result(struct node_call *call);
 /* Starts call, which must live until on_done. After an error, on_done is not called, and nothing
  * was applied. Errors: ERR_BAD_PARAMETER, ERR_QUEUE_FULL, ERR_DRAINING
- *         ERR_REMOVED, ERR_NEW_DIRECTORY, ERR_OLD_DIRECTORY  the cluster does not accept this node */
+ *         ERR_REMOVED, ERR_NEW_DIRECTORY, ERR_OLD_DIRECTORY, ERR_REPLACED  the cluster does not accept this node */
 MUST_USE enum err node_call_start(struct node *node, struct node_call *call, struct why *why);
 
 /* ---- reads ----------------------------------------------------------------------------------- */
@@ -436,7 +436,7 @@ struct node_cluster {
      * neither stalled, nor halted in all slots, nor draining */
     bool serving, draining;
     /* Why the cluster does not accept this node, which then refuses all requests: ERR_REMOVED,
-     * ERR_NEW_DIRECTORY or ERR_OLD_DIRECTORY. ERR_STARTING: not known yet. OK: it accepts the node */
+     * ERR_NEW_DIRECTORY, ERR_OLD_DIRECTORY or ERR_REPLACED. ERR_STARTING: not known yet. OK: it accepts the node */
     enum err rejection;
     /* Why this node is not ready: it belongs to no cluster yet, or other nodes of 'cluster.members' belong to another
      * one. "": neither */

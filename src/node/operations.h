@@ -128,6 +128,21 @@ struct node_leader_plan {
  * automatically, if it has too many. */
 void node_plan_leaders(struct node *node, struct arena *arena, struct node_leader_plan *ret);
 
+/* ---- copies of the data ---------------------------------------------------------------------- */
+struct node_copies {
+    /* Copies that each slot should have: the number of replicas, or of nodes if that is lower. Nodes of
+     * 'cluster.members' count before they are added. */
+    uint32_t wanted;
+    uint32_t up; /* voting replicas on nodes that are up, in the slot that has the fewest */
+};
+struct node_copies node_get_copies(struct node *node);
+
+/* Records that a client has saved a complete backup now, and returns this time. When the time is durable,
+ * node_last_backup_ms reaches it, and then does so on all other nodes. */
+uint64_t node_record_backup(struct node *node);
+/* Returns the cluster time at which the last complete backup of this cluster ended; 0: there was none. */
+uint64_t node_last_backup_ms(const struct node *node);
+
 /* ---- alarms (alarm.c) ------------------------------------------------------------------------ */
 #define NODE_ALARM_TABLE(X) /* symbol, slug, stays until it is cleared */                                              \
     X(NOSPACE, "nospace", false)                                                                                       \
@@ -139,7 +154,10 @@ void node_plan_leaders(struct node *node, struct arena *arena, struct node_leade
     X(CLOCK_JUMPED, "clock_jumped", false)                                                                             \
     X(STALE_CREDENTIALS, "stale_credentials", false)                                                                   \
     X(OTHER_CLUSTER, "other_cluster", true)                                                                            \
-    X(NODE_REPLACED, "node_replaced", true)
+    X(NODE_REPLACED, "node_replaced", true)                                                                            \
+    X(CLUSTER_REPLACED, "cluster_replaced", true)                                                                      \
+    X(OLD_NODES, "old_nodes", false)                                                                                   \
+    X(MISSING_NODES, "missing_nodes", false)
 
 enum node_alarm_kind {
 #define X(symbol, slug, is_kept) NODE_ALARM_##symbol,

@@ -337,6 +337,17 @@ static node_id leader_of(const struct node *node, const struct node_slot *view, 
     return view->holds || (peer != NULL && peer_is_up(node, peer, now_ms)) ? view->leader : 0;
 }
 
+/* Call it under view_lock. */
+static uint32_t count_voters_up(const struct node *node, const struct node_slot *view, uint64_t now_ms)
+{
+    uint32_t ret = 0;
+    for (uint32_t i = 0; i < view->voters_count; i++) {
+        const struct peer *peer = node_find_peer(node, view->voters[i]);
+        ret += peer != NULL && peer_is_up(node, peer, now_ms);
+    }
+    return ret;
+}
+
 /* Returns whether a leadership transfer began recently, and enough voters are up to complete it. A node without a
  * replica does not see transfers, so it assumes that one began at its last contact with the leader. Call it under
  * view_lock. */
@@ -344,11 +355,7 @@ static bool is_in_handover(const struct node *node, const struct node_slot *view
 {
     const struct peer *leader = view->holds ? NULL : node_find_peer(node, view->leader);
     uint64_t since_ms = leader != NULL ? leader->contact_ms : node->driver->views->handovers_ms[view->slot];
-    uint32_t up = 0;
-    for (uint32_t i = 0; i < view->voters_count; i++) {
-        const struct peer *peer = node_find_peer(node, view->voters[i]);
-        up += peer != NULL && peer_is_up(node, peer, now_ms);
-    }
+    uint32_t up = count_voters_up(node, view, now_ms);
     return since_ms != 0 && now_ms < since_ms + HANDOVER_MAX_MS && up > view->voters_count / 2u;
 }
 
@@ -364,7 +371,7 @@ static bool is_led(const struct node *node, const struct node_slot *view, uint64
 static bool slot_is_degraded(const struct node_slot *view, const struct node *node, uint64_t now_ms)
 {
     if (!is_led(node, view, now_ms) || view->amnesia || view->installing || view->quarantined ||
-        view->voters_count < view->wanted_count) {
+        view->voters_count < MAX(view->wanted_count, peers_count_wanted_copies(node))) {
         return true;
     }
     for (uint32_t i = 0; i < view->voters_count; i++) {
@@ -381,6 +388,19 @@ static bool slot_is_degraded(const struct node_slot *view, const struct node *no
         }
     }
     return false;
+}
+
+struct node_copies node_get_copies(struct node *node)
+{
+    mutex_lock(&node->view_lock);
+    uint64_t now_ms = node_now_us(node) / 1000;
+    uint32_t wanted = peers_count_wanted_copies(node), fewest = wanted;
+    for (uint32_t slot = 0; slot < node->groups_count; slot++) {
+        uint32_t up = count_voters_up(node, &node->driver->views->slots[slot], now_ms);
+        fewest = MIN(fewest, up);
+    }
+    mutex_unlock(&node->view_lock);
+    return (struct node_copies){.wanted = wanted, .up = node_history(node) == 0 ? 0 : fewest};
 }
 
 bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
@@ -634,6 +654,7 @@ void node_get_metrics(struct node *node, struct node_metrics *ret)
 #define X(field, ...) histogram_copy(&node->stats.field, &ret->field);
     NODE_HISTOGRAMS(X)
 #undef X
+    ret->last_backup_s = node_last_backup_ms(node) / 1000;
     metrics_queues(node, ret);
     metrics_store(node, ret);
 }

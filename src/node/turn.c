@@ -5,6 +5,7 @@
 #include "node/engine/cluster_time.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
+#include "node/engine/last_backup.h"
 #include "node/engine/limits.h"
 #include "node/engine/reads.h"
 #include "node/engine/subscriptions.h"
@@ -100,6 +101,7 @@ void node_turn(struct node *node)
         route_retry_all(node);
     if (node->is_failed)
         return;
+    last_backup_turn(node);
     reads_turn(node);
     checked_turn(node);
     calls_take(node);

@@ -499,8 +499,7 @@ static enum err purge(struct store *store, struct store_purge *slots, struct why
 }
 
 /* Makes the node the only voter of each slot, with an empty log after the applied position. Also stores the identity
- * of the old cluster, so that this node, if a node of the old cluster connects, does not conclude that its own data
- * directory is the wrong one (node/members/grow.c). */
+ * of the old cluster, which tells the node to add the other nodes as they appear (node/members/grow.c). */
 static enum err found_cluster(const struct restore *restore, struct store *store, const struct restore_target *target,
                               struct why *why)
 {
@@ -509,7 +508,8 @@ static enum err found_cluster(const struct restore *restore, struct store *store
     struct buf config = BUF_INIT, own = BUF_INIT, old = BUF_INIT;
     struct store_batch *batch = store_batch_new(store);
     wire_config_encode(&config, &alone);
-    cluster_identity_encode_row(&own, &target->cluster, &none);
+    const struct cluster_identity identity = cluster_identity_after(&restore->plan.cluster, &target->cluster);
+    cluster_identity_encode_row(&own, &identity, &none);
     cluster_identity_encode_row(&old, &restore->plan.cluster, &none);
     store_put_slot_value(batch, 0, STORE_SLOT_CLUSTER, buf_bytes(&own));
     store_put_slot_value(batch, 0, STORE_SLOT_PREDECESSOR, buf_bytes(&old));

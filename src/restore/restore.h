@@ -73,7 +73,7 @@ void restore_free(struct restore *restore); /* NULL is allowed */
 /* ---- the new cluster -------------------------------------------------------------------------------- */
 struct restore_target {
     uint64_t node_id, incarnation;
-    struct cluster_identity cluster; /* the new identity; began_ms is the time of the restore */
+    struct cluster_identity cluster; /* a random number and the time of the restore; see cluster_identity_after */
     uint64_t seq_margin;             /* sequence numbers that each channel skips, to avoid reuse; 1 to 2^61 - 1 */
 };
 

@@ -167,7 +167,7 @@ enum store_slot_key {
     STORE_SLOT_PURGED,        /* see store_put_purged */
     /* the log may have lost acknowledged data, and the promise file cannot tell; see STORE_SUSPECT_END */
     STORE_SLOT_SUSPECT,
-    STORE_SLOT_PREDECESSOR,        /* slot 0: the cluster that a restore has replaced; format of STORE_SLOT_CLUSTER */
+    STORE_SLOT_PREDECESSOR,        /* slot 0: the restored cluster, until all configured nodes are added */
     STORE_SLOT_CONSUMERS,          /* slot 0: the named readers of the feed; see msg/apply/consumers.c */
     STORE_SLOT_RULES,              /* retention rules and legal holds; see msg/apply/expiry.c */
     STORE_SLOT_CURRENT,            /* when this replica was last known to be up to date: struct row_current */
@@ -175,6 +175,8 @@ enum store_slot_key {
     STORE_SLOT_NAME_KEY,           /* the key of pseudonyms (forgotten.h), set by the first FORGET command */
     STORE_SLOT_APPLIED_EVERYWHERE, /* every replica has applied the log up to this index; see msg/apply/proof.c */
     STORE_SLOT_PURGED_EVERYWHERE,  /* every node has purged the deletes up to this log index */
+    STORE_SLOT_SUCCESSOR,          /* slot 0: the address at which a restored cluster has replaced this one */
+    STORE_SLOT_LAST_BACKUP,        /* slot 0: when the last complete backup ended, le64 */
 };
 void store_put_current(struct store_batch *batch, uint32_t slot, struct row_current row);
 void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key key, struct bytes value);

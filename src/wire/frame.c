@@ -101,6 +101,7 @@ void frame_put_clock(struct buf *body, const struct frame_clock *clock)
     buf_put_le64(body, clock->answered_ms);
     buf_put_le64(body, clock->wall_ms);
     buf_put_le64(body, clock->trusted_ms);
+    buf_put_le64(body, clock->last_backup_ms);
 }
 
 enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct why *why)
@@ -110,8 +111,9 @@ enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct w
     ret->answered_ms = reader_le64(&reader);
     ret->wall_ms = reader_le64(&reader);
     ret->trusted_ms = reader_le64(&reader);
+    ret->last_backup_ms = reader_le64(&reader);
     if (!reader_is_done(&reader))
-        return why_set(why, ERR_BAD_FORMAT, "a clock has %zu bytes: must be 32", body.len);
+        return why_set(why, ERR_BAD_FORMAT, "a clock has %zu bytes: must be 40", body.len);
     return OK;
 }
 

@@ -63,6 +63,7 @@ struct frame_clock {
     /* The sender's trusted time: the latest cluster time at which, as far as the sender knows, a node was allowed to
      * expire data; 0: none. See node/engine/cluster_time.c. */
     uint64_t trusted_ms;
+    uint64_t last_backup_ms; /* see node/engine/last_backup.c; 0: the sender knows of no backup */
 };
 /* Appends the body of a CLOCK frame. */
 void frame_put_clock(struct buf *body, const struct frame_clock *clock);

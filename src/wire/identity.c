@@ -16,6 +16,23 @@ bool cluster_identity_is_same(const struct cluster_identity *a, const struct clu
     return !cluster_identity_is_none(a) && memcmp(a->id, b->id, sizeof(a->id)) == 0;
 }
 
+enum { HALF_BYTES = CLUSTER_IDENTITY_BYTES / 2 };
+
+struct cluster_identity cluster_identity_after(const struct cluster_identity *old, const struct cluster_identity *fresh)
+{
+    struct cluster_identity ret = *fresh;
+    memcpy(ret.id + HALF_BYTES, old->id + HALF_BYTES, HALF_BYTES);
+    ret.began_ms = MAX(fresh->began_ms, old->began_ms + 1); /* later than the old cluster, whatever the clocks say */
+    return ret;
+}
+
+bool cluster_identity_replaces(const struct cluster_identity *a, const struct cluster_identity *b)
+{
+    if (cluster_identity_is_none(a) || cluster_identity_is_none(b) || cluster_identity_is_same(a, b))
+        return false;
+    return memcmp(a->id + HALF_BYTES, b->id + HALF_BYTES, HALF_BYTES) == 0 && a->began_ms > b->began_ms;
+}
+
 uint64_t cluster_identity_history(const struct cluster_identity *identity)
 {
     struct reader reader = reader_of(bytes_of(identity->id, sizeof(identity->id)));

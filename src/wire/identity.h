@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The identity of a cluster: a random number that is chosen when the cluster is created. Every data directory of the
  * cluster stores it, and every HELLO contains it. Nodes with different identities exchange nothing but HELLOs. A
- * restore or a recovery chooses a new identity. In contrast, 'cluster.id' is a name for people. Thread: any. */
+ * restore chooses a new first half, and keeps the second half. So all clusters that descend from one cluster recognize
+ * each other. In contrast, 'cluster.id' is a name for people. Thread: any. */
 #ifndef WIRE_IDENTITY_H
 #define WIRE_IDENTITY_H
 
@@ -13,12 +14,18 @@ enum { CLUSTER_IDENTITY_BYTES = 16 };
 
 struct cluster_identity {
     uint8_t id[CLUSTER_IDENTITY_BYTES]; /* all zero: none, the data directory is empty */
-    uint64_t began_ms;                  /* since 1970, by the clock of the first node; only shown to people */
+    uint64_t began_ms;                  /* since 1970, by the clock of the first node */
 };
 
 bool cluster_identity_is_none(const struct cluster_identity *identity);
 /* Returns whether both are the same cluster. Returns false if either has no identity. */
 bool cluster_identity_is_same(const struct cluster_identity *a, const struct cluster_identity *b);
+/* Returns the identity of a cluster that is restored from `old`. `fresh` has a random number and the current time. */
+struct cluster_identity cluster_identity_after(const struct cluster_identity *old,
+                                               const struct cluster_identity *fresh);
+/* Returns whether cluster `a` replaces cluster `b`: it was restored from b, directly or not, or both were restored from
+ * the same cluster and a began later. Returns false if either has no identity. */
+bool cluster_identity_replaces(const struct cluster_identity *a, const struct cluster_identity *b);
 /* Returns the id of the cluster's history (msg/changes.h), which is the first half of the random number. Returns 0
  * only if there is no identity. */
 uint64_t cluster_identity_history(const struct cluster_identity *identity);

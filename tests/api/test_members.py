@@ -81,6 +81,15 @@ def test_jobs_of_the_cluster(_daemon):
         equal(client.get("/v1/jobs/members-1", expect=200).json["items"], [])
 
 
+def test_a_client_reports_its_backup(daemon):
+    client = Client(daemon)
+    identity = client.get("/v1/cluster", expect=200).json["identity"]
+    client.get("/v1/admin/snapshot?saved=0123456789abcdef", expect=409)
+    client.get(f"/v1/admin/snapshot?saved={identity}", expect=204)
+    backup = client.get("/v1/cluster", expect=200).json["last_backup"]
+    check(backup["ended_at"] > 0 and backup["age_ms"] < 600_000, backup)
+
+
 def test_snapshot(daemon):
     client = Client(daemon)
     backup, journal = (client.get(f"/v1/admin/snapshot?slot=0&journal={flag}", expect=200).body for flag in ("false", "true"))

@@ -17,7 +17,7 @@ from .sample import BEGIN, HERE, answer, cluster_of, kinds, lethectl, read, rest
 
 # Rows that only a fault or an unfinished install leaves.
 WITHOUT_SAMPLE = {"STORE_SLOT_INSTALLING", "STORE_SLOT_SINK", "STORE_SLOT_TOMBSTONE", "STORE_SLOT_QUARANTINE",
-                  "STORE_SLOT_SUSPECT", "STORE_SLOT_REPLACED"}
+                  "STORE_SLOT_SUSPECT", "STORE_SLOT_REPLACED", "STORE_SLOT_SUCCESSOR"}
 
 
 class Sample:

@@ -308,3 +308,69 @@ tests:
         eval_time: 13m
         exp_samples:
           - {labels: '{alertname="LetheWorkOverdue",instance="a"}', value: 1}
+
+  - name: backups stop; a node that lags or restarts changes nothing; the next backup ends the alert
+    interval: 1m
+    input_series:
+      - series: 'lethe_last_backup_timestamp_seconds{job="lethe",instance="a"}'
+        values: '3600x1700 102000x60'
+      - series: 'lethe_last_backup_timestamp_seconds{job="lethe",instance="b"}'
+        values: '0x1640 _x10 3600x110'
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 26h50m
+        exp_samples: []
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 28h
+        exp_samples:
+          - {labels: '{alertname="LetheBackupOld"}', value: 1}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 28h30m
+        exp_samples: []
+    alert_rule_test:
+      - eval_time: 28h
+        alertname: LetheBackupOld
+        exp_alerts:
+          - exp_labels: {job: lethe, severity: warning}
+            exp_annotations:
+              summary: "The last complete backup ended 1d 3h 0m 0s ago"
+              description: "A restore would lose all later messages, and undo all later deletes."
+              runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethebackupold
+
+  # The clock of a test begins in 1970. This value is as far from it as 0 is from today.
+  - name: there has never been a backup
+    interval: 1m
+    input_series:
+      - series: 'lethe_last_backup_timestamp_seconds{job="lethe",instance="a"}'
+        values: '-1800000000x70'
+    alert_rule_test:
+      - eval_time: 55m
+        alertname: LetheBackupOld
+        exp_alerts: []
+      - eval_time: 65m
+        alertname: LetheBackupOld
+        exp_alerts:
+          - exp_labels: {job: lethe, severity: warning}
+            exp_annotations:
+              summary: "The cluster has never been backed up"
+              description: "A restore would lose all later messages, and undo all later deletes."
+              runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethebackupold
+
+  - name: after a restore, nodes are missing, and then return with the old data
+    interval: 15s
+    input_series:
+      - series: 'lethe_alarms{job="lethe",instance="a",kind="missing_nodes"}'
+        values: '1x40'
+      - series: 'lethe_alarms{job="lethe",instance="a",kind="old_nodes"}'
+        values: '0x20 1x20'
+      - series: 'lethe_alarms{job="lethe",instance="b",kind="cluster_replaced"}'
+        values: '0x20 1x20'
+    promql_expr_test:
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 4m
+        exp_samples: []
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="LetheNodesMissing",severity="warning"}', value: 1}
+          - {labels: '{alertname="LetheOldNodes",severity="critical"}', value: 2}

@@ -7,10 +7,12 @@
  *   I46  a node never changes to another cluster, and no cluster begins beside one that has data
  *   I47  at the end one cluster accepts writes: nodes that can be in it are, and no stranger stops it
  *        and a node that starts beside its cluster with an old or empty data directory accepts no message
+ *   I105 a node that has the successor of its cluster as a member serves nothing
  *
  *     cluster nodes=3 on=founding [slots=2] [seed=7]
  *     start N [alone=1]   crash N [lose=unsynced]   wipe N   restore N   cut 1,2|3   heal   run MS [delay=ms] [loss=%]
- *     send N [count=]     read N                    expect empty|member|refuses N
+ *     send N [count=]     read N                    clear N   (an operator clears its alarm cluster_replaced)
+ *     expect empty|member|serves|refuses|replaced|unclearable|old_nodes|missing_nodes N      expect copies N up=COUNT
  *     aside N             (its folder is kept, and it gets an empty one)   return N   (and gets the old one back)
  *     copy N              (a node that is alone restarts, and its folder is copied)
  *     relapse N [alone=1] [empty=1]   (it runs for a while on that copy, or on an empty folder, beside its cluster) */
@@ -20,6 +22,7 @@
 
 #include "base/alloc.h"
 #include "language.h"
+#include "memrestore.h"
 #include "msg/msg.h"
 #include "msg/types.h"
 #include "sys/log.h"
@@ -39,6 +42,8 @@ struct founding {
     unsigned sents_count, number;
     struct cluster_identity last[WORLD_NODES_MAX + 1]; /* of each node's data directory; none: it was empty */
     bool was_wiped;
+    unsigned restores;
+    uint64_t newest_ms; /* when the newest cluster began */
     struct aside {
         struct memdisk *disk; /* owned; NULL: none */
         struct cluster_identity cluster;
@@ -51,7 +56,7 @@ struct founding {
     } copies[WORLD_NODES_MAX + 1];
     struct cluster_identity singles[SINGLES_MAX]; /* clusters that had one node */
     unsigned singles_count;
-    bool has_begun, has_grown, has_disputed; /* for the tally */
+    bool has_begun, has_grown, has_disputed, has_replaced; /* for the tally */
 };
 
 /* ---- nodes -------------------------------------------------------------------------------------- */
@@ -109,6 +114,7 @@ static void check_identities(struct founding *founding)
             world_fail(world, "I46: node %llu was in the cluster %s, and is in %s", LLU(id),
                        cluster_identity_text(last).text, cluster_identity_text(now).text);
         *last = *now;
+        founding->newest_ms = MAX(founding->newest_ms, now->began_ms);
         bool is_single = !cluster_identity_is_none(now) && count_members(node) == 1;
         bool is_many = !cluster_identity_is_none(now) && count_members(node) > 1;
         struct node_cluster *cluster = alloc_zero(sizeof(*cluster));
@@ -116,6 +122,7 @@ static void check_identities(struct founding *founding)
         founding->has_begun |= is_many && !was_single(founding, now);
         founding->has_grown |= is_many && was_single(founding, now);
         founding->has_disputed |= is_single && cluster->notice[0] != '\0';
+        founding->has_replaced |= cluster->rejection == ERR_REPLACED;
         if (is_single && !was_single(founding, now) && founding->singles_count < SINGLES_MAX)
             founding->singles[founding->singles_count++] = *now;
         free(cluster);
@@ -134,37 +141,42 @@ static enum step start(struct founding *founding, node_id id, bool is_alone)
     return STEP_OK;
 }
 
-/* The folder of a node that ran alone, as lethed restore makes it from a backup: the same data in a new cluster. */
+/* Replaces the node's folder by the one that lethed restore makes from it. */
 static enum step restore(struct founding *founding, node_id id)
 {
     struct world *world = founding->world;
     struct machine *machine = &world->machines[id];
-    struct cluster_identity old = founding->last[id], next = {.began_ms = 1};
-    struct store_value value;
-    struct bytes bytes;
-    const struct members none = {0};
-    if (live(founding, id) != NULL || cluster_identity_is_none(&old) || !machine->is_alone)
+    const struct cluster_identity old = founding->last[id];
+    if (live(founding, id) != NULL || cluster_identity_is_none(&old))
         return STEP_NOTHING;
-    if (machine_open_store(machine, true, NULL) != OK)
-        return STEP_NOTHING;
-    store_value_init(&value);
-    bool is_grown = store_get_slot_value(machine->store, NULL, 0, STORE_SLOT_KNOWN_MEMBERS, &value, &bytes) == OK;
-    store_value_done(&value);
+    struct restore_target target = {
+        .node_id = id, .incarnation = 1, .cluster.began_ms = ++founding->newest_ms, .seq_margin = 10};
     uint64_t random = rng_next(&world->rng);
-    memcpy(next.id, &random, sizeof(random));
-    struct buf row = BUF_INIT;
-    struct store_batch *batch = store_batch_new(machine->store);
-    cluster_identity_encode_row(&row, &next, &none);
-    store_put_slot_value(batch, 0, STORE_SLOT_CLUSTER, buf_bytes(&row));
-    enum err err = is_grown ? ERR_CONFLICT : store_write(machine->store, batch, true, NULL);
-    store_batch_free(batch);
-    buf_done(&row);
-    store_close(machine->store);
-    machine->store = NULL;
+    memcpy(target.cluster.id, &random, sizeof(random));
+    struct memdisk *copy = memdisk_clone(machine->disk);
+    struct restore_source source = {
+        .name = "a disk", .store = memrestore_open(copy, "simulated", id, world->slots), .fd = -1};
+    bool has_all = !node_has_peers(source.store, true); /* a node with peers may have missed messages */
+    struct memrestore result;
+    enum err err = memrestore_run(&source, 1, &target, &result);
+    restore_close_source(&source);
+    memdisk_free(copy);
+    if (err == OK) {
+        store_close(result.store);
+        result.store = NULL;
+        world_wipe(world, id);
+        buf_clear(&machine->alarms);
+        memdisk_free(machine->disk);
+        machine->disk = memdisk_clone(result.disk);
+    }
+    memrestore_done(&result);
     if (err != OK)
         return STEP_NOTHING;
+    const struct cluster_identity next = cluster_identity_after(&old, &target.cluster);
+    founding->restores++;
+    founding->was_wiped |= !has_all; /* the old cluster has lost this disk */
     for (unsigned i = 0, count = founding->sents_count; i < count && founding->sents_count < SENT_MAX; i++) {
-        if (cluster_identity_is_same(&founding->sents[i].cluster, &old)) {
+        if (has_all && cluster_identity_is_same(&founding->sents[i].cluster, &old)) {
             founding->sents[founding->sents_count] = founding->sents[i];
             founding->sents[founding->sents_count++].cluster = next;
         }
@@ -323,9 +335,50 @@ static enum step fail(struct founding *founding, const char *text, node_id id)
     return STEP_FAILED;
 }
 
-static enum step expect(struct founding *founding, const char *what, node_id id)
+static bool has_alarm(struct node *node, enum node_alarm_kind kind)
 {
-    const struct node *node = live(founding, id);
+    struct node_alarm alarms[NODE_ALARM_KINDS];
+    for (uint32_t i = 0, count = node_get_alarms(node, alarms); i < count; i++)
+        if (alarms[i].kind == kind)
+            return true;
+    return false;
+}
+
+static enum step expect_replaced(struct founding *founding, node_id id)
+{
+    if (send(founding, id) == OK || read_all(founding, id) == OK) {
+        world_fail(founding->world, "I105: node %llu serves beside the successor of its cluster", LLU(id));
+        return STEP_FAILED;
+    }
+    bool says_why = has_alarm(live(founding, id), NODE_ALARM_CLUSTER_REPLACED);
+    return says_why ? STEP_OK : fail(founding, "lacks the alarm cluster_replaced", id);
+}
+
+/* All nodes should have a copy. */
+static enum step expect_copies(struct founding *founding, node_id id, uint64_t up)
+{
+    struct world *world = founding->world;
+    struct node_copies copies = node_get_copies(live(founding, id));
+    struct node_cluster *cluster = alloc(sizeof(*cluster));
+    node_get_cluster(live(founding, id), cluster);
+    uint32_t degraded = cluster->slots_degraded;
+    free(cluster);
+    if (copies.up == up && copies.wanted == world->nodes && degraded == (up < world->nodes ? world->slots : 0))
+        return STEP_OK;
+    world_fail(world, "node %llu counts %u of %u copies, and %u degraded slots", LLU(id), copies.up, copies.wanted,
+               degraded);
+    return STEP_FAILED;
+}
+
+static enum step clear_replaced(struct node *node)
+{
+    return node_clear_alarm(node, NODE_ALARM_CLUSTER_REPLACED, NULL) == OK ? STEP_OK : STEP_NOTHING;
+}
+
+static enum step expect(struct founding *founding, const struct words *words, node_id id)
+{
+    const char *what = words->word[1];
+    struct node *node = live(founding, id);
     if (node == NULL)
         return STEP_NOTHING;
     bool is_empty = cluster_identity_is_none(node_identity(node));
@@ -337,6 +390,17 @@ static enum step expect(struct founding *founding, const char *what, node_id id)
                    : fail(founding, "is not in a cluster of all nodes", id);
     if (strcmp(what, "refuses") == 0)
         return send(founding, id) != OK ? STEP_OK : fail(founding, "takes a message", id);
+    if (strcmp(what, "serves") == 0)
+        return send(founding, id) == OK ? STEP_OK : fail(founding, "takes no message", id);
+    if (strcmp(what, "replaced") == 0)
+        return expect_replaced(founding, id);
+    if (strcmp(what, "unclearable") == 0)
+        return clear_replaced(node) != STEP_OK ? STEP_OK : fail(founding, "lets an operator clear its alarm", id);
+    if (strcmp(what, "copies") == 0)
+        return expect_copies(founding, id, words_number(words, "up", 0));
+    for (enum node_alarm_kind kind = 0; kind < NODE_ALARM_KINDS; kind++)
+        if (strcmp(what, node_alarm_slug(kind)) == 0)
+            return has_alarm(node, kind) ? STEP_OK : fail(founding, "lacks the alarm", id);
     return STEP_UNKNOWN;
 }
 
@@ -442,7 +506,7 @@ static enum step run_command(struct founding *founding, const struct words *word
     const char *verb = words->word[0], *first = words->words_count > 1 ? words->word[1] : "";
     uint64_t id = 0;
     if (strcmp(verb, "expect") == 0)
-        return words->words_count > 2 && word_to_number(words->word[2], &id) ? expect(founding, first, id)
+        return words->words_count > 2 && word_to_number(words->word[2], &id) ? expect(founding, words, id)
                                                                              : STEP_UNKNOWN;
     if (strcmp(verb, "cut") == 0)
         return cut(founding, first);
@@ -481,6 +545,8 @@ static enum step run_command(struct founding *founding, const struct words *word
         world_crash(world, id, words_option(words, "lose") != NULL ? 0 : MEMDISK_KEEP_ALL);
         return STEP_OK;
     }
+    if (strcmp(verb, "clear") == 0)
+        return clear_replaced(live(founding, id));
     if (strcmp(verb, "read") == 0)
         return read_all(founding, id) == OK ? STEP_OK : STEP_NOTHING;
     if (strcmp(verb, "send") != 0)
@@ -521,6 +587,17 @@ static bool has_quorum(struct founding *founding, const struct cluster_identity 
     return intact > rows / 2;
 }
 
+/* Returns a node of a cluster that replaces the one of this node, or 0. With is_member, it must be in this node's table. */
+static node_id find_successor(struct founding *founding, node_id id, bool is_member)
+{
+    const struct node *node = live(founding, id);
+    for (node_id other = 1; other <= founding->world->nodes; other++)
+        if (cluster_identity_replaces(node_identity(live(founding, other)), node_identity(node)) &&
+            (!is_member || members_is_live(members_find(node_members(node), other))))
+            return other;
+    return 0;
+}
+
 static struct outcome foresee(struct founding *founding)
 {
     struct world *world = founding->world;
@@ -534,7 +611,7 @@ static struct outcome foresee(struct founding *founding)
             is_new &= !cluster_identity_is_same(own, node_identity(world_node(world, before)));
         ret.clusters += is_new;
         const struct members *table = node_members(node);
-        if (!cluster_identity_is_none(own) &&
+        if (!cluster_identity_is_none(own) && find_successor(founding, id, false) == 0 &&
             (best == NULL || table->rows_count > best->rows_count ||
              (table->rows_count == best->rows_count && table->revision > best->revision))) {
             best = table;
@@ -576,7 +653,12 @@ static void check_end(struct founding *founding, const struct outcome *outcome)
     struct world *world = founding->world;
     struct cluster_identity taker = {0};
     unsigned takers = 0;
+    bool were_all_grown = true;
     for (node_id id = 1; id <= world->nodes && world->error[0] == '\0'; id++) {
+        if (find_successor(founding, id, true) != 0) {
+            (void)expect_replaced(founding, id);
+            continue;
+        }
         (void)read_all(founding, id);
         const struct cluster_identity *own = node_identity(world_node(world, id));
         bool is_expected =
@@ -584,11 +666,24 @@ static void check_end(struct founding *founding, const struct outcome *outcome)
         enum err err = send(founding, id);
         if (err != OK && is_expected)
             world_fail(world, "I47: node %llu takes no message: %s", LLU(id), err_slug(err));
-        if (err == OK && takers > 0 && !cluster_identity_is_same(own, &taker))
+        /* Nodes that were restored apart from each other may both have added nodes. Then neither stops the other. */
+        bool has_grown_apart = founding->restores > 1 && were_all_grown && count_members(live(founding, id)) > 1;
+        if (err == OK && takers > 0 && !cluster_identity_is_same(own, &taker) && !has_grown_apart)
             world_fail(world, "I47: two clusters take messages, the second at node %llu", LLU(id));
         takers += err == OK;
+        were_all_grown &= err != OK || count_members(live(founding, id)) > 1;
         taker = err == OK ? *own : taker;
     }
+}
+
+/* If the successor of a node's cluster has lost all its disks, the operator returns to the old cluster. */
+static void clear_when_alone(struct founding *founding, node_id id)
+{
+    enum { SILENCE_MS = 10000 };
+    if (!has_alarm(live(founding, id), NODE_ALARM_CLUSTER_REPLACED) || find_successor(founding, id, false) != 0)
+        return;
+    (void)world_run(founding->world, SILENCE_MS);
+    (void)clear_replaced(live(founding, id));
 }
 
 static enum step converge(void *self, uint64_t within)
@@ -604,6 +699,8 @@ static enum step converge(void *self, uint64_t within)
     }
     struct outcome outcome = {0};
     if (world->error[0] == '\0') {
+        for (node_id id = 1; id <= world->nodes; id++)
+            clear_when_alone(founding, id);
         outcome = foresee(founding);
         struct goal goal = {founding, &outcome};
         bool is_whole = world_run_until(world, END_MS, is_reached, &goal);
@@ -662,6 +759,7 @@ static void tell(void *self, struct tally *tally)
     tally_add(tally, "BEGUN", founding->has_begun);
     tally_add(tally, "GROWN", founding->has_grown);
     tally_add(tally, "DISPUTED", founding->has_disputed);
+    tally_add(tally, "REPLACED", founding->has_replaced);
 }
 
 const struct backend backend_founding = {

@@ -103,7 +103,7 @@ static void draw_command(struct rng *rng, struct buf *line, void *state, unsigne
     (void)step;
     const struct choice choices[] = {
         {12, draw_start},  {4, draw_crash}, {12, draw_run},
-        {5, draw_client},  {3, draw_cut},   {drawn->has_wipes ? 3 : drawn->has_lone_nodes ? 1 : 0, draw_disk},
+        {5, draw_client},  {3, draw_cut},   {drawn->has_wipes ? 3 : 1, draw_disk},
         {1, draw_relapse},
     };
     choose(rng, line, state, choices, ARRAY_LEN(choices));
@@ -119,7 +119,7 @@ static const struct generator generator = {
     .steps_max = 40,
     .converge_ticks = 600,
     .menu = "start crash wipe aside return restore copy relapse cut heal run send read BEGUN GROWN "
-            "DISPUTED",
+            "DISPUTED REPLACED",
 };
 
 int main(int argc, char **argv)

@@ -58,20 +58,31 @@ static void add_moves(const json_t *moves, struct buf *out)
         buf_printf(out, "and %zu more, see -o json\n", count - SHOWN_MOVES);
 }
 
-/* Appends how many nodes may fail without an outage, and whether more replicas would raise that number. */
+/* Appends how many of the nodes that are up may fail without an outage, and whether more replicas would raise that number. */
 static void add_losses(const json_t *placement, struct buf *out)
 {
     uint64_t slots = jtree_get_u64(json_object_get(placement, "slots"), "total", 0), held = 0, nodes = 0;
     JTREE_EACH (node, json_object_get(placement, "nodes")) {
-        held += jtree_get_u64(node, "slots_after", 0);
-        nodes += strcmp(jtree_get_text(node, "state", ""), "active") == 0;
+        uint64_t its_slots = jtree_get_u64(node, "slots_after", 0); /* none, if it was down when the replicas changed */
+        held += its_slots;
+        nodes += its_slots > 0 && strcmp(jtree_get_text(node, "state", ""), "active") == 0;
     }
     if (slots == 0 || held < slots)
         return;
-    uint64_t replicas = held / slots, losses = (replicas - 1) / 2, next = 2 * losses + 3;
-    buf_printf(out, "with %s of each slot, the cluster survives the loss of %s",
-               client_plural(replicas, "replica").text, losses == 0 ? "no node" : client_plural(losses, "node").text);
-    if (next <= MIN(nodes, REPLICAS_MAX))
+    uint64_t replicas = held / slots, majority = replicas / 2 + 1;
+    uint64_t up = jtree_get_u64(placement, "replicas_up", 0);
+    buf_printf(out, "with %s of each slot, ", client_plural(replicas, "replica").text);
+    if (up < majority) {
+        buf_printf(out, "of which some slots have only %llu up, these slots have no majority\n",
+                   (unsigned long long)up);
+        return;
+    }
+    uint64_t losses = up - majority, next = 2 * losses + 3;
+    if (up < replicas)
+        buf_printf(out, "of which some slots have only %llu up, ", (unsigned long long)up);
+    buf_printf(out, "the cluster survives the loss of %s",
+               losses == 0 ? "no node" : client_plural(losses, "node").text);
+    if (up == replicas && next <= MIN(nodes, REPLICAS_MAX))
         buf_printf(out, "; to survive %llu, run 'lethectl replicas set %llu'", (unsigned long long)losses + 1,
                    (unsigned long long)next);
     buf_append_string(out, "\n");

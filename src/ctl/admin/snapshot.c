@@ -334,6 +334,26 @@ static void connect_to_all(struct download *download, const json_t *nodes)
     flag_list_done(&servers);
 }
 
+/* Tells the cluster that a backup is complete. The backup is good even if that fails. */
+static void report_saved(const struct download *download)
+{
+    char path[64];
+    snprintf(path, sizeof(path), "/v1/admin/snapshot?saved=%s", download->identity);
+    const struct client_request request = {.method = CLIENT_GET, .path = path, .accept = "*/*", .may_repeat = true};
+    struct client_reply reply;
+    struct why why = {0};
+    struct buf problem = BUF_INIT;
+    client_reply_init(&reply);
+    if (client_call(download->client, &request, &reply, &why) != OK)
+        buf_append_string(&problem, why.text);
+    else if (reply.status >= 300)
+        client_print_problem(reply.status, buf_bytes(&reply.body), &problem);
+    if (problem.len > 0)
+        ctl_fail(CTL_OK, "the backup is complete, but the cluster has not recorded its time: %s", buf_string(&problem));
+    client_reply_done(&reply);
+    buf_done(&problem);
+}
+
 static int run_download(struct ctl *ctl, bool is_journal)
 {
     struct download download = {.ctl = ctl, .is_journal = is_journal, .began_ms = clock_mono_ms()};
@@ -349,6 +369,8 @@ static int run_download(struct ctl *ctl, bool is_journal)
     download.reader = snapshot_reader_new();
     download.state = snapshot_reader_state(download.reader);
     code = ctl->flags.file == NULL ? fetch_all(&download) : fetch_to_file(&download, ctl->flags.file);
+    if (code == CTL_OK)
+        report_saved(&download);
     snapshot_reader_free(download.reader);
     client_free(download.client);
     json_decref(cluster);

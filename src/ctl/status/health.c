@@ -100,6 +100,8 @@ static bool is_healthy(struct ctl *ctl, struct buf *why)
     uint64_t total = jtree_get_u64(slots, "total", 0);
     uint64_t led = jtree_get_u64(slots, "with_leader", 0);
     uint64_t degraded = jtree_get_u64(slots, "degraded", 0);
+    const json_t *copies = json_object_get(cluster, "copies");
+    unsigned long long copies_up = jtree_get_u64(copies, "up", 0), copies_wanted = jtree_get_u64(copies, "wanted", 0);
     uint64_t unknown = 0; /* replicas whose state a new leader does not know yet */
     json_decref(cluster);
     if (status == 200 && degraded == 0) {
@@ -117,6 +119,8 @@ static bool is_healthy(struct ctl *ctl, struct buf *why)
     else
         buf_printf(why, "%llu of %s with a leader, %llu degraded", (unsigned long long)led,
                    client_plural(total, "slot").text, (unsigned long long)degraded);
+    if (copies_up < copies_wanted)
+        buf_printf(why, "; %llu of %llu copies up", copies_up, copies_wanted);
     return status == 200 && total > 0 && led == total && degraded == 0 && unknown == 0;
 }
 

@@ -139,6 +139,27 @@ static void print_replicas(const struct totals *totals, struct buf *out)
     buf_append_string(out, "\n");
 }
 
+static void print_copies(const json_t *cluster, struct buf *out)
+{
+    const json_t *copies = json_object_get(cluster, "copies");
+    unsigned long long up = jtree_get_u64(copies, "up", 0), wanted = jtree_get_u64(copies, "wanted", 0);
+    buf_printf(out, "copies    %llu of %llu up in %s\n", up, wanted, up < wanted ? "the weakest slot" : "every slot");
+}
+
+static void print_backup(const json_t *cluster, struct buf *out)
+{
+    const json_t *backup = json_object_get(cluster, "last_backup");
+    char time[CLOCK_TEXT_SIZE];
+    if (!json_is_object(backup)) {
+        buf_append_string(out, "backup    never: run 'lethectl backup'\n");
+        return;
+    }
+    clock_format(jtree_get_u64(backup, "ended_at", 0), time);
+    buf_append_string(out, "backup    ");
+    ctl_print_duration(jtree_get_u64(backup, "age_ms", 0), out);
+    buf_printf(out, " ago, at %s\n", time);
+}
+
 /* Appends a line for each alarm or job in the list `name`, or "none". If state is not NULL, only items in this state
  * are shown. */
 static void print_list(const char *name, int status, const json_t *root, const char *state, struct buf *out)
@@ -285,6 +306,8 @@ static void print_overview(const struct overview *overview, struct buf *out)
     buf_printf(out, "slots     %llu: %llu with a leader, %llu degraded\n", (unsigned long long)overview->slots_total,
                (unsigned long long)overview->led, (unsigned long long)overview->degraded);
     print_replicas(&overview->totals, out);
+    print_copies(overview->cluster, out);
+    print_backup(overview->cluster, out);
     print_sums(overview->slots, out);
     print_list("alarms", overview->alarms_status, overview->alarms, NULL, out);
     print_list("jobs", overview->jobs_status, overview->jobs, "running", out);
@@ -296,7 +319,7 @@ static void print_overview(const struct overview *overview, struct buf *out)
 
 /* ---- as JSON ------------------------------------------------------------------------------------ */
 
-static json_t *list_or_null(const json_t *root, const char *name)
+static json_t *member_or_null(const json_t *root, const char *name)
 {
     return root != NULL ? json_incref(json_object_get(root, name)) : json_null();
 }
@@ -323,9 +346,11 @@ static json_t *overview_json(const struct overview *overview)
     return JTREE_OBJECT({"healthy", json_boolean(overview->is_healthy)},
                         {"cluster_id", jtree_text(jtree_get_text(overview->cluster, "cluster_id", ""))},
                         {"slots", slots}, {"replicas", replicas}, {"nodes", nodes}, {"lagging", lagging},
-                        {"alarms", list_or_null(overview->alarms, "alarms")},
-                        {"overdue", list_or_null(overview->alarms, "overdue")},
-                        {"jobs", list_or_null(overview->jobs, "jobs")});
+                        {"copies", member_or_null(overview->cluster, "copies")},
+                        {"last_backup", member_or_null(overview->cluster, "last_backup")},
+                        {"alarms", member_or_null(overview->alarms, "alarms")},
+                        {"overdue", member_or_null(overview->alarms, "overdue")},
+                        {"jobs", member_or_null(overview->jobs, "jobs")});
 }
 
 static int draw(struct ctl *ctl, struct buf *out)

@@ -50,16 +50,28 @@ static json_t *peers_json(const struct node_cluster *cluster)
     return peers;
 }
 
-static json_t *cluster_json(const struct node_cluster *cluster)
+/* Has the age too, so that clients do not depend on their own clocks. */
+static json_t *last_backup_json(const struct node *node)
 {
+    uint64_t ended_ms = node_last_backup_ms(node), now_ms = node_time_ms(node);
+    if (ended_ms == 0)
+        return json_null();
+    return JTREE_OBJECT({"ended_at", jtree_u64(ended_ms)}, {"age_ms", jtree_u64(now_ms - MIN(ended_ms, now_ms))});
+}
+
+static json_t *cluster_json(struct request *req, const struct node_cluster *cluster)
+{
+    struct node_copies copies = node_get_copies(http_node(req->http));
     json_t *slots =
         JTREE_OBJECT({"total", jtree_u64(cluster->slots_total)}, {"with_leader", jtree_u64(cluster->slots_with_leader)},
                      {"degraded", jtree_u64(cluster->slots_degraded)});
     return JTREE_OBJECT({"cluster_id", jtree_text(cluster->cluster_id)},
                         {"identity", jtree_nonempty(cluster->identity)},
                         {"replica_count", jtree_u64(cluster->replica_count)}, {"nodes", peers_json(cluster)},
-                        {"slots", slots}, {"feature_level", jtree_u64(cluster->feature_level)},
-                        {"served_by", jtree_u64(cluster->self)}, {"version", jtree_text(LETHE_VERSION)});
+                        {"copies", JTREE_OBJECT({"up", jtree_u64(copies.up)}, {"wanted", jtree_u64(copies.wanted)})},
+                        {"last_backup", last_backup_json(http_node(req->http))}, {"slots", slots},
+                        {"feature_level", jtree_u64(cluster->feature_level)}, {"served_by", jtree_u64(cluster->self)},
+                        {"version", jtree_text(LETHE_VERSION)});
 }
 
 static json_t *report_json(const struct node_report *report)
@@ -74,7 +86,7 @@ static json_t *report_json(const struct node_report *report)
 
 static void send_with_reports(struct request *req, const struct reports *reports)
 {
-    json_t *root = cluster_json(reports->cluster), *nodes = json_object_get(root, "nodes");
+    json_t *root = cluster_json(req, reports->cluster), *nodes = json_object_get(root, "nodes");
     for (uint32_t i = 0; i < reports->count; i++)
         if (reports->nodes[i].failure == NULL)
             json_object_set_new(json_array_get(nodes, i), "report", report_json(&reports->nodes[i].report));
@@ -91,7 +103,7 @@ void cluster_run(struct request *req)
     else if (wants_reports)
         reports_collect(req, send_with_reports, NULL);
     else
-        reply_json_take(req, 200, cluster_json(get_cluster(req)));
+        reply_json_take(req, 200, cluster_json(req, get_cluster(req)));
 }
 
 /* ---- slots ---------------------------------------------------------------------------------------- */

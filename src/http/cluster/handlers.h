@@ -26,6 +26,8 @@ void slots_check_stop(struct request *req, request_handler *on_safe);
 
 /* health.c, metrics.c */
 request_handler livez_run, readyz_run, version_run, openapi_run, metrics_run;
+/* last_backup.c: a part of the route of snapshot_run */
+request_handler backup_saved_run;
 /* status_page.c */
 request_handler ui_run, ui_file_run;
 /* snapshot.c */

@@ -44,6 +44,7 @@ static json_t *placement_json(const struct node_placement *placement, const char
     json_t *slots = JTREE_OBJECT({"total", jtree_u64(placement->slots)}, {"settled", jtree_u64(placement->settled)});
     return JTREE_OBJECT(
         {"revision", jtree_u64(placement->revision)}, {"replica_count", jtree_u64(placement->replica_count)},
+        {"replicas_up", jtree_u64(placement->replicas_up)},
         {"done", json_boolean(placement->settled == placement->slots)}, {"job", jtree_nonempty(job)},
         {"feature_level", jtree_u64(placement->feature_level)}, {"slots", slots}, {"nodes", nodes}, {"moves", moves});
 }

@@ -149,6 +149,10 @@ void snapshot_run(struct request *req)
     uint64_t slot = 0;
     /* A snapshot has messages and names, so the token needs the role read in addition to admin. */
     enum err err = access_check_role(req, ROLE_READ, &why);
+    if (err == OK && query_has(&req->query, "saved")) {
+        backup_saved_run(req);
+        return;
+    }
     if (err == OK)
         err = query_bool(&req->query, "journal", &stream->head.is_journal, &why);
     if (err == OK)

@@ -95,6 +95,7 @@ int reply_status_of(enum err err)
     case ERR_REMOVED:
     case ERR_NEW_DIRECTORY:
     case ERR_OLD_DIRECTORY:
+    case ERR_REPLACED:
     case ERR_TOO_STALE:
     case ERR_PROVEN_LOST:
     case ERR_UNREADY:

@@ -216,6 +216,7 @@ function drawCharts() {
 
 // ---- overview ---------------------------------------------------------------------------------------
 const LAG_WORTH_SHOWING = 1000;
+const BACKUP_OLD_MS = 25 * 3600000; // as in the alert LetheBackupOld
 const SLOT_STATES = {
   ok: ["ok", "all replicas up to date"], busy: ["busy", "a replica is receiving a delta or a full copy"],
   slow: ["slow", "a replica lags"], warn: ["warn", "a replica is down or missing"],
@@ -297,13 +298,14 @@ async function updateTotals() {
 }
 
 function drawOverview() {
-  const { nodes, slots } = state.cluster, found = judge();
+  const { nodes, slots, copies, last_backup: backup } = state.cluster, found = judge();
   const sum = (f) => state.slots.reduce((total, slot) => total + f(slot), 0), up = nodes.filter((n) => n.state === "up").length;
   fill("facts", facts([
     [count(up) + " of " + count(nodes.length), "nodes up", up < nodes.length],
     [count(slots.with_leader) + " of " + count(slots.total), "slots with a leader", slots.with_leader < slots.total],
     [count(found.current) + " of " + count(found.total), found.leaderless.length + found.unseen.length ? "replicas known to be up to date" : "replicas up to date", found.current < found.total],
-    ]));
+    [count(copies.up) + " of " + count(copies.wanted), copies.up < copies.wanted ? "copies up in the weakest slot" : "copies up in every slot", copies.up < copies.wanted],
+    backup ? [ago(backup.age_ms), "since the last backup", backup.age_ms > BACKUP_OLD_MS] : ["never", "backed up", true]]));
   fill("totals", facts([...(state.totals || [["–", "messages"]]),
     counted(sum((s) => s.channels), "channel"), counted(sum((s) => s.delete_log_count), "delete record")]));
   fill("service", facts(service()));

@@ -106,6 +106,8 @@ static enum err take_value(struct msg_sink *sink, const struct store_row *row, s
     case STORE_SLOT_NAME_KEY:
     case STORE_SLOT_APPLIED_EVERYWHERE:
     case STORE_SLOT_PURGED_EVERYWHERE:
+    case STORE_SLOT_SUCCESSOR:
+    case STORE_SLOT_LAST_BACKUP:
         break;
     }
     return OK;

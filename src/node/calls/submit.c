@@ -40,6 +40,8 @@ static enum err check(const struct node *node, struct node_call *call, struct wh
     enum err err = node_rejection(node);
     if (err == ERR_NEW_DIRECTORY && call->kind == NODE_CALL_ANNOUNCE)
         return OK; /* the announced member table may make this node a new member */
+    if (err == ERR_REPLACED && call->kind == NODE_CALL_JOB)
+        return OK; /* an operator lists and clears the alarms of all nodes through one of them */
     if (err == OK && call->kind == NODE_CALL_COMMAND &&
         atomic_load_explicit(&node->is_disputed, memory_order_relaxed)) {
         return refuse(call, ERR_UNREADY,

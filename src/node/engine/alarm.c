@@ -162,6 +162,8 @@ uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KIN
             alarm.active = false; /* the event is past, unless the code below finds that its cause persists */
         if (kind == NODE_ALARM_DIVERGED)
             find_diverged(node, &alarm);
+        if (kind == NODE_ALARM_CLUSTER_REPLACED)
+            alarm.active = atomic_load(&node->meets_successor);
         if (kind == NODE_ALARM_CORRUPT && atomic_load(&node->has_damaged_table)) {
             alarm.active = true;
             (void)snprintf(alarm.detail, sizeof(alarm.detail), ALARM_DAMAGED_TABLE);

@@ -131,6 +131,7 @@ static void send_clock(struct node *node, const struct peer *peer, uint64_t answ
 {
     bool asks = answered_ms == 0 || !is_heard(node, peer, TIME_FRESH_MS);
     struct frame_clock clock = {.asked_ms = asks ? boot_now(node) : 0,
+                                .last_backup_ms = node_last_backup_ms(node),
                                 .answered_ms = answered_ms,
                                 .wall_ms = node->world.wall_ms(node->world.arg),
                                 .trusted_ms = node->time->trusted_ms};
@@ -316,6 +317,11 @@ static void judge(struct node *node)
     follow_lack(node, &poll);
     store_trusted(node);
     report(node, &poll, is_confirmed);
+}
+
+void time_exchange_soon(struct node *node)
+{
+    node->time->asked_ms = 0;
 }
 
 bool time_turn(struct node *node)

@@ -17,6 +17,7 @@ void time_free(struct node *node);
 /* Exchanges clocks when that is due, and updates the time. Call it in each turn, before calls are started. Returns
  * true if the time has just become known. */
 bool time_turn(struct node *node);
+void time_exchange_soon(struct node *node); /* makes the next turn send a CLOCK frame to all members */
 /* Processes a CLOCK frame from a member, and answers it if it asks for this node's clock. */
 void time_receive(struct node *node, node_id from, const struct frame_clock *clock);
 /* Returns whether this node may timestamp a command. False after the start until a majority of the clocks has

@@ -56,23 +56,25 @@ struct node {
     atomic_int rejection;          /* enum err: see node_rejection. Written by members/ */
     /* members/grow.c: a node of 'cluster.members' has data of another cluster, so writes are refused */
     atomic_bool is_disputed;
+    atomic_bool meets_successor; /* members/restored.c: the cluster that has replaced this one answers now */
     struct stats stats;
 
     /* Owned. Each of these structs is visible only in the file or directory named here. */
-    struct driver *driver;         /* internal.h */
-    struct disk *disk;             /* engine/disk.h */
-    struct space *space;           /* engine/space.c */
-    struct cluster_time *time;     /* engine/cluster_time.c */
-    struct background *background; /* engine/background.c */
-    struct reads *reads;           /* engine/reads.c */
-    struct listener *listener;     /* engine/notifications.c */
-    struct alarms *alarms;         /* engine/alarm.c */
-    struct calls *calls;           /* calls/ */
-    struct catchup *catchup;       /* catchup/ */
-    struct checks *checks;         /* checks/ */
-    struct membership *membership; /* members/ */
-    struct upkeep *upkeep;         /* upkeep/ */
-    struct purge *purge;           /* erasure/, like the next field */
+    struct driver *driver;           /* internal.h */
+    struct disk *disk;               /* engine/disk.h */
+    struct space *space;             /* engine/space.c */
+    struct cluster_time *time;       /* engine/cluster_time.c */
+    struct background *background;   /* engine/background.c */
+    struct reads *reads;             /* engine/reads.c */
+    struct listener *listener;       /* engine/notifications.c */
+    struct alarms *alarms;           /* engine/alarm.c */
+    struct last_backup *last_backup; /* engine/last_backup.c */
+    struct calls *calls;             /* calls/ */
+    struct catchup *catchup;         /* catchup/ */
+    struct checks *checks;           /* checks/ */
+    struct membership *membership;   /* members/ */
+    struct upkeep *upkeep;           /* upkeep/ */
+    struct purge *purge;             /* erasure/, like the next field */
     struct delete_jobs_work *delete_jobs;
     struct proofs *proofs;
     struct subscriptions *subscriptions; /* engine/subscriptions.c */
@@ -92,6 +94,7 @@ struct node {
     char published_identity[NODE_IDENTITY_SIZE];
     struct cluster_identity published_cluster;
     uint32_t published_replica_count;   /* replicas per slot, by the member table */
+    uint32_t published_missing;         /* nodes of 'cluster.members' that the cluster has never had */
     uint32_t published_level;           /* feature level, by the member table */
     char notice[NODE_NOTICE_MAX_BYTES]; /* why this node is not ready, or ""; see members_notice */
 };
@@ -117,7 +120,7 @@ void node_fail(struct node *node, enum err err, const char *text);
  * Thread: any */
 void damage_found(struct node *node, slot_id slot);
 /* Returns OK, or why the cluster does not accept this node: ERR_REMOVED, ERR_NEW_DIRECTORY,
- * ERR_OLD_DIRECTORY; ERR_STARTING while that is not known (members/grow.c). Thread: any */
+ * ERR_OLD_DIRECTORY, ERR_REPLACED; ERR_STARTING while that is not known (members/grow.c). Thread: any */
 enum err node_rejection(const struct node *node);
 
 #endif

@@ -37,6 +37,14 @@ void peers_list_down(const struct node *node, uint64_t now_ms, char *ret_text, s
     }
 }
 
+uint32_t peers_count_wanted_copies(const struct node *node)
+{
+    uint32_t holders = node->published_missing;
+    for (uint32_t i = 0; i < node->peers_count; i++)
+        holders += !node->peers[i].learner && node->peers[i].state != MEMBERS_LEAVING;
+    return MIN(holders, node->published_replica_count);
+}
+
 void peers_heard(struct node *node, node_id id)
 {
     struct peer *peer = node_find_peer(node, id);

@@ -44,6 +44,9 @@ bool peer_is_up(const struct node *node, const struct peer *peer, uint64_t now_m
  * view_lock */
 void peers_list_down(const struct node *node, uint64_t now_ms, char *ret_text, size_t size);
 
+/* Returns node_copies.wanted (operations.h). Thread: any, under view_lock */
+uint32_t peers_count_wanted_copies(const struct node *node);
+
 void peers_heard(struct node *node, node_id id); /* records that data has arrived from the peer */
 void peers_lost(struct node *node, node_id id);  /* records that the link to the peer broke */
 /* Updates the time of the last contact from the links; call it each second. Nodes that share no slot exchange no

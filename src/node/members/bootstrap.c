@@ -144,8 +144,10 @@ enum err bootstrap_boot(struct node *node, struct why *why)
 {
     struct membership *membership = node->membership;
     struct members none = {0};
-    enum err err = read_identity(node->store, STORE_SLOT_PREDECESSOR, &membership->predecessor, &none, why);
+    struct cluster_identity predecessor;
+    enum err err = read_identity(node->store, STORE_SLOT_PREDECESSOR, &predecessor, &none, why);
     members_done(&none);
+    membership->growth.is_restored = err == OK;
     if (err != OK && err != ERR_NOT_FOUND)
         return err;
     err = bootstrap_read(node->store, &membership->identity, &membership->first, why);

@@ -463,6 +463,25 @@ static enum err change_rows(const struct node *node, struct node_member_change *
     return err;
 }
 
+static struct placement_down find_down(const struct node *node)
+{
+    struct placement_down ret = {0};
+    for (uint32_t i = 0; i < node->peers_count; i++)
+        if (!node_peer_is_up(node, node->peers[i].member.id))
+            ret.ids[ret.count++] = node->peers[i].member.id;
+    return ret;
+}
+
+/* Places the slots for the change. A new number of replicas leaves as many of them as possible on nodes that are up.
+ * Other changes must not depend on which node happens to be restarting. */
+static bool place_slots(const struct node *node, struct members *next)
+{
+    if (next->replica_count == node->membership->table.replica_count)
+        return placement_plan(next, node->groups_count);
+    const struct placement_down down = find_down(node);
+    return placement_plan_around(next, node->groups_count, &down);
+}
+
 enum err change_make_table(const struct node *node, struct node_member_change *change, struct members *next,
                            struct why *why)
 {
@@ -482,8 +501,7 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
     if (err == OK && namesake != NULL)
         inherit_slots(namesake, next, change->id);
     bool is_planned = change->what != NODE_MEMBER_CANCEL && change->what != NODE_MEMBER_FINALIZE;
-    if (err == OK &&
-        (count_state(next, true) == 0 || (is_planned && namesake == NULL && !placement_plan(next, node->groups_count))))
+    if (err == OK && (count_state(next, true) == 0 || (is_planned && namesake == NULL && !place_slots(node, next))))
         err = why_set(why, ERR_CONFLICT, "no node would be left that can hold slots: add one first");
     if (err == OK && is_planned)
         operation_start(table, next, change, node_time_ms(node));
@@ -521,7 +539,7 @@ void member_change(struct group *group, struct node_call *call)
         return;
     }
     if (err == OK) {
-        const struct placement_progress progress = {.slots = node->groups_count};
+        const struct placement_progress progress = {.slots = node->groups_count, .down = find_down(node)};
         call->answer = placement_encode(&node->membership->table, &next, &progress);
     }
     if (err == OK && !change.dry_run)
@@ -555,7 +573,8 @@ void member_placement(struct group *group, struct node_call *call)
     const struct members *table = &node->membership->table;
     const struct placement_progress progress = {.slots = node->groups_count,
                                                 .settled = announce_count_settled(node),
-                                                .moves_settled = announce_count_settled_moves(node)};
+                                                .moves_settled = announce_count_settled_moves(node),
+                                                .down = find_down(node)};
     call->answer = placement_encode(table, table, &progress);
     waiter_finish(node, call, OK, NULL);
 }
@@ -575,7 +594,7 @@ void change_make_return(const struct node *node, const struct members_row *row, 
     operation_cancel_additions(next, row->name, node_time_ms(node));
 }
 
-enum err change_add_configured(struct node *node, struct why *why)
+enum err change_add_configured(struct node *node, const bool *is_chosen, struct why *why)
 {
     const struct members *table = &node->membership->table;
     struct node_member_change change = {.what = NODE_MEMBER_ADD};
@@ -586,7 +605,7 @@ enum err change_add_configured(struct node *node, struct why *why)
     (void)change_update_row(node, members_find(&next, node->options.id));
     for (uint32_t i = 0; i < node->options.members_count && err == OK; i++) {
         const struct node_member *member = &node->options.members[i];
-        if (!table_knows_name(table, member->name)) {
+        if (is_chosen[i] && !table_knows_name(table, member->name)) {
             change.id = 0;
             memcpy(change.name, member->name, sizeof(change.name));
             (void)snprintf(change.address, sizeof(change.address), "%s", member->address);

@@ -3,6 +3,10 @@
  * real cluster. Once a second, the single node *probes* each listed node: it connects only to ask who is there. If all
  * are blank and list this node too, it adds them in one step, as 'lethectl node add' would.
  *
+ * A restored node does not wait for all of them: some may be broken, and the operator has chosen its data. It adds those
+ * that are there, and continues to probe until it has added the last one. Every node has the alarm missing_nodes while
+ * slots lack copies because listed nodes are not added.
+ *
  * A node that believes it is alone may have an old or empty data directory, while its real cluster runs elsewhere.
  * So after a start it serves nothing until it has probed the listed nodes, and unknown members have had time to
  * connect to it. It reacts to the nodes that it finds as follows:
@@ -14,21 +18,23 @@
  *     the other data directory is empty, or when an operator clears it.
  *   - A node with the same cluster identity and node id has a copy of this data directory. That counts as another
  *     cluster.
- *   - Nodes of the cluster from which this one was restored or recovered only cause a warning: the operator has
- *     chosen the data.
+ *   - If a restore has made one cluster from the other, the restored one is right (restored.c).
  *
  * A refusal outlasts a restart only if a probe has found the other node, because the operator has chosen that address.
  * Anyone can *call*, that is connect and claim to be such a node. So a call counts only for CALL_MS. A real member
  * calls for as long as it runs.
  *
- * A cluster of several nodes does not probe, so a node of another cluster cannot stop it. The exception is its first
+ * A node of an unrelated cluster cannot stop a cluster of several nodes. The exception is its first
  * start: the listed nodes may all have lost their disks, while members that were added later still have data. Those
  * members connect within seconds. A blank node to which such a member has connected begins no cluster (bootstrap.c).
  * If the cluster has already begun, the node raises other_cluster. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "base/alloc.h"
 #include "node/engine/alarm.h"
+#include "node/engine/disk.h"
 #include "node/members/state.h"
 #include "sys/log.h"
 
@@ -36,6 +42,7 @@ enum {
     LISTEN_MS = 3000, /* wait after startup for unknown members, which reconnect every 2 s */
     YOUNG_MS = 10000, /* how long unknown members are noticed after a blank start; allows for slow DNS */
     CALL_MS = 10000,  /* how long a call counts; allows for a few failed attempts to connect */
+    ADD_MS = 10000,   /* time limit of the call that adds a node */
     LOG_EVERY_MS = 30000
 };
 
@@ -55,24 +62,77 @@ static bool is_alone(const struct node *node)
     return table_count_live(&node->membership->table) == 1 && !members_is_blank(node);
 }
 
-static void note(const char *text)
+uint32_t grow_count_missing(const struct node *node)
 {
-    log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node",
-              "this node is alone, and cannot add the other nodes of 'cluster.members' yet", "detail=%s",
+    uint32_t ret = 0;
+    for (uint32_t at = next_missing(node, 0); at < node->options.members_count; at = next_missing(node, at + 1))
+        ret++;
+    return ret;
+}
+
+static void note(struct node *node, const char *text)
+{
+    struct growth *growth = &node->membership->growth;
+    (void)snprintf(growth->obstacle, sizeof(growth->obstacle), "%.*s", (int)sizeof(growth->obstacle) - 1, text);
+    log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "cannot add all nodes of 'cluster.members' yet", "detail=%s",
               LOG_QUOTED(text));
 }
 
-static void add_all(struct node *node)
+static void add_together(struct node *node)
 {
     struct why why = {0};
-    if (!is_alone(node) || change_must_wait(node))
+    if (change_must_wait(node))
         return; /* retried in a second */
-    enum err err = change_add_configured(node, &why);
+    enum err err = change_add_configured(node, node->membership->growth.is_addable, &why);
     if (err != OK) {
-        note(why.text[0] != 0 ? why.text : err_sentence(err));
+        note(node, why.text[0] != 0 ? why.text : err_sentence(err));
         return;
     }
-    log_info("node", "adding the other nodes of 'cluster.members'", "nodes=%u", node->options.members_count);
+    log_info("node", "adding nodes of 'cluster.members'", "listed=%u", node->options.members_count);
+}
+
+static void on_added(struct node_call *call, void *arg)
+{
+    struct node *node = arg;
+    node->membership->growth.is_adding = false;
+    if (call->err != OK)
+        note(node, call->why.text);
+    node_call_free_result(call);
+    free(call);
+}
+
+/* Asks the leader of slot 0, which may be another node by now, to add the node. */
+static void add_one(struct node *node, const struct node_member *member)
+{
+    struct node_member_change change = {.what = NODE_MEMBER_ADD};
+    memcpy(change.name, member->name, sizeof(change.name));
+    memcpy(change.address, member->address, sizeof(change.address));
+    struct node_call *call = alloc(sizeof(*call));
+    *call = (struct node_call){.kind = NODE_CALL_MEMBER,
+                               .command = node_member_encode(&change),
+                               .deadline_ms = node->now_ms + ADD_MS,
+                               .on_done = on_added,
+                               .arg = node};
+    node->membership->growth.is_adding = true;
+    if (node_submit(node, call, NULL) != OK) { /* this node is stopping, or serves nothing */
+        node->membership->growth.is_adding = false;
+        free(call);
+    }
+}
+
+/* Adds the nodes that the last round of probes has found empty. */
+static void add_found(struct node *node)
+{
+    const struct growth *growth = &node->membership->growth;
+    uint32_t at = next_missing(node, 0);
+    while (at < node->options.members_count && !growth->is_addable[at])
+        at = next_missing(node, at + 1);
+    if (at == node->options.members_count)
+        return;
+    if (is_alone(node))
+        add_together(node);
+    else if (growth->is_restored && !growth->is_adding)
+        add_one(node, &node->options.members[at]);
 }
 
 static void ask(struct node *node, uint32_t at)
@@ -129,12 +189,8 @@ static void dispute(struct node *node, node_id id, const char *name, const struc
         }
         return;
     }
-    if (cluster_identity_is_same(theirs, &node->membership->predecessor)) {
-        log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node",
-                  "a node of the cluster that this one has replaced is running: stop it, and empty its data directory",
-                  "name=%s", name);
+    if (cluster_identity_replaces(own, theirs))
         return;
-    }
     if (is_probed)
         (void)snprintf(growth->stranger, sizeof(growth->stranger), "%s", name);
     growth->disputed_ms = node->now_ms;
@@ -167,6 +223,8 @@ void node_called(struct node *node, node_id from, const char *name, const struct
         growth->caller_identity = *identity;
     }
     dispute(node, from, name, identity, false);
+    if (cluster_identity_replaces(&membership->identity, identity))
+        restored_called_by_old(node, name);
 }
 
 static bool began_with_others(const struct node *node)
@@ -195,7 +253,14 @@ static bool check_probed(struct node *node, const struct node_member *member, co
 {
     struct why why = {0};
     enum err err = probe_check(node, member->name, member->address, found, &why);
+    bool is_successor = found->is_answered && strcmp(found->cluster_id, node->options.cluster_id) == 0 &&
+                        cluster_identity_replaces(&found->identity, node_identity(node));
+    if (is_successor) {
+        restored_found_successor(node, member->address);
+        return false;
+    }
     if (found->is_answered && strcmp(found->name, member->name) == 0 && !cluster_identity_is_none(&found->identity)) {
+        note(node, why.text);
         dispute(node, found->node, member->name, &found->identity, true);
         return false;
     }
@@ -206,7 +271,7 @@ static bool check_probed(struct node *node, const struct node_member *member, co
                       node->options.name);
     }
     if (err != OK)
-        note(why.text);
+        note(node, why.text);
     return err == OK;
 }
 
@@ -216,17 +281,21 @@ bool grow_found(struct node *node, uint64_t number, const struct node_found *fou
     if (growth->number == 0 || growth->number != number)
         return false;
     growth->number = 0;
-    growth->is_ready &= check_probed(node, &node->options.members[growth->at], found);
+    growth->is_addable[growth->at] = check_probed(node, &node->options.members[growth->at], found);
+    growth->is_ready &= growth->is_addable[growth->at];
     uint32_t next = next_missing(node, growth->at + 1);
     if (next < node->options.members_count) {
         ask(node, next);
         return true;
     }
     growth->has_asked = true;
-    if (growth->is_ready && growth->relative.id == 0) {
+    if (growth->relative.id != 0 || node->membership->restored.is_replaced)
+        return true;
+    if (growth->is_ready && is_alone(node))
         end_dispute(node);
-        add_all(node);
-    }
+    bool may_add_some = growth->is_restored && !atomic_load(&node->is_disputed);
+    if (growth->is_ready || may_add_some)
+        add_found(node);
     return true;
 }
 
@@ -235,7 +304,8 @@ static bool ask_all(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
     uint32_t first = next_missing(node, 0);
-    if (!is_alone(node) || first == node->options.members_count)
+    bool may_grow = is_alone(node) || growth->is_restored;
+    if (!may_grow || first == node->options.members_count)
         return false;
     if (growth->number == 0) {
         growth->is_ready = true;
@@ -311,8 +381,41 @@ void grow_tick(struct node *node)
     table_update_rejection(node);
 }
 
+/* Ends the growth after a restore. From then on, only an operator adds nodes. */
+static void end_restore(struct node *node)
+{
+    struct growth *growth = &node->membership->growth;
+    if (!growth->is_restored || is_alone(node) || grow_count_missing(node) > 0)
+        return;
+    growth->is_restored = false;
+    store_put_slot_value(disk_batch(node), 0, STORE_SLOT_PREDECESSOR, BYTES_NONE);
+    disk_want_sync(node);
+}
+
+static void report_missing(struct node *node)
+{
+    const char *obstacle = node->membership->growth.obstacle;
+    uint32_t missing = grow_count_missing(node), placed = node->groups[0].place.count;
+    uint32_t wanted = peers_count_wanted_copies(node);
+    if (missing == 0 || placed >= wanted) {
+        alarm_end(node, NODE_ALARM_MISSING_NODES);
+        return;
+    }
+    struct buf names = BUF_INIT;
+    for (uint32_t at = next_missing(node, 0); at < node->options.members_count; at = next_missing(node, at + 1))
+        buf_printf(&names, "%s%s", names.len == 0 ? "" : ", ", node->options.members[at].name);
+    alarm_hold(node, NODE_ALARM_MISSING_NODES,
+               "each slot has %u of %u copies, because these nodes have not joined: %.80s; %s", placed, wanted,
+               buf_string(&names),
+               obstacle[0] != 0 ? obstacle : "start them with empty data directories, or see 'lethectl node add'");
+    buf_done(&names);
+}
+
 void grow_second(struct node *node)
 {
-    if (!change_must_wait(node) && !node->membership->has_old_directory)
+    end_restore(node);
+    report_missing(node);
+    bool must_wait = is_alone(node) && change_must_wait(node) && !node->membership->restored.is_replaced;
+    if (!must_wait && !node->membership->has_old_directory)
         (void)ask_all(node);
 }

@@ -268,17 +268,24 @@ bool table_is_settled(const struct group *group)
  * an old copy. Any other value means that the node was removed. */
 #define TOMBSTONE_OLD_DIRECTORY "outdated"
 
-void table_update_rejection(struct node *node)
+static enum err find_rejection(const struct node *node)
 {
     const struct membership *membership = node->membership;
-    bool is_rejected = false;
+    if (membership->is_removed)
+        return ERR_REMOVED;
+    if (membership->has_old_directory)
+        return ERR_OLD_DIRECTORY;
+    if (membership->restored.is_replaced)
+        return ERR_REPLACED;
     for (uint32_t i = 0; i < node->peers_count; i++)
-        is_rejected |= membership->notes[i].rejects_directory;
-    enum err err = membership->is_removed          ? ERR_REMOVED
-                   : membership->has_old_directory ? ERR_OLD_DIRECTORY
-                   : is_rejected                   ? ERR_NEW_DIRECTORY
-                                                   : grow_rejection(node);
-    atomic_store(&node->rejection, err);
+        if (membership->notes[i].rejects_directory)
+            return ERR_NEW_DIRECTORY;
+    return grow_rejection(node);
+}
+
+void table_update_rejection(struct node *node)
+{
+    atomic_store(&node->rejection, find_rejection(node));
 }
 
 static void set_removed(struct node *node, const char *detail)
@@ -356,6 +363,8 @@ void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer,
         set_rejected(node, peer, true);
     else if (err == ERR_OLD_DIRECTORY)
         table_set_outdated(node, text);
+    else if (err == ERR_REPLACED)
+        restored_found_successor(node, peer->member.address);
 }
 
 void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
@@ -443,6 +452,7 @@ static void update_peers(struct node *node)
     }
     node->published_cluster = membership->identity;
     node->published_replica_count = table->replica_count;
+    node->published_missing = grow_count_missing(node);
     node->published_level = table->feature_level;
     mutex_unlock(&node->view_lock);
     free(peers);
@@ -601,6 +611,8 @@ enum err members_boot(struct node *node, struct why *why)
     enum err err = bootstrap_boot(node, why);
     if (err == OK)
         err = boot_table(node, why);
+    if (err == OK)
+        err = restored_boot(node, why);
     if (err != OK)
         return err;
     struct store_value value;
@@ -654,6 +666,7 @@ void members_tick(struct node *node)
     }
     bootstrap_tick(node);
     grow_tick(node);
+    restored_tick(node);
 }
 
 static void watch_operation(struct node *node)

@@ -8,7 +8,8 @@
  *   4. While a node has at least two slots more than another one, a slot moves between them. If
  *      zones forbid that move, a chain of moves is used: each node in between gets one slot and gives one away.
  *
- * A slot's *place* is the set of its nodes. The result depends only on the member table. */
+ * A slot's *place* is the set of its nodes. The result depends only on the member table, and on the nodes that the
+ * caller names as down. These come before all other criteria, and take no part in step 4. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -21,22 +22,40 @@ struct holder {
     const char *zone;
     uint32_t load;    /* slots that it holds */
     bool is_draining; /* gets a slot only if there are too few active nodes */
+    bool is_down;
 };
 
 struct plan {
     struct members *table;
+    const struct placement_down *down;
     struct holder holders[MEMBERS_LIVE_MAX];
     uint32_t holders_count;
     uint32_t want; /* replicas per slot */
 };
+
+bool placement_is_down(const struct placement_down *down, node_id id)
+{
+    for (uint32_t i = 0; i < down->count; i++)
+        if (down->ids[i] == id)
+            return true;
+    return false;
+}
+
+/* Returns how little a node is suited to hold slots: 0 if it is active and up, and the most if it is down. */
+static unsigned handicap_of(const struct holder *holder)
+{
+    return 2u * holder->is_down + holder->is_draining;
+}
 
 static void add_holders(struct plan *plan, uint8_t state)
 {
     for (uint32_t i = 0; i < plan->table->rows_count; i++) {
         const struct members_row *row = &plan->table->rows[i];
         if (row->state == state && !row->learner && plan->holders_count < MEMBERS_LIVE_MAX)
-            plan->holders[plan->holders_count++] =
-                (struct holder){.id = row->id, .zone = row->zone, .is_draining = state == MEMBERS_DRAINING};
+            plan->holders[plan->holders_count++] = (struct holder){.id = row->id,
+                                                                   .zone = row->zone,
+                                                                   .is_draining = state == MEMBERS_DRAINING,
+                                                                   .is_down = placement_is_down(plan->down, row->id)};
     }
 }
 
@@ -85,7 +104,7 @@ static uint32_t count_zone(struct plan *plan, const struct members_place *place,
     return ret;
 }
 
-/* Finds the node to add: an active one, in the zone with the fewest replicas, then with the fewest slots.
+/* Finds the node to add: the best suited one, in the zone with the fewest replicas, then with the fewest slots.
  * NULL: all nodes hold the slot. */
 static struct holder *find_best(struct plan *plan, const struct members_place *place, node_id except)
 {
@@ -96,8 +115,8 @@ static struct holder *find_best(struct plan *plan, const struct members_place *p
         if (members_has(place, holder->id))
             continue;
         uint32_t zone = count_zone(plan, place, holder->zone, except);
-        if (best == NULL || holder->is_draining < best->is_draining ||
-            (holder->is_draining == best->is_draining &&
+        if (best == NULL || handicap_of(holder) < handicap_of(best) ||
+            (handicap_of(holder) == handicap_of(best) &&
              (zone < best_zone || (zone == best_zone && holder->load < best->load)))) {
             best = holder;
             best_zone = zone;
@@ -106,7 +125,7 @@ static struct holder *find_best(struct plan *plan, const struct members_place *p
     return best;
 }
 
-/* Finds the replica to remove: on a draining node, else in the zone with the most replicas, then on the node
+/* Finds the replica to remove: on the least suited node, else in the zone with the most replicas, then on the node
  * with the most slots. */
 static struct holder *find_worst(struct plan *plan, const struct members_place *place)
 {
@@ -115,8 +134,8 @@ static struct holder *find_worst(struct plan *plan, const struct members_place *
     for (uint8_t i = 0; i < place->count; i++) {
         struct holder *holder = find_holder(plan, place->ids[i]);
         uint32_t zone = count_zone(plan, place, holder->zone, holder->id);
-        if (worst == NULL || holder->is_draining > worst->is_draining ||
-            (holder->is_draining == worst->is_draining &&
+        if (worst == NULL || handicap_of(holder) > handicap_of(worst) ||
+            (handicap_of(holder) == handicap_of(worst) &&
              (zone > worst_zone || (zone == worst_zone && holder->load > worst->load)))) {
             worst = holder;
             worst_zone = zone;
@@ -141,7 +160,7 @@ static void spread_zones(struct plan *plan, struct members_place *place)
     for (uint8_t i = 0; i < RAFT_MEMBERS_MAX && place->count > 1; i++) {
         struct holder *worst = find_worst(plan, place);
         struct holder *best = find_best(plan, place, worst->id);
-        if (count_zone(plan, place, worst->zone, worst->id) == 0 || best == NULL || best->is_draining ||
+        if (count_zone(plan, place, worst->zone, worst->id) == 0 || best == NULL || handicap_of(best) > 0 ||
             count_zone(plan, place, best->zone, worst->id) > 0)
             return;
         take(plan, place, worst->id);
@@ -182,7 +201,7 @@ static bool move_by_chain(struct plan *plan, uint32_t first)
     for (uint32_t at = 0; at < count && last == first; at++) {
         for (uint32_t k = 0; k < plan->holders_count && last == first; k++) {
             const struct holder *to = &plan->holders[k];
-            if (is_seen[k] || to->is_draining || find_move(plan, &plan->holders[queue[at]], to) == NULL)
+            if (is_seen[k] || handicap_of(to) > 0 || find_move(plan, &plan->holders[queue[at]], to) == NULL)
                 continue;
             is_seen[k] = true;
             parent[k] = queue[at];
@@ -201,18 +220,20 @@ static bool move_by_chain(struct plan *plan, uint32_t first)
  * every move. */
 static bool move_to_emptiest(struct plan *plan)
 {
-    uint32_t from = 0, to = 0;
-    for (uint32_t i = 1; i < plan->holders_count && !plan->holders[i].is_draining; i++) {
-        from = plan->holders[i].load > plan->holders[from].load ? i : from;
-        to = plan->holders[i].load < plan->holders[to].load ? i : to;
+    const struct holder *from = NULL, *to = NULL;
+    for (const struct holder *holder = plan->holders; holder < plan->holders + plan->holders_count; holder++) {
+        if (handicap_of(holder) > 0)
+            continue;
+        from = from == NULL || holder->load > from->load ? holder : from;
+        to = to == NULL || holder->load < to->load ? holder : to;
     }
-    uint32_t most = plan->holders[from].load;
-    if (plan->holders[from].is_draining || most < plan->holders[to].load + 2)
+    if (from == NULL || from->load < to->load + 2)
         return false;
-    if (move_one(plan, &plan->holders[from], &plan->holders[to]))
+    uint32_t most = from->load;
+    if (move_one(plan, from, to))
         return true;
     for (uint32_t i = 0; i < plan->holders_count; i++) /* from any node with the most slots */
-        if (plan->holders[i].load == most && !plan->holders[i].is_draining && move_by_chain(plan, i))
+        if (plan->holders[i].load == most && handicap_of(&plan->holders[i]) == 0 && move_by_chain(plan, i))
             return true;
     return false;
 }
@@ -235,7 +256,12 @@ void placement_substitute(struct members *table, node_id from, node_id to)
 
 bool placement_plan(struct members *table, uint32_t slots)
 {
-    struct plan plan = {.table = table};
+    return placement_plan_around(table, slots, &(struct placement_down){0});
+}
+
+bool placement_plan_around(struct members *table, uint32_t slots, const struct placement_down *down)
+{
+    struct plan plan = {.table = table, .down = down};
     add_holders(&plan, MEMBERS_ACTIVE);
     /* With fewer active nodes than replicas, draining nodes keep their slots. */
     if (plan.holders_count < table->replica_count)

@@ -12,6 +12,14 @@
 /* Assigns `slots` slots to nodes in table->places, moving as few of the existing replicas as possible. Each slot
  * gets replica_count nodes, or all nodes if there are fewer. Returns false if no node can hold slots. */
 bool placement_plan(struct members *table, uint32_t slots);
+/* The members that are down. */
+struct placement_down {
+    uint32_t count;
+    node_id ids[NODE_MEMBERS_MAX];
+};
+bool placement_is_down(const struct placement_down *down, node_id id);
+/* As placement_plan, but nodes that are down are the first to lose a replica, and the last to get one. */
+bool placement_plan_around(struct members *table, uint32_t slots, const struct placement_down *down);
 /* Gives all slots of node `from` to node `to`, which must have no slots yet. */
 void placement_substitute(struct members *table, node_id from, node_id to);
 bool placement_is_equal(const struct members_place *a, const struct members_place *b);
@@ -23,6 +31,7 @@ bool placement_read_change(struct bytes bytes, struct node_member_change *ret);
  * counts all settled slots, and moves_settled only those that the last operation moves. */
 struct placement_progress {
     uint32_t slots, settled, moves_settled;
+    struct placement_down down;
 };
 /* Encodes the moves that lead from one table to the other, for node_placement_decode. If from and to are the same
  * table, encodes its progress instead. The caller owns one reference to the result. */

@@ -102,6 +102,18 @@ static void add_moves(struct node_placement *ret, const struct members *from, co
     }
 }
 
+static uint8_t count_fewest_up(const struct members *table, const struct placement_down *down)
+{
+    uint8_t ret = table->replica_count;
+    for (const struct members_place *place = table->places; place < table->places + table->places_count; place++) {
+        uint8_t up = 0;
+        for (uint8_t i = 0; i < place->count; i++)
+            up += !placement_is_down(down, place->ids[i]);
+        ret = MIN(ret, up);
+    }
+    return ret;
+}
+
 static struct node_operation operation_of(const struct members_operation *operation, uint32_t moves,
                                           uint32_t moves_settled)
 {
@@ -122,6 +134,7 @@ static struct node_placement *placement_of(const struct members *from, const str
     struct node_placement *ret = alloc_zero(sizeof(*ret) + to->places_count * sizeof(ret->moves[0]));
     ret->revision = to->revision;
     ret->replica_count = to->replica_count;
+    ret->replicas_up = count_fewest_up(to, &now->down);
     ret->feature_level = to->feature_level;
     ret->slots = now->slots;
     add_nodes(ret, from, to);
@@ -172,6 +185,7 @@ static void placement_fields(struct codec *codec, struct node_placement *placeme
 {
     CODEC_NUMBERS(codec, &placement->revision);
     codec_u8(codec, &placement->replica_count, UINT8_MAX);
+    codec_u8(codec, &placement->replicas_up, RAFT_MEMBERS_MAX);
     codec_u32(codec, &placement->feature_level, UINT32_MAX);
     codec_u32(codec, &placement->slots, SLOTS_MAX);
     codec_u32(codec, &placement->settled, SLOTS_MAX);

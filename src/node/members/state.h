@@ -72,10 +72,14 @@ struct offer {
 
 /* State of grow.c, with which a cluster of one node probes the other nodes of 'cluster.members'. */
 struct growth {
-    uint64_t number;          /* of the pending probe; 0: none */
-    uint32_t at;              /* index of the probed node in options.members */
-    bool is_ready;            /* every node probed so far in this pass over the list can be added */
-    bool has_asked;           /* every listed node has been probed at least once since startup */
+    uint64_t number;                      /* of the pending probe; 0: none */
+    uint32_t at;                          /* index of the probed node in options.members */
+    bool is_ready;                        /* every node probed so far in this pass over the list can be added */
+    bool has_asked;                       /* every listed node has been probed at least once since startup */
+    bool is_addable[NODE_MEMBERS_MAX];    /* by index in options.members: the result of the last probe */
+    char obstacle[NODE_NOTICE_MAX_BYTES]; /* why a listed node could not be added lately; "": unknown */
+    bool is_restored;         /* a restore has made this data directory, and not all listed nodes are added yet */
+    bool is_adding;           /* a call that adds a node is open */
     bool may_serve;           /* the wait after startup is over */
     char stranger[NAME_SIZE]; /* name of a node found with another cluster's data; "": none */
     uint64_t disputed_ms;     /* when a node with another cluster's data was last found, or has last called */
@@ -92,14 +96,27 @@ struct growth {
     bool was_blank; /* this node was blank at startup */
 };
 
+enum { OLD_NODES_MAX = 8 };
+
+/* State of restored.c. */
+struct restored {
+    bool is_replaced;      /* a restored cluster has replaced this one, so this node serves nothing */
+    uint64_t successor_ms; /* when that cluster last answered */
+    /* The latest callers from a cluster that this one has replaced. */
+    struct old_node {
+        char name[NAME_SIZE]; /* "": unused */
+        uint64_t called_ms;
+    } old_nodes[OLD_NODES_MAX];
+};
+
 struct membership {
-    struct cluster_identity identity;    /* none: the data directory is blank */
-    struct cluster_identity predecessor; /* the cluster from which the data was restored or recovered, if any */
+    struct cluster_identity identity; /* none: the data directory is blank */
     /* The table with which the cluster began. Has no rows if this node was added later, or its data was restored or
      * recovered. */
     struct members first;
     struct offer offer;
     struct growth growth;
+    struct restored restored;
     struct members table;        /* the current table; revision 0 is the initial one */
     raft_index table_read_index; /* applied index of slot 0 when its table was read last */
     bool has_read_table;
@@ -199,8 +216,8 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
 void change_make_return(const struct node *node, const struct members_row *row, struct members *next);
 /* Proposes next as the new table. Returns ERR_CONFIG_PENDING if change_must_wait. */
 enum err change_propose(struct node *node, const struct members *next);
-/* Adds all nodes of 'cluster.members' that the table does not have, in one step. */
-enum err change_add_configured(struct node *node, struct why *why);
+/* Adds the chosen nodes of 'cluster.members' in one step. is_chosen has an element for each of options.members. */
+enum err change_add_configured(struct node *node, const bool *is_chosen, struct why *why);
 
 /* ---- probe.c --------------------------------------------------------------------------------- */
 /* Starts a probe of the node to be added, and returns true. When the answer arrives, the call continues in
@@ -231,6 +248,17 @@ void grow_second(struct node *node);
 enum err grow_rejection(const struct node *node);
 /* Handles the answer to a probe. Returns false if grow.c did not send that probe. */
 bool grow_found(struct node *node, uint64_t number, const struct node_found *found);
+/* Counts the nodes of 'cluster.members' that the cluster has never had. */
+uint32_t grow_count_missing(const struct node *node);
+
+/* ---- restored.c ------------------------------------------------------------------------------ */
+enum err restored_boot(struct node *node, struct why *why);
+void restored_tick(struct node *node);
+/* Called when this node has connected to `address`, which it has from its member table or its configuration, and has
+ * found the successor of its cluster. */
+void restored_found_successor(struct node *node, const char *address);
+/* Called when a node of a cluster that this one has replaced connects to this node as to a member. */
+void restored_called_by_old(struct node *node, const char *name);
 
 /* ---- replace.c ------------------------------------------------------------------------------- */
 void replace_second(struct node *node);

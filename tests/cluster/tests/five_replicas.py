@@ -23,6 +23,10 @@ def set_replicas(cluster, count, losses):
     return wait_done(cluster.nodes)
 
 
+def placement_text(node):
+    return run_program([LETHECTL, "node", "placement", "--server", node.address], may_fail=True)[1]
+
+
 def send(client, node, slot):
     wait_until(lambda: client.append(node, channel_of(slot, SLOTS, "five"))["status"] == 201, PATIENCE,
                f"node {node.id} serves slot {slot}", pause=0.2)
@@ -78,6 +82,8 @@ def run(context):
     for node in lose(cluster, load, victims):
         for slot in range(SLOTS):
             send(client, node, slot)
+    wait_until(lambda: "only 3 up, the cluster survives the loss of no node" in placement_text(load.nodes[0]), PATIENCE,
+               "the placement counts the replicas that are up", pause=0.2)
     bring_back(cluster, load, victims)
 
     begun = time.monotonic()

@@ -9,10 +9,10 @@
 #define NODES(state)                                                                                                   \
     "\"nodes\":[{\"id\":1,\"state\":\"" state "\",\"http_address\":\"%URL%\",\"slots\":1,"                             \
     "\"leaders\":1,\"last_contact_ms\":7,\"version\":\"9.8\",\"report\":{\"ready\":true}}]"
+#define COPIES "\"copies\":{\"up\":1,\"wanted\":1},\"last_backup\":{\"ended_at\":86400000,\"age_ms\":7260000},"
 #define CLUSTER(led, degraded)                                                                                         \
-    {"GET /v1/cluster", "{\"cluster_id\":\"c\",\"version\":\"9\"," NODES("up") ",\"slots\":{"                          \
-                                                                               "\"total\":1,\"with_leader\":" led      \
-                                                                               ",\"degraded\":" degraded "}}"}
+    {"GET /v1/cluster", "{\"cluster_id\":\"c\",\"version\":\"9\"," COPIES NODES(                                       \
+                            "up") ",\"slots\":{\"total\":1,\"with_leader\":" led ",\"degraded\":" degraded "}}"}
 #define READY {"GET /readyz", "ok"}
 #define SLOTS                                                                                                          \
     {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":1,\"view\":\"leader\","                                     \
@@ -33,6 +33,8 @@ START_TEST(test_status)
               probe_said(&well, ": healthy\nnodes     1: 1 ready\n"
                                 "slots     1: 1 with a leader, 0 degraded\n"
                                 "replicas  1: 1 up to date\n"
+                                "copies    1 of 1 up in every slot\n"
+                                "backup    2 h 1 m ago, at 1970-01-02T00:00:00.000Z\n"
                                 "logs      1,234 entries in 2.0 KiB; 5 delete records; 3 channels\n"
                                 "alarms    none\n"));
     ck_assert(probe_said(&well, "   1  -     yes    up         1        1    0  9.8"));

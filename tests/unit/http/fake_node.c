@@ -375,40 +375,6 @@ static struct blob *answer_of_owner(const struct node_call *call)
     return ret;
 }
 
-/* Four slots, two of them settled, one node and one move. The fields are those of placement_fields
- * (src/node/members/placement_codec.c). */
-static struct blob *make_placement(void)
-{
-    struct buf buf = BUF_INIT;
-    buf_put_varint(&buf, 3);               /* revision */
-    buf_put_u8(&buf, 3);                   /* replicas */
-    const uint64_t sizes[] = {4, 4, 2, 1}; /* feature level, slots, settled, nodes */
-    for (size_t i = 0; i < ARRAY_LEN(sizes); i++)
-        buf_put_varint(&buf, sizes[i]);
-    buf_put_varint(&buf, 7);
-    buf_put_block(&buf, bytes_of_string("seven"));
-    buf_put_u8(&buf, NODE_PLACED_DRAINING);
-    buf_put_u8(&buf, 0);
-    buf_put_block(&buf, bytes_of_string("rack-1"));
-    buf_put_varint(&buf, 4);
-    buf_put_varint(&buf, 3);
-    buf_put_u8(&buf, NODE_OPERATION_RUNNING);
-    buf_put_u8(&buf, NODE_MEMBER_DRAIN);
-    const uint64_t order[] = {3, 7, 0, 1000, 0, 4, 1};
-    for (size_t i = 0; i < ARRAY_LEN(order); i++)
-        buf_put_varint(&buf, order[i]);
-    buf_put_varint(&buf, 0); /* earlier operations */
-    buf_put_varint(&buf, 1); /* moves */
-    buf_put_varint(&buf, 2);
-    for (uint64_t id = 7; id <= 8; id++) { /* from, to */
-        buf_put_u8(&buf, 1);
-        buf_put_varint(&buf, id);
-    }
-    struct blob *ret = blob_copy(buf_bytes(&buf));
-    buf_done(&buf);
-    return ret;
-}
-
 static void answer(struct node *node, struct node_call *call)
 {
     mutex_lock(&node->lock);
@@ -431,7 +397,7 @@ static void answer(struct node *node, struct node_call *call)
         call->err = why_set(&call->why, ERR_TOO_STALE, "'min_index' %llu is ahead of %llu",
                             (unsigned long long)call->read.min_index, (unsigned long long)node->log_index);
     } else if (call->kind == NODE_CALL_MEMBER || call->kind == NODE_CALL_PLACEMENT) {
-        call->answer = make_placement();
+        call->answer = fake_placement();
     } else if (call->kind == NODE_CALL_JOB) {
         call->answer = answer_of_owner(call);
     } else if (call->kind != NODE_CALL_READ && call->kind != NODE_CALL_TRANSFER && call->kind != NODE_CALL_FULL_SYNC) {
@@ -814,7 +780,7 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     ret->serving = true;
     ret->slots_full = node->slots_full;
     ret->slots_replaying = node->slots_replaying;
-    ret->revision = 3; /* as in make_placement */
+    ret->revision = 3; /* as in fake_placement */
     ret->peers_count = node->follower_applied == 0 ? 1 : 2;
     for (uint32_t i = 0; i < ret->peers_count; i++) {
         struct node_peer *peer = &ret->peers[i];

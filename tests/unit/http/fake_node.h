@@ -54,4 +54,6 @@ uint64_t fake_node_commands(struct node *node);                        /* number
 void fake_node_add_channel(struct node *node, struct channel channel); /* without messages */
 uint64_t fake_node_take_listed(struct node *node); /* channels that lists have read since the last call */
 
+struct blob *fake_placement(void); /* fake_cluster.c: the answer of MEMBER and PLACEMENT calls */
+
 #endif

@@ -462,7 +462,7 @@ START_TEST(operations_on_nodes)
     ck_assert_int_eq(post("/v1/admin/nodes", "{\"name\":\"7\",\"address\":\"h:1\",\"zone\":\"rack-1\"}"), 202);
     ck_assert(client_has(&client, "Location: /v1/jobs/members-3\r\n"));
     ck_assert_str_eq(client.body,
-                     "{\"revision\":3,\"replica_count\":3,\"done\":false,\"job\":\"members-3\","
+                     "{\"revision\":3,\"replica_count\":3,\"replicas_up\":3,\"done\":false,\"job\":\"members-3\","
                      "\"feature_level\":4,\"slots\":{\"total\":4,"
                      "\"settled\":2},\"nodes\":[{\"id\":7,\"name\":\"seven\",\"state\":\"draining\",\"learner\":false,"
                      "\"zone\":\"rack-1\",\"slots_before\":4,\"slots_after\":3}],\"moves\":[{"

@@ -874,6 +874,62 @@ START_TEST(a_probe_leaves_the_link_of_its_sender_alone)
 }
 END_TEST
 
+static atomic_uint successors, other_refusals;
+
+static void count_refusal(node_id peer, bool is_by_peer, enum err err, const char *text, void *arg)
+{
+    (void)peer, (void)text, (void)arg;
+    if (is_by_peer && err == ERR_REPLACED)
+        successors++;
+    else
+        other_refusals++;
+}
+
+/* Accepts the next connection, and refuses it with this HELLO. */
+static void refuse_as(int listen_fd, const struct hello *hello)
+{
+    struct raw raw;
+    struct frame frame;
+    struct buf buf = BUF_INIT;
+    unsigned before = successors + other_refusals;
+    raw_accept(listen_fd, &raw);
+    ck_assert(raw_frame(&raw, &frame));
+    hello_encode_reply(&buf, &(struct hello_reply){.err = ERR_WRONG_IDENTITY, .hello = *hello});
+    raw_send(&raw, buf_bytes(&buf));
+    unit_wait_for(successors + other_refusals > before);
+    raw_close(&raw);
+    buf_done(&buf);
+}
+
+START_TEST(a_successor_counts_only_at_the_address_of_a_member)
+{
+    static struct rig rig;
+    struct raw raw;
+    struct hello successor;
+    char address[64];
+    int listen_fd = raw_listen(address, 0);
+    successors = other_refusals = 0;
+    rig_init(&rig, 1);
+    rig.options.events.on_peer_refused = count_refusal;
+    rig_start(&rig);
+    rig_member(&rig, 2, address);
+    raw_hello_fill(&successor, 2, 1);
+    successor.identity = cluster_identity_after(&rig.options.identity, &(struct cluster_identity){.id = {8}});
+    ck_assert_int_eq(greet(&raw, &rig, &successor), ERR_WRONG_IDENTITY);
+    raw_close(&raw);
+    if (rig_certificates() != NULL) {
+        struct hello impostor = successor;
+        strcpy(impostor.name, "3"); /* not the name in the certificate */
+        refuse_as(listen_fd, &impostor);
+    }
+    ck_assert_uint_eq(successors, 0);
+    refuse_as(listen_fd, &successor);
+    ck_assert_uint_eq(successors, 1);
+    rig_stop(&rig);
+    close(listen_fd);
+}
+END_TEST
+
 Suite *suite_handshake(void)
 {
     return UNIT_SUITE(
@@ -886,5 +942,6 @@ Suite *suite_handshake(void)
         a_stranger_has_a_place_only_while_it_is_connected, only_small_requests_of_a_stranger_are_read,
         start_reports_invalid_options, a_probe_leaves_the_link_of_its_sender_alone, a_probe_finds_out_who_listens,
         a_probe_of_a_silent_address_ends, a_peer_whose_name_fails_is_called_back,
-        a_peer_whose_old_address_is_taken_is_called_back, a_member_at_the_address_of_another_is_no_replacement);
+        a_peer_whose_old_address_is_taken_is_called_back, a_member_at_the_address_of_another_is_no_replacement,
+        a_successor_counts_only_at_the_address_of_a_member);
 }

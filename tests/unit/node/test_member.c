@@ -453,6 +453,57 @@ START_TEST(a_caller_stops_a_single_node_only_while_it_calls)
 }
 END_TEST
 
+START_TEST(a_successor_that_only_calls_stops_nothing)
+{
+    struct world *world = member_world(3, 3, 1);
+    const struct cluster_identity successor =
+        cluster_identity_after(node_identity(world_node(world, 1)), &(struct cluster_identity){.id = {8}});
+    for (node_id id = 2; id <= 3; id++)
+        node_called(world_node(world, id), 1, "1", &successor);
+    world_run(world, 5000);
+    for (node_id id = 1; id <= 3; id++)
+        ck_assert_uint_gt(send_to(world, id, 0, "text"), 0);
+    world_free(world);
+}
+END_TEST
+
+static uint8_t count_replicas_up(struct world *world)
+{
+    struct node_placement *placement = ask(world, first_up(world));
+    ck_assert_ptr_nonnull(placement);
+    uint8_t ret = placement->replicas_up;
+    free(placement);
+    return ret;
+}
+
+static void set_replicas(struct world *world, uint8_t count)
+{
+    struct node_member_change plan = doing(NODE_MEMBER_PLAN, 1);
+    plan.replica_count = count;
+    (void)change(world, first_up(world), plan, NULL);
+    wait_through(world);
+}
+
+START_TEST(fewer_replicas_drop_those_of_a_node_that_is_down)
+{
+    struct world *world = member_world(5, 5, 1);
+    node_id down = (node_id)_i, next = down % 5 + 1;
+    set_replicas(world, 5);
+    world_crash(world, down, MEMDISK_KEEP_ALL);
+    world_run(world, 10000);
+    ck_assert_uint_eq(count_replicas_up(world), 4);
+    set_replicas(world, 3);
+    ck_assert_uint_eq(count_replicas_up(world), 3);
+    ck_assert_uint_eq(node_get_copies(world_node(world, next)).up, 3);
+    world_crash(world, next, MEMDISK_KEEP_ALL);
+    world_run(world, 10000);
+    ck_assert_uint_eq(count_replicas_up(world), 2);
+    for (slot_id slot = 0; slot < SLOTS; slot++)
+        ck_assert_uint_gt(send_to(world, first_up(world), slot, "text"), 0);
+    world_free(world);
+}
+END_TEST
+
 /* Returns whether the status of a delete in the slot waits for the node because it may return. */
 static bool may_return(struct world *world, slot_id slot, node_id id)
 {
@@ -1396,6 +1447,8 @@ Suite *suite_member(void)
     tcase_add_loop_test(tcase, a_caller_stops_a_single_node_only_while_it_calls, 0, 3);
     tcase_add_loop_test(tcase, a_leaving_member_counts_for_deletes_until_it_is_removed, 0, 2);
     tcase_add_test(tcase, a_leaving_node_is_not_ready_while_another_member_has_its_name);
+    tcase_add_test(tcase, a_successor_that_only_calls_stops_nothing);
+    tcase_add_loop_test(tcase, fewer_replicas_drop_those_of_a_node_that_is_down, 1, 6);
     tcase_add_test(tcase, impossible_changes_are_refused);
     tcase_add_test(tcase, a_learner_holds_all_slots_and_votes_after_its_promotion);
     tcase_add_test(tcase, a_draining_node_leads_nothing);
