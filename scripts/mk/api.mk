@@ -13,6 +13,15 @@ clients-check: $(BUILD)/bin/lethed ## test the Python and the TypeScript client 
 proxy-check: all ## test docs/guides/proxy.md, and lethectl and other guides through its proxy (T=test_frozen)
 	$(Q)$(RUN_SUITE).proxies.run $(T)
 
+# Debian installs slixmpp for its own Python, which need not be the first on the PATH.
+.PHONY: prosody-check bench-prosody
+prosody-check: PYTHON := $(or $(wildcard /usr/bin/python3),$(PYTHON))
+prosody-check: all ## test the storage module for Prosody with an XMPP client and three nodes (T=test_a_frozen)
+	$(Q)$(RUN_SUITE).prosody.run $(T)
+
+bench-prosody: all ## compare that module with Prosody's own storage and its SQL module (ARGS=--messages=10000)
+	$(Q)BUILD=$(BUILD) $(PYTHON) scripts/bench/prosody.py $(ARGS)
+
 .PHONY: assistant assistant-check
 assistant: ## run the example assistant on localhost:8000; it needs a node (make run)
 	$(Q)scripts/client-python docs/examples/assistant/server.py

@@ -1,0 +1,233 @@
+-- SPDX-License-Identifier: Apache-2.0
+-- Sends requests to the nodes, and repeats them at the next node. All requests of this module are safe to repeat.
+--
+-- Prosody has one thread, and its modules expect storage to answer at once. So a request blocks, but only for a moment.
+-- Then it suspends the session that made it, and the server continues. A caller that cannot be suspended, such as
+-- prosodyctl or a timer, blocks until the request ends.
+--
+-- A request that fails raises a *problem*: { code, detail, status }. The code is one of Lethe, or "unavailable".
+local async = require "util.async"
+local cjson = require "cjson.safe" -- decodes a page many times faster than util.json
+local json = require "util.json" -- encodes large integers exactly
+local now = require "util.time".monotonic
+local socket = require "socket"
+local timers = require "util.timer"
+
+local Connection = module:require "connection"
+
+-- In seconds:
+local BLOCKING = 0.25 -- how long a request blocks the server
+local BLOCKING_IN_STALL = 0.005 -- the same while another request has waited longer than that
+local POLL_INTERVAL = 0.01
+local FIRST_ATTEMPT = 1 -- the time for one node; it doubles when all nodes were silent
+local RETRY_PAUSE = 0.1
+local GIVE_UP_AFTER = 15
+
+local MAX_IDLE_CONNECTIONS = 4 -- for each node
+local RETRIED = { [429] = true, [500] = true, [502] = true, [503] = true, [504] = true }
+
+-- Only the main loop of the server resumes a session. Timers run in that loop.
+local is_loop_running = false
+if prosody.process_type == "prosody" then
+    timers.add_task(0, function()
+        is_loop_running = true
+    end)
+end
+
+local function can_suspend()
+    return is_loop_running and async.ready()
+end
+
+local function sleep(seconds)
+    if not can_suspend() then
+        return socket.sleep(seconds)
+    end
+    local wait, done = async.waiter()
+    timers.add_task(seconds, function()
+        done()
+    end)
+    wait()
+end
+
+local Problem = {}
+
+function Problem:__tostring()
+    return ("%s (%s)"):format(self.detail, self.code)
+end
+
+-- The timer of one request; see connection.lib.lua.
+local Timer = {}
+Timer.__index = Timer
+
+function Timer.new(cluster)
+    local begun, blocking = now(), cluster.blocking
+    if begun < cluster.stalls_until then
+        blocking = math.min(blocking, BLOCKING_IN_STALL)
+    end
+    return setmetatable({ cluster = cluster, begun = begun, blocks_until = begun + blocking, deadline = begun }, Timer)
+end
+
+function Timer:blocking_time()
+    local limit = can_suspend() and math.min(self.blocks_until, self.deadline) or self.deadline
+    return math.max(limit - now(), 0)
+end
+
+function Timer:pause(seconds)
+    if now() >= self.begun + BLOCKING then
+        self.cluster.stalls_until = now() + FIRST_ATTEMPT
+    end
+    sleep(seconds)
+end
+
+function Timer:wait()
+    if now() >= self.deadline then
+        return false
+    end
+    self:pause(POLL_INTERVAL)
+    return true
+end
+
+local Cluster = { can_suspend = can_suspend }
+Cluster.__index = Cluster
+
+-- Raises a problem.
+function Cluster.fail(code, detail, status)
+    error(setmetatable({ code = code, detail = detail, status = status, is_problem = true }, Problem))
+end
+
+local function results_or_problem(ok, ...)
+    local fault = ...
+    if ok or type(fault) == "table" and fault.is_problem then
+        return ok, ...
+    end
+    error(fault, 0)
+end
+
+-- Like pcall, but catches only problems.
+function Cluster.try(action, ...)
+    return results_or_problem(pcall(action, ...))
+end
+
+-- is_background: no user waits for the requests, so they never block the server, and get more time.
+function Cluster.new(settings, is_background)
+    local self = setmetatable({
+        settings = settings,
+        blocking = is_background and 0 or BLOCKING,
+        first_attempt = is_background and 3 * FIRST_ATTEMPT or FIRST_ATTEMPT,
+        current = 1, -- the node that answered last
+        idle = {},
+        stalls_until = 0,
+        is_down = false, -- the last request gave up
+    }, Cluster)
+    for _, server in ipairs(settings.servers) do
+        self.idle[server] = {}
+    end
+    local _, err = self:read_token()
+    if err then
+        error(err, 0)
+    end
+    return self
+end
+
+-- Returns whether the token has changed, or nil and a text.
+function Cluster:read_token()
+    local path = self.settings.token_file
+    if not path then
+        return false
+    end
+    local file, err = io.open(path)
+    if not file then
+        return nil, "lethe_token_file: " .. err
+    end
+    local token = (file:read("a") or ""):match("^%s*(%g+)%s*$")
+    file:close()
+    if not token then
+        return nil, ("lethe_token_file: %s must have one token and nothing else"):format(path)
+    end
+    local has_changed = token ~= self.token
+    self.token = token
+    return has_changed
+end
+
+-- Lets the server do other work. Call it between the steps of a long task.
+function Cluster.yield()
+    if can_suspend() then
+        sleep(0)
+    end
+end
+
+-- Sends a request to one node. Returns its reply; or nil, a text, and whether the node's certificate was refused.
+function Cluster:attempt(timer, server, request)
+    local idle = self.idle[server]
+    local connection = table.remove(idle)
+    local was_idle = connection ~= nil
+    if not connection then
+        local err, is_untrusted
+        connection, err, is_untrusted = Connection.open(timer, server, self.settings.ca_file)
+        if not connection then
+            return nil, err, is_untrusted
+        end
+    end
+    local reply, why = connection:exchange(timer, request, self.token)
+    if reply and reply.keeps_open and #idle < MAX_IDLE_CONNECTIONS then
+        idle[#idle + 1] = connection
+    else
+        connection:close()
+    end
+    if not reply and was_idle and now() < timer.deadline then -- nodes close idle connections
+        return self:attempt(timer, server, request)
+    end
+    return reply, why
+end
+
+-- Returns the first reply that is final.
+function Cluster:insist(request)
+    local servers, timer = self.settings.servers, Timer.new(self)
+    local at, seconds, timeouts, untrusted = self.current, self.first_attempt, 0, 0
+    -- While the cluster is down, a request gets one attempt. Otherwise each message would wait for GIVE_UP_AFTER.
+    local gives_up = timer.begun + (self.is_down and 0 or GIVE_UP_AFTER)
+    while true do
+        timer.deadline = now() + seconds
+        local reply, err, is_untrusted = self:attempt(timer, servers[at], request)
+        if reply and not RETRIED[reply.status] then
+            self.current, self.is_down = at, false
+            return reply
+        end
+        local failure = ("%s: %s"):format(servers[at].address, err or "status " .. reply.status)
+        module:log("debug", "Request failed at %s", failure)
+        local following = at % #servers + 1
+        if self.current == at then
+            self.current = following
+        end
+        untrusted = is_untrusted and untrusted + 1 or 0
+        if now() >= gives_up or untrusted == #servers then
+            self.is_down = true
+            Cluster.fail("unavailable", "no node of Lethe answers; the last was " .. failure)
+        end
+        if now() >= timer.deadline then
+            timeouts = timeouts + 1
+            seconds = timeouts % #servers == 0 and 2 * seconds or seconds
+        end
+        at = following
+        timer:pause(RETRY_PAUSE)
+    end
+end
+
+-- body: a table or nil. Returns the decoded reply, whose numbers are floats, and its text.
+function Cluster:call(method, path, body)
+    local request = { method = method, path = path, body = body and json.encode(body) }
+    local reply = self:insist(request)
+    if reply.status == 401 and self:read_token() then -- the token was rotated
+        reply = self:insist(request)
+    end
+    local decoded = cjson.decode(reply.body)
+    if type(decoded) ~= "table" then
+        Cluster.fail("bad-reply", ("a reply with status %d is not from Lethe"):format(reply.status), reply.status)
+    end
+    if reply.status >= 300 then
+        Cluster.fail(tostring(decoded.code), tostring(decoded.detail), reply.status)
+    end
+    return decoded, reply.body
+end
+
+return Cluster
