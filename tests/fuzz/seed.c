@@ -381,7 +381,8 @@ static void put_placement(struct rng *rng, struct buf *buf)
     members_copy(&from, &to);
     for (uint32_t i = 0; i < to.places_count; i += 2)
         to.places[i].count = 1;
-    struct blob *blob = placement_encode(&from, &to, &(struct placement_progress){to.places_count, 1, 1});
+    struct blob *blob = placement_encode(
+        &from, &to, &(struct placement_progress){.slots = to.places_count, .settled = 1, .moves_settled = 1});
     buf_append_bytes(buf, blob_bytes(blob));
     blob_unref(blob);
     members_done(&from);
