@@ -1234,7 +1234,7 @@ paths:
         gets 423 `held`. Their messages do not expire, and a job that selects some of them ends in the state `held`.
         Sends, reads and exports continue. After 504, repeat the request; if the list shows the hold, the cluster also
         completes it by itself. The reply is 409 if the name belongs to a hold with another filter or reason, or if there
-        are 1,000 other holds.
+        are 256 other holds.
       parameters:
       - $ref: '#/components/parameters/hold'
       - $ref: '#/components/parameters/pretty'
@@ -4981,7 +4981,8 @@ components:
           - cancelled
           description: >-
             `held`: a delete job has deleted the rest, but a legal hold keeps some of its messages, or empty channels that it was
-            to forget. It gets no certificate. After the hold is lifted, begin a new job.
+            to forget. It gets no certificate. After the hold is lifted, begin a new job. Unlike `done`, this state does not wait
+            for a node that is down: see `purged_everywhere`.
         node:
           type:
           - integer
@@ -6318,6 +6319,10 @@ components:
           description: >-
             The selected messages that a legal hold covers. A count includes them in the other members. A dry run does not,
             because the job would leave them.
+        held_empty_channels:
+          type: integer
+          format: int64
+          description: 'for a dry run with `forget_channels`: the empty channels that a legal hold keeps'
         blocked:
           type: boolean
           description: whether new messages of the user are refused; only if the selector names one user, and the token is not limited
@@ -6538,6 +6543,10 @@ components:
           type: integer
           format: int64
           description: with `dry_run`, the number of messages that these limits would delete now
+        held_messages:
+          type: integer
+          format: int64
+          description: 'dry run: further messages that go when their legal hold is lifted'
     RetentionRule:
       type: object
       description: null means all types, all ids, or no limit.
@@ -6577,6 +6586,10 @@ components:
           type: integer
           format: int64
           description: 'dry run: the messages that this rule alone would delete now'
+        held_messages:
+          type: integer
+          format: int64
+          description: 'dry run: further messages that go when their legal hold is lifted'
         channels:
           type: integer
           format: int64

@@ -8,7 +8,8 @@
 #include "base/delete_origin.h"
 #include "base/selection.h"
 
-enum { HOLDS_MAX = 1000, HOLD_NAME_MAX_BYTES = 64 };
+/* Each change writes all holds to the log of every slot, so there must be few. */
+enum { HOLDS_MAX = 256, HOLD_NAME_MAX_BYTES = 64 };
 
 /* A hold covers all present and future channels that match its filter. Strings are borrowed. */
 struct hold {

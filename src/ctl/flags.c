@@ -70,7 +70,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("purged", 0, SWITCH, &flags->is_purged, NULL, "show or wait until the messages are removed from the files of all replicas"),
         FLAG("confirmed", 0, SWITCH, &flags->is_confirmed, NULL, "show or wait until all consumers have confirmed the delete"),
         FLAG("cursor", 0, TEXT, &flags->cursor, "CURSOR", "a cursor of the feed, from changes or consumer show"),
-        FLAG("state", 0, TEXT, &flags->state, "STATE", "only jobs in this state: open (not finished, purged or confirmed), running, done, failed or cancelled"),
+        FLAG("state", 0, TEXT, &flags->state, "STATE", "only jobs in this state: open (not finished, purged or confirmed), running, done, held, failed or cancelled"),
         FLAG("from-start", 0, SWITCH, &flags->is_from_start, NULL, "begin with all stored messages (default: now)"),
         FLAG("slots", 0, TEXT, &flags->slots, "N,START-END,...", "only these slots"),
         FLAG("watch", 0, MAY_TIME, &flags->watch_ms, "TIME", "repeat at this interval (default: 2s)", .min = 100, .max = DAY_MS, .is_given = &flags->has_watch),

@@ -344,7 +344,7 @@ static void selected_fields(struct codec *codec, struct msg_selected *selected)
     codec_bool(codec, &selected->more);
     codec_channel(codec, &selected->next, true);
     codec_check(codec, !selected->more || selected->next.id.len > 0);
-    CODEC_NUMBERS(codec, &selected->next_seq, &selected->applied_index);
+    CODEC_NUMBERS(codec, &selected->next_seq, &selected->applied_index, &selected->held_empty_channels);
 }
 
 static void delete_job_fields(struct codec *codec, struct msg_delete_job *job)
@@ -484,7 +484,7 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         return;
     case MSG_QUERY_RULES:
         retention_rules_fields(codec, &answer->rules.rules);
-        CODEC_NUMBERS(codec, &answer->rules.messages, &answer->rules.channels);
+        CODEC_NUMBERS(codec, &answer->rules.messages, &answer->rules.channels, &answer->rules.held_messages);
         codec_channel(codec, &answer->rules.next, true);
         return;
     case MSG_QUERY_KINDS:

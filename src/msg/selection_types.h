@@ -44,7 +44,9 @@ struct msg_selected_channel {
 struct msg_selected {
     const struct msg_selected_channel *channels; /* those with selected messages; by type and id */
     uint32_t channels_count;
-    bool is_blocked;     /* set only for MSG_SELECTED_COUNTS of a single user: new messages of that user are refused */
+    bool is_blocked; /* set only for MSG_SELECTED_COUNTS of a single user: new messages of that user are refused */
+    /* set only for MSG_SELECTED_COUNTS with forget_channels: the selected empty channels that a legal hold keeps */
+    uint64_t held_empty_channels;
     bool has_damage;     /* skips_damaged has left out rows */
     bool more;           /* can be set even if this answer has no channels */
     struct channel next; /* with `more`: where to continue; can be the last of `channels` */

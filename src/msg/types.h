@@ -255,6 +255,7 @@ struct msg_rules_query {
 struct msg_rules {
     struct retention_rules rules; /* of the slot */
     uint64_t messages, channels;  /* the messages that the rule would delete, and the number of their channels */
+    uint64_t held_messages;       /* further ones that it would delete if no legal hold covered them */
     struct channel next;          /* no id: the slot has no more channels */
 };
 

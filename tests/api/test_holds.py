@@ -90,7 +90,8 @@ def test_every_delete_is_refused(_daemon):
         wukong = client.post("/messages/deleteRange",
                              {"channel_type": 2, "channel_id": "sales-1", "start_msg_seq": 1, "end_msg_seq": 2})
         check(wukong.status >= 400 and b"legal hold" in wukong.body, wukong.body)
-        equal(client.ask("PUT", path + "/retention", {"max_messages": 1, "dry_run": True}, expect=200).json["messages"], 0)
+        tried = client.ask("PUT", path + "/retention", {"max_messages": 1, "dry_run": True}, expect=200).json
+        equal((tried["messages"], tried["held_messages"]), (0, 1499))
         daemon.restart()
         client = Client(daemon)
         client.delete(path + "/messages/1", expect=423)
@@ -122,6 +123,8 @@ def test_a_job_leaves_held_messages(_daemon):
         client.get(path + "/certificate?wait=30s", expect=200)
 
         hold(client)
+        tried = client.post("/v1/messages:delete", {"channel_type": 2, "forget_channels": True, "dry_run": True}, expect=200)
+        equal(tried.json["held_empty_channels"], 1)
         path, job = run_job(daemon, channel_type=2, forget_channels=True)
         equal((job["state"], job["held_messages"]), ("held", 0))
         equal([one["channel_id"] for one in client.get("/v1/channels", expect=200).json["channels"]], ["sales-1"])
@@ -136,7 +139,7 @@ def test_lethectl_erase_says_what_is_left(_daemon):
         _, preview, _ = lethectl(daemon, "lethectl erase ann --dry-run")
         check("would delete 1 message" in preview and "A legal hold keeps 1 message more" in preview, preview)
         code, _, said = lethectl(daemon, f"lethectl erase ann --file {file} --yes")
-        check(code == 1 and "keeps 1 of the selected messages" in said and "repeat this command" in said, said)
+        check(code == 1 and "has kept 1 of the selected messages" in said and "repeat this command" in said, said)
         check(not os.path.exists(file) and not os.path.exists(file + ".salt"), "a file is left")
 
 
@@ -153,6 +156,27 @@ def test_expiry_waits_and_catches_up(_daemon):
         equal(client.get("/v1/alarms", expect=200).json["alarms"], [])
         lift(client)
         wait_until(lambda: (seqs(client.page(HELD)), seqs(client.page(by_rule))) == ([], [5]), 60, "expiry catches up")
+
+
+def test_holds_move_with_an_export(_daemon):
+    with Daemon() as old, Daemon() as new:
+        client, file = Client(old), os.path.join(old.directory, "all.ndjson")
+        hold(client, channel_type=2, channel_id="sales-1")
+        client.send(HELD, ttl="1s")
+        client.send(FREE, ttl="2s")
+        wait_until(lambda: seqs(client.page(FREE)) == [], 60, "the ttls have passed")
+        check("lacks the legal holds of 1 channel" in lethectl(old, "lethectl export --all --channel-type 2")[2], "no warning")
+        equal(lethectl(old, f"lethectl export --all --file {file}")[0], 0)
+        client = Client(new)
+        hold(client, channel_type=3)
+        equal(lethectl(new, f"lethectl import {file}")[0], 1, "the name belongs to another hold")
+        equal(client.get("/v1/channels", expect=200).json["channels"], [])
+        lift(client)
+        for _ in range(2):
+            equal(lethectl(new, f"lethectl import {file}")[0], 0)
+        client.send(FREE, ttl="1s")
+        wait_until(lambda: seqs(client.page(FREE)) == [], 60, "a later message expires")
+        equal(seqs(client.page(HELD)), [1])
 
 
 def test_only_admin_learns_why(_daemon):

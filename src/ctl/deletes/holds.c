@@ -131,7 +131,8 @@ int ctl_run_hold_lift(struct ctl *ctl)
     client_url_append_query(&path, "reason", ctl->flags.reason);
     code = ctl_send(ctl, CLIENT_DELETE, buf_string(&path), NULL, NULL, &hold);
     if (code == CTL_UNKNOWN)
-        ctl_fail(code, "the hold may be lifted: check with 'hold list'");
+        ctl_fail(code,
+                 "some slots may still have the hold: repeat the command until it succeeds, or finds no such hold");
     if (code == CTL_OK && ctl->is_json)
         code = ctl_write_tree(ctl, hold, NULL);
     else if (code == CTL_OK)

@@ -51,20 +51,22 @@ static void print_counts(const struct ctl *ctl, const json_t *counts, struct buf
     print_examples(counts, out);
 }
 
-/* Appends a line about the messages that a legal hold keeps, if there are any. A dry run does not count them among those
- * that it would delete. */
+/* Appends a line about what a legal hold keeps, if anything. A dry run does not count that among what it would delete. */
 static void print_held(const json_t *counts, struct buf *out)
 {
-    uint64_t held = jtree_get_u64(counts, "held_messages", 0);
-    if (held == 0)
+    uint64_t messages = jtree_get_u64(counts, "held_messages", 0);
+    uint64_t channels = jtree_get_u64(counts, "held_empty_channels", 0);
+    if (messages == 0 && channels == 0)
         return;
-    if (jtree_get_bool(counts, "dry_run", false))
-        buf_printf(out,
-                   "\nA legal hold keeps %s more, so there will be no certificate. Repeat this command after the hold "
-                   "is lifted.",
-                   client_plural(held, "message").text);
+    if (!jtree_get_bool(counts, "dry_run", false)) {
+        buf_printf(out, "\nA legal hold keeps %llu of them.", (unsigned long long)messages);
+        return;
+    }
+    if (messages > 0)
+        buf_printf(out, "\nA legal hold keeps %s more", client_plural(messages, "message").text);
     else
-        buf_printf(out, "\nA legal hold keeps %llu of them.", (unsigned long long)held);
+        buf_printf(out, "\nA legal hold keeps %s", client_plural(channels, "empty channel").text);
+    buf_append_string(out, ", so there will be no certificate. Repeat this command after the hold is lifted.");
 }
 
 int ctl_run_user_unblock(struct ctl *ctl)
@@ -288,7 +290,7 @@ static void end_held(const struct ctl *ctl, const json_t *job)
 {
     struct buf path = BUF_INIT;
     buf_printf(&path, "%s" CTL_SALT_SUFFIX, ctl->flags.file);
-    ctl_fail(CTL_OK, "deleted the other %s, which the nodes now purge; after the hold is lifted, repeat this command",
+    ctl_fail(CTL_OK, "%s deleted, which the nodes now purge; when no hold covers the rest, repeat this command",
              client_plural(jtree_get_u64(job, "messages", 0), "message").text);
     if (remove(buf_string(&path)) != 0)
         ctl_fail(CTL_OK, "before that, remove %s", buf_string(&path));

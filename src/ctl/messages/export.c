@@ -24,6 +24,7 @@ struct export
     struct client_progress progress;
     struct buf path, line;
     uint64_t messages, damaged;
+    uint64_t held_channels; /* among those that were listed */
     /* The channel that is being exported: */
     const struct ctl_channel *channel; /* borrowed */
     const json_t *listed;              /* borrowed; the channel's item in the reply to /v1/channels, or NULL */
@@ -164,10 +165,11 @@ static int on_channel(const json_t *one, void *arg)
     const struct ctl_channel channel = {(uint8_t)jtree_get_u64(one, "channel_type", 0),
                                         jtree_get_text(one, "channel_id", "")};
     export->listed = one;
+    export->held_channels += jtree_get_bool(one, "held", false);
     return export_channel(export, &channel);
 }
 
-static int export_all(struct export *export)
+static int export_listed(struct export *export)
 {
     const struct ctl_flags *flags = &export->ctl->flags;
     struct buf path = BUF_INIT;
@@ -178,7 +180,23 @@ static int export_all(struct export *export)
         client_url_append_query_u64(&path, "channel_type", flags->channel_type);
     int code = ctl_each(export->ctl, buf_string(&path), "channels", UINT64_MAX, on_channel, export, NULL);
     buf_done(&path);
-    if (code != CTL_OK || flags->channel_prefix != NULL || flags->has_channel_type)
+    return code;
+}
+
+/* The legal holds come first, so that an import sets them before any of their messages can expire. */
+static int export_all(struct export *export)
+{
+    const struct ctl_flags *flags = &export->ctl->flags;
+    bool is_whole = flags->channel_prefix == NULL && !flags->has_channel_type;
+    bool has_holds = is_whole && ctl_export_holds(export->ctl, &export->line);
+    int code = write_text(export);
+    if (code == CTL_OK)
+        code = export_listed(export);
+    if (code == CTL_OK && !has_holds && export->held_channels > 0)
+        ctl_fail(CTL_OK, "the export lacks the legal holds of %s (%s): set them before you import it",
+                 client_plural(export->held_channels, "channel").text,
+                 is_whole ? "reading them needs the role admin" : "only an export of all channels has them");
+    if (code != CTL_OK || !is_whole)
         return code;
     buf_clear(&export->line);
     code = ctl_export_settings(export->ctl, &export->line);

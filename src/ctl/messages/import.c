@@ -564,7 +564,7 @@ static void send_batch(struct worker *worker, struct batch *batch)
     }
 }
 
-static void apply_settings(struct import *import, struct client *client, const struct deferreds *list, bool is_held)
+static void apply_settings(struct import *import, struct client *client, const struct deferreds *list, bool must_wait)
 {
     struct ctl_setting setting = {
         .client = client, .may_delete = import->ctl->flags.is_yes, .is_dry_run = import->ctl->flags.is_dry_run};
@@ -574,7 +574,7 @@ static void apply_settings(struct import *import, struct client *client, const s
         setting.line = one->json;
         setting.channel = one->target == NULL ? NULL : &one->target->channel;
         setting.last_seq = one->target == NULL ? 0 : one->target->last_seq;
-        setting.is_held = is_held || (one->target != NULL && one->target->failed_line + one->target->held_by != 0);
+        setting.must_wait = must_wait || (one->target != NULL && one->target->failed_line + one->target->held_by != 0);
         int code = ctl_import_setting(&setting);
         if (code == CTL_UNREACHABLE) {
             pause_or_stop(import, ++tries, one->line, buf_string(&setting.problem));
@@ -825,6 +825,29 @@ static enum err defer(struct import *import, struct bytes text, struct target *t
     return err;
 }
 
+/* Sets a legal hold before the lines that follow it, whose ttls may have passed. Returns false, and stops the import, if
+ * the hold is not set. */
+static bool take_hold(struct import *import, struct bytes text)
+{
+    struct deferred one = {.line = import->line};
+    struct ctl_setting setting = {.client = import->ctl->client, .is_dry_run = import->ctl->flags.is_dry_run};
+    struct why why = {0};
+    int code = CTL_LOCAL;
+    if (jtree_parse(text, &one.json, &why) == OK) {
+        setting.line = one.json;
+        code = ctl_import_setting(&setting);
+    }
+    if (code == CTL_OK) {
+        count(import, one.line, setting.is_known ? KNOWN : OTHER_STORED);
+    } else {
+        fail_lines(import, one.line, one.line, code, why.err != OK ? why.text : buf_string(&setting.problem));
+        stop_all(import, ctl_fail(code, "the import stops, because held messages could expire without their hold"));
+    }
+    json_decref(one.json);
+    buf_done(&setting.problem);
+    return code == CTL_OK;
+}
+
 /* Whether the line is a setting: it has `member` and no payload. A line with both is treated as a message. The
  * server will refuse it, but it advances target->last_seq like any message. */
 static bool is_setting(const struct jvalue *line, const char *member)
@@ -845,6 +868,8 @@ static bool take_line(struct import *import, struct bytes text)
         why_wrap(&why, "not JSON");
     else if (line->kind != JVALUE_OBJECT)
         why_set(&why, ERR_BAD_JSON, "not a JSON object");
+    else if (is_setting(line, "hold"))
+        return take_hold(import, text);
     else if (is_setting(line, "block") || is_setting(line, "rule"))
         defer(import, text, NULL, &why);
     else if ((target = target_of(import, line, &why)) != NULL && is_setting(line, "retention"))

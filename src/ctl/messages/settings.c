@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements settings.h: exports and imports channel limits, retention rules and blocked users. */
+/* Implements settings.h: exports and imports channel limits, retention rules, legal holds and blocked users. */
 #include "ctl/messages/settings.h"
 
 #include "client/table.h"
@@ -26,14 +26,27 @@ static json_t *limits_of(const json_t *reply)
     return members_of(reply, "max_");
 }
 
-/* Converts a rule from the form of a reply to that of a request, where a rule for all channels needs "all": true. */
+/* Converts a rule or a hold from the form of a reply to that of a request, where one for all channels needs
+ * "all": true. */
 static json_t *rule_of(const json_t *reply)
 {
     json_t *ret = members_of(reply, "");
-    if (json_object_get(ret, "channel_type") == NULL && json_object_get(ret, "channel_prefix") == NULL)
+    if (json_object_get(ret, "channel_type") == NULL && json_object_get(ret, "channel_prefix") == NULL &&
+        json_object_get(ret, "channel_id") == NULL)
         json_object_set_new(ret, "all", json_true());
     return ret;
 }
+
+static json_t *hold_of(const json_t *reply)
+{
+    json_t *ret = rule_of(reply);
+    json_object_del(ret, "operator");
+    json_object_del(ret, "set_at");
+    json_object_del(ret, "complete");
+    return ret;
+}
+
+static const char holds_path[] = "/v1/admin/holds";
 
 /* ---- export ---------------------------------------------------------------------------------- */
 
@@ -73,6 +86,16 @@ static bool next_blocks_page(json_t **page, struct buf *path)
     json_decref(*page);
     *page = NULL;
     return has_next;
+}
+
+bool ctl_export_holds(struct ctl *ctl, struct buf *out)
+{
+    json_t *reply = NULL;
+    int status = ctl_ask(ctl, holds_path, &reply);
+    JTREE_EACH (item, json_object_get(reply, "holds"))
+        add_line(out, JTREE_OBJECT({"hold", hold_of(item)}));
+    json_decref(reply);
+    return status == 200;
 }
 
 int ctl_export_settings(struct ctl *ctl, struct buf *out)
@@ -137,7 +160,7 @@ static int change(struct ctl_setting *setting, enum client_method method, const 
     return setting->is_dry_run ? CTL_OK : call(setting, method, path, body, NULL);
 }
 
-#define HELD "not set, because other lines have failed"
+#define MUST_WAIT "not set, because other lines have failed"
 
 /* Compares two values of the member `name`. Durations are compared by length, so "60s" equals "1m". */
 static bool is_same_value(const char *name, const json_t *a, const json_t *b)
@@ -151,7 +174,7 @@ static bool is_same_value(const char *name, const json_t *a, const json_t *b)
 
 /* Compares the wanted setting with `present`, the cluster's setting, which is empty or NULL if there is none. Sets
  * setting->is_known, and frees `present`. Refuses the line if the cluster has another value. Also refuses a new
- * setting if other lines have failed (setting->is_held). */
+ * setting if other lines have failed (setting->must_wait). */
 static int compare(struct ctl_setting *setting, json_t *present, const json_t *wanted)
 {
     json_t *given = members_of(wanted, ""), *value;
@@ -166,7 +189,7 @@ static int compare(struct ctl_setting *setting, json_t *present, const json_t *w
     json_decref(present);
     if (setting->is_known)
         return is_same ? CTL_OK : refuse(setting, "the cluster has a different setting, which stays");
-    return setting->is_held && !setting->is_dry_run ? refuse(setting, HELD) : CTL_OK;
+    return setting->must_wait && !setting->is_dry_run ? refuse(setting, MUST_WAIT) : CTL_OK;
 }
 
 static int check_last_seq(struct ctl_setting *setting)
@@ -240,6 +263,30 @@ static int import_rule(struct ctl_setting *setting, const json_t *rule)
     return code;
 }
 
+/* The server refuses a hold whose name belongs to another one, and accepts a repetition. */
+static int import_hold(struct ctl_setting *setting, const json_t *hold)
+{
+    const char *name = jtree_get_text(hold, "name", "");
+    if (*name == '\0' || json_object_get(hold, "dry_run") != NULL)
+        return refuse(setting, "'hold' must be an object with a 'name', and without 'dry_run'");
+    struct buf path = BUF_INIT;
+    json_t *reply = NULL, *body = members_of(hold, "");
+    json_object_del(body, "name");
+    buf_printf(&path, "%s/", holds_path);
+    client_url_append_encoded(&path, bytes_of_string(name));
+    int code = call(setting, CLIENT_GET, holds_path, NULL, &reply);
+    setting->is_known = false;
+    JTREE_EACH (item, json_object_get(reply, "holds"))
+        setting->is_known |= strcmp(jtree_get_text(item, "name", ""), name) == 0;
+    json_object_set_new(body, "dry_run", json_boolean(setting->is_dry_run));
+    if (code == CTL_OK)
+        code = call(setting, CLIENT_PUT, buf_string(&path), body, NULL);
+    json_decref(body);
+    json_decref(reply);
+    buf_done(&path);
+    return code;
+}
+
 static int read_blocks(struct ctl_setting *setting)
 {
     struct buf path = BUF_INIT;
@@ -279,8 +326,8 @@ static int import_block(struct ctl_setting *setting, const json_t *block)
     setting->is_known = code == CTL_OK && map_find(setting->blocks, bytes_of_string(user)) != NULL;
     if (code != CTL_OK || setting->is_known)
         return code;
-    if (setting->is_held && !setting->is_dry_run)
-        return refuse(setting, HELD);
+    if (setting->must_wait && !setting->is_dry_run)
+        return refuse(setting, MUST_WAIT);
     json_t *body = JTREE_OBJECT({"from_uid", jtree_text(user)}, {"before", jtree_text("1970-01-01T00:00:01Z")},
                                 {"block", json_true()}, {"reason", jtree_text("import")});
     code = change(setting, CLIENT_POST, "/v1/messages:delete", body);
@@ -301,5 +348,7 @@ int ctl_import_setting(struct ctl_setting *setting)
         return import_limits(setting, json_object_get(line, "retention"));
     if (json_object_get(line, "rule") != NULL)
         return import_rule(setting, json_object_get(line, "rule"));
+    if (json_object_get(line, "hold") != NULL)
+        return import_hold(setting, json_object_get(line, "hold"));
     return import_block(setting, json_object_get(line, "block"));
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Private to the module: exports and imports settings. A setting is a line of an export that holds the limits of a
- * channel, a retention rule, or a blocked user. docs/reference/import.md describes these lines.
+ * channel, a retention rule, a legal hold, or a blocked user. docs/reference/import.md describes these lines.
  * Thread: any, if each thread has its own client. */
 #ifndef CTL_SETTINGS_H
 #define CTL_SETTINGS_H
@@ -12,6 +12,8 @@
  * item from /v1/channels; if it is NULL, the limits are fetched. */
 int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const json_t *listed, struct buf *out);
 int ctl_export_settings(struct ctl *ctl, struct buf *out); /* the blocked users and the retention rules */
+/* Appends the legal holds. Returns false, and prints nothing, if they cannot be read; that needs the role admin. */
+bool ctl_export_holds(struct ctl *ctl, struct buf *out);
 
 /* Returns a map whose keys are the blocked users; the caller frees it. If they cannot be read, prints a warning and
  * returns NULL. Thread: main. */
@@ -24,7 +26,7 @@ struct ctl_setting {
     uint64_t last_seq; /* the channel's last seq in the imported data */
     /* Other lines of the import have failed, so the setting must not be applied yet: it could delete or refuse their
      * messages. It is only compared with the cluster's setting, and the line is refused if the cluster has none. */
-    bool is_held;
+    bool must_wait;
     bool may_delete;    /* set limits and rules even if they may delete messages */
     bool is_dry_run;    /* only check */
     struct map *blocks; /* cache of the blocked users; NULL at first, filled when needed; the caller frees it */

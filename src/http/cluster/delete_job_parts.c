@@ -159,9 +159,9 @@ enum node_job_state job_sum_state(const struct job_reading *reading, const struc
         return NODE_JOB_CANCELLED;
     if (!is_in_all_slots(reading, job))
         return may_be_beginning(reading, job) ? NODE_JOB_RUNNING : NODE_JOB_FAILED;
-    if (job->unapplied > 0)
-        return NODE_JOB_RUNNING;
-    return job->parts[DELETE_JOB_HELD] > 0 ? NODE_JOB_HELD : NODE_JOB_DONE;
+    if (job->parts[DELETE_JOB_HELD] > 0) /* it will never be complete, so its caller need not wait for a node */
+        return NODE_JOB_HELD;
+    return job->unapplied > 0 ? NODE_JOB_RUNNING : NODE_JOB_DONE;
 }
 
 bool job_sum_is_cancellable(const struct job_reading *reading, const struct job_sum *job)
@@ -180,7 +180,8 @@ const char *job_sum_describe_held(const struct job_reading *reading, const struc
     if (job->held_messages > 0)
         snprintf(kept, sizeof(kept), "%" PRIu64 " of the selected messages", job->held_messages);
     snprintf(text, sizeof(text),
-             "a legal hold keeps %s, so the job gets no certificate; after the hold is lifted, begin a new job", kept);
+             "a legal hold has kept %s, so the job gets no certificate; begin a new job when no hold covers them",
+             kept);
     return arena_string(&reading->req->arena, bytes_of_string(text));
 }
 

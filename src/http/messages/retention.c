@@ -42,17 +42,18 @@ void retention_limits_write(struct buf *out, const struct retention *limits, boo
         write_age(out, "max_idle", limits->max_idle_ms);
 }
 
-/* Replies with the limits. messages is the number that a dry run would delete; NULL if this is not a dry run. */
-static void write_limits(struct request *req, const struct limits *limits, const uint64_t *messages)
+/* Replies with the limits. counted is what a dry run would delete; NULL if this is not a dry run. */
+static void write_limits(struct request *req, const struct limits *limits, const struct msg_rules *counted)
 {
     struct buf *out = &req->out;
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "channel_type", req->channel.type);
     jwrite_member_string(out, "channel_id", req->channel.id);
     retention_limits_write(out, &limits->own, false);
-    if (messages != NULL) {
+    if (counted != NULL) {
         jwrite_member_bool(out, "dry_run", true);
-        jwrite_member_u64(out, "messages", *messages);
+        jwrite_member_u64(out, "messages", counted->messages);
+        jwrite_member_u64(out, "held_messages", counted->held_messages);
     }
     buf_put_u8(out, '}');
     reply_send(req, 200, MEDIA_JSON);
@@ -115,7 +116,7 @@ static void counted(struct request *req)
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        write_limits(req, req->state, &answer.rules.messages);
+        write_limits(req, req->state, &answer.rules);
 }
 
 /* Counts the messages that the limits would delete, as the dry run of a rule for this channel alone. */

@@ -114,6 +114,7 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     if (err == OK) {
         struct channel next = answer.rules.next;
         state->counted.messages += answer.rules.messages;
+        state->counted.held_messages += answer.rules.held_messages;
         state->counted.channels += answer.rules.channels;
         state->counted.next = (struct channel){next.type, bytes_of(state->next_id, next.id.len)};
         scan->more = next.id.len > 0;
@@ -131,6 +132,7 @@ static void show_counts(struct request *req)
     jwrite_member_bool(&req->out, "dry_run", true);
     jwrite_member_u64(&req->out, "messages", state->counted.messages);
     jwrite_member_u64(&req->out, "channels", state->counted.channels);
+    jwrite_member_u64(&req->out, "held_messages", state->counted.held_messages);
     buf_put_u8(&req->out, '}');
     reply_send(req, 200, MEDIA_JSON);
 }

@@ -26,7 +26,7 @@ enum { EXAMPLES_MAX = 10 };
 struct count_state {
     struct slot_scan scan; /* must be the first member */
     struct selection_walk walk;
-    uint64_t bytes, held_messages;
+    uint64_t bytes, held_messages, held_empty_channels;
     bool is_blocked, dry_run;
     struct channel examples[EXAMPLES_MAX]; /* the first channels; in the arena */
 };
@@ -64,6 +64,7 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
             state->walk.messages += found->channels[i].count;
             state->bytes += found->channels[i].bytes;
         }
+        state->held_empty_channels += found->held_empty_channels;
         state->is_blocked |= found->is_blocked;
         scan->more = found->more;
         selection_walk_pass(&state->walk, found);
@@ -98,6 +99,8 @@ static void write_counts(struct request *req)
     jwrite_member_u64(out, "channels", state->walk.channels);
     jwrite_member_u64(out, "bytes", state->bytes);
     jwrite_member_u64(out, "held_messages", state->held_messages);
+    if (state->walk.query.selection.forget_channels)
+        jwrite_member_u64(out, "held_empty_channels", state->held_empty_channels);
     write_examples(state, out);
     if (shows_block)
         jwrite_member_bool(out, "blocked", state->is_blocked);

@@ -519,8 +519,6 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
 static enum err count_channel(struct view *view, const struct msg_rules_query *query, struct msg_rules *ret,
                               struct why *why)
 {
-    if (holds_covering(&ret->rules.holds, view->channel) != NULL)
-        return OK;
     struct plan plan = {
         .view = view, .now_ms = query->now_ms, .limits = query->rule.limits, .restored_ms = ret->rules.restored_ms};
     enum err err = make_plan(&plan, why);
@@ -528,8 +526,12 @@ static enum err count_channel(struct view *view, const struct msg_rules_query *q
         return err;
     uint64_t count;
     err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &count, &(uint64_t){0}, why);
-    ret->channels++;
-    ret->messages += count;
+    if (holds_covering(&ret->rules.holds, view->channel) != NULL) {
+        ret->held_messages += count;
+    } else {
+        ret->channels++;
+        ret->messages += count;
+    }
     return err;
 }
 

@@ -162,6 +162,19 @@ static enum err walk_messages(struct walk *walk, struct channel name, uint64_t s
     return err == OK && closed != ERR_CORRUPT ? closed : err;
 }
 
+/* Counts a selected channel if only a legal hold keeps a job from forgetting it. */
+static enum err count_if_held_and_empty(struct walk *walk, struct channel name)
+{
+    const struct msg_selection_query *query = walk->query;
+    if (query->wants != MSG_SELECTED_COUNTS || !query->selection.forget_channels ||
+        holds_covering(&walk->rules.holds, name) == NULL)
+        return OK;
+    struct store_iter *iter =
+        store_iter_messages(walk->store, walk->snapshot, query->slot, name, 1, MSG_SEQ_MAX, false);
+    walk->ret->held_empty_channels += !store_iter_next(iter);
+    return store_iter_done(iter);
+}
+
 /* Adds a channel to the answer if it is selected, reading its messages from first_seq on. */
 static enum err visit(struct walk *walk, struct channel channel, uint64_t first_seq)
 {
@@ -171,6 +184,8 @@ static enum err visit(struct walk *walk, struct channel channel, uint64_t first_
     if (is_selected && walk->wants_names)
         add_channel(walk, (struct msg_selected_channel){.channel = channel});
     enum err err = is_selected && !walk->wants_names ? walk_messages(walk, channel, first_seq) : OK;
+    if (err == OK && is_selected)
+        err = count_if_held_and_empty(walk, channel);
     if (!ret->more && is_full(walk)) {
         ret->more = true;
         ret->next = channel;
