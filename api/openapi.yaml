@@ -3666,7 +3666,12 @@ components:
         unread:
           type: integer
           format: int64
-          description: The number of messages after `read_seq` that are not deleted.
+          description: The number of messages after `read_seq` that are not deleted. A number below 1,000 is always exact.
+        unread_is_lower_bound:
+          type: boolean
+          description: >-
+            Present and true if more messages are unread than `unread` says. The count stops when it has passed 1,000
+            separate ranges of deleted messages.
         deleted:
           type: array
           description: >-

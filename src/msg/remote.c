@@ -387,6 +387,7 @@ static void change_fields(struct codec *codec, struct msg_change *change)
     CODEC_ARRAY(codec, change->messages, change->messages_count, MSG_PAGE_MAX_MESSAGES, found_message_fields);
     CODEC_ARRAY(codec, change->edited, change->edited_count, MSG_CHANGE_EDITS_MAX, found_message_fields);
     CODEC_NUMBERS(codec, &change->gap.start, &change->gap.end, &change->first_seq, &change->last_seq, &change->unread);
+    codec_bool(codec, &change->unread_is_lower_bound);
     msg_position_fields(codec, &change->start);
     msg_position_fields(codec, &change->next);
     codec_check(codec, change->err != OK || (change->start.history != 0 && change->next.history != 0));

@@ -472,6 +472,7 @@ uint32_t node_feature_level(const struct node *node); /* the level of this build
 bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);
 /* As node_get_slot, but never blocks: has_counts is false if the counts are not in memory. */
 bool node_try_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);
+bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_slot *ret); /* reads no row */
 /* Whether this node has a replica of the slot but knows no leader, and no leadership transfer is under way. Does not
  * read the store. */
 bool node_lacks_leader(struct node *node, uint32_t slot);

@@ -403,8 +403,9 @@ struct node_copies node_get_copies(struct node *node)
     return (struct node_copies){.wanted = wanted, .up = node_history(node) == 0 ? 0 : fewest};
 }
 
-bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
+bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_slot *ret)
 {
+    struct row_applied applied;
     if (slot >= node->groups_count)
         return false;
     mutex_lock(&node->view_lock);
@@ -414,7 +415,17 @@ bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
     ret->in_handover = leader_of(node, ret, now_ms) == 0 && is_in_handover(node, ret, now_ms);
     ret->leader = leader_of(node, ret, now_ms);
     mutex_unlock(&node->view_lock);
+    store_last_applied(node->store, slot, &applied);
+    ret->has_counts = false;
+    ret->digest_index = applied.index;
+    return true;
+}
+
+bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
+{
     struct msg_slot_state state;
+    if (!node_get_slot_without_counts(node, slot, ret))
+        return false;
     ret->has_counts = msg_get_slot_state(node->msg, slot, &state, NULL) == OK && !store_would_have_waited();
     if (ret->has_counts) {
         ret->delete_log_floor = state.floor;
@@ -422,10 +433,6 @@ bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
         ret->channels = state.channels_count;
         ret->digest = state.digest;
         ret->digest_index = state.applied_index;
-    } else {
-        struct row_applied applied;
-        store_last_applied(node->store, slot, &applied);
-        ret->digest_index = applied.index;
     }
     return true;
 }

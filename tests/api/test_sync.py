@@ -76,6 +76,19 @@ def test_inbox(daemon):
           (200, 95, 77, spans([3, 3], [12, 19]), *spans([21, 75])))
 
 
+def test_the_unread_count_stops_after_many_deleted_ranges(daemon):
+    client = Client(daemon, record=False)
+    client.fill((2, "sieve"), 8000)
+    delete(client, "sieve", *([seq, seq] for seq in range(2, 6001, 2)))
+
+    def unread(read_seq):
+        room = sync(client, [item("sieve", read_seq=read_seq)], newest=1)[1]["sieve"]
+        return room["unread"], room.get("unread_is_lower_bound", False)
+    equal([unread(seq) for seq in (0, 1000, 4000, 7000, 8000)], [(left, False) for left in (5000, 4500, 3000, 1000, 0)])
+    equal(unread(3000), (1001, True))
+    equal(unread(3001), (1000, True))
+
+
 def test_large_replies_continue(daemon):
     client, names = Client(daemon, record=False), ["large-1", "large-2"]
     for name in names * 3:

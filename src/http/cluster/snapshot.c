@@ -130,7 +130,7 @@ static enum err check_holds_all(struct node *node, struct why *why)
     struct node_slot *slot = alloc(sizeof(*slot));
     uint32_t count = node_slot_count(node), held = 0;
     for (uint32_t i = 0; i < count; i++)
-        held += node_try_get_slot(node, i, slot) && slot->holds;
+        held += node_get_slot_without_counts(node, i, slot) && slot->holds;
     free(slot);
     return held == count
                ? OK

@@ -55,7 +55,7 @@ static void write_nodes(struct request *req, const struct node_slot *slot, uint6
 void delete_reply_write_replicas(struct request *req, uint64_t log_index)
 {
     struct node_slot *slot = arena_zero(&req->arena, sizeof(*slot));
-    bool has_slot = node_try_get_slot(http_node(req->http), req->slot, slot);
+    bool has_slot = node_get_slot_without_counts(http_node(req->http), req->slot, slot);
     assert(has_slot);
     (void)has_slot;
     jwrite_key(&req->out, "replicas");

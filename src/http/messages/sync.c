@@ -237,6 +237,8 @@ static void write_change(struct buf *out, struct channel channel, const struct m
     buf_put_u8(out, '"');
     jwrite_member_u64(out, "last_seq", change->last_seq);
     jwrite_member_u64(out, "unread", change->unread);
+    if (change->unread_is_lower_bound)
+        jwrite_member_bool(out, "unread_is_lower_bound", true);
     delete_reply_write_ranges(out, "deleted", change->deleted, change->deleted_count);
     payload_write_messages(out, "edited", change->edited, change->edited_count);
     payload_write_messages(out, "messages", change->messages, change->messages_count);

@@ -112,18 +112,30 @@ static bool is_beyond_last(const struct head *head, const struct command *comman
            delete_->ranges[delete_->ranges_count - 1].end > head->last_seq;
 }
 
-/* Computes the running totals at seq without reading its row: takes the totals of the next message, and subtracts
- * that message as it was before any edit. */
+/* Returns the running totals before a message: its own totals, minus the message as it was before any edit. */
+static struct totals totals_before(const struct head *head, uint64_t seq, const struct row_message *row)
+{
+    struct hash128 hash = row_message_hash(head->slot, head->channel, seq, row);
+    return (struct totals){.bytes = row->totals.bytes - row->body.payload.len + row->edit.excess.bytes,
+                           .digest = hash128_add(hash128_sub(row->totals.digest, hash), row->edit.excess.digest)};
+}
+
+/* Computes the running totals at seq from the next message, without reading the row of seq. */
 static enum err derive_totals(struct msg *msg, const struct head *head, uint64_t seq, struct totals *ret)
 {
     struct row_message next;
     enum err err = store_get_message(msg->store, msg->snapshot, head->slot, head->channel, seq + 1, &msg->value, &next);
-    if (err == OK) {
-        struct hash128 hash = row_message_hash(head->slot, head->channel, seq + 1, &next);
-        ret->bytes = next.totals.bytes - next.body.payload.len + next.edit.excess.bytes;
-        ret->digest = hash128_add(hash128_sub(next.totals.digest, hash), next.edit.excess.digest);
-    }
+    if (err == OK)
+        *ret = totals_before(head, seq + 1, &next);
     return err;
+}
+
+static enum err message_fault(const struct head *head, uint64_t seq, enum err err, struct why *why)
+{
+    /* A missing row is damage too: every seq has a message row or is in a deleted range. */
+    return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
+                   "cannot read message %" PRIu64 " of channel %u/'%.*s' in slot %u", seq, head->channel.type,
+                   (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
 }
 
 /* Reads the running totals of the channel at seq, which is 0 or in no deleted range. */
@@ -139,14 +151,31 @@ static enum err read_totals(struct msg *msg, const struct head *head, uint64_t s
         msg->has_passed_damage = true;
         return OK; /* the row at seq is damaged, but must not prevent the delete */
     }
-    if (err != OK) {
-        /* A missing row is damage too: every seq has a message row or is in a deleted range. */
-        return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
-                       "cannot read message %" PRIu64 " of channel %u/'%.*s' in slot %u", seq, head->channel.type,
-                       (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
-    }
+    if (err != OK)
+        return message_fault(head, seq, err, why);
     *ret = row.totals;
     return OK;
+}
+
+/* Sets the totals at those edges of a new deleted range that no neighbour has provided. */
+static enum err read_edges(struct msg *msg, const struct head *head, struct merge *merge, struct why *why)
+{
+    struct row_deleted *range = &merge->row;
+    struct row_message row;
+    /* The row of a single message gives the totals at both edges. If it is damaged, its neighbours give them. */
+    if (range->start == range->end && range->start > 1 && range->end < head->last_seq) {
+        enum err err =
+            store_get_message(msg->store, msg->snapshot, head->slot, head->channel, range->end, &msg->value, &row);
+        if (err == OK) {
+            range->before_start = totals_before(head, range->end, &row);
+            range->at_end = row.totals;
+            return OK;
+        }
+        if (err != ERR_CORRUPT)
+            return message_fault(head, range->end, err, why);
+    }
+    enum err err = merge->has_before_start ? OK : read_totals(msg, head, range->start - 1, &range->before_start, why);
+    return err != OK || merge->has_at_end ? err : read_totals(msg, head, range->end, &range->at_end, why);
 }
 
 /* Notes that a stored deleted range is to be replaced. */
@@ -202,11 +231,7 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
         has_old = old->end <= range->end && deleted_ranges_reach(stored, old->end + 1);
     }
 
-    enum err err = OK;
-    if (!merge.has_before_start)
-        err = read_totals(msg, head, merge.row.start - 1, &merge.row.before_start, why);
-    if (err == OK && !merge.has_at_end)
-        err = read_totals(msg, head, merge.row.end, &merge.row.at_end, why);
+    enum err err = read_edges(msg, head, &merge, why);
     removal->already_deleted += already_deleted;
     removal->deleted_count += range->end - range->start + 1 - already_deleted;
     removal->merged[removal->merged_count++] = merge.row;

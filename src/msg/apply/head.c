@@ -10,6 +10,10 @@
  * Invariant: if the open batch changes rows of a channel, the head of that channel is in the cache. Loading a head
  * therefore never misses changes of the open batch. heads_trim writes the batch before it evicts such a head. It runs
  * only between entries, so an entry can keep pointers to heads.
+ *
+ * Pages use the heads too, from other threads (head_copy). An entry changes a channel only after head_get, which raises
+ * the head's valid_from above the applied index. So a head whose valid_from is not above the applied index of a snapshot
+ * has not changed since that snapshot, and is not being changed now.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -27,6 +31,42 @@ static struct bytes head_key(uint32_t slot, struct channel channel, uint8_t spac
     space[4] = channel.type;
     memcpy(space + 5, channel.id.data, channel.id.len);
     return bytes_of(space, 5 + channel.id.len);
+}
+
+void heads_init(struct msg *msg)
+{
+    int error = pthread_mutex_init(&msg->heads_lock, NULL);
+    assert(error == 0);
+    (void)error;
+    msg->heads = map_new();
+    list_init(&msg->heads_lru);
+}
+
+static void head_free(void *value)
+{
+    struct head *head = value;
+    free((void *)head->row.skipped.data);
+    free(head);
+}
+
+void heads_done(struct msg *msg)
+{
+    map_free(msg->heads, head_free);
+    (void)pthread_mutex_destroy(&msg->heads_lock);
+}
+
+static void lock_heads(struct msg *msg)
+{
+    int error = pthread_mutex_lock(&msg->heads_lock);
+    assert(error == 0);
+    (void)error;
+}
+
+static void unlock_heads(struct msg *msg)
+{
+    int error = pthread_mutex_unlock(&msg->heads_lock);
+    assert(error == 0);
+    (void)error;
 }
 
 bool head_is_changed(const struct msg *msg, const struct head *head)
@@ -98,13 +138,6 @@ static enum err load_last_message(struct msg *msg, const struct slot *slot, stru
                : read_fault(head, ERR_CORRUPT, "last message (it is above the applied index)", why);
 }
 
-void head_free(void *value)
-{
-    struct head *head = value;
-    free((void *)head->row.skipped.data);
-    free(head);
-}
-
 static enum err head_load(struct msg *msg, const struct slot *slot, struct head *head, struct why *why)
 {
     enum err err = load_row(msg, head, why);
@@ -133,6 +166,9 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
     struct head *head = map_find(msg->heads, key);
     count(head != NULL ? &msg->head_hits : &msg->head_misses, 1);
     if (head != NULL) {
+        lock_heads(msg);
+        head->valid_from = slot->applied.index + 1;
+        unlock_heads(msg);
         list_remove(&head->lru);
         list_append(&msg->heads_lru, &head->lru);
         *ret = head;
@@ -149,10 +185,41 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
     }
     head->bytes = (uint32_t)(sizeof(*head) + channel.id.len + key.len + head->row.skipped.len + HEAD_OVERHEAD_BYTES);
     count(&msg->heads_bytes, head->bytes);
+    head->valid_from = slot->applied.index + 1;
+    lock_heads(msg);
     map_put(msg->heads, key, head);
+    unlock_heads(msg);
     list_append(&msg->heads_lru, &head->lru);
     *ret = head;
     return OK;
+}
+
+static void copy_row(const struct row_channel *row, struct buf *space, struct row_channel *ret)
+{
+    buf_clear(space);
+    buf_append_bytes(space, row->retention);
+    buf_append_bytes(space, row->skipped);
+    *ret = *row;
+    ret->retention = row->retention.len == 0 ? BYTES_NONE : bytes_of(space->data, row->retention.len);
+    ret->skipped = row->skipped.len == 0 ? BYTES_NONE : bytes_of(space->data + row->retention.len, row->skipped.len);
+}
+
+bool head_copy(struct msg *msg, uint32_t slot, struct channel channel, struct head_version version, struct buf *space,
+               struct row_channel *ret_row, struct found_message *ret_last)
+{
+    uint8_t key[HEAD_KEY_MAX];
+    assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);
+    lock_heads(msg);
+    const struct head *head = map_find(msg->heads, head_key(slot, channel, key));
+    bool is_valid =
+        head != NULL && version.epoch == atomic_load(&msg->heads_epoch) && head->valid_from <= version.applied_index;
+    bool is_copied = is_valid && head->exists;
+    if (is_copied) {
+        copy_row(&head->row, space, ret_row);
+        *ret_last = (struct found_message){head->last_seq, 0, head->last_timestamp_ms, head->totals};
+    }
+    unlock_heads(msg);
+    return is_copied;
 }
 
 bool head_is_known(const struct msg *msg, const struct slot *slot, struct channel channel)
@@ -188,7 +255,9 @@ void head_forget(struct msg *msg, struct head *head)
 {
     uint8_t space[HEAD_KEY_MAX];
     count(&msg->heads_bytes, -(int64_t)head->bytes);
+    lock_heads(msg);
     map_remove(msg->heads, head_key(head->slot, head->channel, space));
+    unlock_heads(msg);
     list_remove(&head->lru);
     head_free(head);
 }
@@ -210,6 +279,7 @@ enum err heads_trim(struct msg *msg, struct why *why)
 void heads_forget(struct msg *msg, uint32_t slot)
 {
     struct list *next;
+    atomic_fetch_add(&msg->heads_epoch, 1);
     for (struct list *at = msg->heads_lru.next; at != &msg->heads_lru; at = next) {
         struct head *head = CONTAINER_OF(at, struct head, lru);
         next = at->next;

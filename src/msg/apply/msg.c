@@ -37,8 +37,7 @@ struct msg *msg_new(const struct msg_options *options)
     msg->recent = recent_new(msg->slot_count, options->recent_changes);
     memcpy(&msg->ids_key, store_identity(msg->store)->starts[0], sizeof(msg->ids_key));
     msg->blocks = blocks_new(msg->slot_count);
-    msg->heads = map_new();
-    list_init(&msg->heads_lru);
+    heads_init(msg);
     arena_init(&msg->fresh_arena);
     arena_init(&msg->arena);
     arena_init(&msg->users_arena);
@@ -59,7 +58,7 @@ void msg_free(struct msg *msg)
     recent_free(msg->recent);
     expiry_done(msg);
     store_batch_free(msg->batch);
-    map_free(msg->heads, head_free);
+    heads_done(msg);
     absent_forget(msg);
     dedup_forget_fresh(msg);
     arena_done(&msg->fresh_arena);

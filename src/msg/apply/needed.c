@@ -66,12 +66,9 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
 
 static void reader_open(struct msg *ret, const struct msg *msg)
 {
-    *ret = (struct msg){.store = msg->store,
-                        .snapshot = store_snapshot_new(msg->store),
-                        .blocks = msg->blocks,
-                        .heads = map_new(),
-                        .batch_no = 1};
-    list_init(&ret->heads_lru);
+    *ret = (struct msg){
+        .store = msg->store, .snapshot = store_snapshot_new(msg->store), .blocks = msg->blocks, .batch_no = 1};
+    heads_init(ret);
     arena_init(&ret->arena);
     arena_init(&ret->users_arena);
     store_value_init(&ret->value);
@@ -79,7 +76,7 @@ static void reader_open(struct msg *ret, const struct msg *msg)
 
 static void reader_close(struct msg *reader)
 {
-    map_free(reader->heads, head_free);
+    heads_done(reader);
     users_forget(reader);
     arena_done(&reader->users_arena);
     store_value_done(&reader->value);

@@ -3,9 +3,11 @@
  * share. The state consists of the open batch (changes that are applied but not yet written to the store), the loaded
  * slots, and the cache of channel heads (struct head). A function named *_check runs on a `reader`: a temporary struct
  * msg that only reads a snapshot (needed.c).
- * Thread: the apply thread owns the mutable part of struct msg. */
+ * Thread: the apply thread owns the mutable part of struct msg. Other threads can copy heads (head_copy). */
 #ifndef MSG_APPLY_STATE_H
 #define MSG_APPLY_STATE_H
+
+#include <pthread.h>
 
 #include "base/list.h"
 #include "base/map.h"
@@ -91,6 +93,8 @@ struct head {
     struct totals totals;                 /* size and hash of all messages up to last_seq */
     uint64_t batch_no;                    /* msg->batch_no when rows of this channel last changed */
     uint64_t deleted_batch_no;            /* msg->batch_no at the channel's last delete, hole or edit */
+    /* The head is the state of its channel at this log index, and at all later ones. Guarded by msg->heads_lock. */
+    uint64_t valid_from;
     uint8_t id_bytes[];
 };
 
@@ -105,13 +109,18 @@ struct msg {
     struct recent *recent; /* owned; the latest changes of each slot (recent.h). NULL: they are not recorded */
     struct blocks *blocks; /* owned; in needed.c borrowed */
 
+    struct map *heads; /* owned; slot + channel -> struct head */
+    /* The apply thread holds this lock to change `heads`, and other threads hold it to read. No thread holds it during a read of
+     * the store. */
+    pthread_mutex_t heads_lock;
+    atomic_uint_fast64_t heads_epoch; /* rises when the rows of a slot are replaced, so that log indexes can repeat */
+
     /* Only for the apply thread: */
     struct slot **slots;     /* owned; NULL: not loaded yet */
     uint32_t *touched_slots; /* owned; slots with entries in the open batch */
     uint32_t touched_count;
     struct store_batch *batch; /* owned */
     uint64_t batch_no;         /* number of the open batch */
-    struct map *heads;         /* owned; slot + channel -> struct head */
     struct list heads_lru;
     atomic_uint_fast64_t heads_bytes, head_hits, head_misses; /* statistics of `heads`; any thread may read them */
     struct map *fresh;        /* owned; dedup id -> dedup row in the open batch; NULL: none */
@@ -180,10 +189,20 @@ MUST_USE enum err slot_read_proven(struct store *store, const struct store_snaps
 void slot_forget(struct msg *msg, uint32_t id);
 
 /* head.c */
+void heads_init(struct msg *msg);
+void heads_done(struct msg *msg);
 MUST_USE enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, struct head **ret,
                            struct why *why);
 /* Whether the head of the channel is in the cache, and the channel exists. Reads no row. */
 bool head_is_known(const struct msg *msg, const struct slot *slot, struct channel channel);
+/* The state of a slot that a snapshot has. Read `epoch` from msg->heads_epoch before taking the snapshot. */
+struct head_version {
+    uint64_t epoch, applied_index;
+};
+/* Copies the channel row and the last message of a channel from the cache. Returns false unless they are known to be
+ * those of `version`. The slices of *ret_row point into `space`. ret_last->message_id is not set. Thread: any */
+bool head_copy(struct msg *msg, uint32_t slot, struct channel channel, struct head_version version, struct buf *space,
+               struct row_channel *ret_row, struct found_message *ret_last);
 /* Records that the open batch changes rows of the channel. */
 void head_touch(struct msg *msg, struct head *head);
 bool head_is_changed(const struct msg *msg, const struct head *head);
@@ -193,7 +212,6 @@ void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_
 MUST_USE enum err heads_trim(struct msg *msg, struct why *why);
 void head_forget(struct msg *msg, struct head *head);
 void heads_forget(struct msg *msg, uint32_t slot); /* removes the heads of one slot */
-void head_free(void *value);                       /* the head must no longer be in the cache */
 uint64_t head_first_seq(const struct head *head);
 /*
  * Returns the channel's rows for the searches in inner.h. The open batch must not change the channel's deleted ranges.

@@ -465,9 +465,9 @@ static enum err finish(struct lookup *lookup, const struct msg_reader *reader, s
     change->deleted_count = lookup->deleted.count;
     change->first_seq = lookup->view.first_seq;
     change->last_seq = lookup->view.last_seq;
-    /* To bound the work of a query, each deleted range that view_count reads counts as one byte of the answer. */
-    struct range unread = {MIN(reader->read_seq, change->last_seq) + 1, change->last_seq};
-    return view_count(&lookup->view, unread, &change->unread, &lookup->bytes, why);
+    /* To bound the work of a query, each deleted range that the count reads counts as one byte of the answer. */
+    return view_count_above(&lookup->view, reader->read_seq, &change->unread, &change->unread_is_lower_bound,
+                            &lookup->bytes, why);
 }
 
 static enum err read_changes(struct lookup *lookup, const struct msg_reader *reader, struct why *why)

@@ -83,6 +83,18 @@ enum err view_move(struct view *view, struct channel channel, struct why *why)
     return OK;
 }
 
+bool view_move_cached(struct view *view, struct msg *msg, struct channel channel)
+{
+    struct head_version version = {view->heads_epoch, view->applied.index};
+    struct found_message last;
+    if (!head_copy(msg, view->slot, channel, version, &view->value.raw, &view->row, &last))
+        return false;
+    view->channel = channel;
+    view->exists = true;
+    set_bounds(view, last);
+    return true;
+}
+
 enum err view_load_bounds(struct view *view, struct why *why)
 {
     if (!view->exists)
@@ -108,7 +120,8 @@ enum err view_open(struct msg *msg, struct channel channel, struct view *ret, st
 
 enum err view_open_slot(struct msg *msg, uint32_t slot, struct view *ret, struct why *why)
 {
-    *ret = (struct view){.store = msg->store, .snapshot = store_snapshot_new(msg->store), .slot = slot};
+    *ret = (struct view){.store = msg->store, .slot = slot, .heads_epoch = atomic_load(&msg->heads_epoch)};
+    ret->snapshot = store_snapshot_new(msg->store);
     store_value_init(&ret->value);
     store_value_init(&ret->scratch);
     enum err err = store_get_applied(ret->store, ret->snapshot, slot, &ret->applied);
@@ -178,6 +191,39 @@ enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64
     }
     *ret = inside - deleted;
     return err;
+}
+
+/* Whether view_count reads at most about MSG_UNREAD_EXACT deleted ranges for the seqs from `start` on. A message lies
+ * between any two deleted ranges, so n seqs have at most n / 2 + 1 of them. */
+static bool is_cheap_to_count(const struct view *view, uint64_t start)
+{
+    if (view->first_seq == 0 || start <= view->first_seq || start > view->last_seq)
+        return true;
+    uint64_t deleted = view->row.deleted_count - view->row.first_deleted_end;
+    uint64_t shorter_side = MIN(start - view->first_seq, view->last_seq - start);
+    return MIN(deleted, shorter_side / 2) <= MSG_UNREAD_EXACT;
+}
+
+enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *ret_is_lower_bound, uint64_t *steps,
+                          struct why *why)
+{
+    struct range range = {MIN(seq, view->last_seq) + 1, view->last_seq};
+    *ret_is_lower_bound = false;
+    if (is_cheap_to_count(view, range.start))
+        return view_count(view, range, ret, steps, why);
+    uint64_t deleted = 0, walked = 0;
+    struct store_iter *iter = rows_iter_deleted(view_rows(view), range.start, range.end, false);
+    while (!*ret_is_lower_bound && store_iter_next(iter)) {
+        struct range found = {store_iter_seq(iter), store_iter_deleted_row(iter)->end};
+        deleted += range_overlap(range, found);
+        *ret_is_lower_bound = ++walked > MSG_UNREAD_EXACT && found.end < range.end;
+        if (*ret_is_lower_bound)
+            range.end = found.end;
+    }
+    *steps += walked;
+    *ret = range.end - range.start + 1 - deleted;
+    enum err err = store_iter_done(iter);
+    return err == OK ? OK : view_fault(view, err, "deleted ranges", range.start, why);
 }
 
 enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_t time_ms, uint64_t *ret_seq,

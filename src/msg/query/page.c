@@ -439,17 +439,31 @@ enum err view_get_page(struct view *view, const struct msg_page_query *query, st
     return err;
 }
 
+/* Moves the view to the channel of a page. Sets *ret_has_damaged_tail if the query allows a damaged last message, and
+ * the view ends before one. */
+static enum err find_channel(struct view *view, struct msg *msg, const struct msg_page_query *query,
+                             bool *ret_has_damaged_tail, struct why *why)
+{
+    *ret_has_damaged_tail = false;
+    if (view_move_cached(view, msg, query->channel))
+        return OK;
+    enum err err = view_move(view, query->channel, why);
+    if (err != OK)
+        return err;
+    err = view_load_bounds(view, why);
+    *ret_has_damaged_tail = err == ERR_CORRUPT && query->lists_damaged;
+    return *ret_has_damaged_tail ? view_load_readable(view, why) : err;
+}
+
 enum err msg_get_page(struct msg *msg, const struct msg_page_query *query, struct arena *arena, struct msg_page *ret,
                       struct why *why)
 {
     struct view view;
-    enum err err = view_open_row(msg, query->channel, &view, why);
+    bool has_damaged_tail;
+    enum err err = view_open_slot(msg, channel_slot(query->channel, msg->slot_count), &view, why);
     if (err != OK)
         return err;
-    err = view_load_bounds(&view, why);
-    bool has_damaged_tail = err == ERR_CORRUPT && query->lists_damaged;
-    if (has_damaged_tail)
-        err = view_load_readable(&view, why);
+    err = find_channel(&view, msg, query, &has_damaged_tail, why);
     if (err == OK)
         err = view_get_page(&view, query, arena, ret, why);
     if (err == OK && has_damaged_tail)

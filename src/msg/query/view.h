@@ -21,6 +21,7 @@ struct view {
     uint32_t slot;
     struct channel channel; /* borrowed */
     struct row_applied applied;
+    uint64_t heads_epoch; /* of struct msg, just before the snapshot */
     bool exists;
     struct row_channel row;
     uint64_t first_seq, last_seq, last_timestamp_ms;
@@ -34,6 +35,9 @@ MUST_USE enum err view_open_row(struct msg *msg, struct channel channel, struct 
 /* Opens a view without a channel. view_move then reads the row of one channel after another, like view_open_row. */
 MUST_USE enum err view_open_slot(struct msg *msg, uint32_t slot, struct view *ret, struct why *why);
 MUST_USE enum err view_move(struct view *view, struct channel channel, struct why *why);
+/* Does what view_move and view_load_bounds do, from the cache of heads. Returns false if the cache cannot tell the
+ * channel's state in the view's snapshot. */
+bool view_move_cached(struct view *view, struct msg *msg, struct channel channel);
 MUST_USE enum err view_load_bounds(struct view *view, struct why *why);
 /*
  * Like view_load_bounds, for a channel whose last message is damaged. It uses the last message before the damage
@@ -52,6 +56,10 @@ struct channel_rows view_rows(const struct view *view);
  * inside `range` or outside it, whichever side has fewer seqs. Adds the number of deleted ranges that it has read to
  * *steps. */
 MUST_USE enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64_t *steps, struct why *why);
+/* Like view_count for the seqs above `seq`, but reads at most about MSG_UNREAD_EXACT deleted ranges. If that is not
+ * enough, sets *ret_is_lower_bound. *ret is then at least MSG_UNREAD_EXACT. */
+MUST_USE enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *ret_is_lower_bound,
+                                   uint64_t *steps, struct why *why);
 /* Finds the deleted range that contains seq. To test many seqs, use struct deleted_ranges. */
 MUST_USE enum err view_find_deleted_range(struct view *view, uint64_t seq, bool *ret_found, struct range *ret,
                                           struct why *why);

@@ -124,3 +124,8 @@ enum err fake_changes(fake_ask *ask, struct node *node, const struct msg_changes
         err = get_change(ask, node, query, &query->readers[i], arena, &items[i], why);
     return err;
 }
+
+bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_slot *ret)
+{
+    return node_try_get_slot(node, slot, ret);
+}

@@ -7,6 +7,8 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "msg/install.h"
+#include "msg/query/view.h"
 #include "unit.h"
 
 Suite *suite_history(void);
@@ -87,7 +89,8 @@ static void assert_covered(const struct coverage *coverage)
     ck_assert_uint_gt(coverage->jobs_done, 10);
 }
 
-static void step(struct run *run)
+/* Applies a random command, and sometimes writes the open batch. */
+static void apply_next(struct run *run)
 {
     uint32_t slot;
     struct command command = history_next(&run->history, &run->model, &slot);
@@ -97,10 +100,14 @@ static void step(struct run *run)
     count(&run->coverage, result);
     run->coverage.jobs_done += command.kind == COMMAND_DELETE_JOB && command.delete_job.step == DELETE_JOB_END;
     msg_result_free(result);
-    struct rng *rng = &run->history.rng;
-    if (rng_below(rng, 10) == 0)
+    if (rng_below(&run->history.rng, 10) == 0)
         rig_flush(&run->rig);
-    if (rng_below(rng, 300) == 0) {
+}
+
+static void step(struct run *run)
+{
+    apply_next(run);
+    if (rng_below(&run->history.rng, 300) == 0) {
         rig_flush(&run->rig);
         rig_reopen(&run->rig);
     }
@@ -151,6 +158,95 @@ START_TEST(histories_on_rocksdb_fit_the_model)
 {
     for (uint64_t seed = 1; seed <= unit_rounds(2); seed++)
         run_history(seed, 3000, 20, true);
+}
+END_TEST
+
+/* ---- pages from the cache of heads ----------------------------------------------------------------- */
+static void assert_same_page(struct view *cached, struct view *stored, struct arena *arena)
+{
+    const struct msg_page_query query = {.limit = 20, .newest = true};
+    struct msg_page fast, slow;
+    ck_assert_ok(view_get_page(cached, &query, arena, &fast, why));
+    ck_assert_ok(view_get_page(stored, &query, arena, &slow, why));
+    ck_assert(fast.first_seq == slow.first_seq && fast.last_seq == slow.last_seq && fast.more == slow.more);
+    ck_assert(fast.messages_count == slow.messages_count && fast.deleted_count == slow.deleted_count);
+    for (uint32_t i = 0; i < fast.messages_count; i++)
+        ck_assert_uint_eq(fast.messages[i].message_id, slow.messages[i].message_id);
+    for (uint32_t i = 0; i < fast.deleted_count; i++)
+        ck_assert(fast.deleted[i].start == slow.deleted[i].start && fast.deleted[i].end == slow.deleted[i].end);
+}
+
+/* Reads a channel in both ways, in the snapshot of `stored`. Returns whether the cache has answered. */
+static bool compare_ways(struct rig *rig, struct view *stored, struct channel channel)
+{
+    struct view cached = *stored;
+    store_value_init(&cached.value);
+    store_value_init(&cached.scratch);
+    bool is_cached = view_move_cached(&cached, rig->msg, channel);
+    if (is_cached) {
+        ck_assert_ok(view_move(stored, channel, why));
+        ck_assert_ok(view_load_bounds(stored, why));
+        ck_assert(stored->exists);
+        ck_assert(hash128_is_equal(row_channel_hash(cached.slot, channel, &cached.row),
+                                   row_channel_hash(stored->slot, channel, &stored->row)));
+        ck_assert_uint_eq(cached.last_timestamp_ms, stored->last_timestamp_ms);
+        ck_assert(cached.totals.bytes == stored->totals.bytes &&
+                  hash128_is_equal(cached.totals.digest, stored->totals.digest));
+        assert_same_page(&cached, stored, &rig->arena);
+    }
+    store_value_done(&cached.value);
+    store_value_done(&cached.scratch);
+    return is_cached;
+}
+
+/* Each snapshot is compared after each of the next commands, with and without an open batch. */
+START_TEST(a_page_from_a_head_equals_one_from_the_rows)
+{
+    enum { SNAPSHOTS = 600, COMMANDS = 5 };
+    uint32_t hits = 0, misses = 0;
+    struct run run;
+    run_open(&run, 11, false);
+    run.rig.cache_channels = MODEL_CHANNELS;
+    rig_reopen(&run.rig);
+    for (uint32_t i = 0; i < SNAPSHOTS; i++) {
+        struct channel channel = channel_of(run.model.channels[i % MODEL_CHANNELS].name);
+        struct view view;
+        ck_assert_ok(view_open_slot(run.rig.msg, rig_slot(channel), &view, why));
+        for (uint32_t k = 0; k < COMMANDS; k++) {
+            ++*(compare_ways(&run.rig, &view, channel) ? &hits : &misses);
+            apply_next(&run);
+        }
+        view_close(&view);
+        rig_clear(&run.rig);
+    }
+    ck_assert_uint_gt(hits, 200);
+    ck_assert_uint_gt(misses, 200);
+    run_close(&run);
+}
+END_TEST
+
+/* After a replica was removed, or replaced by an older copy, the same log indexes have other heads. */
+START_TEST(a_head_of_a_new_replica_does_not_answer_for_the_old_one)
+{
+    struct rig rig = {0};
+    struct channel room = channel_of("room");
+    struct view view;
+    rig_open_memory(&rig);
+    for (int i = 0; i < 5; i++)
+        rig_fill(&rig, "room", 2);
+    rig_flush(&rig);
+    ck_assert_ok(view_open_slot(rig.msg, rig_slot(room), &view, why));
+    ck_assert(compare_ways(&rig, &view, room));
+
+    struct store_batch *batch = store_batch_new(rig.store);
+    ck_assert_ok(msg_drop(rig.msg, rig_slot(room), bytes_of_string("removed"), batch, why));
+    ck_assert_ok(store_write(rig.store, batch, true, why));
+    store_batch_free(batch);
+    rig.index[rig_slot(room)] = 0;
+    rig_fill(&rig, "room", 1);
+    ck_assert(!compare_ways(&rig, &view, room));
+    view_close(&view);
+    rig_close(&rig);
 }
 END_TEST
 
@@ -299,5 +395,6 @@ Suite *suite_history(void)
 {
     return UNIT_SUITE("history", 600, many_short_histories_fit_the_model, histories_in_memory_fit_the_model,
                       batch_splits_do_not_matter, crashes_lose_a_suffix_and_replay_gives_the_same,
-                      histories_on_rocksdb_fit_the_model);
+                      histories_on_rocksdb_fit_the_model, a_page_from_a_head_equals_one_from_the_rows,
+                      a_head_of_a_new_replica_does_not_answer_for_the_old_one);
 }

@@ -477,6 +477,7 @@ static void same_change(const struct msg_change *got, const struct msg_change *w
     SAME(first_seq);
     SAME(last_seq);
     SAME(unread);
+    SAME(unread_is_lower_bound);
     ck_assert_mem_eq(&got->start, &want->start, sizeof(got->start));
     ck_assert_mem_eq(&got->next, &want->next, sizeof(got->next));
 }
@@ -558,6 +559,7 @@ static struct msg_answer whole_answer(void)
                                  .first_seq = 3,
                                  .last_seq = 4,
                                  .unread = 5,
+                                 .unread_is_lower_bound = true,
                                  .start = {MANY, 2, 3, 4, 5},
                                  .next = {7, 8, 9, 10, 11}};
     struct msg_answer answer = whole;

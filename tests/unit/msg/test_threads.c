@@ -108,14 +108,14 @@ static enum err delete_then_get(struct engine *engine, const struct engine_snaps
     return memory_ops->get(engine, snapshot, family, key, ret);
 }
 
-/* The check needs the messages 9 and 10, 19 and 20, and so on. Each is deleted just before it is read. */
+/* The check needs the messages 9 and 11, 19 and 21, and so on. Each is deleted just before it is read. */
 START_TEST(a_command_is_checked_in_a_single_state)
 {
     struct rig rig = {0};
     rig_open_memory(&rig);
     rig_fill(&rig, "room", 100);
     rig_flush(&rig);
-    struct range ranges[] = {{10, 10}, {20, 20}, {30, 30}, {40, 40}};
+    struct range ranges[] = {{10, 11}, {20, 21}, {30, 31}, {40, 41}};
     struct command command = {
         .kind = COMMAND_DELETE,
         .delete_ = {.channel = channel_of("room"), .ranges = ranges, .ranges_count = ARRAY_LEN(ranges)}};
