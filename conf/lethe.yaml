@@ -167,6 +167,9 @@ storage:
   # Memory for all caches, indexes, filters and new data, however much is stored. At least 8MiB. Connections and requests need more. 0: a quarter of the memory of the machine, or of the limit of the container.
   # Must be a size like 8MiB or a number of bytes, from 0 to 1TiB. Applied by a restart.
   #memory_bytes: 0
+  # Which thread does short writes while the disk is fast. loop: the node loop, which saves CPU time. thread: the disk thread, so that the loop works meanwhile. auto: loop with up to four processors.
+  # Must be one of auto|loop|thread. Applied by a restart.
+  #disk_jobs: auto
   # With less free disk space, new messages are refused with 507. Reads and deletes continue.
   # Must be a size like 8MiB or a number of bytes, from 0 to 1TiB. Applied by a reload (SIGHUP).
   #soft_free_bytes: 512MiB

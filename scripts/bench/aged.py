@@ -16,7 +16,7 @@ import concurrent.futures
 import statistics
 import time
 
-from nodes import lib
+from nodes import lib, machine
 
 LIVE, STEP, REPEATS = 1000, 90, 20
 
@@ -126,6 +126,7 @@ def main():
     parser.add_argument("--rounds", type=int, default=7, choices=range(1, 21))
     args = parser.parse_args()
     results = {case: measure(case, args.deleted, args.rounds) for case in args.cases}
+    print(machine())
     print(" " * 22 + "".join(f"{case:>22}" for case in results))
     for name in REQUESTS:
         cells = [f"{statistics.median(ratios[name]):.1f} ({min(ratios[name]):.1f}-{max(ratios[name]):.1f})" for ratios in results.values()]

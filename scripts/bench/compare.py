@@ -410,6 +410,7 @@ def quick(seconds):
     except (OSError, ValueError, KeyError):
         stored = {}
     got = {}
+    print(machine())
     print(f"{'work':12} {'per second':>11} {'p50 ms':>8} {'p99 ms':>8} {'of put-64':>10} {'stored':>8} {'change':>7}")
     with Lethe(seconds) as cluster:
         cluster.start()

@@ -17,7 +17,7 @@ import os
 import statistics
 import sys
 
-from nodes import Nodes, latency, lib
+from nodes import Nodes, latency, lib, machine
 
 BULK = ["-c", "16", "-b", "100"]
 READ = ["-c", "64", "--preload", "1000"]
@@ -95,6 +95,7 @@ def main():
     parser.add_argument("--json", help="write all results to this file")
     options = parser.parse_args()
     builds = ([("before", options.against)] if options.against else []) + [("now", lib.BIN)]
+    print(machine())
     print(f"{'work':12} {'build':7}" + "".join(f"{f:>10}" if f == "per_s" else f"{f:>8}" for f in FIGURES))
     every = {}
     for name in options.work.split(","):

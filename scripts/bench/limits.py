@@ -840,6 +840,7 @@ def main():
     options = parser.parse_args()
     PARTS["slow-reads"] = functools.partial(slow_reads, kept=options.store)
     report = {"machine": machine()}
+    print(report["machine"], flush=True)
     for part in options.parts or PARTS:
         PARTS[part](report, options.scale)
     if options.json:

@@ -14,6 +14,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import lib  # noqa: E402  pylint: disable=wrong-import-position
 
 os.environ["LETHE_CORE_FILES"] = "1"  # otherwise only root can use perf, and read /proc/PID/io
+# What `auto` chooses without a limit on CPU time. The tests would use both ways.
+DISK_JOBS = os.environ.setdefault("LETHE_STORAGE_DISK_JOBS", "loop" if len(os.sched_getaffinity(0)) <= 4 else "thread")
 
 
 class Nodes(lib.TemporaryCluster):
@@ -104,7 +106,7 @@ def stat_of(pid):
 
 def cost_of(pids):
     """What these processes and their children, also those that have ended, have used so far."""
-    total = {"cpu_s": 0, "written_bytes": 0, "reads": 0}
+    total = {"cpu_s": 0, "written_bytes": 0, "passed_bytes": 0, "reads": 0}
     for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it has ended
             fields = stat_of(pid)
@@ -112,6 +114,7 @@ def cost_of(pids):
                 with open(f"/proc/{pid}/io", encoding="ascii") as file:
                     counts = dict(line.split(": ") for line in file)
                 total["written_bytes"] += int(counts["write_bytes"])
+                total["passed_bytes"] += int(counts["wchar"])
                 total["reads"] += int(counts["syscr"])
                 total["cpu_s"] += sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
     return total
@@ -158,4 +161,4 @@ def machine():
                 cpu = line.split(":", 1)[1].strip()
     with open("/proc/meminfo", encoding="ascii") as file:
         memory = int(file.readline().split()[1]) // 1024
-    return f"{os.cpu_count()} cores ({cpu}), {memory} MiB, Linux {platform.release()}, data in {tempfile.gettempdir()}"
+    return f"{os.cpu_count()} cores ({cpu}), {memory} MiB, Linux {platform.release()}, data in {tempfile.gettempdir()}, `storage.disk_jobs={DISK_JOBS}`"

@@ -133,6 +133,8 @@ struct config_list {
       "How long a repeated client_msg_no returns the first result instead of storing the message again.") \
     NODE(memory_bytes, "storage.memory_bytes", SIZE, 0, 0, 1024 * CONFIG_GIB, "", RESTART, \
       "Memory for all caches, indexes, filters and new data, however much is stored. At least 8MiB. Connections and requests need more. 0: a quarter of the memory of the machine, or of the limit of the container.") \
+    NODE(disk_jobs, "storage.disk_jobs", CHOICE, "auto", 0, 0, "auto|loop|thread", RESTART, \
+      "Which thread does short writes while the disk is fast. loop: the node loop, which saves CPU time. thread: the disk thread, so that the loop works meanwhile. auto: loop with up to four processors.") \
     NODE(disk_soft_free_bytes, "storage.soft_free_bytes", SIZE, 512 * CONFIG_MIB, 0, 1024 * CONFIG_GIB, "", RELOAD, \
       "With less free disk space, new messages are refused with 507. Reads and deletes continue.") \
     NODE(disk_hard_free_bytes, "storage.hard_free_bytes", SIZE, 64 * CONFIG_MIB, 0, 1024 * CONFIG_GIB, "", RELOAD, \

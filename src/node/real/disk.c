@@ -2,11 +2,13 @@
 /* A disk job consists of parts (enum node_disk_part). This file runs the jobs in the daemon, one at a time, and
  * reports each finished part to the node loop. Normally the disk thread runs a job while the loop prepares the next
  * one. On a machine with few processors the loop runs short jobs itself, which is faster because no thread has to be
- * woken (docs/performance.md).
+ * woken (docs/performance.md). The option storage.disk_jobs overrides this choice.
  *
  * The loop cannot answer other nodes during a sync. So after slow jobs, the disk thread runs all jobs for a while.
  * If the loop's thread hangs in a job, the disk thread runs the loop in its place until that job is done. So
  * timeouts and the detection of a slow disk work whichever thread hangs. */
+#include <string.h>
+
 #include "node/real/real.h"
 #include "sys/clock.h"
 #include "sys/process.h"
@@ -89,19 +91,26 @@ static void take_back(struct real_disk *disk)
     node_claim_loop(real->node);
 }
 
-enum err real_disk_start(struct real_disk *disk, void (*on_part)(void *arg), void *arg)
+static bool prefers_loop(const char *disk_jobs)
+{
+    if (strcmp(disk_jobs, "auto") == 0)
+        return process_get_limits("").processors <= FEW_PROCESSORS;
+    return strcmp(disk_jobs, "loop") == 0;
+}
+
+enum err real_disk_start(struct real_disk *disk, const char *disk_jobs, void (*on_part)(void *arg), void *arg)
 {
     mutex_init(&disk->lock);
     cond_init(&disk->has_job);
     disk->on_part = on_part;
     disk->arg = arg;
-    disk->has_few_processors = process_get_limits("").processors <= FEW_PROCESSORS;
+    disk->prefers_loop = prefers_loop(disk_jobs);
     return thread_start(&disk->thread, "lethe-disk", disk_run, disk);
 }
 
 static bool is_loop_faster(const struct real_disk *disk, const struct node_disk_job *job)
 {
-    return disk->has_few_processors && node_disk_is_short(job) && clock_mono_ms() >= disk->thread_until_ms;
+    return disk->prefers_loop && node_disk_is_short(job) && clock_mono_ms() >= disk->thread_until_ms;
 }
 
 void real_disk_submit(struct real_disk *disk, struct node_disk_job *job)

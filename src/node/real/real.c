@@ -419,7 +419,7 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
         real_recall_alarms(real);
     }
     if (err == OK) {
-        err = real_disk_start(&real->disk, world_wake, real);
+        err = real_disk_start(&real->disk, options->disk_jobs, world_wake, real);
         if (err != OK)
             err = why_set(&own, err, "cannot start the disk thread");
     }

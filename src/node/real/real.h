@@ -41,7 +41,7 @@ struct real_disk {
     struct node_disk_job *here;          /* the job that the loop will run itself after this turn; NULL: none */
     uint64_t excess_us[NODE_DISK_PARTS]; /* by how much recent parts on the loop were too slow (real_disk_took) */
     uint64_t thread_until_ms;            /* until then, the disk thread runs all jobs */
-    bool has_few_processors;
+    bool prefers_loop;                   /* by the option storage.disk_jobs */
     /* When the loop's thread began to run the current part of a job; 0: it runs none. Whichever thread resets this
      * to 0 continues the event loop */
     atomic_uint_fast64_t here_since_ms;
@@ -56,7 +56,8 @@ struct real_disk {
     void *arg;                  /* borrowed */
 };
 
-MUST_USE enum err real_disk_start(struct real_disk *disk, void (*on_part)(void *arg), void *arg);
+/* disk_jobs: the value of the option storage.disk_jobs */
+MUST_USE enum err real_disk_start(struct real_disk *disk, const char *disk_jobs, void (*on_part)(void *arg), void *arg);
 /* Passes the job to the disk thread, or keeps it for real_disk_run_here if that is faster. Thread: loop */
 void real_disk_submit(struct real_disk *disk, struct node_disk_job *job);
 /* Runs the job that was left to the loop. Returns false if there was none. Thread: loop */

@@ -65,6 +65,8 @@ class Node:
         self.trust = None  # an ssl.SSLContext for https, or None for http
         self.token = None
         self.network = contextlib.nullcontext()  # network of the node and its clients: a netns.Namespace
+        # Each cluster tests both ways of running disk jobs, however many processors the machine has.
+        self.disk_jobs = "loop" if node_id % 2 else "thread"
         # Set it to another build to use that from the next start on.
         self.program = os.environ.get(f"LETHED_{self.id}", LETHED)
         os.makedirs(directory, exist_ok=True)
@@ -86,10 +88,10 @@ class Node:
         assert not self.is_running()
         self.boot += 1
         self.is_paused = False
-        program, environment = self.program, None
+        program, environment = self.program, {"LETHE_STORAGE_DISK_JOBS": self.disk_jobs, **os.environ}
         if fail is not None:
             failpoints()
-            program, environment = FAILPOINTS, dict(os.environ, LETHE_FAIL=fail)
+            program, environment = FAILPOINTS, dict(environment, LETHE_FAIL=fail)
         with open(self.log_path, "a", encoding="utf-8") as log:
             log.write(f"---- start {self.boot} of node {self.id}\n")
             log.flush()
@@ -227,6 +229,7 @@ class Daemon(Node):
         super().__init__(tempfile.mkdtemp(prefix="lethe-daemon-"))
         self.arguments = ["--data-dir", self.data_dir, "--http-listen", self.address, *flags]
         self.trust = authority and ssl.create_default_context(cafile=authority)
+        self.disk_jobs = "thread"  # a cluster of one node has the other way
         self.wrapper, self.probe, self.timeout = wrapper, probe, timeout
 
     def __enter__(self):
