@@ -71,6 +71,9 @@ void store_put_delete_job(struct store_batch *batch, uint32_t slot, const struct
     record_delete_job_encode(&batch->value, key_bytes(&key), row);
     store_batch_put(batch, STORE_USERS, &key);
     replace_entries(batch, slot, old, row);
+    if (old != NULL && old->blocks && !row->blocks)
+        store_put_purge_marker(batch, slot, STORE_SLOT_NAMES_REMOVED,
+                               (struct row_purge_marker){row->changed_index, row->changed_ms});
 }
 
 void store_remove_delete_job(struct store_batch *batch, uint32_t slot, const struct row_delete_job *row)
@@ -134,31 +137,65 @@ enum err store_visit_jobs(struct store *store, const struct store_snapshot *snap
     return err == OK ? closed : err;
 }
 
-/* Widens a range of log indexes to include the job. */
-static bool include_job(void *arg, const struct job_entry *entry)
+/* The jobs of a slot that a purge concerns. */
+enum { SINGLE_JOBS_MAX = 16 };
+struct changed_jobs {
+    uint64_t count;
+    uint64_t first[SINGLE_JOBS_MAX]; /* the log indexes of the first ones */
+    struct range all;                /* the lowest and the highest log index */
+};
+
+static bool add_changed(void *arg, const struct job_entry *entry)
 {
-    struct range *jobs = arg;
-    jobs->start = MIN(jobs->start, entry->log_index);
-    jobs->end = MAX(jobs->end, entry->log_index);
+    struct changed_jobs *jobs = arg;
+    if (jobs->count < SINGLE_JOBS_MAX)
+        jobs->first[jobs->count] = entry->log_index;
+    jobs->count++;
+    jobs->all = (struct range){MIN(jobs->all.start, entry->log_index), MAX(jobs->all.end, entry->log_index)};
     return true;
+}
+
+static void purge_rows(struct store_purge *purge, uint32_t slot, struct range log_indexes)
+{
+    struct store_key start, end;
+    key_delete_job(&start, slot, log_indexes.start);
+    key_delete_job(&end, slot, log_indexes.end);
+    key_step(&end);
+    store_purge_add_range(purge, STORE_USERS, &start, &end);
+    purge->ranges[purge->ranges_count - 1].is_replaced_row = log_indexes.start == log_indexes.end;
+}
+
+/* Adds the keys from `start` to the end of an index. */
+static void purge_through(struct store_purge *purge, uint32_t slot, const struct store_key *start, enum job_index last)
+{
+    struct store_key end;
+    key_job_index(&end, slot, (uint8_t)last);
+    key_end_of_prefix(&end);
+    store_purge_add_range(purge, STORE_USERS, start, &end);
 }
 
 enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, uint32_t slot, uint64_t purged)
 {
-    struct range jobs = {UINT64_MAX, 0};
-    struct store_key start, end;
-    enum err err = store_visit_jobs(store, NULL, slot, jobs_changed_after(purged), include_job, &jobs);
-    if (err != OK || jobs.start > jobs.end)
+    struct changed_jobs jobs = {.all = {UINT64_MAX, 0}};
+    enum err err = store_visit_jobs(store, NULL, slot, jobs_changed_after(purged), add_changed, &jobs);
+    if (err != OK)
         return err;
-    key_delete_job(&start, slot, jobs.start);
-    key_delete_job(&end, slot, jobs.end);
-    key_step(&end);
-    store_purge_add_range(purge, STORE_USERS, &start, &end);
-    /* An ended job no longer has the names of its users, so their keys are unknown. The indexes of jobs directly
-     * follow the index of users. The one of blocks has names, and the others have tombstones, which slow down scans. */
-    key_user(&start, slot, BYTES_NONE);
-    key_job_index(&end, slot, JOB_INDEX_LAST);
-    key_end_of_prefix(&end);
-    store_purge_add_range(purge, STORE_USERS, &start, &end);
+    if (jobs.count <= SINGLE_JOBS_MAX) {
+        for (uint64_t i = 0; i < jobs.count; i++)
+            purge_rows(purge, slot, (struct range){jobs.first[i], jobs.first[i]});
+        return OK;
+    }
+    purge_rows(purge, slot, jobs.all);
+    /* So many jobs have also left many tombstones in the indexes, which would slow down scans. */
+    struct store_key indexes;
+    key_job_index(&indexes, slot, JOB_INDEX_BLOCKING);
+    purge_through(purge, slot, &indexes, JOB_INDEX_LAST);
     return OK;
+}
+
+void store_purge_add_names(struct store_purge *purge, uint32_t slot)
+{
+    struct store_key users;
+    key_user(&users, slot, BYTES_NONE);
+    purge_through(purge, slot, &users, JOB_INDEX_BLOCKING); /* it directly follows the index of users */
 }

@@ -55,7 +55,8 @@ struct job_entry {
     uint64_t began_ms, id_hash; /* these two let a list sort jobs without reading their rows */
 };
 
-/* Writes the row of a job, and updates the indexes. old: the row that it replaces, or NULL. */
+/* Writes the row of a job, and updates the indexes. old: the row that it replaces, or NULL. If this lifts a block, it
+ * also writes the purge marker STORE_SLOT_NAMES_REMOVED. */
 void store_put_delete_job(struct store_batch *batch, uint32_t slot, const struct row_delete_job *old,
                           const struct row_delete_job *row);
 void store_remove_delete_job(struct store_batch *batch, uint32_t slot, const struct row_delete_job *row);
@@ -74,9 +75,12 @@ struct store_iter *store_iter_delete_jobs(struct store *store, const struct stor
 struct store_iter *store_iter_delete_jobs_before(struct store *store, const struct store_snapshot *snapshot,
                                                  uint32_t slot, uint64_t log_index);
 
-/* Adds to a purge the keys under which the jobs that have changed after the log index `purged` have left names: their
- * own rows, the index of users, and the index of blocks. Adds nothing if no job has ended or changed since.
+/* Adds to a purge the rows of the ended jobs that have changed after the log index `purged`. Their old versions have
+ * names.
  * Errors: as store_visit_jobs */
 MUST_USE enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, uint32_t slot, uint64_t purged);
+/* Adds to a purge the keys that have the names of users: the index of users, and the index of blocks. A purge needs them
+ * after the marker STORE_SLOT_NAMES_REMOVED. The marker cannot say which keys, because it must not have the name. */
+void store_purge_add_names(struct store_purge *purge, uint32_t slot);
 
 #endif

@@ -225,7 +225,10 @@ static enum err rocks_write(struct engine *engine, struct engine_batch *batch, e
 {
     struct rocks *rocks = rocks_of(engine);
     char *error = NULL;
+    size_t bytes;
     count_nothing();
+    (void)rocksdb_writebatch_data(rows_of(batch), &bytes);
+    atomic_fetch_add_explicit(&rocks->bytes_since_purge, bytes, memory_order_relaxed);
     rocksdb_write(rocks->db, rocks->writes[how], rows_of(batch), &error);
     return error == NULL ? OK : write_error(rocks, error, why);
 }
@@ -304,6 +307,30 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
     buf_append(ret, data, len);
     rocksdb_pinnableslice_destroy(found);
     return OK;
+}
+
+/* Looks for a row without reading its value. Errors: as rocks_get */
+static enum err find_row(struct rocks *rocks, const rocksdb_readoptions_t *options, struct bytes key)
+{
+    char *error = NULL;
+    rocksdb_pinnableslice_t *found = rocksdb_get_pinned(rocks->db, options, text(key), key.len, &error);
+    if (error != NULL)
+        return read_error(rocks, error);
+    if (found == NULL)
+        return ERR_NOT_FOUND;
+    rocksdb_pinnableslice_destroy(found);
+    return OK;
+}
+
+bool rocks_is_only_in_memory(struct rocks *rocks, struct bytes key)
+{
+    enum { PERSISTED_TIER = 2 }; /* skips the memtables, if they may have unlogged writes */
+    rocksdb_readoptions_t *tables = read_options_new(NULL);
+    rocksdb_readoptions_set_read_tier(tables, PERSISTED_TIER);
+    /* The second lookup shows that the first has not failed because of a tombstone. */
+    bool ret = find_row(rocks, tables, key) == ERR_NOT_FOUND && find_row(rocks, rocks->newest, key) == OK;
+    rocksdb_readoptions_destroy(tables);
+    return ret;
 }
 
 static struct rocks_iter *iter_of(struct engine_iter *iter)
@@ -487,6 +514,7 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
     if (!rocks_may_flush(rocks_of(engine)))
         return rocks_no_space(why);
     rocks_switch_compactions(rocks_of(engine)); /* the new table can trigger a compaction, so recheck the free space */
+    rocks_levels_follow_writes(rocks_of(engine));
     size_cache(rocks_of(engine));
     rocksdb_flushoptions_t *options = rocksdb_flushoptions_create();
     rocksdb_flushoptions_set_wait(options, wait);
@@ -739,6 +767,7 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
     if (err != OK)
         return err;
     size_cache(rocks);
+    rocks_levels_init(rocks);
     for (int i = 0; i < ENGINE_WRITES; i++)
         rocks->writes[i] = rocksdb_writeoptions_create();
     rocksdb_writeoptions_disable_WAL(rocks->writes[ENGINE_UNLOGGED], 1);

@@ -39,10 +39,12 @@ struct rocks {
     struct mutex damage_lock;
     bool has_damage_file; /* guarded by damage_lock */
     struct rocks_space space;
-    atomic_bool damage_failed; /* writing the file `damage`, or changing a RocksDB option, has failed */
-    /* The disk was found to be slow. Until this monotonic time, threads that must not wait (store_forbid_waiting) read
-     * only the block cache; 0: they may read files. See rocks_wait.c. */
-    _Atomic uint64_t avoids_files_until_us;
+    struct rocks_levels levels;         /* the sizes in use; guarded by space.switching */
+    _Atomic uint64_t bytes_since_purge; /* the size of the batches written since a purge last began */
+    atomic_bool damage_failed;          /* writing the file `damage`, or changing a RocksDB option, has failed */
+    /* The monotonic time at which the debt for slow reads is paid off; 0: there is none. While it is far ahead, threads
+     * that must not wait (store_forbid_waiting) read only the block cache. See rocks_wait.c. */
+    _Atomic uint64_t slow_reads_paid_us;
 };
 
 static inline struct rocks *rocks_of(struct engine *engine)
@@ -68,12 +70,18 @@ uint64_t rocks_newest_table(struct engine *engine);
 uint64_t rocks_bytes_between(struct rocks *rocks, struct bytes start, struct bytes end);
 /* Returns ERR_CORRUPT if a table is known to be damaged. Call it before a compaction, which must not run then. */
 MUST_USE enum err rocks_check_damage(struct rocks *rocks, struct why *why);
+/* Returns true if a row exists, and no table has a version of it. In doubt, returns false. The key begins with its
+ * family, and must be one that is never written again after its removal. */
+bool rocks_is_only_in_memory(struct rocks *rocks, struct bytes key);
 MUST_USE enum err rocks_flush(struct engine *engine, bool wait, struct why *why);
 
 /* rocks_space.c. The database is opened without compactions; rocks_space_start switches them on. */
 void rocks_space_init(struct rocks_space *space);
 MUST_USE enum err rocks_space_start(struct rocks *rocks, struct why *why);
 void rocks_space_stop(struct rocks_space *space); /* before the database is closed */
+/* Changes options of the open database. Returns false and changes nothing if the disk is too full for that. The caller
+ * holds space.switching. */
+bool rocks_set_options(struct rocks *rocks, size_t count, const char *const *names, const char *const *values);
 /* Switches automatic compactions on if no table is damaged and the disk has enough space, and off otherwise. */
 void rocks_switch_compactions(struct rocks *rocks);
 /* Returns whether `bytes` are free in addition to the reserve: the disk space that store_keep_free protects. */
@@ -90,6 +98,12 @@ MUST_USE enum err rocks_flush_if_space(struct rocks *rocks, struct why *why);
  * Errors: ERR_DISK_FULL  the compaction was aborted, because the free space fell to the reserve */
 MUST_USE enum err rocks_compact_keys(struct rocks *rocks, struct bytes start, struct bytes end, struct why *why);
 
+/* rocks_levels.c. Chooses the sizes of levels and tables. */
+void rocks_levels_init(struct rocks *rocks);
+void rocks_levels_begin_purge(struct rocks *rocks); /* call it before a purge flushes */
+void rocks_levels_follow_writes(
+    struct rocks *rocks); /* call it regularly; ends the sizes for purges after many writes */
+
 /* rocks_wait.c. Returns true if this thread's next read must use only the block cache. Otherwise a timer runs: call
  * rocks_time_reads after one or a few reads, to detect a slow disk. */
 bool rocks_avoids_files(struct rocks *rocks);
@@ -99,6 +113,8 @@ void rocks_time_reads(void);
  * and pass the count to rocks_end_timed_read. */
 bool rocks_begin_timed_read(void);
 void rocks_end_timed_read(struct rocks *rocks, uint64_t file_blocks);
+void rocks_add_slow_read(struct rocks *rocks, uint64_t took_us,
+                         uint64_t now_us); /* a thread has slept in a file read */
 
 /* rocks_purge.c. Implements the function store_purge (store.h), which erases the bytes of removed rows from the
  * files. *ret_kept names the reason why old files still exist, or is NULL when none does. */

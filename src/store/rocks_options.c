@@ -82,6 +82,7 @@ enum { LEVEL_BASE_LEAST_BYTES = 256 << 20 };
  * times the table's size. So the tables of the first two levels below level 0 are small. Each further level has
  * tables TABLE_FACTOR times larger, which limits their number. */
 enum { TABLE_LEAST_BYTES = 2 << 20, TABLE_FACTOR = 4 };
+enum { OVERLAP_BYTES = 25 * TABLE_LEAST_BYTES }; /* RocksDB's default */
 
 /* ---- filters -------------------------------------------------------------------------------------- */
 /* Returns whether a key of the family `deleted` is that of a forgotten name. It begins with the family, the slot and
@@ -95,14 +96,14 @@ static bool has_pseudonym(const char *key, size_t len)
 
 /* Returns whether the bloom filters of tables and memtables include this key. They include the rows with many
  * lookups of missing keys: `dedup` (at each send), `channels`, `users` and forgotten names (at first use). They also
- * include `default` and `slots`, so that a lookup does not read old tables. RocksDB can exclude keys from a filter only
- * through a prefix extractor, so the store defines one whose prefix is the whole key. */
+ * include `default`, `slots` and `messages`, so that a lookup reads only the level that has the row. RocksDB can exclude
+ * keys from a filter only through a prefix extractor, so the store defines one whose prefix is the whole key. */
 static unsigned char is_filtered(void *state, const char *key, size_t len)
 {
     (void)state;
     if (len > 0 && key[0] == STORE_DELETED)
         return has_pseudonym(key, len);
-    return len > 0 && key[0] != STORE_MESSAGES && key[0] != STORE_DELETE_LOG;
+    return len > 0 && key[0] != STORE_DELETE_LOG;
 }
 
 static char *whole_key(void *state, const char *key, size_t len, size_t *ret_len)
@@ -112,10 +113,11 @@ static char *whole_key(void *state, const char *key, size_t len, size_t *ret_len
     return (char *)(uintptr_t)key;
 }
 
+/* RocksDB ignores the filter of a table that has another name. So change the name whenever is_filtered changes. */
 static const char *filter_name(void *state)
 {
     (void)state;
-    return "lethe.lookups";
+    return "lethe.lookups.2";
 }
 
 static void free_nothing(void *state)
@@ -172,9 +174,8 @@ static enum err add_options(const char *string, rocksdb_options_t **ret, struct 
     return OK;
 }
 
-static void set_levels(rocksdb_options_t *options, uint64_t write_buffer_bytes)
+static void set_levels(rocksdb_options_t *options, struct rocks_levels sizes)
 {
-    uint64_t level0_bytes = LEVEL0_FILES * write_buffer_bytes;
     int levels[LEVELS];
     for (int i = 0; i < LEVELS; i++)
         levels[i] = i > 0 ? rocksdb_lz4_compression : rocksdb_no_compression;
@@ -183,12 +184,13 @@ static void set_levels(rocksdb_options_t *options, uint64_t write_buffer_bytes)
     /* This default applies to no level, because each has its own setting. It is set because RocksDB reports it as
      * the compression of the database. */
     rocksdb_options_set_compression(options, levels[LEVELS - 1]);
-    rocksdb_options_set_max_bytes_for_level_base(options, MAX(level0_bytes, LEVEL_BASE_LEAST_BYTES));
+    rocksdb_options_set_max_bytes_for_level_base(options, sizes.base_bytes);
     rocksdb_options_set_level0_file_num_compaction_trigger(options, LEVEL0_FILES);
     rocksdb_options_set_level0_slowdown_writes_trigger(options, LEVEL0_FILES + LEVEL0_SLOW_FILES);
     rocksdb_options_set_level0_stop_writes_trigger(options, LEVEL0_FILES + LEVEL0_STOP_FILES);
-    rocksdb_options_set_target_file_size_base(options, TABLE_LEAST_BYTES);
-    rocksdb_options_set_target_file_size_multiplier(options, TABLE_FACTOR);
+    rocksdb_options_set_target_file_size_base(options, sizes.table_bytes);
+    rocksdb_options_set_target_file_size_multiplier(options, (int)sizes.table_factor);
+    rocksdb_options_set_max_compaction_bytes(options, sizes.overlap_bytes);
 }
 
 enum err rocks_options_init(struct rocks_options *ret, const struct store_options *options, struct why *why)
@@ -203,7 +205,11 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
     rocksdb_options_set_write_buffer_size(ret->db, write_buffer_bytes);
     rocksdb_options_set_max_background_jobs(ret->db, (int)options->max_background_jobs);
     rocksdb_options_set_disable_auto_compactions(ret->db, 1);
-    set_levels(ret->db, write_buffer_bytes);
+    ret->levels = (struct rocks_levels){.base_bytes = MAX(LEVEL0_FILES * write_buffer_bytes, LEVEL_BASE_LEAST_BYTES),
+                                        .table_bytes = TABLE_LEAST_BYTES,
+                                        .table_factor = TABLE_FACTOR,
+                                        .overlap_bytes = OVERLAP_BYTES};
+    set_levels(ret->db, ret->levels);
     set_table(ret->db, ret->cache);
     return OK;
 }

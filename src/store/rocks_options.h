@@ -7,9 +7,18 @@
 
 #include "store/store.h"
 
+/* The sizes of levels and tables. RocksDB can change them while it runs; see rocks_levels.c. */
+struct rocks_levels {
+    uint64_t base_bytes;    /* the limit of the level below level 0 */
+    uint64_t table_bytes;   /* the size of the tables in the first two levels below level 0 */
+    uint64_t table_factor;  /* each further level has tables that are this many times larger */
+    uint64_t overlap_bytes; /* a new table ends when it overlaps this much of the next level */
+};
+
 struct rocks_options {
-    rocksdb_cache_t *cache; /* owned */
-    rocksdb_options_t *db;  /* owned */
+    rocksdb_cache_t *cache;     /* owned */
+    rocksdb_options_t *db;      /* owned */
+    struct rocks_levels levels; /* the sizes for writes, with which the database is opened */
 };
 
 /* Creates the block cache and the options. Automatic compactions are off until rocks_space.c switches them on.

@@ -4,19 +4,19 @@
  * A deleted row stays in its table until a compaction rewrites the table together with the delete. Nothing limits
  * the time until that happens, so a purge forces it:
  *
- *   1. Wait until no snapshot is older than the deletes, because a compaction keeps the rows that a snapshot can
- * see.
- *   2. Flush all memtables, so that the write-ahead log can be removed.
+ *   1. Wait until no snapshot is older than the deletes, because a compaction keeps the rows that a snapshot can see.
+ *   2. Flush all memtables, so that the write-ahead log can be removed. This also drops the old versions of a replaced
+ *      row that has never been in a table, so such a row needs no compaction.
  *   3. Compact all tables that may have keys of the ranges into the last level, one range after the other.
  *      Compacting one range can copy rows of the next range to a new table. So the file number that separates old
- *      tables
- *      from new ones is taken for each range just before its compaction.
+ *      tables from new ones is taken for each range just before its compaction.
  *   4. Make RocksDB begin a new MANIFEST, because the old one has the first and last keys of the old tables.
  *   5. Check that no old table with such keys, old MANIFEST or old write-ahead log exists, either in the database or
  *      as a file that an iterator still reads. Files are numbered in the order in which they are created. */
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/map.h"
 #include "store/internal.h"
 #include "store/rocks.h"
 #include "sys/file.h"
@@ -25,7 +25,7 @@ static const char kept_by_log[] = "write_ahead_log", kept_by_iterator[] = "itera
 
 /* Two ranges are merged if at most this many bytes lie between them. A compaction rewrites whole tables, so a gap
  * smaller than a table costs nothing extra. */
-enum { GAP_MAX_BYTES = 16 << 20 };
+enum { GAP_MAX_BYTES = 2 << 20 };
 
 static int compare_starts(const void *a, const void *b)
 {
@@ -51,6 +51,27 @@ static void merge_ranges(struct rocks *rocks, struct store_purge *purge)
         free((void *)next.start.data);
         free((void *)(is_longer ? last->end : next.end).data);
         last->end = is_longer ? next.end : last->end;
+        last->is_replaced_row = false;
+    }
+    purge->ranges_count = count;
+}
+
+/* Drops the ranges of replaced rows whose versions are all in the active memtable. The next flush writes only the newest
+ * version, if no snapshot sees an older one. The order of the two tests matters: versions move from the active memtable
+ * to an immutable one, and from there to a table. */
+static void drop_unflushed_rows(struct rocks *rocks, struct store_purge *purge)
+{
+    uint32_t count = 0;
+    if (rocks_property(rocks, "rocksdb.num-immutable-mem-table") > 0)
+        return;
+    for (uint32_t i = 0; i < purge->ranges_count; i++) {
+        struct store_purge_range range = purge->ranges[i];
+        if (!range.is_replaced_row || !rocks_is_only_in_memory(rocks, range.start)) {
+            purge->ranges[count++] = range;
+            continue;
+        }
+        free((void *)range.start.data);
+        free((void *)range.end.data);
     }
     purge->ranges_count = count;
 }
@@ -158,6 +179,9 @@ static enum err remove_unused(struct rocks *rocks, struct store_purge *purge, st
 static enum err rewrite(struct rocks *rocks, struct store_purge *purge, struct why *why)
 {
     uint64_t errors = rocks_background_errors(rocks);
+    drop_unflushed_rows(rocks, purge);
+    if (purge->ranges_count > 0)
+        rocks_levels_begin_purge(rocks);
     enum err err = find_newest(rocks, "", ".log", &purge->log, why);
     if (err == OK)
         err = rocks_flush_if_space(rocks, why);
@@ -177,12 +201,15 @@ static enum err rewrite(struct rocks *rocks, struct store_purge *purge, struct w
     return rocks_background_errors(rocks) == errors ? err : why_set(why, ERR_DISK_FAILED, "a compaction failed");
 }
 
-static bool is_live(const rocksdb_livefiles_t *files, uint64_t number)
+/* Returns a map from the number of each live table to its name. The caller frees it, before `files`. */
+static struct map *index_tables(const rocksdb_livefiles_t *files)
 {
-    for (int i = 0; i < rocksdb_livefiles_count(files); i++)
-        if (rocks_table_number(rocksdb_livefiles_name(files, i)) == number)
-            return true;
-    return false;
+    struct map *ret = map_new();
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
+        const char *name = rocksdb_livefiles_name(files, i);
+        map_put_u64(ret, rocks_table_number(name), (void *)(uintptr_t)name);
+    }
+    return ret;
 }
 
 /* Returns whether a file of the database is not empty. The newest write-ahead log stays empty until the next logged
@@ -200,6 +227,7 @@ static bool has_bytes(const struct rocks *rocks, const char *name)
 static const char *find_old_files(const struct rocks *rocks, struct store_purge *purge, const struct file_names *names)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
+    struct map *live = index_tables(files);
     const char *kept = NULL;
     uint64_t number, newest = 0;
     for (uint32_t r = 0; r < purge->ranges_count; r++)
@@ -213,12 +241,13 @@ static const char *find_old_files(const struct rocks *rocks, struct store_purge 
         }
     }
     for (size_t i = 0; i < names->count && kept == NULL; i++)
-        if (is_old(names->items[i], "", ".sst", newest, &number) && !is_live(files, number))
+        if (is_old(names->items[i], "", ".sst", newest, &number) && map_find_u64(live, number) == NULL)
             kept = kept_by_iterator;
         else if (is_old(names->items[i], "", ".log", purge->log, &number) && has_bytes(rocks, names->items[i]))
             kept = kept_by_log;
         else if (is_old(names->items[i], "MANIFEST-", "", purge->manifest, &number))
             kept = "manifest";
+    map_free(live, NULL);
     rocksdb_livefiles_destroy(files);
     return kept;
 }

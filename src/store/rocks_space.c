@@ -82,21 +82,27 @@ static bool may_compact(struct rocks *rocks)
     return !atomic_load(&rocks->is_damaged) && rocks_has_space(rocks, MIN(tables_bytes, most));
 }
 
+bool rocks_set_options(struct rocks *rocks, size_t count, const char *const *names, const char *const *values)
+{
+    char *error = NULL;
+    if (free_bytes(rocks) < SWITCH_BYTES)
+        return false;
+    rocksdb_set_options(rocks->db, (int)count, names, values, &error);
+    if (error != NULL) { /* the next write to the database will fail too, and report the cause */
+        atomic_store(&rocks->damage_failed, true);
+        rocksdb_free(error);
+    }
+    return true;
+}
+
 void rocks_switch_compactions(struct rocks *rocks)
 {
     struct rocks_space *space = &rocks->space;
     mutex_lock(&space->switching);
     bool is_on = may_compact(rocks);
-    if (is_on != space->compacts && free_bytes(rocks) >= SWITCH_BYTES) {
-        const char *const name = "disable_auto_compactions", *const value = is_on ? "false" : "true";
-        char *error = NULL;
-        rocksdb_set_options(rocks->db, 1, &name, &value, &error);
+    const char *const name = "disable_auto_compactions", *const value = is_on ? "false" : "true";
+    if (is_on != space->compacts && rocks_set_options(rocks, 1, &name, &value))
         space->compacts = is_on;
-        if (error != NULL) { /* the next write to the database will fail too, and report the cause */
-            atomic_store(&rocks->damage_failed, true);
-            rocksdb_free(error);
-        }
-    }
     mutex_unlock(&space->switching);
 }
 
@@ -115,8 +121,10 @@ static void watch(void *arg)
             space->has_stopped = true;
             rocksdb_disable_manual_compaction(rocks->db); /* waits until the compaction has ended */
         }
-        if (!space->is_watching || checks % (IDLE_MS / WATCH_MS) == 0)
+        if (!space->is_watching || checks % (IDLE_MS / WATCH_MS) == 0) {
             rocks_switch_compactions(rocks);
+            rocks_levels_follow_writes(rocks);
+        }
         cond_wait_for(&space->changed, &space->lock, space->is_watching ? WATCH_MS : IDLE_MS);
     }
     mutex_unlock(&space->lock);

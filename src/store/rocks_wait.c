@@ -2,8 +2,9 @@
 /* Decides whether a thread that must not wait may read files (store_forbid_waiting).
  *
  * RocksDB can only tell whether a block is in its own cache. Other blocks are often in the page cache, and reading
- * them from there costs less than passing the read to another thread. So such threads read files until one of them
- * has slept in a file read. Then all of them use only the block cache, for a multiple of the time that was lost.
+ * them from there costs less than passing the read to another thread. So such threads read files as long as they
+ * sleep in these reads for only a small share of the time. Above that share, all of them use only the block cache. A few
+ * slow reads, as even a fast disk has them, stay below it.
  *
  * A thread also sleeps when it waits for a lock. Telling that apart from a file read costs time. So a thread does it
  * only for a while after any long sleep: it then times each read individually, and has RocksDB count the blocks read
@@ -13,11 +14,12 @@
 
 enum {
     SLOW_US = 50, /* a read from the page cache takes less than this */
-    /* after a slow read, files are avoided for this many times its duration, so a thread loses at most 0.5 % of its
-     * time */
-    AVOID_FACTOR = 200,
-    AVOID_MAX_US = 10000000, /* upper limit for that period */
-    TIMED_READS = 1000       /* number of reads that are timed individually after a long sleep */
+    /* Each slow read is a debt, which is paid off after this many times its duration. So the threads lose at most 1 % of
+     * their time. */
+    DEBT_FACTOR = 100,
+    DEBT_ALLOWED_US = 20000 * DEBT_FACTOR, /* files are avoided while the debt is higher: after 20 ms of slow reads */
+    DEBT_MAX_US = DEBT_ALLOWED_US + 10000000,
+    TIMED_READS = 1000 /* number of reads that are timed individually after a long sleep */
 };
 
 static _Thread_local struct {
@@ -32,13 +34,14 @@ bool rocks_avoids_files(struct rocks *rocks)
     uint64_t section = engine_no_wait_section();
     if (section == 0)
         return false;
-    uint64_t until_us = atomic_load_explicit(&rocks->avoids_files_until_us, memory_order_relaxed);
-    if (until_us != 0 && clock_mono_us() < until_us) {
+    uint64_t paid_us = atomic_load_explicit(&rocks->slow_reads_paid_us, memory_order_relaxed);
+    uint64_t now_us = paid_us == 0 ? 0 : clock_mono_us();
+    if (paid_us > now_us + DEBT_ALLOWED_US) {
         watch.section = 0;
         return true;
     }
-    if (until_us != 0)
-        atomic_compare_exchange_strong(&rocks->avoids_files_until_us, &until_us, 0);
+    if (paid_us != 0 && paid_us <= now_us)
+        atomic_compare_exchange_strong(&rocks->slow_reads_paid_us, &paid_us, 0);
     if (watch.section != section) {
         watch.section = section;
         watch.sleeps = thread_block_count();
@@ -71,9 +74,18 @@ bool rocks_begin_timed_read(void)
     return true;
 }
 
+void rocks_add_slow_read(struct rocks *rocks, uint64_t took_us, uint64_t now_us)
+{
+    uint64_t old_us = atomic_load(&rocks->slow_reads_paid_us), paid_us;
+    do {
+        paid_us = MAX(old_us, now_us) + took_us * DEBT_FACTOR;
+        paid_us = MIN(paid_us, now_us + DEBT_MAX_US);
+    } while (!atomic_compare_exchange_weak(&rocks->slow_reads_paid_us, &old_us, paid_us));
+}
+
 void rocks_end_timed_read(struct rocks *rocks, uint64_t file_blocks)
 {
     uint64_t now_us = clock_mono_us(), took_us = now_us - watch.read_us;
     if (file_blocks > 0 && took_us >= SLOW_US && thread_block_count() != watch.sleeps)
-        atomic_store(&rocks->avoids_files_until_us, now_us + MIN(took_us * AVOID_FACTOR, AVOID_MAX_US));
+        rocks_add_slow_read(rocks, took_us, now_us);
 }

@@ -177,12 +177,13 @@ enum store_slot_key {
     STORE_SLOT_PURGED_EVERYWHERE,  /* every node has purged the deletes up to this log index */
     STORE_SLOT_SUCCESSOR,          /* slot 0: the address at which a restored cluster has replaced this one */
     STORE_SLOT_LAST_BACKUP,        /* slot 0: when the last complete backup ended, le64 */
+    STORE_SLOT_NAMES_REMOVED,      /* purge marker: user rows or blocks were removed, whose keys have names */
 };
 void store_put_current(struct store_batch *batch, uint32_t slot, struct row_current row);
 void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key key, struct bytes value);
 /* Stores a purge marker. A marker says that this node's files contain bytes that must be purged, but that no delete
  * record refers to. The bytes are gone once the slot is purged up to marker.log_index. Markers are not replicated.
- * `kind` is STORE_SLOT_REMAINS for bytes in the Raft log, and STORE_SLOT_EXPIRED or STORE_SLOT_REPLACED for bytes in
+ * `kind` is STORE_SLOT_REMAINS for bytes in the Raft log, and another purge marker for bytes in
  * tables. Every kind also updates STORE_SLOT_REMAINS. */
 void store_put_purge_marker(struct store_batch *batch, uint32_t slot, enum store_slot_key kind,
                             struct row_purge_marker marker);
@@ -451,6 +452,7 @@ MUST_USE enum err store_compact(struct store *store, enum store_family family, b
 /* A range of keys to purge. */
 struct store_purge_range {
     struct bytes start, end; /* owned; [start, end). The first byte is the family */
+    bool is_replaced_row;    /* the range is one row that was replaced. Once removed, it is never written again */
     uint64_t table;          /* set by store_purge: the number of the newest table before it rewrote this range */
 };
 /* The keys and the progress of a purge. Zero the struct, add keys in any order, call store_purge, and free it with

@@ -473,11 +473,26 @@ void memdisk_visit_leftovers(struct memdisk *disk, memdisk_on_leftover *visit, v
     mutex_lock(&disk->lock);
     for (uint32_t i = 0; i < disk->leftovers_count; i++) {
         const struct leftover *leftover = &disk->leftovers[i];
+        if (leftover->family != STORE_MESSAGES)
+            continue;
         uint64_t now = memdisk_message_version(disk, leftover->key);
         if (now == 0 || (now > leftover->version && now != UINT64_MAX))
             visit(leftover->key, leftover->version, arg);
     }
     mutex_unlock(&disk->lock);
+}
+
+uint32_t memdisk_count_old_names(struct memdisk *disk, uint32_t slot)
+{
+    uint32_t count = 0;
+    mutex_lock(&disk->lock);
+    for (uint32_t i = 0; i < disk->leftovers_count; i++) {
+        const struct leftover *leftover = &disk->leftovers[i];
+        count +=
+            leftover->family == STORE_USERS && ((uint32_t)leftover->key.data[0] << 8 | leftover->key.data[1]) == slot;
+    }
+    mutex_unlock(&disk->lock);
+    return count;
 }
 
 bool memdisk_misplace(struct memdisk *disk, enum store_family family, uint64_t from, uint64_t to)

@@ -53,8 +53,9 @@ struct bad_block {
     struct buf covered; /* owned: blocks of start and end of ranges that were removed since */
 };
 
-/* A removed or replaced message, whose bytes remain on a real disk until it is purged. */
+/* A removed or replaced message, or row with the name of a user, whose bytes remain on a real disk until it is purged. */
 struct leftover {
+    enum store_family family;
     struct bytes key; /* owned */
     uint64_t seq;     /* of the removal */
     uint64_t version; /* of the message */

@@ -6,7 +6,10 @@
 #include "base/alloc.h"
 #include "base/hash.h"
 #include "memdisk_internal.h"
+#include "store/jobs.h"
+#include "store/layout.h"
 #include "store/raw.h"
+#include "store/record.h"
 
 enum operation { OPERATION_PUT = 1, OPERATION_DELETE = 2, OPERATION_DELETE_RANGE = 3 };
 
@@ -123,21 +126,43 @@ uint64_t memdisk_message_version(const struct memdisk *disk, struct bytes key)
                : UINT64_MAX;
 }
 
-static void note_leftover(struct memdisk *disk, struct bytes key, uint64_t version)
+static void note_leftover(struct memdisk *disk, enum store_family family, struct bytes key, uint64_t version)
 {
     disk->leftovers =
         alloc_grow(disk->leftovers, disk->leftovers_count, &disk->leftovers_capacity, sizeof(*disk->leftovers));
     disk->leftovers[disk->leftovers_count++] =
-        (struct leftover){bytes_of(alloc_copy(key.data, key.len), key.len), disk->seq, version};
+        (struct leftover){family, bytes_of(alloc_copy(key.data, key.len), key.len), disk->seq, version};
+}
+
+/* Whether this write to the family `users` leaves the name of a user behind. */
+static bool leaves_name(const struct memdisk *disk, struct bytes key, struct bytes value, bool is_delete)
+{
+    const struct memtable_node *node = memtable_find(&disk->tables[STORE_USERS], key);
+    struct row_delete_job job;
+    struct store_key first, end;
+    if (node == NULL || !bytes_is_equal(memtable_key(node), key) || memtable_visible(node, disk->seq) == NULL)
+        return false;
+    if (!is_delete) {
+        uint64_t log_index;
+        return key_delete_job_parse(key, &log_index) && record_delete_job_decode(key, value, &job) == OK &&
+               job.state != DELETE_JOB_RUNNING;
+    }
+    uint32_t slot = (uint32_t)key.data[0] << 8 | key.data[1];
+    key_user(&first, slot, BYTES_NONE);
+    key_job_index(&end, slot, JOB_INDEX_BLOCKING + 1);
+    return bytes_compare(key, key_bytes(&first)) >= 0 && bytes_compare(key, key_bytes(&end)) < 0;
 }
 
 static void write_row(struct memdisk *disk, struct memtable *table, struct bytes key, struct bytes value,
                       bool is_delete)
 {
     uint64_t old = table == &disk->tables[STORE_MESSAGES] ? memdisk_message_version(disk, key) : 0;
+    bool has_name = table == &disk->tables[STORE_USERS] && leaves_name(disk, key, value, is_delete);
     note_change(disk, table, memtable_put(table, key, ++disk->seq, value, is_delete));
     if (old != 0)
-        note_leftover(disk, key, old);
+        note_leftover(disk, STORE_MESSAGES, key, old);
+    if (has_name)
+        note_leftover(disk, STORE_USERS, key, 0);
 }
 
 static void delete_row(struct memdisk *disk, struct memtable *table, struct bytes key)
@@ -571,7 +596,7 @@ static enum err memory_purge(struct engine *engine, struct store_purge *purge, c
         struct leftover *leftover = &disk->leftovers[i];
         struct buf key = BUF_INIT;
         bool is_in_range = false;
-        buf_put_u8(&key, STORE_MESSAGES);
+        buf_put_u8(&key, (uint8_t)leftover->family);
         buf_append_bytes(&key, leftover->key);
         for (uint32_t r = 0; r < purge->ranges_count; r++)
             is_in_range |= bytes_compare(buf_bytes(&key), purge->ranges[r].start) >= 0 &&

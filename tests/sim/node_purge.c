@@ -212,12 +212,27 @@ bool has_late_proof(struct world *world, slot_id slot)
     return unproven.unapplied != 0 || is_purged;
 }
 
+/* The disk does not know at which log index a name was removed. So this checks only a slot that is purged up to its end. */
+static void check_names(const struct search *search)
+{
+    struct machine *machine = search->machine;
+    const struct group *group = &machine->node->groups[search->slot];
+    struct row_applied applied;
+    store_last_applied(machine->store, search->slot, &applied);
+    if (replica_is_complete(group) && search->purged == applied.index &&
+        memdisk_count_old_names(machine->disk, search->slot) > 0)
+        world_fail(machine->world,
+                   "I29: node %llu has purged slot %u up to %llu, but its tables still have a removed name",
+                   LLU(machine->id), search->slot, LLU(search->purged));
+}
+
 void check_purged(struct machine *machine, slot_id slot)
 {
     struct slot_history *at = &machine->history->slots[slot];
     struct search search = {machine, slot, read_index(machine, slot, STORE_SLOT_PURGED)};
     if (search.purged > at->purged && machine->dir == NULL) {
         memdisk_visit_leftovers(machine->disk, on_leftover, &search);
+        check_names(&search);
         for (uint32_t i = 0; i < machine->disk->logs_count; i++)
             search_log(&search, machine->disk->logs[i]);
         tally_add(&machine->world->sim->events, "PURGED", 1);

@@ -253,6 +253,9 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
         *slot = before;
         return why_set(why, err, "cannot read the rows of a channel to forget in slot %u", slot->id);
     }
+    if (command->users_count > 0)
+        store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_NAMES_REMOVED,
+                               (struct row_purge_marker){entry->index, entry->command->time_ms});
     head->row.forgotten = forget.at;
     if (is_gone)
         put_last_record(&forget, head, entry);

@@ -245,6 +245,9 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
             return err;
         }
         slot_sub(slot, gone);
+        if (!hash128_is_equal(gone, (struct hash128){0}))
+            store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_NAMES_REMOVED,
+                                   (struct row_purge_marker){entry->index, entry->command->time_ms});
     }
     row->ended_index = entry->index;
     row->ended_ms = entry->command->time_ms;

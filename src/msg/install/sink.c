@@ -96,6 +96,7 @@ static enum err take_value(struct msg_sink *sink, const struct store_row *row, s
     case STORE_SLOT_REMAINS:
     case STORE_SLOT_EXPIRED:
     case STORE_SLOT_REPLACED:
+    case STORE_SLOT_NAMES_REMOVED:
     case STORE_SLOT_PURGED:
     case STORE_SLOT_SUSPECT:
     case STORE_SLOT_PREDECESSOR:

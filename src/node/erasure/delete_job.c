@@ -329,19 +329,21 @@ static enum err find_messages_run(const struct group *group, struct task *task)
     return err;
 }
 
-/* Proposes a DELETE for each channel found. If the job erases, the last DELETE of each sweep has COMMAND_ERASE,
- * which starts a purge. So the purge does not wait for the job's END. */
+/* Proposes a DELETE for each channel found. The END of a job that erases starts a purge. If that END may be
+ * far off, the last DELETE of each sweep starts one too, with COMMAND_ERASE. */
 static void find_messages_done(struct group *group, struct task *task)
 {
     struct job *job = task->job;
     const struct msg_selected *found = &task->found;
     if (found->has_damage)
         damage_found(group->node, group->slot);
+    job->sweep.has_damage |= found->has_damage;
+    bool purges_now = task->stored.erases && (job->wants_forget || job->sweep.has_damage);
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
         bool is_last = !found->more && i + 1 == found->channels_count;
         struct command command = {.kind = COMMAND_DELETE,
-                                  .flags = task->stored.erases && is_last ? COMMAND_ERASE : 0,
+                                  .flags = purges_now && is_last ? COMMAND_ERASE : 0,
                                   .delete_ = {.channel = channel->channel,
                                               .ranges = channel->ranges,
                                               .ranges_count = channel->ranges_count,
@@ -350,7 +352,6 @@ static void find_messages_done(struct group *group, struct task *task)
             break;
     }
     job->sweep.has_found |= found->channels_count > 0;
-    job->sweep.has_damage |= found->has_damage;
     job->sweep.held.messages += task->held_messages;
     job->held.messages = job->sweep.held.messages;
     if (!found->more)

@@ -54,4 +54,6 @@ void purge_add_keys(struct store *store, struct msg *msg, const struct purge_par
     }
     if (is_marked(store, part, STORE_SLOT_EXPIRED))
         store_purge_add_family(files, part->slot, STORE_DEDUP);
+    if (is_marked(store, part, STORE_SLOT_NAMES_REMOVED))
+        store_purge_add_names(files, part->slot);
 }

@@ -90,6 +90,8 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
      * higher index, or it would count as purged. */
     raft_index discarded = group->last.index > group->applied ? group->applied + 1 : group->applied;
     purge_put_marker(group, mark_of_install(group, is_full), MAX(index, discarded));
+    if (mark_of_install(group, is_full) == STORE_SLOT_EXPIRED) /* a delta can also remove user rows */
+        purge_put_marker(group, STORE_SLOT_NAMES_REMOVED, MAX(index, discarded));
     bool is_older = purged > index || (slot->part != NULL && slot->part->target > index);
     if (is_older)
         purge_dropped(group);

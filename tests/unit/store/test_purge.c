@@ -8,6 +8,9 @@
 
 #include "base/rng.h"
 #include "fixture.h"
+#include "store/internal.h"
+#include "store/jobs.h"
+#include "store/rocks.h"
 #include "sys/file.h"
 
 enum { MESSAGES = 300, PAYLOAD_BYTES = 24 };
@@ -41,8 +44,8 @@ static void remove_all(struct fixture *f, uint32_t slot)
     fixture_write(f, true);
 }
 
-/* Counts the payloads that are in a file of the database. */
-static int count_left(const struct fixture *f, const struct planted *planted)
+/* Counts the payloads that are in a file of the database. Looks for one of every `step`. */
+static int count_some_left(const struct fixture *f, const struct planted *planted, int step)
 {
     char path[700];
     struct file_names names;
@@ -52,8 +55,8 @@ static int count_left(const struct fixture *f, const struct planted *planted)
     for (size_t i = 0; i < names.count; i++) {
         struct buf file = BUF_INIT;
         snprintf(path, sizeof(path), "%s/db/%s", f->dir, names.items[i]);
-        if (file_read(path, 1 << 26, &file, NULL) == OK)
-            for (int m = 0; m < MESSAGES; m++)
+        if (file_read(path, 1 << 27, &file, NULL) == OK)
+            for (int m = 0; m < MESSAGES; m += step)
                 is_found[m] |= memmem(file.data, file.len, planted->payloads[m], PAYLOAD_BYTES) != NULL;
         buf_done(&file);
     }
@@ -62,6 +65,11 @@ static int count_left(const struct fixture *f, const struct planted *planted)
     for (int m = 0; m < MESSAGES; m++)
         count += is_found[m];
     return count;
+}
+
+static int count_left(const struct fixture *f, const struct planted *planted)
+{
+    return count_some_left(f, planted, 1);
 }
 
 /* RocksDB removes an old write-ahead log or MANIFEST a moment after the flush has ended, so this waits for that. */
@@ -270,6 +278,109 @@ START_TEST(names_in_keys_are_in_no_file)
 }
 END_TEST
 
+/* Returns the size of the tables with a number above `newest`. */
+static uint64_t bytes_of_tables_after(struct fixture *f, uint64_t newest)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks_of(f->store->engine)->db);
+    uint64_t bytes = 0;
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++)
+        bytes += rocks_table_number(rocksdb_livefiles_name(files, i)) > newest ? rocksdb_livefiles_size(files, i) : 0;
+    rocksdb_livefiles_destroy(files);
+    return bytes;
+}
+
+/* Writes about so many KiB of random messages, spread over the keys. */
+static void write_noise(struct fixture *f, struct rng *rng, uint32_t kib)
+{
+    uint64_t payload[128];
+    char text[64], name[16];
+    for (uint32_t i = 0; i < kib; i++) {
+        struct row_message row = message_of(1, text);
+        for (size_t k = 0; k < ARRAY_LEN(payload); k++)
+            payload[k] = rng_next(rng);
+        row.body.payload = bytes_of(payload, sizeof(payload));
+        snprintf(name, sizeof(name), "%08x", (unsigned)rng_next(rng));
+        store_put_message(f->batch, i % 16, channel_of(2, name), 1, &row);
+    }
+    assert_ok(store_write_applied(f->store, f->batch, &f->why));
+}
+
+/* The row of a job has the name of its user only while the job runs. _i: where that version is when the job ends. */
+enum { NAME_IN_MEMORY, NAME_IN_TABLE, NAME_UNDER_TOMBSTONE, NAME_PLACES };
+
+START_TEST(a_replaced_row_is_compacted_only_if_a_table_has_it)
+{
+    struct fixture f;
+    struct planted names;
+    struct rng rng = rng_of(1);
+    struct store_purge of_job = {0};
+    fixture_open(&f, ON_ROCKS);
+    for (int m = 0; m < MESSAGES; m++)
+        for (int i = 0; i < PAYLOAD_BYTES; i++)
+            names.payloads[m][i] = (uint8_t)rng_between(&rng, 'a', 'z');
+    const struct row_delete_job running = {.log_index = 5,
+                                           .changed_index = 5,
+                                           .job = TEXT("job"),
+                                           .selection.from_uid = bytes_of(names.payloads[0], PAYLOAD_BYTES)};
+    const struct row_delete_job ended = {
+        .log_index = 5, .changed_index = 6, .ended_index = 6, .state = DELETE_JOB_DONE, .job = TEXT("job")};
+    if (_i != NAME_IN_MEMORY)
+        store_put_delete_job(f.batch, 3, NULL, &running);
+    store_put_user_channel(f.batch, 4, TEXT("ann"), channel_of(2, "a"), &(struct row_user_channel){1, 1});
+    write_noise(&f, &rng, 1000);
+    assert_ok(store_flush(f.store, &f.why));
+    ck_assert_int_eq(count_left(&f, &names), _i != NAME_IN_MEMORY);
+
+    store_put_delete_job(f.batch, 3, NULL, &running);
+    store_put_delete_job(f.batch, 3, &running, &ended);
+    assert_ok(store_write_applied(f.store, f.batch, &f.why));
+    assert_ok(store_purge_add_jobs(f.store, &of_job, 3, 0));
+    if (_i == NAME_UNDER_TOMBSTONE) {
+        store_remove_delete_job(f.batch, 3, &ended);
+        assert_ok(store_write_applied(f.store, f.batch, &f.why));
+        assert_ok(store_flush(f.store, &f.why));
+    }
+    uint64_t newest = rocks_newest_table(f.store->engine);
+    ck_assert_str_eq(purge(&f, &of_job), "nothing");
+    ck_assert_int_eq(count_left(&f, &names), 0);
+    ck_assert_int_eq(bytes_of_tables_after(&f, newest) < 100000, _i == NAME_IN_MEMORY);
+    store_purge_done(&of_job);
+    fixture_done(&f);
+}
+END_TEST
+
+/* With the sizes for writes, this store would have one level below level 0, and each purge would rewrite all of it. */
+START_TEST(purges_beside_few_writes_rewrite_little)
+{
+    enum { PURGES = 5, STORE_KIB = 48 << 10 };
+    struct fixture f;
+    struct planted gone[PURGES];
+    struct rng rng = rng_of(1);
+    fixture_open(&f, ON_ROCKS);
+    struct rocks *rocks = rocks_of(f.store->engine);
+    for (uint32_t i = 0; i < PURGES; i++)
+        plant(&f, &gone[i], 3 * i);
+    write_noise(&f, &rng, STORE_KIB);
+    for (uint32_t i = 0; i < PURGES; i++) {
+        struct store_purge of_room = {0};
+        uint64_t newest = rocks_newest_table(f.store->engine);
+        write_noise(&f, &rng, 200);
+        remove_all(&f, 3 * i);
+        store_purge_add_messages(&of_room, 3 * i, channel_of(2, "a"), (struct range){1, MESSAGES});
+        /* An automatic compaction can hold old tables for a moment. */
+        unit_wait_for(strcmp(purge(&f, &of_room), "nothing") == 0);
+        ck_assert_int_eq(count_some_left(&f, &gone[i], 100), 0);
+        if (i > 0)
+            ck_assert_uint_lt(bytes_of_tables_after(&f, newest) >> 10, STORE_KIB / 3);
+        store_purge_done(&of_room);
+    }
+    write_noise(&f, &rng, 33 << 10);
+    assert_ok(store_flush(f.store, &f.why));
+    ck_assert_uint_eq(rocks->levels.base_bytes, rocks->options.levels.base_bytes);
+    fixture_done(&f);
+}
+END_TEST
+
 Suite *suite_purge(void)
 {
     Suite *suite = suite_create("purge");
@@ -282,6 +393,9 @@ Suite *suite_purge(void)
     tcase_add_test(tests, an_old_table_that_nothing_reads_is_removed);
     tcase_add_test(tests, writes_during_a_purge_do_not_keep_it_open);
     tcase_add_test(tests, names_in_keys_are_in_no_file);
+    tcase_add_loop_test(tests, a_replaced_row_is_compacted_only_if_a_table_has_it, 0, NAME_PLACES);
+    tcase_add_test(tests, purges_beside_few_writes_rewrite_little);
+    tcase_set_timeout(tests, 120);
     suite_add_tcase(suite, tests);
     return suite;
 }

@@ -12,6 +12,7 @@
 #include "fixture.h"
 #include "store/internal.h"
 #include "store/rocks.h"
+#include "sys/clock.h"
 #include "sys/file.h"
 
 /* ---- settings ------------------------------------------------------------------------------------ */
@@ -92,7 +93,7 @@ START_TEST(all_settings_are_in_force)
         "kLZ4Compression:kLZ4Compression:kLZ4Compression",
         "level0_file_num_compaction_trigger=8",
         "max_bytes_for_level_base=268435456",
-        "prefix_extractor=lethe.lookups",
+        "prefix_extractor=lethe.lookups.2",
     };
     static const char *const of_table[] = {"checksum=kXXH3", "format_version=5", "whole_key_filtering=false",
                                            "partition_filters=true"};
@@ -469,7 +470,7 @@ START_TEST(a_thread_that_must_not_wait_reads_only_what_is_in_memory)
     put_messages(&f, 0, fresh, 1, 1);
     fixture_write(&f, false);
     store_forget_cached(f.store);
-    atomic_store(&rocks_of(f.store->engine)->avoids_files_until_us, UINT64_MAX);
+    atomic_store(&rocks_of(f.store->engine)->slow_reads_paid_us, UINT64_MAX);
 
     ck_assert(!store_forbid_waiting(true));
     assert_ok(get_message(&f, fresh, 1));
@@ -490,7 +491,7 @@ START_TEST(a_thread_that_must_not_wait_reads_only_what_is_in_memory)
     assert_err(store_iter_done(iter), ERR_WOULD_WAIT);
     ck_assert(count >= 2 && count < 2000);
 
-    atomic_store(&rocks_of(f.store->engine)->avoids_files_until_us, 1); /* long ago */
+    atomic_store(&rocks_of(f.store->engine)->slow_reads_paid_us, 1); /* long ago */
     assert_ok(get_message(&f, old, 2000));
     store_forbid_waiting(false);
     fixture_done(&f);
@@ -510,7 +511,34 @@ START_TEST(a_sleep_between_reads_is_no_slow_disk)
         usleep(1000); /* as for a lock */
     }
     store_forbid_waiting(false);
-    ck_assert_uint_eq(atomic_load(&rocks_of(f.store->engine)->avoids_files_until_us), 0);
+    ck_assert_uint_eq(atomic_load(&rocks_of(f.store->engine)->slow_reads_paid_us), 0);
+    fixture_done(&f);
+}
+END_TEST
+
+START_TEST(files_are_avoided_only_while_slow_reads_take_much_of_the_time)
+{
+    struct fixture f;
+    fixture_open(&f, ON_ROCKS);
+    struct rocks *rocks = rocks_of(f.store->engine);
+    unit_clock_stop();
+    store_forbid_waiting(true);
+    for (int i = 0; i < 100; i++) { /* 5 ms in each second */
+        rocks_add_slow_read(rocks, 5000, clock_mono_us());
+        ck_assert(!rocks_avoids_files(rocks));
+        unit_clock_add(1000);
+    }
+    for (int i = 0; i < 25; i++)
+        rocks_add_slow_read(rocks, 1000, clock_mono_us());
+    ck_assert(rocks_avoids_files(rocks));
+    unit_clock_add(1000);
+    ck_assert(!rocks_avoids_files(rocks));
+    rocks_add_slow_read(rocks, 60000000, clock_mono_us()); /* a disk that has hung */
+    unit_clock_add(9000);
+    ck_assert(rocks_avoids_files(rocks));
+    unit_clock_add(2000);
+    ck_assert(!rocks_avoids_files(rocks));
+    store_forbid_waiting(false);
     fixture_done(&f);
 }
 END_TEST
@@ -529,7 +557,7 @@ START_TEST(a_thread_that_must_not_wait_reads_no_index)
     }
     rocksdb_compact_range(rocks->db, NULL, 0, NULL, 0);
     store_forget_cached(f.store);
-    atomic_store(&rocks->avoids_files_until_us, UINT64_MAX);
+    atomic_store(&rocks->slow_reads_paid_us, UINT64_MAX);
     size_t cached = rocksdb_cache_get_usage(rocks->options.cache);
 
     store_forbid_waiting(true);
@@ -588,12 +616,12 @@ END_TEST
 
 Suite *suite_rocks(void)
 {
-    Suite *suite =
-        UNIT_SUITE("rocks", 60, all_settings_are_in_force, a_flipped_bit_inside_the_log_costs_nothing,
-                   rows_are_flushed_near_a_thousand_range_tombstones, the_store_reports_metrics,
-                   indexes_and_filters_are_inside_the_cache, foreign_database_is_refused,
-                   an_interrupted_restore_cannot_be_opened, a_thread_that_must_not_wait_reads_only_what_is_in_memory,
-                   a_sleep_between_reads_is_no_slow_disk, a_thread_that_must_not_wait_reads_no_index);
+    Suite *suite = UNIT_SUITE(
+        "rocks", 60, all_settings_are_in_force, a_flipped_bit_inside_the_log_costs_nothing,
+        rows_are_flushed_near_a_thousand_range_tombstones, the_store_reports_metrics,
+        indexes_and_filters_are_inside_the_cache, foreign_database_is_refused, an_interrupted_restore_cannot_be_opened,
+        a_thread_that_must_not_wait_reads_only_what_is_in_memory, a_sleep_between_reads_is_no_slow_disk,
+        files_are_avoided_only_while_slow_reads_take_much_of_the_time, a_thread_that_must_not_wait_reads_no_index);
     TCase *forking = tcase_create("rocks, forking");
     tcase_set_timeout(forking, 60);
     tcase_add_loop_test(forking, killed_writer_loses_nothing_acknowledged, 0, 5);

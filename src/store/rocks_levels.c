@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Chooses the sizes of RocksDB's levels and tables. They decide what a purge costs, but not whether it is complete.
+ *
+ * A flushed table spans all keys. So each purge merges level 0 with the whole level below it, the *base level*, and
+ * then rewrites the tables that have the purged keys in each further level. There are two sets of sizes:
+ *
+ *   for writes   A large base level, and few levels. New rows are rewritten least often.
+ *   for purges   A base level of a few megabytes. RocksDB adds levels above the existing ones to get there. Each new
+ *                table overlaps little of the next level. A bulk load would write twice as much with these sizes.
+ *
+ * The sizes for purges are in use while purges follow each other with few writes between them. */
+#include <stdio.h>
+
+#include "store/rocks.h"
+
+enum {
+    /* With more writes than this between two purges, merging the new rows costs more than small levels save. */
+    FEW_WRITES_BYTES = 32 << 20,
+    PURGE_BASE_BYTES = 2 << 20,
+    PURGE_TABLE_LEAST_BYTES = 1 << 20,
+    /* Small tables are cheap to rewrite, but each compaction also writes a MANIFEST that lists all tables. The sum of
+     * both is lowest if the size of a table is about the square root of this number times the size of all tables. */
+    MANIFEST_WEIGHT = 1024
+};
+
+static struct rocks_levels levels_for_purges(struct rocks *rocks)
+{
+    uint64_t all_bytes = rocks_property(rocks, "rocksdb.live-sst-files-size");
+    uint64_t table_bytes = PURGE_TABLE_LEAST_BYTES;
+    while (2 * table_bytes * table_bytes < MANIFEST_WEIGHT * all_bytes)
+        table_bytes *= 2;
+    return (struct rocks_levels){
+        .base_bytes = PURGE_BASE_BYTES, .table_bytes = table_bytes, .table_factor = 1, .overlap_bytes = table_bytes};
+}
+
+static void set_levels(struct rocks *rocks, struct rocks_levels levels)
+{
+    static const char *const names[] = {"max_bytes_for_level_base", "target_file_size_base",
+                                        "target_file_size_multiplier", "max_compaction_bytes"};
+    const uint64_t numbers[] = {levels.base_bytes, levels.table_bytes, levels.table_factor, levels.overlap_bytes};
+    char digits[ARRAY_LEN(names)][24];
+    const char *values[ARRAY_LEN(names)];
+    if (levels.base_bytes == rocks->levels.base_bytes && levels.table_bytes == rocks->levels.table_bytes)
+        return;
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        (void)snprintf(digits[i], sizeof(digits[i]), "%llu", (unsigned long long)numbers[i]);
+        values[i] = digits[i];
+    }
+    if (rocks_set_options(rocks, ARRAY_LEN(names), names, values))
+        rocks->levels = levels;
+}
+
+static bool has_many_writes(const struct rocks *rocks)
+{
+    return atomic_load(&rocks->bytes_since_purge) >= FEW_WRITES_BYTES;
+}
+
+void rocks_levels_init(struct rocks *rocks)
+{
+    rocks->levels = rocks->options.levels;
+    atomic_store(&rocks->bytes_since_purge, FEW_WRITES_BYTES); /* level 0 may be full */
+}
+
+void rocks_levels_begin_purge(struct rocks *rocks)
+{
+    mutex_lock(&rocks->space.switching);
+    set_levels(rocks, has_many_writes(rocks) ? rocks->options.levels : levels_for_purges(rocks));
+    atomic_store(&rocks->bytes_since_purge, 0);
+    mutex_unlock(&rocks->space.switching);
+}
+
+void rocks_levels_follow_writes(struct rocks *rocks)
+{
+    mutex_lock(&rocks->space.switching);
+    if (has_many_writes(rocks))
+        set_levels(rocks, rocks->options.levels);
+    mutex_unlock(&rocks->space.switching);
+}
