@@ -47,6 +47,7 @@ export function driverOf(lethe) {
   const objects = new Map([
     ["$cache", cache],
     ["$store", store],
+    ["$anyone", lethe.ANY_USER],
     ["$bytes", new Uint8Array([0, 255]).buffer],
     ["$half", { text: "secret \ud83d" }],
     ["$nan", [NaN]],
@@ -80,7 +81,7 @@ export function driverOf(lethe) {
 
   return async (line) => {
     const [name, given, options, take] = JSON.parse(line);
-    const values = given.map((one) => objects.get(one) ?? one);
+    const values = given.map((one) => (one?.$users ? new Set(one.$users) : objects.get(one) ?? one));
     if (name === "channels" || name === "deletes") values[0] ??= undefined; // JSON has only null
     let reply;
     try {

@@ -74,11 +74,18 @@ class Later:
 OBJECTS = {
     "$cache": Later(Cache()) if MODE == "loops" else Cache(),
     "$store": Later(Store()) if MODE == "loops" else Store(),
+    "$anyone": ...,
     "$bytes": b"\0\xff",
     "$half": {"text": "secret \ud83d"},
     "$nan": [float("nan")],
     "$set": {"tags": {"secret"}},
 }
+
+
+def argument_of(value):
+    if isinstance(value, dict) and "$users" in value:
+        return set(value["$users"])
+    return OBJECTS.get(str(value), value)
 
 
 async def settle(result, take=10000):
@@ -153,7 +160,7 @@ async def perform(commands, name, arguments, options, take):
             task = asyncio.create_task(cancel_calls(commands.client))
             stack.callback(lambda: task.cancel() or task.result())
         try:
-            result = method(*(OBJECTS.get(str(one), one) for one in arguments), **options)
+            result = method(*map(argument_of, arguments), **options)
             return {"result": await settle(result, take), "position": getattr(result, "position", None)}
         except lethe.LetheError as error:
             members = {name: getattr(error, name, None) for name in ("problem", "retry_key", "job_id")}

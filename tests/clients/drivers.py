@@ -201,9 +201,22 @@ def instead(status, **headers):
     return lambda _: (status, b"<html>", {name.replace("_", "-"): value for name, value in headers.items()})
 
 
-def refusal(status, code):
-    body = json.dumps({"status": status, "code": code, "detail": ""}).encode()
-    return lambda _: (status, body, {"Content-Type": "application/problem+json"})
+def refusal(status, code, retry_after=0):
+    """As from a node."""
+    return problem(status, {"status": status, "code": code, "detail": ""}, retry_after)
+
+
+def problem(status, members, retry_after=0):
+    headers = {"Content-Type": "application/problem+json", "Retry-After": retry_after}
+    return lambda _: (status, json.dumps(members).encode(), headers)
+
+
+def with_headers(**headers):
+    def fault(forward):
+        status, body, given = forward()
+        return status, body, given | headers
+
+    return fault
 
 
 def altered(change):

@@ -110,6 +110,15 @@ const tests = {
     assert.deepEqual(await changed, [rooms[1099]]);
   },
 
+  async "a cursor of the wrong type does not empty the store"() {
+    const store = { cursor: () => ({ cursor: "a row of a table" }), clear: assert.fail };
+    await assert.rejects(new Client(server).feed("wrong", store), { name: "Invalid" });
+  },
+
+  async "the options cannot take the place of the user"() {
+    await assert.rejects(new Client(server).erase(JSON.parse('{"prefix":"9/"}')), { name: "Invalid" });
+  },
+
   async "numbers keep their type"() {
     const client = new Client(server);
     const payload = [2n ** 63n, 2 ** 63, 1e21, -0, 0.1 + 0.2, Number.MAX_SAFE_INTEGER];

@@ -3,6 +3,7 @@
 import asyncio
 import concurrent.futures
 import contextlib
+import datetime
 import gc
 import logging
 import multiprocessing
@@ -14,6 +15,7 @@ import threading
 import time
 
 import httpx
+import uvloop
 
 import lethe
 
@@ -70,6 +72,29 @@ def test_cancels_leave_no_socket():
     before = open_files()
     asyncio.run(main())
     assert open_files() <= before
+
+
+def test_a_cancel_ends_a_long_poll_in_uvloop():
+    async def main():
+        async with lethe.AsyncClient(SERVER) as client:
+            await client.channel("9/quiet")
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(anext(client.tail("9/quiet", heartbeat=LONG)), 0.3)
+            if exchanges := asyncio.all_tasks() - {asyncio.current_task()}:
+                assert not (await asyncio.wait(exchanges, timeout=30))[1], "the long poll goes on"
+
+    lethe.tail.MAX_WAIT = 45
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        runner.run(main())
+
+
+def test_times_and_durations_of_datetime():
+    client = lethe.Client(SERVER)
+    time_sent = datetime.datetime(2020, 1, 1, tzinfo=datetime.UTC)
+    assert client.send("9/times", "a", from_uid="ann", timestamp=time_sent)["timestamp"] == 1577836800000
+    client.send("9/times", "b", from_uid="ann", ttl=datetime.timedelta(hours=1))
+    message = client.message("9/times", 2)
+    assert message["expires_at"] - message["timestamp"] == 3600000
 
 
 def test_close_ends_a_quiet_stream_and_its_connection():
@@ -155,6 +180,10 @@ def test_a_store_that_has_not_finished_confirms_nothing():
         with raises(lethe.Invalid):
             client.feed("unfinished", Store(), prefix="9/store")
         assert client.consumer("unfinished")["state"] == "pending"
+    Store.cursor = lambda _: b"as from Redis"
+    Store.clear = None  # a cursor of the wrong type must not empty the store
+    with raises(lethe.Invalid):
+        client.feed("unfinished", Store(), prefix="9/store")
     client.remove_consumer("unfinished")
 
 

@@ -9,7 +9,7 @@ import urllib.parse
 import zlib
 
 from ..cluster.lib import LETHECTL, LETHED, check, equal, retry, run
-from .drivers import ProcessDriver, altered, cut, dropped, instead, intact, lost, proxied, refusal
+from .drivers import ProcessDriver, altered, cut, dropped, instead, intact, lost, problem, proxied, refusal, with_headers
 
 ROUNDS = [1, 2, 3, 4, 5, 6]  # of kills_and_pauses, and the payloads that it leaves
 SLOTS = 8  # the message ids of slots 4 to 7 are above 2^53
@@ -111,9 +111,12 @@ def test_an_error_says_whether_the_write_was_applied(nodes, call):
         return call.ask("send", room, "a", from_uid="ann").get("error", ["no error"])[0]
 
     with proxied(nodes, call) as faults:
-        final = instead(503, Retry_After=3600)  # later than retry_for
-        equal(kind_after(instead(503), instead(429), final), "Unavailable")
-        equal(kind_after(instead(507)), "Unavailable")
+        final = refusal(503, "busy", retry_after=3600)  # later than retry_for
+        equal(kind_after(refusal(503, "no_leader"), instead(429), final), "Unavailable")
+        equal(kind_after(refusal(507, "disk_full")), "Unavailable")
+        for of_a_proxy in (instead(503), instead(524), problem(503, {"code": "upstream"})):
+            equal(kind_after(of_a_proxy, final), "OutcomeUnknown")
+        equal(kind_after(problem(403, {"title": "Forbidden"})), "Denied")
         equal(kind_after(instead(301, Location=f"/v1/channels/{room}/messages"), final), "Unavailable")
         equal(kind_after(instead(504), final), "OutcomeUnknown")
         equal(kind_after(lambda _: (200, b"{}", {"Content-Type": "application/json"}), final), "OutcomeUnknown")
@@ -242,10 +245,24 @@ def test_erasure_by_selector(_nodes, call):
     for _ in range(2):  # the second erasure is a new one
         call.fill(inside, 2, user)
         call("erase", user, prefix=inside)
-        equal([one["channel"] for one in call("export", [user, "other"])], [outside])
-    for arguments, options in (([None], {"prefix": "7/"}), ([[]], {}), ([user], {"before": None}), ([], {})):
-        equal(call.error("erase", *arguments, **options), ["Invalid", "bad_parameter"], (arguments, options))
-    equal(call("count", channel=outside)["messages"], 1)
+        equal([one["channel"] for one in call("export", {"$users": [user, "other"]})], [outside])
+    for users in (None, {"$users": []}, [user, "other"], {"channel": outside}, {user: 1}, True):
+        for method in ("erase", "start_delete", "export", "count"):
+            equal(call.error(method, users, prefix=outside), ["Invalid", "bad_parameter"], (method, users))
+    for users, options in ((user, {"before": None}), ("$anyone", {}), ("$anyone", {"all": "false"})):
+        equal(call.error("count", users, **options), ["Invalid", "bad_parameter"], options)
+    equal(call.error("clear", outside, keep=None), ["Invalid", "bad_parameter"])
+    equal(call("count", "$anyone", channel=outside)["messages"], 1)
+
+
+def test_a_condition_survives_a_proxy(nodes, call):
+    room = f"2/etag-{call.name}"
+    call.fill(room, 1)
+    etag = call("channel", room)["etag"]
+    with proxied(nodes, call) as faults:
+        faults += [with_headers(ETag=f"W/{etag}"), intact]  # as nginx with gzip; then without the header
+        equal(call("channel", room)["etag"], etag)
+        equal(call.error("clear", room, if_match=call("channel", room)["etag"]), ["Invalid", "bad_parameter"])
 
 
 def test_an_erasure_that_has_not_finished_fails(nodes, call):
@@ -280,14 +297,14 @@ def test_an_export_of_several_requests(nodes, call):
     for at in range(6):
         body = {"payload": str(at) * 1000000, "client_msg_no": str(at)}
         nodes.node(1).insist("POST", f"/v1/channels/{room}/messages", body)
-    equal([one["payload"][0] for one in call("export", channel=room)], list("012345"))
+    equal([one["payload"][0] for one in call("export", "$anyone", channel=room)], list("012345"))
     call("clear", room)
 
 
 def test_request_repeats_only_what_is_safe(nodes, call):
     path = f"/v1/channels/2/request-{call.name}/messages"
     with proxied(nodes, call) as faults:
-        faults += [instead(503), lost]
+        faults += [refusal(503, "no_leader"), lost]
         equal(call.error("request", "POST", path, body={"payload": "a"})[0], "OutcomeUnknown")
         faults += [lost, intact, lost]
         call("request", "POST", path, body={"payload": "b", "client_msg_no": "1"}, repeatable=True)

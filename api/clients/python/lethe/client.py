@@ -16,6 +16,7 @@ from .parameters import (
     Members,
     Time,
     Unset,
+    Users,
     channel_members,
     duration_of,
     filter_members,
@@ -116,8 +117,8 @@ class AsyncClient:
         *,
         from_uid: str,
         client_msg_no: str | None = None,
-        ttl: int | None = None,
-        timestamp: int | None = None,
+        ttl: Duration | None = None,
+        timestamp: Time | None = None,
         expected_last_seq: int | None = None,
         if_match: str | None = None,
         unless_empty: bool = False,
@@ -126,8 +127,8 @@ class AsyncClient:
 
         payload: str, bytes or a JSON value.
         client_msg_no: the retry key; by default a random one. Raises AlreadyDeleted if its message was deleted.
-        ttl: seconds until the message is deleted.
-        timestamp: the original time of the message, in milliseconds since 1970.
+        ttl: the message is deleted after this time, which must be whole seconds.
+        timestamp: the original time of the message.
         expected_last_seq, if_match, unless_empty: raises Conflict if the channel has another last seq, another `etag`,
             or no message.
         """
@@ -227,7 +228,8 @@ class AsyncClient:
     async def channel(self, channel: str) -> Channel:
         """Returns the state of a channel, with its `etag`. A channel that was never used is empty."""
         reply = await self._net.call(Request("GET", path_of(channel), expect="last_seq"), Attempts(self._net))
-        state: Channel = with_name(reply.value) | given({"etag": reply.headers.get("ETag")})
+        etag = reply.headers.get("ETag", "").removeprefix("W/")  # a proxy that compresses adds W/
+        state: Channel = with_name(reply.value) | {"etag": etag}
         return state
 
     def channels(
@@ -266,7 +268,7 @@ class AsyncClient:
         wait: if nothing has changed, it waits up to this many seconds for a change.
 
         Expired messages are removed first, also offline. If a channel is refused, the others are brought up to date
-        before the error is raised.
+        before the error is raised. So after an error or a cancel, any copy may have changed.
         """
         stop = self._net.stop if seconds("wait", wait) else None
         try:
@@ -448,7 +450,7 @@ class AsyncClient:
 
     async def count(
         self,
-        from_uid: str | Iterable[str] | Unset = ...,
+        from_uid: Users | Unset = ...,
         *,
         channel: str | Unset = ...,
         prefix: str | Unset = ...,
@@ -457,7 +459,7 @@ class AsyncClient:
     ) -> Counts:
         """Counts the messages that meet all given conditions. They are what `erase` would delete.
 
-        from_uid: one user, or up to 1,000.
+        from_uid: one user, or a set of up to 1,000. A list is refused, because it can be the JSON of a request.
         channel, prefix: a token for a prefix must give one of them.
         all: every message of the cluster. It must be True if there is no condition, and only then.
         A condition that is None is refused, so that a missing value cannot select more than was meant.
@@ -469,7 +471,7 @@ class AsyncClient:
 
     def export(
         self,
-        from_uid: str | Iterable[str] | Unset = ...,
+        from_uid: Users | Unset = ...,
         *,
         channel: str | Unset = ...,
         prefix: str | Unset = ...,
@@ -481,7 +483,7 @@ class AsyncClient:
 
     async def erase(
         self,
-        from_uid: str | Iterable[str] | Unset = ...,
+        from_uid: Users | Unset = ...,
         *,
         channel: str | Unset = ...,
         prefix: str | Unset = ...,
@@ -507,7 +509,7 @@ class AsyncClient:
 
     async def start_delete(
         self,
-        from_uid: str | Iterable[str] | Unset = ...,
+        from_uid: Users | Unset = ...,
         *,
         channel: str | Unset = ...,
         prefix: str | Unset = ...,

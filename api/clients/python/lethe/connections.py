@@ -42,6 +42,13 @@ class Connection:
         self.socket: socket.socket | None = None
 
 
+def shut_down(connected: socket.socket) -> None:
+    """It uses a second descriptor, because a socket of uvloop refuses `shutdown`."""
+    with contextlib.suppress(OSError):  # it is closed already
+        with socket.fromfd(connected.fileno(), socket.AF_INET, socket.SOCK_STREAM) as twin:
+            twin.shutdown(socket.SHUT_RDWR)
+
+
 class Exchange:
     """One request and its reply. `abort` can be called from any thread."""
 
@@ -77,8 +84,7 @@ class Exchange:
         with self.lock:
             self.is_aborted = True
             if self.connection and self.connection.socket:
-                with contextlib.suppress(OSError, TypeError):  # it is closed already, or belongs to uvloop
-                    self.connection.socket.shutdown(socket.SHUT_RDWR)
+                shut_down(self.connection.socket)
 
     def detach(self) -> bool:
         """Gives up the connection. Returns False if `abort` may have damaged it."""

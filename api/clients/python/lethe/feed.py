@@ -3,7 +3,7 @@
 import contextlib
 import time
 
-from .errors import LetheError, NotFound, problem_of
+from .errors import LetheError, NotFound, problem_of, require
 from .parameters import filter_members, name_of, segment
 from .payloads import Json, message_of
 from .shapes import Store
@@ -31,6 +31,7 @@ class Feed:
     async def run(self) -> None:
         async with self.net.waiter.turn("feed", id(self.store)):
             if cursor := await self.finished(self.store.cursor()):
+                require(isinstance(cursor, str), "the cursor of a store must be the str that it has committed, or None")
                 with contextlib.suppress(LostPlace):
                     return await self.follow(cursor)
             try:

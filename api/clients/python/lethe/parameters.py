@@ -2,7 +2,7 @@
 """Checks the arguments of calls, and turns them into parts of requests."""
 import datetime
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Set
 from types import EllipsisType
 from urllib.parse import quote
 
@@ -12,8 +12,10 @@ from .payloads import Json
 Members = dict[str, object]
 Time = datetime.datetime | int  # with a time zone, or milliseconds since 1970
 Duration = datetime.timedelta | float | str  # a number is in seconds; a string has a unit, such as "30d"
+Users = str | Set[str]  # JSON has no set, so the value of a request cannot name more than one user
 Unset = EllipsisType  # the default of a condition, so that a None by mistake cannot widen an erasure
 
+EPOCH = datetime.datetime.fromtimestamp(0, datetime.UTC)
 TEXT = r"[^\x00-\x1f\x7f\ud800-\udfff]*"
 CHANNEL = re.compile(rf"(0|[1-9][0-9]{{0,2}})/({TEXT})")
 NOT_IN_PATHS = ("", ".", "..")
@@ -82,11 +84,18 @@ def seconds(name: str, value: float, lowest: float = 0) -> float:
     return value
 
 
+def milliseconds_of(name: str, value: Time) -> int:
+    if not isinstance(value, datetime.datetime):
+        require(isinstance(value, int), f"'{name}' must be a datetime, or milliseconds since 1970")
+        return whole(name, value)
+    require(value.utcoffset() is not None, f"'{name}' must have a time zone")
+    return (value - EPOCH) // datetime.timedelta(milliseconds=1)
+
+
 def time_of(name: str, value: Time) -> str:
     """A relative time is not allowed, because it would move between two attempts."""
     if not isinstance(value, datetime.datetime):
-        require(isinstance(value, int), f"'{name}' must be a datetime, or milliseconds since 1970")
-        return str(whole(name, value))
+        return str(milliseconds_of(name, value))
     require(value.utcoffset() is not None, f"'{name}' must have a time zone")
     return value.isoformat(timespec="milliseconds")
 
@@ -105,15 +114,16 @@ def duration_of(value: Duration | None) -> str | None:
 
 
 def selector_of(
-    from_uid: str | Iterable[str] | Unset,
+    from_uid: Users | Unset,
     channel: str | Unset,
     prefix: str | Unset,
     before: Time | Unset,
     everything: bool,
 ) -> Members:
+    require(isinstance(everything, bool), "'all' must be True or False")
     selector: Members = {"all": True} if everything else {}
     if not isinstance(from_uid, Unset):
-        require(from_uid and isinstance(from_uid, Iterable), "'from_uid' must name a user, or a list of users")
+        require(from_uid and isinstance(from_uid, (str, Set)), "'from_uid' must be a user, or a set of users")
         if isinstance(from_uid, str):
             selector["from_uid"] = from_uid
         else:

@@ -3,6 +3,7 @@
 
 A result can have more members than are listed here. api/openapi.yaml describes all of them.
 """
+import datetime
 from collections.abc import Awaitable
 from typing import Any, Literal, NotRequired, Protocol, TypedDict
 
@@ -20,8 +21,8 @@ class NewMessage(TypedDict):
     payload: Payload
     from_uid: str
     client_msg_no: NotRequired[str]
-    ttl: NotRequired[int | None]  # seconds
-    timestamp: NotRequired[int]
+    ttl: NotRequired[datetime.timedelta | float | str | None]  # a number is in seconds
+    timestamp: NotRequired[datetime.datetime | int]
 
 
 class AddressedMessage(NewMessage):

@@ -22,7 +22,7 @@ SCAN_TIME = 60  # seconds for which a node may be silent while it reads many cha
 FIRST_PAUSE = 0.05
 MAX_PAUSE = 2
 MAYBE_APPLIED = (408, 500, 502, 504)
-NOT_APPLIED = (429, 503, 507, 511)
+NOT_APPLIED = (429, 503, 507)
 MALFORMED = (400, 413, 415)  # each attempt of a request gets the same one of these
 
 logger = logging.getLogger("lethe")
@@ -255,15 +255,28 @@ def value_of(request: Request, response: httpx.Response, body: bytes) -> Json:
     return body.decode(errors="replace") if kind.startswith("text/") or "json" in kind else body
 
 
+def problem_in(response: httpx.Response, body: bytes) -> Problem | None:
+    """Returns the error of a node, or None if the reply comes from a proxy."""
+    if not response.headers.get("Content-Type", "").startswith("application/problem+json"):
+        return None
+    try:
+        problem = from_json(body)
+    except ValueError:
+        return None
+    is_ours = isinstance(problem, dict) and {"status", "code", "detail"} <= problem.keys()
+    return problem if is_ours else None
+
+
 def failure_of(response: httpx.Response, body: bytes, attempts: Attempts) -> Failed | LetheError:
     status = response.status_code
-    if response.headers.get("Content-Type", "").startswith("application/problem+json"):
-        problem = decode(body, "code")
-    else:  # from a proxy
+    if problem := problem_in(response, body):
+        is_partial = status >= 500 and "ranges" in problem  # a part was deleted
+        is_unknown = status in MAYBE_APPLIED or is_partial
+    else:  # a proxy can fail after it has forwarded the request, with any status from 500 on
         problem = problem_of("http_error", f"HTTP status {status}", status)
-    if status >= 400 and status not in MAYBE_APPLIED + NOT_APPLIED:
+        is_unknown = status in MAYBE_APPLIED or status >= 500
+    if status >= 400 and not is_unknown and status not in NOT_APPLIED:
         return attempts.refused(problem)
-    is_unknown = status in MAYBE_APPLIED or "ranges" in problem  # a 503 has `ranges` if a part was deleted
     if status == 507:  # a full disk is not worth waiting for
         return Failed(problem, is_unknown, math.inf)
     retry_after = response.headers.get("Retry-After", "")

@@ -16,7 +16,7 @@ from .errors import (
     problem_of,
     require,
 )
-from .parameters import Members, given, path_of, segment
+from .parameters import Members, duration_of, given, milliseconds_of, path_of, segment
 from .payloads import Json, payload_members
 from .shapes import Deleted, Erasure, StartedJob
 from .transport import MAX_WAIT, MAYBE_APPLIED, Attempts, Failed, Request, Transport, Write
@@ -34,16 +34,18 @@ def send_write(key: str) -> Write:
     return Write(retry_key=key, final_statuses=(409, 412))
 
 
-def message_body(message: Mapping[str, object], key: str) -> Members:
+def message_body(message: Mapping[str, Json], key: str) -> Members:
     require("payload" in message, "a message must have a 'payload'")
     require(message.get("from_uid"), "'from_uid' must name a user, so that its messages can be erased")
-    return given({**message, "client_msg_no": message.get("client_msg_no") or key}) | payload_members(
-        message["payload"]
-    )
+    body = {**message, "client_msg_no": message.get("client_msg_no") or key, "ttl": duration_of(message.get("ttl"))}
+    if message.get("timestamp") is not None:
+        body["timestamp"] = milliseconds_of("timestamp", message["timestamp"])
+    return given(body) | payload_members(message["payload"])
 
 
 def condition(if_match: str | None, unless_empty: bool = False) -> dict[str, str]:
     if if_match is not None:
+        require(if_match, "'if_match' is empty: a proxy may hide the header ETag")
         require(not unless_empty, "give 'if_match' or 'unless_empty', not both")
         return {"If-Match": if_match}
     return {"If-Match": "*"} if unless_empty else {}

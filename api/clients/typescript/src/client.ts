@@ -33,6 +33,7 @@ import type {
   SyncOptions,
   TailOptions,
   Time,
+  Users,
   WatchOptions,
 } from "./options.js";
 import {
@@ -47,7 +48,6 @@ import {
   pathOf,
   segment,
   selectorMembers,
-  selectorOptions,
   timeOf,
   whole,
   withName,
@@ -192,7 +192,7 @@ export class Client {
   history(channel: string, options: HistoryOptions = {}): Stream<Message> {
     only(options, ["afterSeq", "beforeSeq", "since", "until", "newestFirst", "limit"]);
     const { afterSeq, beforeSeq, since, newestFirst, limit, signal } = options;
-    const hasLowerBound = afterSeq !== undefined || since !== undefined;
+    const hasLowerBound = (afterSeq ?? since) !== undefined;
     const fromTheEnd = newestFirst || (limit !== undefined && !hasLowerBound);
     const order = fromTheEnd ? "desc" : "asc";
     const start = { after_seq: afterSeq, before_seq: beforeSeq, ...periodMembers(options), order };
@@ -206,7 +206,8 @@ export class Client {
     only(options, []);
     const call: Call = { method: "GET", path: pathOf(channel), expect: "last_seq", signal: options.signal };
     const reply = await this.net().call(call);
-    return { ...withName(reply.value), etag: reply.headers.get("ETag") ?? undefined };
+    const etag = (reply.headers.get("ETag") ?? "").replace(/^W\//, ""); // a proxy that compresses adds W/
+    return { ...withName(reply.value), etag };
   }
 
   /** Yields the channels whose names begin with `prefix`, by name. */
@@ -234,7 +235,7 @@ export class Client {
    * Brings the Copy of each channel up to date. Returns the channels whose messages or unread count have changed.
    *
    * Expired messages are removed first, also offline. If a channel is refused, the others are brought up to date before
-   * the error is thrown.
+   * the error is thrown. So after an error or an abort, any copy may have changed.
    */
   async sync(cache: CopyCache, channels: Iterable<string>, options: SyncOptions = {}): Promise<string[]> {
     only(options, ["newest", "wait"]);
@@ -318,7 +319,8 @@ export class Client {
   /** Deletes the messages that the channel has now. Later messages stay, also if the request has to be repeated. */
   async clear(channel: string, options: ClearOptions = {}): Promise<Deleted> {
     only(options, [...DELETE, "keep"]);
-    return writes.deleteIn(this.net(), channel, { keep: whole("keep", options.keep ?? 0) }, options);
+    const keep = "keep" in options ? whole("keep", options.keep!) : 0;
+    return writes.deleteIn(this.net(), channel, { keep }, options);
   }
 
   /** Returns the state of a delete or an edit. */
@@ -347,17 +349,16 @@ export class Client {
     return this.list(path, "deletes", withName, filters, options);
   }
 
-  // Many channels. These methods take a user, a list of users or a Selector:
-  // count("ann"), count("ann", { prefix: "2/" }), count({ prefix: "2/", before: date }).
+  // Many channels. These methods take Users and a Selector:
+  // count("ann"), count(new Set(["ann", "bob"]), { prefix: "2/" }), count(ANY_USER, { prefix: "2/", before: date }).
 
   /** Counts the selected messages. They are what `erase` would delete. */
-  async count(first: string | string[] | Selector, options?: Selector): Promise<Counts> {
-    const selector = selectorOptions(first, options);
+  async count(users: Users, selector: Selector = {}): Promise<Counts> {
     only(selector, SELECTOR);
     return this.net().read({
       method: "POST",
       path: "/v1/messages:count",
-      body: selectorMembers(selector),
+      body: selectorMembers(users, selector),
       expect: "messages",
       silence: SCAN_TIME,
       signal: selector.signal,
@@ -365,10 +366,9 @@ export class Client {
   }
 
   /** Yields the selected messages, each once. Those of one channel are in order. */
-  export(first: string | string[] | Selector, options?: Selector): Stream<ExportedMessage> {
-    const selector = selectorOptions(first, options);
+  export(users: Users, selector: Selector = {}): Stream<ExportedMessage> {
     only(selector, SELECTOR);
-    return streamOf(new Export(this.net(), selectorMembers(selector)), selector.signal);
+    return streamOf(new Export(this.net(), selectorMembers(users, selector)), selector.signal);
   }
 
   /**
@@ -377,17 +377,15 @@ export class Client {
    * Throws OutcomeUnknown after `wait`, for example while a node is down; the erasure continues. Throws Held if a legal
    * hold keeps some messages, and Incomplete if the job is cancelled.
    */
-  async erase(first: string | string[] | EraseOptions, options?: EraseOptions): Promise<Erasure> {
-    const job = selectorOptions(first, options);
-    only(job, [...JOB, "wait"]);
-    return writes.erase(this.net(), job, milliseconds("wait", job.wait ?? 300_000));
+  async erase(users: Users, options: EraseOptions = {}): Promise<Erasure> {
+    only(options, [...JOB, "wait"]);
+    return writes.erase(this.net(), users, options, milliseconds("wait", options.wait ?? 300_000));
   }
 
   /** Starts a job that deletes the selected messages, and does not wait for it. */
-  async startDelete(first: string | string[] | StartDeleteOptions, options?: StartDeleteOptions): Promise<StartedJob> {
-    const job = selectorOptions(first, options);
-    only(job, [...JOB, "erase"]);
-    return writes.startJob(this.net(), job, job.erase);
+  async startDelete(users: Users, options: StartDeleteOptions = {}): Promise<StartedJob> {
+    only(options, [...JOB, "erase"]);
+    return writes.startJob(this.net(), users, options, options.erase);
   }
 
   /** Returns the state of a job. */

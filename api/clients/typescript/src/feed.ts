@@ -45,6 +45,7 @@ export class Feed {
   private async resume(): Promise<void> {
     checkSignal(this.signal);
     const cursor = await this.store.cursor();
+    demand(!cursor || typeof cursor === "string", "the cursor of a store must be the string that it has committed");
     try {
       if (cursor) return await this.follow(cursor);
     } catch (error) {

@@ -88,7 +88,7 @@ export interface RangeOptions extends DeleteOptions {
 }
 
 export interface ClearOptions extends DeleteOptions {
-  /** This many of the newest messages stay. Default: 0. */
+  /** This many of the newest messages stay. Default: 0. If it is present but undefined, it is refused. */
   keep?: number;
 }
 
@@ -173,17 +173,21 @@ export interface CertificateOptions extends CallOptions {
   wait?: number;
 }
 
+/** Selects messages whoever has sent them. */
+export const ANY_USER: unique symbol = Symbol.for("lethe.anyUser");
+
+/** One user, up to 1,000, or any. JSON has no Set and no symbol, so a value from a request selects at most one user. */
+export type Users = string | ReadonlySet<string> | typeof ANY_USER;
+
 /**
  * Selects the messages that meet all conditions. A condition that is present but undefined is refused, so that a
  * missing value cannot select more than was meant. A token for a prefix must give `channel` or `prefix`.
  */
 export interface Selector extends CallOptions {
-  /** One user, or up to 1,000. */
-  fromUid?: string | string[];
   channel?: string;
   prefix?: string;
   before?: Time;
-  /** Every message of the cluster. It must be true if there is no condition, and only then. */
+  /** Every message of the cluster. It must be true for ANY_USER without a condition, and only then. */
   all?: boolean;
 }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Checks the arguments of calls, and turns them into parts of requests.
 import { demand } from "./errors.js";
-import type { Duration, Selector, Time } from "./options.js";
+import { ANY_USER, type Duration, type Selector, type Time, type Users } from "./options.js";
 import { type Json, hasLoneSurrogate, kindOf } from "./payloads.js";
 
 export type Members = Record<string, unknown>;
@@ -12,7 +12,7 @@ const BAD_CHANNEL =
   "a channel is TYPE/ID, such as 2/room-1: TYPE is 0 to 255, and ID has no control character and is not empty, " +
   "'.' or '..'";
 
-export const SELECTOR = ["fromUid", "channel", "prefix", "before", "all"] as const;
+export const SELECTOR = ["channel", "prefix", "before", "all"] as const;
 
 /** Refuses unknown options. A misspelt `dryRun` would otherwise delete. */
 export function only<T extends object>(options: T, names: readonly (keyof T & string)[]): void {
@@ -96,25 +96,23 @@ export function durationOf(value: Duration | undefined): string | undefined {
   return typeof value === "number" ? `${value}ms` : value;
 }
 
-/** The first argument of `erase` and its relatives is a user, a list of users, or the options. */
-export function selectorOptions<T extends Selector>(first: string | string[] | T, options: T | undefined): T {
-  const isOptions = kindOf(first) === "Object" && options === undefined;
-  return isOptions ? (first as T) : ({ ...options, fromUid: first } as T);
+function userMembers(users: Users): Members {
+  if (users === ANY_USER) return {};
+  const isSet = kindOf(users) === "Set" && (users as Set<string>).size > 0;
+  if (isSet) return { from_uids: [...users] };
+  demand(typeof users === "string" && users, "the first argument must be a user, a Set of users, or ANY_USER");
+  return { from_uid: users };
 }
 
-export function selectorMembers(selector: Selector): Members {
-  const members: Members = selector.all ? { all: selector.all } : {};
-  if ("fromUid" in selector) {
-    const users = selector.fromUid;
-    demand(users?.length, "'fromUid' must name a user, or a list of users");
-    members[typeof users === "string" ? "from_uid" : "from_uids"] = users;
-  }
+export function selectorMembers(users: Users, selector: Selector): Members {
+  const members = userMembers(users);
+  if (selector.all) members.all = selector.all;
   if ("channel" in selector) {
     demand(!("prefix" in selector), "give 'channel' or 'prefix', not both");
     Object.assign(members, channelMembers(selector.channel));
   }
   if ("prefix" in selector) Object.assign(members, prefixMembers(selector.prefix));
   if ("before" in selector) members.before = String(timeOf("before", selector.before));
-  demand(Object.keys(members).length > 0, "give 'fromUid', 'channel', 'prefix' or 'before', or 'all: true'");
+  demand(Object.keys(members).length > 0, "with ANY_USER, give 'channel', 'prefix' or 'before', or 'all: true'");
   return members;
 }

@@ -12,7 +12,7 @@ export const MAX_WAIT = 20_000;
 /** How long a node may be silent while it reads many channels. */
 export const SCAN_TIME = 60_000;
 export const MAYBE_APPLIED = [408, 500, 502, 504];
-const NOT_APPLIED = [429, 503, 507, 511];
+const NOT_APPLIED = [429, 503, 507];
 const MALFORMED = [400, 413, 415]; // each attempt of a request gets the same one of these
 const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "ENETUNREACH", "EHOSTUNREACH", "UND_ERR_CONNECT_TIMEOUT"];
 const FIRST_PAUSE = 50;
@@ -80,12 +80,25 @@ function valueOf(call: Call, response: Response, text: string): Json {
   return text;
 }
 
+/** Returns the error of a node, or nothing if the reply comes from a proxy. */
+function problemIn(headers: Headers, text: string): Problem | undefined {
+  if (!headers.get("Content-Type")?.startsWith("application/problem+json")) return undefined;
+  try {
+    const problem = fromJson(text);
+    return ["status", "code", "detail"].every((name) => name in problem) ? problem : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
 /** Returns a LetheError for a refusal, and Failed if another attempt may succeed. */
 function failureOf({ status, headers }: Response, text: string): LetheError | Failed {
-  const isOurs = headers.get("Content-Type")?.startsWith("application/problem+json"); // and not from a proxy
-  const problem = isOurs ? decode(text, "code") : problemOf("http_error", `HTTP status ${status}`, status);
-  if (status >= 400 && ![...MAYBE_APPLIED, ...NOT_APPLIED].includes(status)) return errorOf(problem);
-  const isUnknown = MAYBE_APPLIED.includes(status) || "ranges" in problem; // a 503 has `ranges` if a part was deleted
+  const ours = problemIn(headers, text);
+  const problem = ours ?? problemOf("http_error", `HTTP status ${status}`, status);
+  // A proxy can fail after it has forwarded the request. A node gives `ranges` if a part was deleted.
+  const mayHaveBegun = !ours || "ranges" in ours;
+  const isUnknown = MAYBE_APPLIED.includes(status) || (status >= 500 && mayHaveBegun);
+  if (status >= 400 && !isUnknown && !NOT_APPLIED.includes(status)) return errorOf(problem);
   if (status === 507) return new Failed(problem, isUnknown, Infinity); // a full disk is not worth waiting for
   return new Failed(problem, isUnknown, 1000 * Number(headers.get("Retry-After")) || 0);
 }

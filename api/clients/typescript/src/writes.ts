@@ -11,7 +11,7 @@ import {
   demand,
   problemOf,
 } from "./errors.js";
-import type { BatchOptions, DeleteOptions, JobOptions, NewMessage, StateOptions } from "./options.js";
+import type { BatchOptions, DeleteOptions, JobOptions, NewMessage, StateOptions, Users } from "./options.js";
 import {
   type Members,
   durationOf,
@@ -63,6 +63,7 @@ export function messageBody(message: NewMessage, key: string): Members {
 
 export function condition({ ifMatch, unlessEmpty }: BatchOptions): Record<string, string> {
   if (ifMatch === undefined) return unlessEmpty ? { "If-Match": "*" } : {};
+  demand(ifMatch, "'ifMatch' is empty: a proxy may hide the header ETag");
   demand(!unlessEmpty, "give 'ifMatch' or 'unlessEmpty', not both");
   return { "If-Match": ifMatch };
 }
@@ -146,10 +147,11 @@ export async function remove(net: Transport, path: string, signal?: AbortSignal)
  * The salt is new for each call. With an old one, the server would return the old job and delete nothing.
  * Without `crypto`, the server chooses the salt, and a retry starts a second job for the same messages.
  */
-export async function startJob(net: Transport, options: JobOptions, erase?: boolean): Promise<StartedJob> {
+export async function startJob(net: Transport, users: Users, options: JobOptions, erase?: boolean): Promise<StartedJob> {
   const { block, forgetChannels, reason, operator, signal } = options;
   const salt = newSecret();
-  const body = { ...selectorMembers(options), erase, block, forget_channels: forgetChannels, reason, operator, salt };
+  const selector = selectorMembers(users, options);
+  const body = { ...selector, erase, block, forget_channels: forgetChannels, reason, operator, salt };
   const call: Call = { method: "POST", path: "/v1/messages:delete", body, expect: "id", signal };
   const job = await net.write(call, { isPartial: true });
   return { job_id: job.id, salt: salt ?? job.salt };
@@ -216,9 +218,9 @@ export async function certificate(net: Transport, path: string, wait: number, si
   }
 }
 
-export async function erase(net: Transport, options: JobOptions, wait: number): Promise<Erasure> {
+export async function erase(net: Transport, users: Users, options: JobOptions, wait: number): Promise<Erasure> {
   const end = now() + wait;
-  const job = await startJob(net, options, true);
+  const job = await startJob(net, users, options, true);
   try {
     return { ...job, certificate: await certificate(net, jobPath(job.job_id), end - now(), options.signal) };
   } catch (error) {
