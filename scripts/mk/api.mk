@@ -10,6 +10,10 @@ client-check: $(BUILD)/bin/lethed ## generate Go clients from api/openapi.yaml, 
 clients-check: $(BUILD)/bin/lethed ## test the Python and the TypeScript client with three nodes (T=name)
 	$(Q)$(RUN_SUITE).clients.run $(T)
 
+.PHONY: files-check
+files-check: all ## test the sealed files of both clients (T=name)
+	$(Q)$(RUN_SUITE).clients.files $(T)
+
 proxy-check: all ## test docs/guides/proxy.md, and lethectl and other guides through its proxy (T=test_frozen)
 	$(Q)$(RUN_SUITE).proxies.run $(T)
 

@@ -14,6 +14,7 @@ export {
   OutcomeUnknown,
   Unavailable,
 } from "./errors.js";
+export * from "./files.js";
 export { JsonNumber } from "./payloads.js";
 export * from "./options.js";
 export * from "./shapes.js";
