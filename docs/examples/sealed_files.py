@@ -2,11 +2,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Sends files through an object store, so that they go with their messages. See docs/guides/files.md.
 
-LETHE_SERVER and LETHE_TOKEN select the cluster. FILES is a remote of rclone, such as s3:bucket, or a folder."""
+LETHE_SERVER, LETHE_TOKEN and LETHE_CACERT select the cluster.
+FILES is a remote of rclone, such as s3:bucket, or a folder."""
 import argparse
 import datetime
 import json
 import os
+import ssl
 import subprocess
 import sys
 
@@ -86,8 +88,10 @@ def parse_arguments():
 def main():
     arguments = parse_arguments()
     bucket = Bucket(os.environ.get("FILES") or sys.exit("set FILES to a remote of rclone, or a folder"))
+    servers, token = os.environ.get("LETHE_SERVER", "localhost:5001"), os.environ.get("LETHE_TOKEN")
     try:
-        with Client(os.environ.get("LETHE_SERVER", "localhost:5001"), token=os.environ.get("LETHE_TOKEN")) as lethe:
+        authority = ssl.create_default_context(cafile=os.environ.get("LETHE_CACERT"))
+        with Client(servers, token=token, verify=authority) as lethe:
             arguments.run(lethe, bucket, arguments)
     except (LetheError, OSError, subprocess.CalledProcessError) as error:
         sys.exit(str(error))

@@ -1,0 +1,249 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Decides who may do what. The browser has a session, and only the gateway has a token of Lethe.
+
+Below /v1 it has the few routes of Lethe that the page needs, so the TypeScript client works unchanged. Three rules
+keep that safe:
+
+1. A route that is not listed does not exist. So members cannot see the delete log, with its `operator` and `reason`.
+2. Each channel passes `room_of`, whether a path, a body or the name of an object has it.
+3. No request is passed on. The gateway builds a new one from the members that it knows.
+"""
+import logging
+import re
+
+from lethe import Held, LetheError, OutcomeUnknown, Unavailable
+from lethe.files import channel_of_object
+
+from team import SESSION_SECONDS, new_id
+from web import MAX_BODY, Refusal, Reply, json_reply, require, route
+
+# A room has two channels: 2/ROOM and 3/ROOM. Reactions have their own, so that they do not count as unread.
+MESSAGES, REACTIONS = 2, 3
+EMOJIS = ["👍", "❤️", "😄", "🎉", "👀"]
+MAX_TEXT = 4000
+MAX_NEWEST = 1000
+CHANNEL = r"/v1/channels/([0-9]+/[a-z0-9-]+)"
+
+
+def text_in(members, name, longest, shortest=1):
+    value = members.get(name)
+    is_valid = isinstance(value, str) and shortest <= len(value) <= longest and not re.search("[\ud800-\udfff]", value)
+    require(is_valid, f"The {name} must have {shortest} to {longest} characters.")
+    return value
+
+
+def number_in(members, name, highest=2**53 - 1):
+    value = members.get(name)
+    require(type(value) is int and 0 <= value <= highest, f"'{name}' must be a whole number up to {highest}.")
+    return value
+
+
+def forbid_unless(condition, detail):
+    if not condition:
+        raise Refusal(403, "forbidden", detail)
+
+
+def room_of(request, channel):
+    """Returns the room of a channel if the user is a member. A room that does not exist gets the same refusal."""
+    channel_type, _, room = channel.partition("/")
+    is_member = channel_type in (str(MESSAGES), str(REACTIONS)) and room in request.rooms
+    forbid_unless(is_member, "You are not a member of this room.")
+    return request.rooms[room]
+
+
+def checked_payload(channel, payload):
+    """Returns only the members that the page knows. A new kind of message begins here."""
+    require(isinstance(payload, dict), "The payload must be an object.")
+    if channel.startswith(f"{REACTIONS}/"):
+        require(payload.get("emoji") in EMOJIS, "This reaction is not allowed.")
+        return {"seq": number_in(payload, "seq"), "emoji": payload["emoji"]}
+    if "file" not in payload:
+        return {"text": text_in(payload, "text", MAX_TEXT)}
+    return {"text": text_in(payload, "text", MAX_TEXT, shortest=0), "file": checked_file(channel, payload["file"])}
+
+
+def checked_file(channel, file):
+    require(isinstance(file, dict), "The file must be an object.")
+    require(channel_of_object(text_in(file, "object", 255)) == channel, "The file must be sealed for this room.")
+    return {
+        "object": file["object"],
+        "key": text_in(file, "key", 64, shortest=64),
+        "size": number_in(file, "size", MAX_BODY),
+        "name": text_in(file, "name", 255),
+    }
+
+
+def refusal_for(error):
+    """Translates an error of Lethe for a member. Its own detail can name nodes and tokens."""
+    if isinstance(error, Held):
+        return Refusal(423, "held", "This room is under a legal hold. Its messages cannot be changed or deleted.")
+    if isinstance(error, OutcomeUnknown):
+        return Refusal(504, "timeout", "The message store has not replied in time.")
+    if error.code == "user_blocked":
+        return Refusal(403, error.code, "Your account is blocked.")
+    if isinstance(error, Unavailable) or error.status in (401, 403):  # a wrong token is not the member's fault
+        logging.warning("Lethe: %s", error)
+        return Refusal(503, "unavailable", "The message store is not available.")
+    if error.status in (404, 410):
+        return Refusal(error.status, error.code, "The message was deleted.")
+    if error.status in (409, 412):
+        return Refusal(error.status, error.code, "The message has changed meanwhile.")
+    return Refusal(400, error.code, "The request is not valid.")
+
+
+class Gateway:
+    def __init__(self, lethe, team, objects, page):
+        """page: the Reply for each path that needs no session."""
+        self.lethe, self.team, self.objects, self.page = lethe, team, objects, page
+        self.routes = [
+            ("DELETE", "/api/session", self.sign_out),
+            ("GET", "/api/team", self.describe_team),
+            ("POST", "/api/rooms", self.create_room),
+            ("PUT", "/api/rooms/([a-z0-9-]+)", self.change_room),
+            ("PUT", "/api/rooms/([a-z0-9-]+)/read", self.mark_read),
+            ("PUT", "/api/objects/(.+)", self.upload),
+            ("GET", "/api/objects/(.+)", self.download),
+            ("POST", "/v1/channels:sync", self.sync),
+            ("GET", CHANNEL + "/messages", self.read_page),
+            ("POST", CHANNEL + "/messages", self.send),
+            ("PUT", CHANNEL + "/messages/([0-9]{1,15})", self.edit),
+            ("POST", CHANNEL + "/deletes", self.delete),
+        ]
+
+    def __call__(self, request):
+        if request.method == "GET" and request.path in self.page:
+            return self.page[request.path]
+        if (request.method, request.path) == ("POST", "/api/session"):
+            return self.sign_in(request)
+        self.identify(request)
+        try:
+            return route(self.routes, request)
+        except LetheError as error:
+            raise refusal_for(error) from None
+
+    # Sessions. Put your own login here.
+
+    def identify(self, request):
+        """Sets `request.user` and `request.rooms`."""
+        request.user = self.team.user_of(request.cookie("session"))
+        if request.user is None:
+            raise Refusal(401, "unauthorized", "Sign in first.")
+        request.rooms = self.team.rooms_of(request.user)
+
+    def sign_in(self, request):
+        body = request.json()
+        session = self.team.sign_in(text_in(body, "name", 100), text_in(body, "password", 1000))
+        forbid_unless(session, "The name or the password is wrong.")
+        cookie = f"session={session}; Path=/; Max-Age={SESSION_SECONDS}; HttpOnly; SameSite=Strict"
+        if request.headers.get("Origin", "").startswith("https:"):
+            cookie += "; Secure"
+        return json_reply({}, {"Set-Cookie": cookie})
+
+    def sign_out(self, request):
+        self.team.sign_out(request.cookie("session"))
+        return {}
+
+    # Rooms
+
+    def describe_team(self, request):
+        rooms = [{**room, "members": self.team.members_of(room["id"])} for room in request.rooms.values()]
+        limits = {"emojis": EMOJIS, "max_upload": MAX_BODY}
+        return {"me": request.user, "names": self.team.names(), "rooms": rooms, **limits}
+
+    def create_room(self, request):
+        return self.save_room(request, new_id("room"))
+
+    def change_room(self, request, room):
+        owner = room_of(request, f"{MESSAGES}/{room}")["owner"]
+        forbid_unless(request.user == owner, "Only the owner can change a room.")
+        return self.save_room(request, room)
+
+    def save_room(self, request, room):
+        body, users = request.json(), list(self.team.names())
+        members = body.get("members")
+        require(isinstance(members, list) and all(one in users for one in members), "Each member must be a user.")
+        self.team.save_room(room, text_in(body, "name", 60), request.user, members)
+        return {"id": room}
+
+    def mark_read(self, request, room):
+        room_of(request, f"{MESSAGES}/{room}")
+        self.team.mark_read(room, request.user, number_in(request.json(), "seq"))
+        return {}
+
+    # Files. The browser seals and opens them.
+
+    def upload(self, request, name):
+        room_of(request, channel_of_object(name) or "")
+        try:
+            self.objects.create(name, request.read())
+        except FileExistsError:
+            raise Refusal(409, "exists", "An object has this name.") from None
+        return {}
+
+    def download(self, request, name):
+        room_of(request, channel_of_object(name) or "")
+        try:
+            return Reply(self.objects.get(name), "application/octet-stream")
+        except FileNotFoundError:
+            raise Refusal(404, "not_found", "The file was deleted.") from None
+
+    # Messages
+
+    def sync(self, request):
+        body = request.json()
+        require(isinstance(body.get("channels"), list), "'channels' must be a list.")
+        channels, names = [], []
+        for asked in body["channels"]:
+            require(isinstance(asked, dict), "A channel must be an object.")
+            channel = {"channel_type": number_in(asked, "channel_type"), "channel_id": text_in(asked, "channel_id", 255)}
+            names.append("{channel_type}/{channel_id}".format(**channel))
+            room_of(request, names[-1])
+            if "position" in asked:
+                channel["position"] = text_in(asked, "position", 1000)
+            if "read_seq" in asked:
+                channel["read_seq"] = number_in(asked, "read_seq")
+            channels.append(channel)
+        checked = {"channels": channels, "newest": number_in(body, "newest", MAX_NEWEST)}
+        query = {"wait": request.query.get("wait")}
+        reply = self.lethe.request("POST", "/v1/channels:sync", body=checked, query=query, repeatable=True, wait=45)
+
+        self.identify(request)  # while the request waited, the user may have signed out or lost a room
+        for name in names:
+            room_of(request, name)
+        for change in reply["channels"]:
+            if "detail" in change:
+                change["detail"] = "The room cannot be read now."
+        return reply
+
+    def read_page(self, request, channel):
+        room_of(request, channel)
+        query = {name: request.query.get(name) for name in ("before_seq", "order", "limit", "cursor")}
+        return self.lethe.request("GET", f"/v1/channels/{channel}/messages", query=query)
+
+    def send(self, request, channel):
+        room_of(request, channel)
+        body = request.json()
+        message = {
+            "from_uid": request.user,
+            "payload": checked_payload(channel, body.get("payload")),
+            "client_msg_no": text_in(body, "client_msg_no", 64),  # so the retries of the browser store it once
+        }
+        return self.lethe.request("POST", f"/v1/channels/{channel}/messages", body=message, repeatable=True)
+
+    def edit(self, request, channel, seq):
+        room_of(request, channel)
+        body = request.json()
+        sender = self.lethe.message(channel, int(seq))["from_uid"]
+        forbid_unless(sender == request.user, "You can edit only your own messages.")
+        payload = checked_payload(channel, body.get("payload"))
+        return self.lethe.edit(channel, int(seq), payload, expected_version=number_in(body, "expected_version"))
+
+    def delete(self, request, channel):
+        room = room_of(request, channel)
+        seqs = request.json().get("seqs")
+        require(isinstance(seqs, list) and len(seqs) == 1, "'seqs' must have one message.")
+        seq = number_in({"seq": seqs[0]}, "seq")
+        if self.lethe.message(channel, seq)["from_uid"] == request.user:
+            return self.lethe.delete(channel, seq)
+        forbid_unless(request.user == room["owner"], "Only the owner of the room can delete the messages of others.")
+        return self.lethe.delete(channel, seq, reason=f"moderation by {request.user}")  # `operator` is the token

@@ -1,0 +1,214 @@
+// SPDX-License-Identifier: Apache-2.0
+// Connects the document with the chat: `render` shows its data, and the handlers call its methods.
+import { Chat, UNREACHABLE, signIn, signOut } from "./chat.js";
+import { Saved } from "./storage.js";
+import * as view from "./view.js";
+
+/** The distance in pixels at which the list counts as scrolled to an end. */
+const NEAR = 80;
+const NOTICE_TIME = 8000;
+
+const $ = (id) => document.getElementById(id);
+const chat = new Chat(await Saved.open(), render);
+const openRoom = () => chat.team?.rooms.find((room) => `#${room.id}` === location.hash);
+
+/** What the composer has besides its text: `editing` is a message, `file` a File, and `outgoing` a send to repeat. */
+let draft = {};
+let isAtEnd = true;
+let isLoading = false;
+let noticeTimer;
+
+function showNotice(text) {
+  $("notice").textContent = text;
+  $("notice").hidden = false;
+  clearTimeout(noticeTimer);
+  noticeTimer = setTimeout(() => ($("notice").hidden = true), NOTICE_TIME);
+}
+
+/** Returns a handler that shows the error of `action` to the user. */
+function handler(action) {
+  return async (event) => {
+    if (event?.type === "submit") event.preventDefault();
+    try {
+      await action(event);
+    } catch (error) {
+      showNotice(error.code === "no_reply" ? UNREACHABLE : error.detail ?? error.message);
+    }
+  };
+}
+
+// Showing
+
+function render() {
+  if (!chat.team) return;
+  const room = openRoom();
+  $("app").hidden = false;
+  $("app").classList.toggle("has-room", !!room);
+  $("offline").hidden = !chat.isOffline;
+  view.update($("me"), view.profile(chat));
+  view.update($("inbox"), view.inbox(chat, room));
+  if (room) renderRoom(room);
+  else $("messages").replaceChildren();
+}
+
+function renderRoom(room) {
+  $("room-name").textContent = room.name;
+  $("room-members").textContent = room.members.map((user) => chat.nameOf(user)).sort().join(", ");
+  $("change-room").hidden = room.owner !== chat.team.me;
+
+  // The list stays at its end, or else the messages that the user sees stay in their place.
+  const list = $("messages");
+  const anchor = [...list.querySelectorAll("article")].find((row) => row.offsetTop > list.scrollTop + NEAR);
+  const distance = anchor?.offsetTop - list.scrollTop;
+  view.update(list, view.messageList(chat, room));
+  if (isAtEnd) list.scrollTop = list.scrollHeight;
+  else if (anchor && $(anchor.id)) list.scrollTop = $(anchor.id).offsetTop - distance;
+  followScrolling();
+}
+
+/** Marks the room as read at the end of the list, and loads what is missing at its start. */
+const followScrolling = handler(async () => {
+  const room = openRoom();
+  if (!room) return;
+  if (isAtEnd && !document.hidden && chat.unread(room) > 0) await chat.markRead(room);
+  const wantsOlder = $("messages").scrollTop < NEAR && chat.hasOlder(room);
+  if (isLoading || chat.isOffline || !(wantsOlder || chat.lacksReactions(room))) return;
+  isLoading = true;
+  try {
+    await (wantsOlder ? chat.loadOlder(room) : chat.loadOlderReactions(room));
+  } finally {
+    isLoading = false;
+  }
+  await followScrolling();
+});
+
+$("messages").onscroll = ({ target: list }) => {
+  isAtEnd = list.scrollHeight - list.scrollTop - list.clientHeight < NEAR;
+  followScrolling();
+};
+new ResizeObserver(render).observe($("messages"));
+document.onvisibilitychange = followScrolling;
+
+window.onhashchange = handler(async (event) => {
+  setDraft({}, "");
+  $("messages").replaceChildren();
+  isAtEnd = true;
+  render();
+  const left = chat.team?.rooms.find((room) => event.oldURL.endsWith(`#${room.id}`));
+  if (left) await chat.dropOlder(left);
+});
+
+// The buttons of a message
+
+const MESSAGE_ACTIONS = {
+  react: (room, message, button) => chat.toggleReaction(room, message, button.value),
+
+  edit(room, message) {
+    setDraft({ editing: message }, message.payload.text);
+    $("text").focus();
+  },
+
+  async delete(room, message) {
+    if (confirm("Delete this message for everyone?")) await chat.delete(room, message);
+  },
+
+  async download(room, { payload: { file } }) {
+    const href = URL.createObjectURL(await chat.download(file));
+    Object.assign(document.createElement("a"), { href, download: file.name }).click();
+    URL.revokeObjectURL(href);
+  },
+};
+
+$("messages").onclick = handler(async (event) => {
+  const button = event.target.closest("[data-action]");
+  if (!button) return;
+  const room = openRoom();
+  const seq = Number(button.closest("article").dataset.seq);
+  const message = chat.messages(room).find((one) => one.message_seq === seq);
+  await MESSAGE_ACTIONS[button.dataset.action](room, message, button);
+});
+
+// The composer
+
+function setDraft(next, text = $("text").value) {
+  draft = next;
+  $("text").value = text;
+  $("file").value = "";
+  $("draft").hidden = !draft.editing && !draft.file;
+  $("draft-note").textContent = draft.editing ? "Editing your message" : draft.file?.name;
+  $("attach").disabled = !!draft.editing;
+}
+
+/** After an error, the draft stays. If the user sends it again unchanged, it has the same key, and is stored once. */
+async function submitDraft(room, current, text) {
+  if (current.editing) return chat.edit(room, current.editing, text);
+  if (current.outgoing?.payload.text !== text) {
+    const file = current.file && (await chat.upload(room, current.file));
+    current.outgoing = { payload: { text, file }, key: crypto.randomUUID() };
+  }
+  await chat.send(room, current.outgoing.payload, current.outgoing.key);
+  $("messages").scrollTop = $("messages").scrollHeight;
+}
+
+$("composer").onsubmit = handler(async () => {
+  const current = draft;
+  const text = $("text").value.trim();
+  const hasFile = current.file || current.editing?.payload.file;
+  if ($("send").disabled || (!text && !hasFile)) return;
+  $("send").disabled = $("text").readOnly = true;
+  try {
+    await submitDraft(openRoom(), current, text);
+    if (draft === current) setDraft({}, "");
+  } finally {
+    $("send").disabled = $("text").readOnly = false;
+  }
+});
+
+$("text").onkeydown = (event) => {
+  if (event.key === "Escape") $("cancel-draft").click();
+  if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
+  event.preventDefault();
+  $("composer").requestSubmit();
+};
+$("attach").onclick = () => $("file").click();
+$("file").onchange = () => setDraft({ file: $("file").files[0] });
+$("cancel-draft").onclick = () => setDraft({}, draft.editing ? "" : $("text").value);
+
+// Rooms
+
+/** room: null for a new one. */
+function showRoomDialog(room) {
+  const form = $("room-form");
+  form.elements.room.value = room?.name ?? "";
+  $("member-choices").replaceChildren(...view.memberChoices(chat, room));
+  form.onsubmit = handler(async () => {
+    $("room-dialog").close();
+    location.hash = await chat.saveRoom(room, form.elements.room.value, new FormData(form).getAll("member"));
+  });
+  $("room-dialog").showModal();
+}
+
+$("new-room").onclick = () => showRoomDialog(null);
+$("change-room").onclick = () => showRoomDialog(openRoom());
+$("cancel-room").onclick = () => $("room-dialog").close();
+
+// The session
+
+$("sign-in").onsubmit = handler(async () => {
+  const { user, password } = $("sign-in").elements;
+  await signIn(user.value, password.value);
+  location.reload();
+});
+
+$("sign-out").onclick = handler(async () => {
+  await Saved.destroy();
+  await signOut();
+  location.replace("/");
+});
+
+navigator.serviceWorker.register("worker.js").catch((error) => console.warn("the page will not load offline:", error));
+render();
+await chat.run();
+await Saved.destroy(); // the session has ended, so the device keeps no message
+if (chat.team) location.reload();
+else $("sign-in").hidden = false;
