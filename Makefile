@@ -76,7 +76,8 @@ NEED_net := wire sys raft base
 NEED_node := certificate text net msg store raftlog raft wire sys base
 NEED_http := snapshot text node certificate net msg store raftlog raft wire sys base
 NEED_client := text sys base
-NEED_ctl := snapshot wire raft certificate client text sys base
+# ctl uses only the code of msg and store that checks the rows of a backup, and so does not load RocksDB.
+NEED_ctl := snapshot msg store wire raft certificate client text sys base
 NEED_bench := client text sys base
 NEED_config := text sys base
 NEED_restore := snapshot msg store raftlog wire raft sys base
@@ -125,7 +126,7 @@ HARDEN = $(call once,HARDEN,$(call accepted,-D_FORTIFY_SOURCE=2 -fstack-protecto
              -fcf-protection=full -mbranch-protection=standard) -fPIE)
 PLAIN_FLAGS = $(OPTIMIZE) $(HARDEN)
 BUILD_FLAGS = $(PLAIN_FLAGS)
-LINK_FLAGS = -pie -Wl,-z,relro,-z,now,-z,noexecstack
+LINK_FLAGS = -pie -Wl,-z,relro,-z,now,-z,noexecstack,--as-needed
 ifneq ($(SANITIZE),)
 # Reports need no more than line numbers.
 BUILD_FLAGS := -O1 -g1 -fno-omit-frame-pointer -fsanitize=$(SANITIZE) -fno-sanitize-recover=all

@@ -420,8 +420,7 @@ paths:
         Seq, id, sender and timestamp stay. The old payload is purged like a deleted message, and `delete_id` gives its
         state and its certificate. The token needs the roles `write` and `delete` for the channel. After a 504, repeat
         the request. Errors: 404 `seq_not_found`; 410 `seq_deleted`; 412 `version_mismatch`, with the present `version`;
-        403 `user_blocked` if the sender of the message is blocked; 423 `held`. A restore deletes a message that was edited after
-        its backup, because the journal has no payloads.
+        403 `user_blocked` if the sender of the message is blocked; 423 `held`.
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
@@ -1962,20 +1961,24 @@ paths:
       operationId: getSnapshot
       tags:
       - admin
-      summary: Returns a backup or a journal, for `lethed restore`.
+      summary: Returns a full or a differential backup, for `lethed restore`.
       description: >-
         The token needs the role `admin`, and `read` for all channels. The snapshot has every write and delete that was
         acknowledged before the request, and no deleted message. Without `slot`, the node must hold all slots (409 otherwise).
         `lethectl backup` works with any cluster, and continues if a node fails. If a slot cannot be read after the reply has
         begun, the connection is closed before the end of the body. `lethectl backup verify` checks a saved reply.
       parameters:
-      - name: journal
+      - name: since
         in: query
-        description: Leaves out the messages. A restore uses a journal to repeat the deletes after a backup.
+        description: >-
+          Makes the backup differential: it has only the messages that were stored or edited after this log index. Give the
+          slot's index in the full backup (`log_indexes` of `lethectl backup verify -o json`). Needs `slot`. 409 if the slot has
+          not reached this index.
         schema:
-          type: boolean
-          default: false
-        example: true
+          type: integer
+          format: int64
+          minimum: 0
+        example: 1
       - name: slot
         in: query
         description: Only this slot; 503 if the node does not hold it. The replies for all slots, requested and joined in order, are a snapshot.

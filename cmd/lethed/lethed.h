@@ -32,7 +32,7 @@ int lethed_print(struct buf *text);
 int lethed_dump(int argc, char **argv);
 /* lethed token: creates a token and its line for auth.tokens_file. */
 int lethed_token(int argc, char **argv);
-/* lethed restore: creates the data directory of a new cluster from backups, journals and other data directories. */
+/* lethed restore: creates the data directory of a new cluster from backups and other data directories. */
 int lethed_restore(int argc, char **argv);
 
 #endif

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* lethed restore: the command line of src/restore. It shows up to which time the sources contain deletes and
- * messages, and asks for confirmation before it writes. */
+/* lethed restore: the command line of src/restore. It shows up to which time the sources reach, asks for
+ * confirmation before it writes, and then says that the result is complete or lists what is lost. */
 #include "lethed.h"
-#include "node/node.h"
 #include "restore/restore.h"
 #include "sys/clock.h"
 #include "sys/random.h"
+#include "text/number.h"
+#include "wire/level.h"
 
 #include <inttypes.h>
 #include <signal.h>
@@ -23,6 +24,9 @@ struct arguments {
     const char *data_dir;
     uint64_t node_id, seq_margin;
     bool accepts_missing, is_yes;
+    bool has_undo;
+    struct msg_undo undo;
+    uint64_t shown_ms; /* when the progress was last shown */
 };
 
 static volatile sig_atomic_t is_interrupted;
@@ -41,16 +45,31 @@ static enum err add_path(const struct flag *flag, const char *text, struct why *
     return OK;
 }
 
+static enum err set_undo(const struct flag *flag, const char *text, struct why *why)
+{
+    struct arguments *arguments = flag->target;
+    uint64_t slot, index;
+    if (arguments->has_undo || text[0] == '\0')
+        return why_set(why, ERR_BAD_PARAMETER, "--undo takes the id of one delete or job");
+    arguments->has_undo = true;
+    if (number_parse_pair(bytes_of_string(text), UINT64_MAX, &slot, &index) && slot <= UINT32_MAX)
+        arguments->undo = (struct msg_undo){.slot = (uint32_t)slot, .index = index};
+    else
+        arguments->undo = (struct msg_undo){.job = bytes_of_string(text)};
+    return OK;
+}
+
 /* Parses the command line. The result and *ret_code are those of subcommand_parse. Arguments that are not flags are
  * sources too, so that a shell pattern such as backups/x-* can follow --from. */
 static bool parse(int argc, char **argv, struct arguments *to, int *ret_code)
 {
     /* clang-format off */
     const struct flag flags[] = {
-        FLAG("from", 0, TEXT, to, "SOURCE", "a backup, a journal, the data directory of a stopped node, or - for standard input", .set = add_path),
+        FLAG("from", 0, TEXT, to, "SOURCE", "a full or differential backup, the data directory of a stopped node, or - for standard input", .set = add_path),
         FLAG("data-dir", 0, TEXT, &to->data_dir, "NEW", "data directory to create, or an empty one to fill"),
         FLAG("yes", 'y', SWITCH, &to->is_yes, NULL, "do not ask for confirmation"),
-        FLAG("accept-missing-slots", 0, SWITCH, &to->accepts_missing, NULL, "leave slots empty if no source has their messages"),
+        FLAG("accept-missing-slots", 0, SWITCH, &to->accepts_missing, NULL, "restore even if slots or messages are missing or damaged in the sources; the losses are listed"),
+        FLAG("undo", 0, TEXT, to, "ID", "take back this delete or job, and keep all other deletes", .set = set_undo),
         FLAG("seq-margin", 0, NUMBER, &to->seq_margin, "N", "skip N seqs in each channel, so that no lost seq is used again (default: 1000000)", .min = 1, .max = INT64_MAX / 4),
         FLAG("node-id", 0, NUMBER, &to->node_id, "N", "id of the new node (default: 1)", .min = 1, .max = UINT16_MAX),
     };
@@ -60,10 +79,10 @@ static bool parse(int argc, char **argv, struct arguments *to, int *ret_code)
     const struct subcommand command = {
         "usage: lethed restore --from SOURCE... --data-dir NEW [FLAG ...]\n\n"
         "Creates the data directory of a new cluster of one node. For each slot, the newest source decides what\n"
-        "exists, and the newest source with messages supplies them.\n",
+        "exists, and any source may supply a message. The result is complete up to a time, or its losses are listed.\n",
         flags, ARRAY_LEN(flags), &words};
     struct why why = {0};
-    *to = (struct arguments){.node_id = 1, .seq_margin = RESTORE_SEQ_MARGIN};
+    *to = (struct arguments){.node_id = 1, .seq_margin = RESTORE_SEQ_MARGIN, .shown_ms = clock_mono_ms()};
     if (!subcommand_parse(&command, argc, argv, ret_code))
         return false;
     enum err err = to->paths_count > 0 && to->data_dir != NULL && to->data_dir[0] != '\0'
@@ -98,10 +117,11 @@ static bool on_progress(enum restore_phase phase, uint32_t slot, uint32_t slot_c
 {
     static const char *const verbs[] = {
         [RESTORE_SURVEYING] = "verifying", [RESTORE_WRITING] = "writing", [RESTORE_CHECKING] = "checking"};
-    uint64_t *shown_ms = arg, now_ms = clock_mono_ms();
-    if (now_ms - *shown_ms >= PROGRESS_MS) {
+    struct arguments *arguments = arg;
+    uint64_t now_ms = clock_mono_ms();
+    if (now_ms - arguments->shown_ms >= PROGRESS_MS) {
         fprintf(stderr, "%s slot %u of %u\n", verbs[phase], slot + 1, slot_count);
-        *shown_ms = now_ms;
+        arguments->shown_ms = now_ms;
     }
     return !is_interrupted;
 }
@@ -112,32 +132,51 @@ static void on_warning(const char *text, void *arg)
     fprintf(stderr, "lethed restore: warning: %s\n", text);
 }
 
-static void print_times(struct restore_times known)
+struct time_text {
+    char text[CLOCK_TEXT_SIZE];
+};
+
+static struct time_text time_text(uint64_t time_ms)
 {
-    char deletes[CLOCK_TEXT_SIZE], messages[CLOCK_TEXT_SIZE];
-    clock_format(known.deletes_ms, deletes);
-    clock_format(known.messages_ms, messages);
-    printf("Deletes are known up to %s. Later deletes may be undone.\n"
-           "Messages are known up to %s. Later messages may be lost.\n",
-           deletes, messages);
+    struct time_text ret;
+    clock_format(time_ms, ret.text);
+    return ret;
+}
+
+static const char *plural(uint64_t count)
+{
+    return count == 1 ? "" : "s";
+}
+
+/* Prints a line such as "Lost: no source has slots 1, 4-6." */
+static void print_slots(const char *text, const struct ranges *slots)
+{
+    printf("%s slot%s ", text, slots->count == 1 && slots->items[0].start == slots->items[0].end ? "" : "s");
+    for (size_t i = 0; i < slots->count; i++) {
+        printf("%s%" PRIu64, i == 0 ? "" : ", ", slots->items[i].start);
+        if (slots->items[i].end > slots->items[i].start)
+            printf("-%" PRIu64, slots->items[i].end);
+    }
+    printf(".\n");
 }
 
 static void print_plan(const struct restore_plan *plan)
 {
-    char now[CLOCK_TEXT_SIZE];
-    clock_format(clock_wall_ms(), now);
-    print_times(plan->known);
-    printf("This machine's time is %s. What has expired by then is deleted when the node starts.\n", now);
-    if (plan->missing_count > 0)
-        printf("%u of %u slots stay without messages.\n", plan->missing_count, plan->slot_count);
-    (void)fflush(stdout);
+    printf("Messages and deletes are known up to %s. Later messages may be lost, and later deletes may be undone.\n"
+           "This machine's time is %s. What has expired by then is deleted when the node starts.\n",
+           time_text(plan->known_ms).text, time_text(clock_wall_ms()).text);
 }
 
-/* Asks for confirmation. If standard input is a source, the answer is read from /dev/tty. */
+/* Asks for confirmation, unless --yes was given. If standard input is a source, the answer is read from /dev/tty. */
 static enum err confirm(const struct arguments *arguments, struct why *why)
 {
     char line[16] = "";
-    FILE *terminal = arguments->reads_input ? fopen("/dev/tty", "re") : isatty(STDIN_FILENO) == 1 ? stdin : NULL;
+    FILE *terminal = isatty(STDIN_FILENO) == 1 ? stdin : NULL;
+    (void)fflush(stdout);
+    if (arguments->is_yes)
+        return OK;
+    if (arguments->reads_input)
+        terminal = fopen("/dev/tty", "re");
     if (terminal == NULL)
         return why_set(why, ERR_BAD_PARAMETER, "there is no terminal to ask on: use --yes to restore");
     fprintf(stderr, "Restore into '%s'? [y/N] ", arguments->data_dir);
@@ -148,15 +187,70 @@ static enum err confirm(const struct arguments *arguments, struct why *why)
     return is_yes ? OK : why_set(why, ERR_INTERRUPTED, "not confirmed");
 }
 
+static void print_losses(const struct restore_report *report)
+{
+    if (report->empty_slots.count > 0)
+        print_slots("Lost: all channels of", &report->empty_slots);
+    for (uint32_t i = 0; i < report->outdated_count; i++)
+        printf("Lost: the messages and deletes of slot %u after %s, because its newest source is damaged.\n",
+               report->outdated[i].slot, time_text(report->outdated[i].known_ms).text);
+    for (const struct restore_lost_channel *lost = report->lost; lost != report->lost + report->lost_count; lost++)
+        printf("Lost: %" PRIu64 " message%s of channel %u/%.*s in slot %u.\n", lost->count, plural(lost->count),
+               lost->channel.type, (int)lost->channel.id.len, (const char *)lost->channel.id.data, lost->slot);
+}
+
+/* Prints a text of a client without control characters. */
+static void print_plain(struct bytes text)
+{
+    for (size_t i = 0; i < text.len; i++)
+        putchar(text.data[i] < ' ' || text.data[i] == 0x7f ? '?' : text.data[i]);
+}
+
+static void print_undo(const struct restore_report *report)
+{
+    printf("The undo brings back %" PRIu64 " of %" PRIu64 " deleted message%s.\n", report->returned, report->undone,
+           plural(report->undone));
+    if (report->returned < report->undone)
+        printf("The others are in no source from before the delete, another delete or an edit covers them, or their\n"
+               "senders are blocked.\n");
+    if (report->later_jobs_count > 0)
+        printf(
+            "These jobs ended after the delete, and have not seen the messages that are back. You must repeat them:\n");
+    for (uint32_t i = 0; i < report->later_jobs_count; i++) {
+        const struct restore_later_job *job = &report->later_jobs[i];
+        printf("  ");
+        print_plain(job->id);
+        printf("  %s  ", time_text(job->began_ms).text);
+        print_plain(job->reason.len > 0 ? job->reason : bytes_of_string("(no reason)"));
+        printf("\n");
+    }
+}
+
+/* Decides whether the restore may finish, now that its losses are known. */
+static enum err on_report(const struct restore_report *report, void *arg, struct why *why)
+{
+    const struct arguments *arguments = arg;
+    print_losses(report);
+    if (restore_has_losses(report) && !arguments->accepts_missing)
+        return why_set(
+            why, ERR_UNREADY,
+            "the sources are incomplete or damaged: add another backup or the directory of a node, or accept "
+            "the listed losses with --accept-missing-slots");
+    if (arguments->has_undo)
+        print_undo(report);
+    return report->later_jobs_count > 0 ? confirm(arguments, why) : OK;
+}
+
 static void print_report(const struct arguments *arguments, const struct restore_target *target,
                          const struct restore_report *report)
 {
-    printf("Restored %" PRIu64 " message%s in %" PRIu64 " channel%s into '%s'.\n", report->counts.messages,
-           report->counts.messages == 1 ? "" : "s", report->counts.channels, report->counts.channels == 1 ? "" : "s",
-           arguments->data_dir);
-    if (report->counts.dropped > 0)
-        printf("Left out %" PRIu64 " message%s that the journal knows as deleted or edited.\n", report->counts.dropped,
-               report->counts.dropped == 1 ? "" : "s");
+    printf("Restored %" PRIu64 " message%s in %" PRIu64 " channel%s into '%s'.\n", report->messages,
+           plural(report->messages), report->channels, plural(report->channels), arguments->data_dir);
+    if (restore_has_losses(report))
+        printf("The restore is incomplete. Apart from the losses above, it reaches up to %s.\n",
+               time_text(report->known_ms).text);
+    else
+        printf("The restore is complete up to %s.\n", time_text(report->known_ms).text);
     if (report->spread.jobs_cancelled > 0)
         printf("%u jobs had not reached all slots of the sources, and are now cancelled: see 'lethectl job list', and "
                "repeat them.\n",
@@ -167,39 +261,28 @@ static void print_report(const struct arguments *arguments, const struct restore
            cluster_identity_text(&target->cluster).text, report->spread.seq_base);
 }
 
-/* Whether deletes_ms or messages_ms of `a` is more than a second before the same field of `b`. The tolerance is
- * needed because the slots of a snapshot come from several nodes. */
-static bool is_earlier(struct restore_times a, struct restore_times b)
-{
-    enum { SKEW_MS = 1000 };
-    return a.deletes_ms + SKEW_MS < b.deletes_ms || a.messages_ms + SKEW_MS < b.messages_ms;
-}
-
 static enum err run(const struct arguments *arguments, struct restore *restore, struct why *why)
 {
     const struct restore_plan *plan = restore_plan(restore);
-    if (plan->missing_count > 0 && !arguments->accepts_missing)
-        return why_set(
-            why, ERR_UNREADY,
-            "no source has the messages of %u of %u slots, such as slot %u: add a backup or the directory of "
-            "another node, or use --accept-missing-slots",
-            plan->missing_count, plan->slot_count, plan->first_missing);
+    if (plan->missing.count > 0)
+        print_slots("Neither a full backup nor a data directory has", &plan->missing);
+    if (plan->missing.count > 0 && !arguments->accepts_missing)
+        return why_set(why, ERR_UNREADY,
+                       "slots are missing: add a full backup or the directory of another node, or use "
+                       "--accept-missing-slots");
     print_plan(plan);
-    enum err err = arguments->is_yes ? OK : confirm(arguments, why);
+    enum err err = confirm(arguments, why);
     if (err != OK)
         return err;
-    struct restore_report report;
+    struct restore_report report = {0};
     struct restore_target target = {
         arguments->node_id, random_u64(), {.began_ms = clock_wall_ms()}, arguments->seq_margin};
     random_fill(target.cluster.id, sizeof(target.cluster.id));
     catch_signals();
     err = restore_into(restore, arguments->data_dir, &target, &report, why);
-    if (err == OK && is_earlier(report.known, plan->known)) {
-        printf("Warning: a snapshot has slots that are older than its first one. These times are right:\n");
-        print_times(report.known);
-    }
     if (err == OK)
         print_report(arguments, &target, &report);
+    restore_report_done(&report);
     return err;
 }
 
@@ -208,14 +291,17 @@ int lethed_restore(int argc, char **argv)
     struct arguments arguments;
     struct restore_source sources[RESTORE_SOURCES_MAX];
     struct restore *restore = NULL;
-    struct node_options own;
     struct why why = {0};
     int code = LETHED_OK;
-    uint64_t shown_ms = clock_mono_ms();
     if (!parse(argc, argv, &arguments, &code))
         return code;
-    node_options_init(&own);
-    struct restore_options options = {sources, 0, own.feature_level, on_progress, on_warning, &shown_ms};
+    struct restore_options options = {.sources = sources,
+                                      .feature_level = wire_feature_level(),
+                                      .undo = arguments.has_undo ? &arguments.undo : NULL,
+                                      .on_progress = on_progress,
+                                      .on_warning = on_warning,
+                                      .on_report = on_report,
+                                      .arg = &arguments};
     enum err err = restore_check_dir(arguments.data_dir, &why);
     for (; err == OK && options.sources_count < arguments.paths_count; options.sources_count++)
         err = restore_open_source(arguments.paths[options.sources_count], &sources[options.sources_count], &why);
@@ -228,6 +314,7 @@ int lethed_restore(int argc, char **argv)
         restore_close_source(&sources[i]);
     if (err == OK)
         return LETHED_OK;
+    (void)fflush(stdout);
     fprintf(stderr, "lethed restore: %s\nlethed restore: nothing was restored\n", why.text);
     return err == ERR_BAD_PARAMETER ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
 }

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Sends a backup of the cluster to a bucket, encrypted.
+# Sends a full backup of the cluster to a bucket, encrypted.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -55,11 +55,11 @@ spec:
                 secretName: lethe-tls
                 items: [{key: ca.crt, path: ca.crt}]
 ---
-# Replaces the journal in the bucket. It tells a restore what was deleted after the backup.
+# Replaces the differential backup in the bucket. It has all changes since the latest full backup.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: lethe-journal
+  name: lethe-differential
 spec:
   schedule: "*/5 * * * *"
   concurrencyPolicy: Forbid
@@ -70,7 +70,7 @@ spec:
       activeDeadlineSeconds: 1800
       template:
         metadata:
-          labels: {app.kubernetes.io/name: lethe, app.kubernetes.io/component: journal}
+          labels: {app.kubernetes.io/name: lethe, app.kubernetes.io/component: differential}
         spec:
           restartPolicy: Never
           enableServiceLinks: false
@@ -85,7 +85,7 @@ spec:
             - name: offsite
               image: lethe:latest
               imagePullPolicy: IfNotPresent
-              command: [/usr/share/lethe/ops/offsite, journal]
+              command: [/usr/share/lethe/ops/offsite, differential]
               args: [--backups, $(BACKUPS), --keys, $(KEYS), --recipient, $(RECIPIENT)]
               envFrom:
                 - secretRef: {name: lethe-backup}

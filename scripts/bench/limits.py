@@ -4,7 +4,7 @@
 
     scripts/bench/limits.py [overload] [greedy] [failover] [idle] [start] [deletes] [erasure] [purge] [users] [backlog] [blocks]
                             [memory] [slow-reads] [restart] [sync] [readers] [nine] [feed] [stalled] [expiry] [holds] [backup]
-                            [--quick | --scale PART] [--json FILE] [--store DIR]
+                            [idle-backup] [--quick | --scale PART] [--json FILE] [--store DIR]
 
 overload   the maximum rate, then 0.9, 2 and 10 times that rate on a fixed schedule with clients that respect
            Retry-After, and 1,024 clients that do not: accepted and refused requests, latency, memory
@@ -33,8 +33,9 @@ expiry     how late messages go: on an idle cluster (at most 5 s), and when 100,
            60 s), by max_age, ttl and max_idle; CPU time while nothing is due in them, without and with a rule
 holds      CPU time of an idle node with 100,000 held channels whose messages have expired, beside one without hold and expiry;
            after the hold is lifted, how long expiry needs, and how late it is in other channels
-backup     one node with a chat of 1 and 4 million messages: size, CPU time and memory of a backup, a journal and a restore, and
-           the latency of sends without and beside a backup
+backup     one node with a chat of 1 and 4 million messages, then 1 % more with edits and deletes: size, CPU time and memory of a
+           full and a differential backup and of a restore, and the latency of sends without and beside a backup to the node's disk
+idle-backup  size and CPU time of a differential backup of a million idle channels
 
 --quick does a tenth of the work. `make bench-limits ARGS=...` first builds what is needed.
 """
@@ -791,43 +792,72 @@ def usage_of(*words):
     return usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024
 
 
-def backup(report, scale):
-    with Nodes(count=1) as cluster, tempfile.TemporaryDirectory(prefix="bench-backup-") as folder:
-        stored = 0
+def write_backup(cluster, path, *flags):
+    """Returns the CPU time of the node and of lethectl, and the size of the file in MiB."""
+    before = sum(cluster.cpu_s())
+    cpu_s, _ = usage_of(lib.LETHECTL, "backup", "--quiet", "--file", path, *flags, "--server", cluster.servers())
+    return cpu_s + sum(cluster.cpu_s()) - before, os.path.getsize(path) / 2**20
 
-        def write(kind):
-            before = sum(cluster.cpu_s())
-            cpu_s, _ = usage_of(lib.LETHECTL, kind, "--file", f"{folder}/{kind}", "--server", cluster.servers())
-            return cpu_s + sum(cluster.cpu_s()) - before, os.path.getsize(f"{folder}/{kind}") / 2**20
+
+def change_chat(cluster, stored, count):
+    """Adds `count` messages. Then deletes and edits a tenth as many each, among all messages."""
+    cluster.chat("-c", 8, "-b", 100, "-n", count // 100, "--stored", stored)
+    cluster.chat("-c", 8, "-n", count // 10, "--mix", "delete=100", "--stored", stored + count)
+    node = cluster.node(1)
+    rooms = ask(node, "/v1/channels?limit=1000", timeout=60)["channels"]
+    for room in random.Random(1).choices(rooms, k=count // 10):
+        path = f"/v1/channels/{room['channel_type']}/{room['channel_id']}/messages/{random.randint(1, room['last_seq'])}"
+        reply = node.ask("PUT", path, {"payload": f"corrected {random.random()}", "expected_version": 1})
+        lib.check(reply.status in (200, 410, 412), reply)  # the message may be deleted or edited already
+
+
+def backup(report, scale):
+    with Nodes(count=1) as cluster, tempfile.TemporaryDirectory(prefix="bench-backup-", dir=cluster.directory) as folder:
+        stored, full, differential = 0, f"{folder}/full", f"{folder}/differential"
         for count in (round(1e6 * scale), round(4e6 * scale)):
-            cluster.chat("-c", 8, "-b", 1000, "-n", (count - stored) // 1000, "--stored", stored)
-            stored = count
+            batches = (count - stored) // 1000
+            cluster.chat("-c", 8, "-b", 1000, "-n", batches, "--stored", stored)
+            stored += 1000 * batches
             cluster.flush()
             cluster.settle_tables()
             before = cluster.largest_mib()
             with beside(cluster.largest_mib, 0.1) as sizes:
-                (backup_s, backup_mib), (journal_s, journal_mib) = write("backup"), write("journal")
-            show(report, f"backup: {count:,} messages", cpu_s=backup_s, mib=backup_mib,
-                 times_the_tables=backup_mib * 2**20 / cluster.disk_bytes()[0], node_grows_mib=max(sizes) - before)
-            show(report, f"backup: {count:,}, journal", cpu_s=journal_s, mib=journal_mib, percent=100 * journal_mib / backup_mib)
-            cpu_s, largest_mib = usage_of(lib.LETHED, "restore", "--from", f"{folder}/backup", f"{folder}/journal",
-                                          "--data-dir", f"{folder}/{count}", "--yes")
+                full_s, full_mib = write_backup(cluster, full, "--manifest", f"{folder}/manifest")
+            show(report, f"backup: {count:,}, full", cpu_s=full_s, mib=full_mib,
+                 times_the_tables=full_mib * 2**20 / cluster.disk_bytes()[0], node_grows_mib=max(sizes) - before)
+            change_chat(cluster, stored, count // 100)
+            stored += count // 10000 * 100
+            cpu_s, mib = write_backup(cluster, differential, "--since", f"{folder}/manifest")
+            show(report, f"backup: {count:,}, differential", cpu_s=cpu_s, mib=mib, cpu_percent=100 * cpu_s / full_s,
+                 size_percent=100 * mib / full_mib)
+            cpu_s, largest_mib = usage_of(lib.LETHED, "restore", "--from", full, differential, "--data-dir", f"{folder}/new", "--yes")
             show(report, f"backup: {count:,}, restore", cpu_s=cpu_s, largest_mib=largest_mib)
-
-        def discard():  # backups belong on another machine: their files must not occupy the node's disk
-            return usage_of(lib.LETHECTL, "backup", "--quiet", "--server", cluster.servers())
+            shutil.rmtree(f"{folder}/new")
         p99_ms = {False: [], True: []}
         for turn, is_beside in enumerate((False, True) * 3):
-            with beside(discard, 0.1) if is_beside else contextlib.nullcontext():
+            with beside(lambda: write_backup(cluster, full), 0.1) if is_beside else contextlib.nullcontext():
                 got = cluster.chat("-r", 2000, "-n", 20000, "--stored", stored + 20000 * turn)
             p99_ms[is_beside].append(latency(got)["p99_ms"])
         alone_ms, beside_ms = map(statistics.median, p99_ms.values())
         show(report, "backup: p99 of 2,000 sends/s", alone_ms=alone_ms, beside_ms=beside_ms, times=beside_ms / alone_ms)
 
 
+def idle_backup(report, scale):
+    count = round(1e6 * scale)
+    with Nodes(count=1) as cluster, tempfile.TemporaryDirectory(prefix="bench-backup-") as folder:
+        write_channels(cluster.node(1), 2, count)
+        cluster.flush()
+        cluster.settle_tables()
+        full_s, full_mib = write_backup(cluster, f"{folder}/full", "--manifest", f"{folder}/manifest")
+        cpu_s, mib = write_backup(cluster, f"{folder}/differential", "--since", f"{folder}/manifest")
+        show(report, f"backup: {count:,} idle channels", full_cpu_s=full_s, full_mib=full_mib, differential_cpu_s=cpu_s,
+             differential_mib=mib)
+
+
 PARTS = {"overload": overload, "greedy": greedy, "failover": failover, "idle": idle, "start": start, "deletes": deletes, "erasure": erasure, "purge": purge, "users": users,
          "backlog": backlog, "blocks": blocks, "memory": memory, "slow-reads": slow_reads, "restart": restart, "sync": sync,
-         "readers": readers, "nine": nine, "feed": feed, "stalled": stalled, "expiry": expiry, "holds": holds, "backup": backup}
+         "readers": readers, "nine": nine, "feed": feed, "stalled": stalled, "expiry": expiry, "holds": holds, "backup": backup,
+         "idle-backup": idle_backup}
 
 
 def main():

@@ -5,7 +5,7 @@ $(BUILD)/tools/kinds: $(PLAIN)/tests/tools/kinds.o $(call archives,store $(NEED_
 	$(call link,store $(NEED_store))
 
 .PHONY: formats-check formats-sample
-formats-check: all $(BUILD)/tools/preload.so ## read the data directories, backups, journals and certificates of all releases (T=name)
+formats-check: all $(BUILD)/tools/preload.so ## read the data directories, backups and certificates of all releases (T=name)
 	$(Q)$(RUN_SUITE).formats.run $(T)
 
 formats-sample: all $(BUILD)/tools/kinds $(BUILD)/tools/preload.so ## write this data for the current version (REPLACE=1 until it is released)

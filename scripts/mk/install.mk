@@ -69,7 +69,7 @@ install-check: man ## test install and uninstall in an empty folder
 # ---- the same source with another version and a higher feature level, for testing upgrades; only files
 # that depend on them are compiled again ----
 NEXT_VERSION ?= $(VERSION)+next
-NEXT_FEATURE_LEVEL ?= $(shell expr $$(sed -n 's/.*NODE_FEATURE_LEVEL = \([0-9]*\).*/\1/p' src/node/node.h) + 1)
+NEXT_FEATURE_LEVEL ?= $(shell expr $$(sed -n 's/.*WIRE_FEATURE_LEVEL = \([0-9]*\).*/\1/p' src/wire/level.h) + 1)
 NEXT_FILES := $(shell grep -lE 'LETHE_(VERSION|FEATURE_LEVEL)' src/*/*.c src/*/*/*.c cmd/*/*.c)
 next_needs = $(foreach file,$(NEXT_FILES),$(if $(filter $(firstword $(subst /, ,$(patsubst src/%,%,$(file)))),$(NEED_$(1))),$(file))) \
              $(wildcard cmd/$(1)/*.c)

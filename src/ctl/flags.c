@@ -8,6 +8,13 @@
 
 enum { DAY_MS = 24 * 3600 * 1000 };
 
+static enum err set_file(const struct flag *flag, const char *text, struct why *why)
+{
+    (void)why;
+    *(const char **)flag->target = strcmp(text, "-") == 0 ? NULL : text;
+    return OK;
+}
+
 void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
 {
     /* clang-format off */
@@ -30,11 +37,12 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("recent", 0, SWITCH, &flags->is_recent, NULL, "order by the last message, the latest first; needs --channel-prefix"),
         FLAG("no-empty", 0, SWITCH, &flags->omits_empty, NULL, "leave out channels without messages; needs --channel-prefix"),
         FLAG("slot", 0, NUMBER, &flags->slot, "N", "only this slot", .max = 4095, .is_given = &flags->has_slot),
-        FLAG("since", 0, TEXT, &flags->since, "TIME", "start at this time: RFC 3339, milliseconds since 1970, or -1h"),
+        FLAG("since", 0, TEXT, &flags->since, "TIME|FILE", "start at this time: RFC 3339, milliseconds since 1970, or -1h; with backup, at this full backup or its manifest"),
         FLAG("until", 0, TEXT, &flags->until, "TIME", "end at this time, in the same forms"),
         FLAG("all", 0, SWITCH, &flags->is_all, NULL, "all slots, channels or messages; with deletes, also expiries and edits"),
         FLAG("ready", 0, SWITCH, &flags->is_ready, NULL, "check that the servers are ready for requests, not only alive"),
-        FLAG("file", 'f', TEXT, &flags->file, "FILE", "write to this file"),
+        FLAG("file", 'f', TEXT, &flags->file, "FILE", "write to this file; - is standard output", .set = set_file),
+        FLAG("manifest", 0, TEXT, &flags->manifest, "FILE", "also write a small description of the backup to this file, for --since"),
         FLAG("from-uid", 0, TEXT, &flags->from_uid, "UID", "sender of the new message, or of the messages to select"),
         FLAG("client-msg-no", 0, TEXT, &flags->client_msg_no, "NO", "idempotency key: a message with the same NO is stored once"),
         FLAG("expected-last-seq", 0, NUMBER, &flags->expected_last_seq, "SEQ", "store only if SEQ is the channel's last seq", .is_given = &flags->has_expected_last_seq),

@@ -1,75 +1,105 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads the rows of a slot for a backup or a journal, and builds a slot from such rows in a restore.
+ * Reads the rows of a slot for a backup, checks them, and builds a slot from such rows in a restore.
  *
- * A backup has the rows of a full install (install.h). A journal has no messages: for an edited message it has only
- * the seq and the log index of the edit, and it has only the delete records and dedup rows that concern deletes
- * requested by clients. `rows` are encoded as in a chunk (wire/chunk.h). Rows from a file are not trusted. All
- * functions can return ERR_CORRUPT and ERR_DISK_FAILED. Thread: each object is used by one thread at a time.
+ * The rows begin with the catalog, which says what exists: the values of the slot, the channels, their deleted ranges,
+ * the delete log, the index of edited messages, dedup rows, users and jobs. The messages follow. A differential backup
+ * leaves out what its full backup still has right: older messages, their dedup rows, and the records of older expiries
+ * and edits. `rows` are encoded as in a chunk (wire/chunk.h). Rows from a file are not trusted. All functions can
+ * return ERR_CORRUPT and ERR_DISK_FAILED. Thread: each object is used by one thread at a time.
  */
 #ifndef MSG_SNAPSHOT_H
 #define MSG_SNAPSHOT_H
 
 #include "msg/msg.h"
 #include "raft/types.h"
+#include "wire/snapshot_rows.h"
 
 /* ---- reading a slot (read.c) ---------------------------------------------------------------------- */
 struct msg_snapshot;
 
 struct msg_snapshot_info {
     struct raft_pos applied;
-    uint64_t messages, channels; /* returned so far */
+    struct snapshot_counts counts; /* of the rows returned so far */
 };
 
 /*
  * Takes a snapshot of the store. Close it soon, because it keeps removed rows on disk, and close it before the store.
- * Errors: ERR_UNREADY  an install is replacing the slot
+ * since: as in struct snapshot_scope.
+ * Errors: ERR_UNREADY   an install is replacing the slot
+ *         ERR_CONFLICT  since is above the applied index
  */
-MUST_USE enum err msg_snapshot_open(struct msg *msg, uint32_t slot, bool is_journal, struct msg_snapshot **ret,
+MUST_USE enum err msg_snapshot_open(struct msg *msg, uint32_t slot, uint64_t since, struct msg_snapshot **ret,
                                     struct why *why);
 void msg_snapshot_close(struct msg_snapshot *snapshot); /* NULL is allowed */
 const struct msg_snapshot_info *msg_snapshot_info(const struct msg_snapshot *snapshot);
 /* Returns the next rows: about 256 KiB or one large row, possibly none. They are valid until the next call.
- * *ret_is_last: no more rows follow. The last call for a backup fails if the rows do not match the slot's digest. */
+ * *ret_is_last: no more rows follow. With since 0, the last call fails if the rows do not match the slot's digest. */
 MUST_USE enum err msg_snapshot_next(struct msg_snapshot *snapshot, struct bytes *ret_rows, bool *ret_is_last,
                                     struct why *why);
 
-/* ---- one slot of a journal, in memory (journal.c) -------------------------------------------------- */
-struct msg_journal;
+/* ---- checking the rows of a slot (catalog.c) -------------------------------------------------------- */
+/* A restore checks each source with this code. It needs no store. It keeps the channels, their deleted ranges and their
+ * edits in memory. Errors: also ERR_WRONG_FORMAT  a row is from a newer build */
+struct msg_catalog;
 
-struct msg_journal *msg_journal_new(uint32_t slot, uint64_t applied_index);
-void msg_journal_free(struct msg_journal *journal); /* NULL is allowed */
-/* Adds a copy of the next rows. */
-MUST_USE enum err msg_journal_add(struct msg_journal *journal, struct bytes rows, struct why *why);
+struct msg_catalog *msg_catalog_new(struct snapshot_scope scope);
+void msg_catalog_free(struct msg_catalog *catalog); /* NULL is allowed */
+MUST_USE enum err msg_catalog_add(struct msg_catalog *catalog, struct bytes rows, struct why *why);
+/* Checks that the rows add up to `counts`. With since 0, also checks that each channel has all its messages. */
+MUST_USE enum err msg_catalog_end(const struct msg_catalog *catalog, struct snapshot_counts counts, struct why *why);
 
-/* ---- building a slot (merge.c) --------------------------------------------------------------------- */
-/* Call msg_merge_begin, msg_merge_add for all rows of the backup or replica (if any), then msg_merge_end. */
+/* ---- building a slot (merge.c, channels.c, undo.c) -------------------------------------------------- */
+/* For each source, the newest first: msg_merge_begin_source, msg_merge_add for its rows, and msg_merge_end_source. Then
+ * msg_merge_end. The first source decides what exists, and the others supply what it lacks. The functions bypass the
+ * write-ahead log, so the rows are durable only after store_flush. */
 struct msg_merge;
+
+/* The delete or job that a restore takes back. */
+struct msg_undo {
+    struct bytes job; /* the id of a job; empty: a delete */
+    uint32_t slot;    /* of the delete */
+    uint64_t index;   /* of the delete, or of any part of its request */
+};
 
 struct msg_merge_options {
     struct store *store; /* borrowed; it must have no state of the slot */
     uint32_t slot;
-    const struct msg_journal *journal; /* borrowed; may be NULL. Messages that it lists as deleted are dropped */
-    bool journal_decides; /* the journal is newer than the backup, so it supplies all state except messages */
-    uint64_t seq_margin;  /* added to STORE_SLOT_SEQ_BASE, to skip seqs that were used after the backup; below 2^61 */
+    uint64_t seq_margin; /* added to STORE_SLOT_SEQ_BASE, to skip seqs that were used after the backup; below 2^61 */
+    const struct msg_undo *undo; /* borrowed; may be NULL */
+    /* msg_merge_end calls these two. on_lost: the channel lacks `count` messages that exist, because no source has
+     * them. on_later_job: this job has ended after the undone delete, so it has not seen the messages that return. */
+    void (*on_lost)(struct channel channel, uint64_t count, void *arg);
+    void (*on_later_job)(const struct row_delete_job *job, void *arg);
+    void *arg;
 };
 
-struct msg_merge_counts {
+struct msg_merge_result {
     uint64_t messages, channels; /* written */
-    uint64_t dropped;            /* messages that the journal lists as deleted or edited */
+    bool needs_purge;            /* messages were written and then removed */
+    bool has_undone;             /* the slot had the delete or job of `undo` */
+    uint64_t undone, returned;   /* the messages that it had deleted, and those of them that are back */
 };
 
-/* The caller frees *ret, also after an error. */
-MUST_USE enum err msg_merge_begin(const struct msg_merge_options *options, struct msg_merge **ret, struct why *why);
-/*
- * Writes the rows that survive the merge. It bypasses the write-ahead log, so they are durable only after store_flush.
- */
-MUST_USE enum err msg_merge_add(struct msg_merge *merge, struct bytes rows, struct why *why);
-/* Writes the channels and the applied position, which must be above all log indexes in the rows.
- * Errors: ERR_BAD_PARAMETER  the margin would raise a seq above the maximum */
-MUST_USE enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct msg_merge_counts *ret,
-                                struct why *why);
+struct msg_merge *msg_merge_new(const struct msg_merge_options *options);
 void msg_merge_free(struct msg_merge *merge); /* NULL is allowed */
+MUST_USE enum err msg_merge_begin_source(struct msg_merge *merge, struct snapshot_scope scope, struct why *why);
+/* Errors: those of msg_catalog_add. Only msg_merge_end_source or msg_merge_free may follow an error. */
+MUST_USE enum err msg_merge_add(struct msg_merge *merge, struct bytes rows, struct why *why);
+/* Whether the current source has given its whole catalog. If so, it can decide, even if its messages break off. */
+bool msg_merge_has_catalog(const struct msg_merge *merge);
+/* counts: NULL if the rows have broken off.
+ * Errors: those of msg_catalog_end
+ *         ERR_CONFLICT  `undo` names an edit or an expiry, or the delete log does not reach back far enough */
+MUST_USE enum err msg_merge_end_source(struct msg_merge *merge, const struct snapshot_counts *counts, struct why *why);
+/* Whether an older source could add anything. */
+bool msg_merge_needs_source(const struct msg_merge *merge);
+/* Checks the messages of each channel against the deciding source. Writes the channels and the applied position, which
+ * must be above all log indexes in the rows.
+ * Errors: ERR_BAD_PARAMETER  the margin would raise a seq above the maximum
+ *         ERR_CORRUPT        a source has supplied other messages than those that exist */
+MUST_USE enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct msg_merge_result *ret,
+                                struct why *why);
 
 /* ---- state that belongs in every slot (spread.c) ---------------------------------------------------- */
 struct msg_spread_result {
@@ -80,7 +110,7 @@ struct msg_spread_result {
 };
 
 /* Gives all slots of a restored store the same jobs, blocked users, retention rules and seq base. It may raise the
- * applied index of a slot. known_ms: for each slot, the time up to which the backup, journal or replica that supplied
+ * applied index of a slot. known_ms: for each slot, the time up to which the source that supplied
  * its state was current; 0: the slot had no such source. */
 MUST_USE enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_ms,
                              struct msg_spread_result *ret, struct why *why);

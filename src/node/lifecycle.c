@@ -17,18 +17,15 @@
 #include "node/engine/space.h"
 #include "node/engine/subscriptions.h"
 #include "node/internal.h"
+#include "wire/level.h"
 #include "wire/limits.h"
-
-#ifndef LETHE_FEATURE_LEVEL /* tests of upgrades build with another level */
-#define LETHE_FEATURE_LEVEL NODE_FEATURE_LEVEL
-#endif
 
 void node_options_init(struct node_options *options)
 {
     *options = (struct node_options)
     {
         .buffer_bytes = 64 * CONFIG_MIB, .store_threads = STORE_THREADS, .leave_delay_ms = 10000,
-        .feature_level = LETHE_FEATURE_LEVEL, CONFIG_TABLE(CONFIG_INIT, CONFIG_SKIP, CONFIG_SKIP)
+        .feature_level = wire_feature_level(), CONFIG_TABLE(CONFIG_INIT, CONFIG_SKIP, CONFIG_SKIP)
     };
 }
 

@@ -18,11 +18,6 @@ struct node;
 struct certificate_key;
 struct msg_result;
 
-/* The feature level of this build. Raise it with every new command, call or format that an older
- * build cannot read. Use such a feature only when the cluster has reached this level (feature_level
- * of struct node_cluster). */
-enum { NODE_FEATURE_LEVEL = 1 };
-
 /* Value of a field that this node does not know. Only fields whose comment names it can have it. */
 #define NODE_UNKNOWN UINT64_MAX
 
@@ -50,7 +45,7 @@ struct node_options {
     uint32_t catchup_chunk_rows; /* rows per catch-up chunk; 0: as many as fit. Only tests set it */
     /* How long this node keeps a replica after its slot has moved to other nodes; 10 s by default */
     uint64_t leave_delay_ms;
-    uint32_t feature_level; /* NODE_FEATURE_LEVEL; tests use others */
+    uint32_t feature_level; /* wire_feature_level(); tests use others */
     /* For tests: all members begin the same cluster at once, without connecting first */
     bool trusts_founders;
 };
@@ -354,8 +349,8 @@ MUST_USE enum err node_answer(struct node *node, const struct node_call *call, u
 
 struct msg_snapshot;
 struct snapshot_head;
-/* Opens the rows of head->slot in this node's store for a backup, or with head->is_journal for a journal. Call it after
- * a linearizable READ. Sets all other members of head except known_ms. The caller closes *ret (msg/snapshot.h).
+/* Opens the rows of head->slot in this node's store for a backup since head->since. Call it after a linearizable
+ * READ. Sets the members of head that describe the cluster and the log position. The caller closes *ret (msg/snapshot.h).
  * Errors: as node_ask */
 MUST_USE enum err node_open_snapshot(struct node *node, struct snapshot_head *head, struct msg_snapshot **ret,
                                      struct why *why);

@@ -98,16 +98,19 @@ static struct msg *msg_of(struct store *store)
 }
 
 /* Calls `take` with all rows of the slot, in the format of a backup. */
-static enum err pass_rows(struct msg *msg, uint32_t slot, rows_taker *take, void *arg, struct why *why)
+static enum err pass_rows(struct msg *msg, uint32_t slot, rows_taker *take, void *arg,
+                          struct snapshot_counts *ret_counts, struct why *why)
 {
     struct msg_snapshot *snapshot = NULL;
-    enum err err = msg_snapshot_open(msg, slot, false, &snapshot, why);
+    enum err err = msg_snapshot_open(msg, slot, 0, &snapshot, why);
     for (bool is_last = false; err == OK && !is_last;) {
         struct bytes rows;
         err = msg_snapshot_next(snapshot, &rows, &is_last, why);
         if (err == OK)
             err = take(arg, rows, why);
     }
+    if (err == OK)
+        *ret_counts = msg_snapshot_info(snapshot)->counts;
     msg_snapshot_close(snapshot);
     return err;
 }
@@ -184,28 +187,28 @@ static enum err apply_log(const struct replica *replica, uint64_t through, struc
 /* Copies the replica's rows from `own` to the scratch store, applies the log there up to `through`, and calls `take`
  * with the resulting rows. */
 static enum err pass_applied(const struct replica *replica, struct msg *own, uint64_t through, struct store *scratch,
-                             rows_taker *take, void *arg, struct why *why)
+                             rows_taker *take, void *arg, struct snapshot_counts *ret_counts, struct why *why)
 {
     struct msg *msg = msg_of(scratch);
     enum err err = replica->applied.index == 0 ? OK : copy_rows(replica, own, msg, scratch, why);
     if (err == OK)
         err = apply_log(replica, through, msg, why);
     if (err == OK)
-        err = pass_rows(msg, replica->slot, take, arg, why);
+        err = pass_rows(msg, replica->slot, take, arg, ret_counts, why);
     msg_free(msg);
     return err;
 }
 
 enum err replica_read(const struct replica *replica, uint64_t through, const struct restore_stores *scratch,
-                      rows_taker *take, void *arg, struct why *why)
+                      rows_taker *take, void *arg, struct snapshot_counts *ret_counts, struct why *why)
 {
     struct msg *own = msg_of(replica->source->store);
     struct store *store = NULL;
     enum err err;
     if (through == replica->applied.index) {
-        err = pass_rows(own, replica->slot, take, arg, why);
+        err = pass_rows(own, replica->slot, take, arg, ret_counts, why);
     } else if ((err = scratch->open(scratch->arg, &store, why)) == OK) {
-        err = pass_applied(replica, own, through, store, take, arg, why);
+        err = pass_applied(replica, own, through, store, take, arg, ret_counts, why);
         enum err closed = scratch->close(scratch->arg, store, err == OK ? why : NULL);
         err = err == OK ? closed : err;
     }

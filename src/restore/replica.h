@@ -29,9 +29,9 @@ typedef enum err rows_taker(void *arg, struct bytes rows, struct why *why);
 MUST_USE enum err replica_survey(const struct restore_source *source, uint32_t slot, struct replica *ret,
                                  struct why *why);
 /* Calls `take` with the rows that the replica has once its log is applied up to `through`, and checks them against
- * their digest. scratch is needed only if `through` is above replica->applied.index. Errors: those of take,
- * msg_apply and msg_snapshot_next. */
+ * their digest. scratch is needed only if `through` is above replica->applied.index. *ret_counts is what the
+ * rows add up to. Errors: those of take, msg_apply and msg_snapshot_next. */
 MUST_USE enum err replica_read(const struct replica *replica, uint64_t through, const struct restore_stores *scratch,
-                               rows_taker *take, void *arg, struct why *why);
+                               rows_taker *take, void *arg, struct snapshot_counts *ret_counts, struct why *why);
 
 #endif

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds the data directory of a new cluster of one node from sources: backups, journals (backups without messages)
- * and the data directories of stopped nodes. For each slot, the newest source decides which messages still exist.
- * Their content comes from the newest source that has messages. README.md has the rules. The sources are not
- * changed, and files are read once from start to end, so they can be pipes.
+/* Builds the data directory of a new cluster of one node from sources: full and differential backups, and the data
+ * directories of stopped nodes. For each slot, the newest source decides what exists, and any source may supply a
+ * message. README.md has the rules. The sources are not changed, and files are read once from start to end, so they can
+ * be pipes.
  *
  * Call restore_open_source for each source, then restore_begin, restore_plan (to show it to the user), restore_into
  * and restore_free.
@@ -11,6 +11,7 @@
 #ifndef RESTORE_RESTORE_H
 #define RESTORE_RESTORE_H
 
+#include "base/ranges.h"
 #include "msg/snapshot.h"
 #include "wire/identity.h"
 
@@ -34,33 +35,30 @@ void restore_close_source(struct restore_source *source);
 
 /* ---- the plan (restore.c) --------------------------------------------------------------------------- */
 struct restore;
+struct restore_report;
 
 enum restore_phase { RESTORE_SURVEYING, RESTORE_WRITING, RESTORE_CHECKING };
 
 struct restore_options {
     const struct restore_source *sources; /* borrowed until restore_free; 1 to RESTORE_SOURCES_MAX */
     uint32_t sources_count;
-    uint32_t feature_level; /* of this build */
+    uint32_t feature_level;      /* of this build */
+    const struct msg_undo *undo; /* borrowed; the delete or job to take back. May be NULL */
     /* Called at least once for each megabyte. Returns false to end the restore with ERR_INTERRUPTED. May be NULL */
     bool (*on_progress)(enum restore_phase phase, uint32_t slot, uint32_t slot_count, void *arg);
-    /* Called for each damaged slot of a data directory. May be NULL */
+    /* Called for each damaged slot of a source. May be NULL */
     void (*on_warning)(const char *text, void *arg);
+    /* Called when all slots are written. An error ends the restore, which then leaves nothing. May be NULL */
+    enum err (*on_report)(const struct restore_report *report, void *arg, struct why *why);
     void *arg;
-};
-
-/* The restored slots reflect every delete that was acknowledged before deletes_ms, and every message that was
- * acknowledged before messages_ms. Slots without a source are not counted. */
-struct restore_times {
-    uint64_t deletes_ms;
-    uint64_t messages_ms; /* earlier than deletes_ms if the newest source is a journal, which has no messages */
 };
 
 struct restore_plan {
     char cluster_id[65];
     struct cluster_identity cluster; /* of the sources */
     uint32_t slot_count;
-    struct restore_times known;            /* an estimate, because only the first slot of each snapshot has been read */
-    uint32_t missing_count, first_missing; /* the slots whose messages no source has: their number, and the first */
+    uint64_t known_ms;     /* an estimate of restore_report.known_ms; only the first slot of each file has been read */
+    struct ranges missing; /* the slots that neither a full backup nor a directory has */
 };
 
 /* Reads the beginning of each snapshot, and chooses and verifies a replica of each slot in the directories.
@@ -77,18 +75,50 @@ struct restore_target {
     uint64_t seq_margin;             /* sequence numbers that each channel skips, to avoid reuse; 1 to 2^61 - 1 */
 };
 
-struct restore_report {
-    /* the actual times; earlier than in the plan if a snapshot's first slot is not its oldest */
-    struct restore_times known;
-    struct msg_merge_counts counts;
-    struct msg_spread_result spread;
+/* A slot whose newest source is damaged, so that an older one has decided. */
+struct restore_outdated_slot {
+    uint32_t slot;
+    uint64_t known_ms;
 };
+
+/* A channel with messages that exist, but that no source has. */
+struct restore_lost_channel {
+    uint32_t slot;
+    struct channel channel;
+    uint64_t count;
+};
+
+/* A job that ended after the undone delete, and so has not seen the messages that are back. */
+struct restore_later_job {
+    struct bytes id, reason;
+    uint64_t began_ms;
+};
+
+/* restore_report_done frees the members. */
+struct restore_report {
+    /* Apart from the losses below, the result has every write and delete that was acknowledged before this time. */
+    uint64_t known_ms;
+    uint64_t messages, channels;
+    struct ranges empty_slots; /* no source has them */
+    struct restore_outdated_slot *outdated;
+    struct restore_lost_channel *lost;
+    uint32_t outdated_count, outdated_capacity, lost_count, lost_capacity;
+    uint64_t undone, returned; /* the messages that options.undo had deleted, and those of them that are back */
+    struct restore_later_job *later_jobs;
+    uint32_t later_jobs_count, later_jobs_capacity;
+    struct msg_spread_result spread;
+    struct arena arena; /* the arrays above, and their texts */
+};
+
+bool restore_has_losses(const struct restore_report *report);
+void restore_report_done(struct restore_report *report); /* a zeroed report is allowed */
 
 /* Checks that dir is missing or empty. lost+found and the remains of a killed restore are allowed. Errors:
  * ERR_BAD_PARAMETER, ERR_IO. */
 MUST_USE enum err restore_check_dir(const char *dir, struct why *why);
 /* Creates or fills the data directory. Slots without a source stay empty. After an error, the directory is as it was.
  * If the process runs as root, the files get the owner of the directory, or of its parent if it is new. Call it once.
+ * *ret must be zeroed, and needs restore_report_done also after an error.
  * Errors: those of restore_check_dir and restore_fill; ERR_LOCKED  another restore uses the directory */
 MUST_USE enum err restore_into(struct restore *restore, const char *dir, const struct restore_target *target,
                                struct restore_report *ret, struct why *why);
@@ -103,7 +133,9 @@ struct restore_stores {
 };
 /* Writes all slots to stores->result, durably, and verifies them. This is restore_into without the handling of
  * directories.
- * Errors: those of snapshot_read and msg_merge_end; ERR_CORRUPT  the rows of a source are inconsistent */
+ * Errors: those of on_report, snapshot_read and msg_merge_*, but not for damage in a slot of a file
+ *         ERR_CORRUPT    the rows of a source are inconsistent
+ *         ERR_NOT_FOUND  the newest source does not know options.undo, or no source has a message that it has deleted */
 MUST_USE enum err restore_fill(struct restore *restore, const struct restore_stores *stores,
                                const struct restore_target *target, struct restore_report *ret, struct why *why);
 

@@ -13,13 +13,16 @@
 #include "base/alloc.h"
 
 #define MAGIC "LSNP"
+#define FRAME_MARK MAGIC "\1" /* with the version: how every frame begins */
 
 enum {
     VERSION = 1,
     MAGIC_BYTES = 4,
+    MARK_BYTES = MAGIC_BYTES + 1,
     HEADER_BYTES = MAGIC_BYTES + 1 + 1 + 4, /* magic, version, kind, length of the body */
     CHECKSUM_BYTES = 8,
-    BODY_MAX_BYTES = ZSTD_COMPRESSBOUND(SNAPSHOT_ROWS_MAX_BYTES),
+    BODY_MAX_BYTES = ZSTD_COMPRESSBOUND(SNAPSHOT_ROWS_MAX_BYTES) / MARK_BYTES * (MARK_BYTES + 1) + MARK_BYTES,
+    BEGIN_MAX_BYTES = 512, /* of a whole BEGIN frame */
     COMPRESSION_LEVEL = 1,
     READ_BYTES = 128 * 1024
 };
@@ -28,21 +31,38 @@ enum {
 /* Encodes or decodes the body of a BEGIN frame, depending on the direction of the codec. */
 static void head_fields(struct codec *codec, struct snapshot_head *head)
 {
-    codec_bool(codec, &head->is_journal);
+    codec_bool(codec, &head->is_differential);
     codec_string(codec, head->cluster_id, sizeof(head->cluster_id));
     cluster_identity_fields(codec, &head->cluster);
     codec_u32(codec, &head->slot_count, SLOTS_MAX);
     codec_u32(codec, &head->slot, SLOTS_MAX);
     codec_u32(codec, &head->feature_level, UINT32_MAX);
-    codec_u64(codec, &head->index, (UINT64_C(1) << MESSAGE_ID_INDEX_BITS) - 1);
+    codec_u64(codec, &head->index, SNAPSHOT_INDEX_MAX);
     codec_u64(codec, &head->term, INT64_MAX);
+    codec_u64(codec, &head->since, head->is_differential ? head->index : 0);
     codec_u64(codec, &head->known_ms, TIME_MAX_MS);
     codec_check(codec, head->slot < head->slot_count && head->cluster_id[0] != '\0');
 }
 
 static void counts_fields(struct codec *codec, struct snapshot_counts *counts)
 {
-    CODEC_NUMBERS(codec, &counts->messages, &counts->channels);
+    CODEC_NUMBERS(codec, &counts->messages, &counts->channels, &counts->hash);
+}
+
+enum err snapshot_check_level(const struct snapshot_head *head, uint32_t feature_level, struct why *why)
+{
+    if (head->feature_level <= feature_level)
+        return OK;
+    return why_set(why, ERR_WRONG_FORMAT, "the data has feature level %u, and this build has %u: use a newer build",
+                   head->feature_level, feature_level);
+}
+
+/* Returns the offset after the first FRAME_MARK at or after `from`, or 0 if there is none. */
+static size_t end_of_mark(struct bytes bytes, size_t from)
+{
+    const uint8_t *found =
+        from >= bytes.len ? NULL : memmem(bytes.data + from, bytes.len - from, FRAME_MARK, MARK_BYTES);
+    return found == NULL ? 0 : (size_t)(found - bytes.data) + MARK_BYTES;
 }
 
 /* Computes the checksum of a frame. ROWS and END frames are chained to the previous frame; other kinds start a new
@@ -102,6 +122,26 @@ void snapshot_write_begin(struct snapshot_writer *writer, const struct snapshot_
     end_frame(writer, SNAPSHOT_BEGIN, start, out);
 }
 
+/* Puts a zero byte, which is no kind of frame, after each FRAME_MARK in the body that begins at `start`. A payload can
+ * contain the frames of a backup, and snapshot_skip_damage must not take them for its own. */
+static void escape_marks(struct buf *out, size_t start)
+{
+    struct buf rest = BUF_INIT;
+    size_t first = end_of_mark(buf_bytes(out), start), done = 0;
+    if (first == 0)
+        return;
+    buf_append(&rest, out->data + first, out->len - first);
+    out->len = first;
+    buf_put_u8(out, 0);
+    for (size_t end; (end = end_of_mark(buf_bytes(&rest), done)) != 0; done = end) {
+        buf_append(out, rest.data + done, end - done);
+        buf_put_u8(out, 0);
+    }
+    if (done < rest.len)
+        buf_append(out, rest.data + done, rest.len - done);
+    buf_done(&rest);
+}
+
 void snapshot_write_rows(struct snapshot_writer *writer, struct bytes rows, struct buf *out)
 {
     assert(rows.len <= SNAPSHOT_ROWS_MAX_BYTES);
@@ -109,6 +149,7 @@ void snapshot_write_rows(struct snapshot_writer *writer, struct bytes rows, stru
     size_t len = ZSTD_compressCCtx(writer->zstd, buf_extend(out, bound), bound, rows.data, rows.len, COMPRESSION_LEVEL);
     assert(!ZSTD_isError(len) && "out of memory");
     out->len -= bound - len;
+    escape_marks(out, start + HEADER_BYTES);
     end_frame(writer, SNAPSHOT_ROWS, start, out);
 }
 
@@ -132,9 +173,11 @@ void snapshot_write_failure(struct snapshot_writer *writer, const char *text, st
 struct snapshot_reader {
     struct snapshot_state state;
     bool is_in_slot;   /* a BEGIN frame has no END yet */
+    bool is_skipping;  /* snapshot_skip_damage is looking for a BEGIN frame */
     uint64_t checksum; /* of the last frame */
     struct buf input;  /* owned */
     size_t accepted;   /* bytes at the start of input that snapshot_next has returned */
+    struct buf body;   /* owned; the body of a ROWS frame without the bytes of escape_marks */
     struct buf rows;   /* owned; the result of snapshot_rows */
     ZSTD_DCtx *zstd;   /* owned */
 };
@@ -153,6 +196,7 @@ void snapshot_reader_free(struct snapshot_reader *reader)
         return;
     (void)ZSTD_freeDCtx(reader->zstd);
     buf_done(&reader->input);
+    buf_done(&reader->body);
     buf_done(&reader->rows);
     free(reader);
 }
@@ -191,10 +235,10 @@ void snapshot_discard(struct snapshot_reader *reader)
     reader->input.len = reader->accepted;
 }
 
-/* Returns err, with a text that says where the snapshot is damaged. */
+/* Returns err, with a text that says where the backup is damaged. */
 static enum err refuse(const struct snapshot_reader *reader, enum err err, const char *what, struct why *why)
 {
-    return why_set(why, err, "the snapshot is damaged at byte %" PRIu64 ", in slot %u: %s", reader->state.bytes,
+    return why_set(why, err, "the backup is damaged at byte %" PRIu64 ", in slot %u: %s", reader->state.bytes,
                    reader->state.slots_done, what);
 }
 
@@ -204,48 +248,51 @@ static enum err accept_begin(struct snapshot_reader *reader, struct bytes body, 
     struct snapshot_state *state = &reader->state;
     struct snapshot_head head = {0};
     struct codec codec = codec_reader(body, NULL);
-    bool is_first = state->bytes == 0;
+    bool is_first = state->head.slot_count == 0;
     head_fields(&codec, &head);
     if (!codec_is_done(&codec))
         return refuse(reader, ERR_BAD_FORMAT, "the head of the slot is invalid", why);
-    if (head.slot != state->slots_done)
-        return why_set(why, ERR_BAD_FORMAT, "the snapshot has slot %u where slot %u must be", head.slot,
+    if (head.slot < state->slots_done || (head.slot > state->slots_done && !reader->is_skipping))
+        return why_set(why, ERR_BAD_FORMAT, "the backup has slot %u where slot %u must be", head.slot,
                        state->slots_done);
-    if (!is_first && (head.is_journal != state->head.is_journal || head.slot_count != state->head.slot_count ||
-                      !cluster_identity_is_same(&head.cluster, &state->head.cluster)))
+    if (!is_first &&
+        (head.is_differential != state->head.is_differential || head.slot_count != state->head.slot_count ||
+         !cluster_identity_is_same(&head.cluster, &state->head.cluster)))
         return refuse(reader, ERR_BAD_FORMAT, "the slot is from another cluster or another kind of snapshot", why);
     state->head = head;
+    state->slots_done = head.slot;
     state->began_ms = is_first ? head.known_ms : MIN(state->began_ms, head.known_ms);
     reader->is_in_slot = true;
     return OK;
 }
 
 /* Finishes the current slot, and adds its totals to the reader's state. */
-static enum err accept_end(struct snapshot_reader *reader, struct bytes body, struct why *why)
+static enum err accept_end(struct snapshot_reader *reader, struct bytes body, struct snapshot_counts *ret,
+                           struct why *why)
 {
-    struct snapshot_counts counts = {0};
     struct codec codec = codec_reader(body, NULL);
-    counts_fields(&codec, &counts);
+    counts_fields(&codec, ret);
     if (!codec_is_done(&codec))
         return refuse(reader, ERR_BAD_FORMAT, "the end of the slot is invalid", why);
-    reader->state.counts.messages += counts.messages;
-    reader->state.counts.channels += counts.channels;
+    reader->state.messages += ret->messages;
+    reader->state.channels += ret->channels;
     reader->state.slots_done++;
     reader->is_in_slot = false;
     return OK;
 }
 
 /* Checks that a frame may come at this point, and updates the reader's state. A FAILURE frame becomes an error. */
-static enum err accept_frame(struct snapshot_reader *reader, uint8_t kind, struct bytes body, struct why *why)
+static enum err accept_frame(struct snapshot_reader *reader, uint8_t kind, struct bytes body,
+                             struct snapshot_counts *ret_counts, struct why *why)
 {
     if (kind == SNAPSHOT_BEGIN)
         return accept_begin(reader, body, why);
     if (kind == SNAPSHOT_FAILURE)
-        return why_set(why, ERR_IO, "the node could not send slot %u: %.*s", reader->state.slots_done, (int)body.len,
-                       (const char *)body.data);
+        return why_set(why, ERR_CORRUPT, "the node could not send slot %u: %.*s", reader->state.slots_done,
+                       (int)body.len, (const char *)body.data);
     if (!reader->is_in_slot || (kind != SNAPSHOT_ROWS && kind != SNAPSHOT_END))
         return refuse(reader, ERR_BAD_FORMAT, "a frame is out of place", why);
-    return kind == SNAPSHOT_END ? accept_end(reader, body, why) : OK;
+    return kind == SNAPSHOT_END ? accept_end(reader, body, ret_counts, why) : OK;
 }
 
 static struct bytes body_of(struct bytes frame)
@@ -261,10 +308,10 @@ enum err snapshot_next(struct snapshot_reader *reader, struct snapshot_frame *re
         return OK;
     const uint8_t *start = reader->input.data + reader->accepted;
     if (snapshot_is_complete(reader))
-        return why_set(why, ERR_BAD_FORMAT, "the snapshot ends at byte %" PRIu64 ", but more bytes follow",
+        return why_set(why, ERR_BAD_FORMAT, "the backup ends at byte %" PRIu64 ", but more bytes follow",
                        reader->state.bytes);
     if (memcmp(start, MAGIC, MIN(left, (size_t)MAGIC_BYTES)) != 0)
-        return reader->state.bytes == 0 ? why_set(why, ERR_BAD_FORMAT, "this is neither a backup nor a journal")
+        return reader->state.bytes == 0 ? why_set(why, ERR_BAD_FORMAT, "this is not a backup")
                                         : refuse(reader, ERR_CORRUPT, "no frame begins here", why);
     struct reader in = reader_of(bytes_of(start, left));
     (void)reader_bytes(&in, MAGIC_BYTES);
@@ -279,12 +326,13 @@ enum err snapshot_next(struct snapshot_reader *reader, struct snapshot_frame *re
     if (checksum != checksum_of(kind, bytes_of(start, HEADER_BYTES + body.len), reader->checksum))
         return refuse(reader, ERR_CORRUPT, "a frame has a wrong checksum", why);
     if (version != VERSION)
-        return why_set(why, ERR_WRONG_FORMAT, "the snapshot has format %u, and this build reads format %d", version,
+        return why_set(why, ERR_WRONG_FORMAT, "the backup has format %u, and this build reads format %d", version,
                        VERSION);
-    enum err err = accept_frame(reader, kind, body, why);
+    struct snapshot_counts counts = {0};
+    enum err err = accept_frame(reader, kind, body, &counts, why);
     if (err != OK)
         return err;
-    *ret = (struct snapshot_frame){kind, bytes_of(start, HEADER_BYTES + body.len + CHECKSUM_BYTES)};
+    *ret = (struct snapshot_frame){kind, bytes_of(start, HEADER_BYTES + body.len + CHECKSUM_BYTES), counts};
     reader->checksum = checksum;
     reader->accepted += ret->encoded.len;
     reader->state.bytes += ret->encoded.len;
@@ -298,29 +346,84 @@ static enum err refuse_cut(const struct snapshot_reader *reader, struct why *why
     uint64_t bytes = state->bytes + reader->input.len - reader->accepted;
     if (bytes == 0)
         return why_set(why, ERR_CORRUPT, "the file is empty");
-    return why_set(why, ERR_CORRUPT, "the snapshot is cut or damaged: it ends after %" PRIu64 " bytes, in slot %u",
-                   bytes, state->slots_done);
+    return why_set(why, ERR_CORRUPT, "the backup is cut or damaged: it ends after %" PRIu64 " bytes, in slot %u", bytes,
+                   state->slots_done);
+}
+
+/* Reads more input. *ret_is_end: the file has no more. */
+static enum err read_input(struct snapshot_reader *reader, int fd, bool *ret_is_end, struct why *why)
+{
+    ssize_t len = read(fd, extend_input(reader, READ_BYTES), READ_BYTES);
+    reader->input.len -= READ_BYTES - (size_t)MAX(len, 0);
+    *ret_is_end = len == 0;
+    return len >= 0 ? OK : why_set(why, ERR_IO, "cannot read: %s", strerror(errno));
 }
 
 enum err snapshot_read(struct snapshot_reader *reader, int fd, struct snapshot_frame *ret, struct why *why)
 {
     enum err err;
+    bool is_end = false;
     while ((err = snapshot_next(reader, ret, why)) == OK && ret->kind == SNAPSHOT_NO_FRAME) {
-        ssize_t len = read(fd, extend_input(reader, READ_BYTES), READ_BYTES);
-        reader->input.len -= READ_BYTES - (size_t)MAX(len, 0);
-        if (len < 0)
-            return why_set(why, ERR_IO, "cannot read: %s", strerror(errno));
-        if (len == 0)
+        if (is_end)
             return snapshot_is_complete(reader) ? OK : refuse_cut(reader, why);
+        err = read_input(reader, fd, &is_end, why);
+        if (err != OK)
+            break;
     }
     return err;
+}
+
+/* Accepts a valid BEGIN frame, if the input continues with one. */
+static bool accept_if_begin(struct snapshot_reader *reader)
+{
+    struct reader in = reader_of(bytes_of(reader->input.data + reader->accepted, reader->input.len - reader->accepted));
+    struct snapshot_frame frame;
+    bool has_mark = bytes_is_equal(reader_bytes(&in, MARK_BYTES), bytes_of_string(FRAME_MARK));
+    if (!has_mark || reader_u8(&in) != SNAPSHOT_BEGIN || reader_le32(&in) > BEGIN_MAX_BYTES)
+        return false;
+    reader->is_skipping = true;
+    enum err err = snapshot_next(reader, &frame, NULL);
+    reader->is_skipping = false;
+    return err == OK && frame.kind == SNAPSHOT_BEGIN;
+}
+
+enum err snapshot_skip_damage(struct snapshot_reader *reader, int fd, struct why *why)
+{
+    bool is_end = false;
+    for (;; reader->accepted++, reader->state.bytes++) {
+        while (!is_end && reader->input.len - reader->accepted < BEGIN_MAX_BYTES) {
+            enum err err = read_input(reader, fd, &is_end, why);
+            if (err != OK)
+                return err;
+        }
+        if (reader->accepted == reader->input.len)
+            break;
+        if (accept_if_begin(reader))
+            return OK;
+    }
+    reader->state.slots_done = reader->state.head.slot_count;
+    return OK;
+}
+
+/* Returns the body of a ROWS frame as it was before escape_marks. */
+static struct bytes unescape_marks(struct snapshot_reader *reader, struct bytes body)
+{
+    size_t done = 0;
+    buf_clear(&reader->body);
+    for (size_t end; (end = end_of_mark(body, done)) != 0; done = end + 1)
+        buf_append(&reader->body, body.data + done, end - done);
+    if (done == 0)
+        return body;
+    if (done < body.len)
+        buf_append(&reader->body, body.data + done, body.len - done);
+    return buf_bytes(&reader->body);
 }
 
 enum err snapshot_rows(struct snapshot_reader *reader, const struct snapshot_frame *frame, struct bytes *ret,
                        struct why *why)
 {
     assert(frame->kind == SNAPSHOT_ROWS);
-    struct bytes body = body_of(frame->encoded);
+    struct bytes body = unescape_marks(reader, body_of(frame->encoded));
     /* zstd reports errors as huge sizes, which are refused below */
     unsigned long long len = ZSTD_getFrameContentSize(body.data, body.len);
     buf_clear(&reader->rows);

@@ -1,35 +1,43 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The file format of backups and journals. README.md describes the bytes.
+/* The file format of full and differential backups. README.md describes the bytes.
  *
- * A snapshot has all slots of a cluster in ascending order. Each slot is a BEGIN frame, ROWS frames and an END frame. If the download of a slot was interrupted, the slot begins again with a new BEGIN frame, and its earlier frames do not count. The END of the last slot ends
- * the file. src/msg/snapshot.h makes and interprets the rows.
+ * A snapshot has all slots of a cluster in ascending order. Each slot is a BEGIN frame, ROWS frames and an END frame. If
+ * the download of a slot was interrupted, the slot begins again with a new BEGIN frame, and its earlier frames do not
+ * count. The END of the last slot ends the file. src/msg/snapshot.h makes and interprets the rows.
  * Thread: a writer or reader is used by one thread at a time. */
 #ifndef SNAPSHOT_SNAPSHOT_H
 #define SNAPSHOT_SNAPSHOT_H
 
 #include "base/buf.h"
 #include "base/why.h"
+#include "base/channel.h"
 #include "wire/identity.h"
+#include "wire/snapshot_rows.h"
 
 enum { SNAPSHOT_ROWS_MAX_BYTES = 16 << 20 }; /* of one frame, before compression */
+/* The highest log index of a snapshot. A restore needs those above it. */
+#define SNAPSHOT_INDEX_MAX ((UINT64_C(1) << MESSAGE_ID_INDEX_BITS) - (UINT64_C(1) << 29))
 
 /* The content of a BEGIN frame. The fields before `slot` are equal in all slots of a file. */
 struct snapshot_head {
-    /* a journal has the rows of a backup without the messages, to record deletes and edits */
-    bool is_journal;
+    bool is_differential;
     char cluster_id[65];
     struct cluster_identity cluster;
     uint32_t slot_count;
     uint32_t slot;
     uint32_t feature_level; /* the lowest feature level of a build that can read the rows */
     uint64_t index, term;   /* the last log entry that the rows reflect */
+    uint64_t since;         /* of a differential backup: the `index` of this slot in its full backup; otherwise 0 */
     uint64_t known_ms; /* the rows reflect every write and delete that was acknowledged before this wall-clock time */
 };
 
-/* The content of an END frame: the totals of its slot. */
-struct snapshot_counts {
-    uint64_t messages, channels;
-};
+static inline struct snapshot_scope snapshot_scope_of(const struct snapshot_head *head)
+{
+    return (struct snapshot_scope){head->slot, head->slot_count, head->index, head->since};
+}
+
+/* Checks that a build with this feature level can read the rows. Errors: ERR_WRONG_FORMAT */
+MUST_USE enum err snapshot_check_level(const struct snapshot_head *head, uint32_t feature_level, struct why *why);
 
 /* ---- writing: each function appends one frame to out -------------------------------------------- */
 struct snapshot_writer;
@@ -47,7 +55,8 @@ enum snapshot_frame_kind { SNAPSHOT_NO_FRAME, SNAPSHOT_BEGIN, SNAPSHOT_ROWS, SNA
 
 struct snapshot_frame {
     enum snapshot_frame_kind kind;
-    struct bytes encoded; /* the whole frame; valid until the reader gets more bytes */
+    struct bytes encoded;          /* the whole frame; valid until the reader gets more bytes */
+    struct snapshot_counts counts; /* the content of an END frame */
 };
 
 /* What a reader has accepted so far. */
@@ -55,7 +64,7 @@ struct snapshot_state {
     struct snapshot_head head; /* of the last BEGIN frame; zero before the first */
     uint64_t began_ms;         /* the earliest known_ms so far */
     uint32_t slots_done; /* number of finished slots; the file is complete if this is head.slot_count, and not 0 */
-    struct snapshot_counts counts; /* totals of the finished slots */
+    uint64_t messages, channels; /* of the finished slots */
     uint64_t bytes;
 };
 
@@ -69,8 +78,7 @@ void snapshot_feed(struct snapshot_reader *reader, struct bytes bytes);
 /* Checks and returns the next frame, or SNAPSHOT_NO_FRAME if more bytes are needed. An error changes nothing.
  * Errors: ERR_BAD_FORMAT    not a snapshot, or frames in the wrong order
  *         ERR_WRONG_FORMAT  written by a newer build
- *         ERR_CORRUPT       a wrong checksum
- *         ERR_IO            a FAILURE frame; why has its text */
+ *         ERR_CORRUPT       a wrong checksum, or a FAILURE frame, whose text is then in why */
 MUST_USE enum err snapshot_next(struct snapshot_reader *reader, struct snapshot_frame *ret, struct why *why);
 /* Drops the bytes that snapshot_next has not accepted. Call it before a slot is fed again after a broken stream. */
 void snapshot_discard(struct snapshot_reader *reader);
@@ -78,6 +86,10 @@ void snapshot_discard(struct snapshot_reader *reader);
  * Errors: also ERR_CORRUPT  the file is truncated
  *              ERR_IO       read(2) failed, or a signal interrupted it */
 MUST_USE enum err snapshot_read(struct snapshot_reader *reader, int fd, struct snapshot_frame *ret, struct why *why);
+/* After ERR_CORRUPT or ERR_BAD_FORMAT from snapshot_read: reads on to the next valid BEGIN frame, and accepts it. The
+ * slots before it then count as done. If there is none, all slots do, unless no BEGIN frame was ever accepted.
+ * Errors: ERR_IO */
+MUST_USE enum err snapshot_skip_damage(struct snapshot_reader *reader, int fd, struct why *why);
 /* Decompresses a ROWS frame. *ret is valid until the next call. Errors: ERR_CORRUPT */
 MUST_USE enum err snapshot_rows(struct snapshot_reader *reader, const struct snapshot_frame *frame, struct bytes *ret,
                                 struct why *why);

@@ -16,11 +16,6 @@ struct channel pseudonym_of(struct channel channel, uint64_t key, struct pseudon
     return (struct channel){0, bytes_of(space->id, sizeof(space->id) - 1)};
 }
 
-bool channel_is_pseudonym(struct channel channel)
-{
-    return channel.type == 0 && channel.id.len > 0 && channel.id.data[0] == PSEUDONYM_MARK;
-}
-
 enum err store_get_forgotten(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                              struct channel pseudonym, uint64_t *ret_last_seq)
 {

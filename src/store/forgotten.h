@@ -20,7 +20,11 @@ struct pseudonym {
 
 /* Returns the pseudonym of a channel. Its id points into *space. key: the slot's STORE_SLOT_NAME_KEY. */
 struct channel pseudonym_of(struct channel channel, uint64_t key, struct pseudonym *space);
-bool channel_is_pseudonym(struct channel channel);
+
+static inline bool channel_is_pseudonym(struct channel channel)
+{
+    return channel.type == 0 && channel.id.len > 0 && channel.id.data[0] == PSEUDONYM_MARK;
+}
 
 /* Returns the row of a forgotten name, to be stored with store_put_deleted. */
 static inline struct row_deleted row_forgotten(uint64_t last_seq)

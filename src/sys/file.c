@@ -214,8 +214,23 @@ enum err file_output_open(const char *path, mode_t mode, struct file_output *ret
     return err;
 }
 
+/* Sends the content to the disk in small steps. Otherwise the kernel would collect gigabytes and write them at once, and
+ * each fsync on that disk, such as those of a node, would wait behind them. */
+static enum err write_behind(struct file_output *output, struct why *why)
+{
+    enum { STEP_BYTES = 256 * 1024 };
+    if (output->path == NULL || output->written_bytes - output->sent_bytes < STEP_BYTES)
+        return OK;
+    /* First waits for the step before, then starts this one. The last page may still grow, so it is left out. */
+    output->sent_bytes = output->written_bytes - output->written_bytes % STEP_BYTES;
+    int result =
+        sync_file_range(output->fd, 0, (off_t)output->sent_bytes, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE);
+    return result == 0 || errno == ENOSYS ? OK : fail(why, errno, "write", output->path);
+}
+
 enum err file_output_write(struct file_output *output, struct bytes bytes, struct why *why)
 {
+    output->written_bytes += bytes.len;
     while (bytes.len > 0) {
         ssize_t put = write(output->fd, bytes.data, bytes.len);
         if (put < 0 && errno == EINTR)
@@ -224,7 +239,7 @@ enum err file_output_write(struct file_output *output, struct bytes bytes, struc
             return fail(why, put < 0 ? errno : EIO, "write", output->path != NULL ? output->path : "the output");
         bytes = bytes_of(bytes.data + put, bytes.len - (size_t)put);
     }
-    return OK;
+    return write_behind(output, why);
 }
 
 static enum err put_in_place(struct file_output *output, struct why *why)

@@ -25,10 +25,11 @@ MUST_USE enum err file_read(const char *path, size_t max_bytes, struct buf *buf,
  * If the path is a symbolic link, the link's target is replaced. A device or a pipe, such as /dev/stdout, is written
  * directly. */
 struct file_output {
-    int fd;          /* for the new content; -1: closed */
-    char *path;      /* owned; NULL for a device or a pipe, which is written directly */
-    char *temporary; /* owned; the name of the new content until it is complete */
-    bool has_name;   /* the file `temporary` exists; otherwise fd is an unnamed file */
+    int fd;                             /* for the new content; -1: closed */
+    char *path;                         /* owned; NULL for a device or a pipe, which is written directly */
+    char *temporary;                    /* owned; the name of the new content until it is complete */
+    bool has_name;                      /* the file `temporary` exists; otherwise fd is an unnamed file */
+    uint64_t written_bytes, sent_bytes; /* of the content: all, and those that are on their way to the disk */
 };
 /* Begins to create or replace the file at path. mode, less the umask, applies only to a new file. Fails if this
  * process may not give the new content the owner of the old file. After a failure, *ret is closed. */

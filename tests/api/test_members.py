@@ -92,8 +92,10 @@ def test_a_client_reports_its_backup(daemon):
 
 def test_snapshot(daemon):
     client = Client(daemon)
-    backup, journal = (client.get(f"/v1/admin/snapshot?slot=0&journal={flag}", expect=200).body for flag in ("false", "true"))
-    check(backup and journal and backup != journal)
+    full, differential = (client.get(f"/v1/admin/snapshot?slot=0{since}", expect=200).body for since in ("", "&since=1"))
+    check(full and differential and full != differential)
+    client.get("/v1/admin/snapshot?since=1", expect=400)
+    client.get("/v1/admin/snapshot?slot=0&since=1000000000000", expect=409)
     client.get("/v1/admin/snapshot?slot=65536", expect=400)
 
 

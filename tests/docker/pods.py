@@ -163,7 +163,7 @@ def pods_lose_two_volumes(one):
 
 
 def jobs_save_and_restore(one):
-    """the CronJobs send a backup and the journal to a bucket; the commands of 'Restore' do not bring a deleted message back"""
+    """the CronJobs send a full and a differential backup to a bucket; the commands of 'Restore' do not bring a deleted message back"""
     def must(method, path, body=None):
         retry(lambda: one.call(1, method, path, body)[0] in (200, 201), PATIENCE, f"{method} {path}")
 
@@ -177,7 +177,7 @@ def jobs_save_and_restore(one):
     text = one.run_job("lethe-backup")
     equal(len(re.findall("^sent ", text, re.M)), 1, text)
     must("DELETE", MESSAGES + "?start_seq={0}&end_seq={0}".format(one.call(1, "GET", MESSAGES + "?after_seq=0")[1]["last_seq"]))
-    one.run_job("lethe-journal")
+    one.run_job("lethe-differential")
     must("POST", MESSAGES, {"payload": "after the backup", "client_msg_no": "after"})
     one.sh("".join(commands("Restore")))
     for node in NODES:

@@ -364,12 +364,12 @@ def lethectl_works_inside(one):
 
 
 def saves_and_restores(one):
-    """the commands of README.md restore a backup, without what a later journal knows as deleted"""
+    """the commands of README.md restore a full backup, without what a differential one knows as deleted"""
     with tempfile.TemporaryDirectory() as first, tempfile.TemporaryDirectory() as later:
         one.follow_readme("Backups", SAVED=first)
         one.delete(1, CHANNELS[3], 20, 22)
         one.follow_readme("Backups", SAVED=later)
-        shutil.copy(os.path.join(later, "journal"), first)
+        shutil.copy(os.path.join(later, "differential"), first)
         one.follow_readme("Restore", SAVED=first)
     one.wait_ready(NODES)
     one.check_equal()

@@ -159,7 +159,7 @@ def retries(*tags):
 
 
 def first_life(site, story, out, sample):
-    """One node makes the backup and the journal. Returns the cluster that will run on the restored directory."""
+    """One node makes the full and the differential backup. Returns the cluster that will run on the restored directory."""
     old = site.cluster("old")
     story.node = site.start(old)
     story.store("a")
@@ -167,12 +167,12 @@ def first_life(site, story, out, sample):
     story.ask("POST", "/v1/admin/delete-log:collect", {"force_floor": True, "slot": 1})
     story.store("b")
     lethectl(story.node, "backup", "--file", os.path.join(out, "backup"))
-    story.change("b")  # only the journal has this
-    lethectl(story.node, "journal", "--file", os.path.join(out, "journal"))
+    story.change("b")  # only the differential backup has this
+    lethectl(story.node, "backup", "--since", os.path.join(out, "backup"), "--file", os.path.join(out, "differential"))
     story.node.stop()
 
     cluster = site.cluster("node1", "node2")
-    restore(os.path.join(out, "backup"), os.path.join(out, "journal"), "node1", site.wrapper(story.node))
+    restore(os.path.join(out, "backup"), os.path.join(out, "differential"), "node1", site.wrapper(story.node))
     for name in ("restored", "probe"):
         shutil.copytree(os.path.join(site.folder, "node1"), os.path.join(site.folder, name))
     probe = site.cluster("probe")

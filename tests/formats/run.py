@@ -109,10 +109,10 @@ def test_restored_directory_starts(sample):
     works(cluster)
 
 
-def test_backup_and_journal_restore(sample):
-    for kind in ("backup", "journal"):
-        equal(json.loads(run([LETHECTL, "backup", "verify", sample.file(kind), "-o", "json"])[1])["kind"], kind)
-    cluster = sample.start("new", sources=[sample.file("backup"), sample.file("journal")])
+def test_backups_restore(sample):
+    for name, kind in (("backup", "full"), ("differential", "differential")):
+        equal(json.loads(run([LETHECTL, "backup", "verify", sample.file(name), "-o", "json"])[1])["kind"], kind)
+    cluster = sample.start("new", sources=[sample.file("backup"), sample.file("differential")])
     answers_as_recorded(cluster.nodes[0], sample.recorded["restored"])
     works(cluster)
 

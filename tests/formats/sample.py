@@ -45,8 +45,8 @@ def with_clock(node, seconds):
     return preload.wrapper
 
 
-def restore(backup, journal, into, wrapper):
-    run([*wrapper, LETHED, "restore", "--from", backup, "--from", journal, "--data-dir", into, "--yes"])
+def restore(backup, differential, into, wrapper):
+    run([*wrapper, LETHED, "restore", "--from", backup, "--from", differential, "--data-dir", into, "--yes"])
 
 
 def lethectl(node, *words):

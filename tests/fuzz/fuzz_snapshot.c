@@ -1,12 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The input is first read as a snapshot. Then each five bytes of it change or remove a row of a valid backup or journal.
- * All checksums are correct, so the restore must judge the rows. It may refuse them. Its result must accept commands. */
+/* The input is first read as a snapshot. Then each five bytes of it change or remove a row of a valid full or
+ * differential backup. All checksums are correct. If the END frames are those of the unchanged rows, a restore must accept
+ * what the check of `backup verify` accepts. Otherwise they fit the changed rows, and it may refuse them. Its result must
+ * accept commands. */
 #include "tests/fuzz/fuzz.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #include "memrestore.h"
+#include "msg/snapshot/rows.h"
 #include "store/record.h"
 #include "wire/chunk.h"
 #include "wire/command.h"
@@ -67,7 +70,7 @@ static bool change_row(const uint8_t *change, struct buf *key, struct buf *value
     return true;
 }
 
-static void add_changed(struct bytes rows, bool is_journal, struct bytes changes, struct chunk_out *out)
+static void add_changed(struct bytes rows, bool is_differential, struct bytes changes, struct chunk_out *out)
 {
     struct reader reader = reader_of(rows);
     struct buf key = BUF_INIT, value = BUF_INIT;
@@ -79,7 +82,7 @@ static void add_changed(struct bytes rows, bool is_journal, struct bytes changes
         buf_append_bytes(&key, row.key);
         buf_append(&value, row.value.data, row.value.len - RECORD_CRC_BYTES);
         for (size_t at = 0; at + CHANGE_BYTES <= changes.len && at < CHANGES_MAX * CHANGE_BYTES; at += CHANGE_BYTES)
-            if (changes.data[at] % 2 == is_journal && changes.data[at + 1] % 32 == number)
+            if (changes.data[at] % 2 == is_differential && changes.data[at + 1] % 32 == number)
                 is_kept &= change_row(changes.data + at, &key, &value);
         record_seal(&value, (enum store_family)row.family, buf_bytes(&key));
         if (is_kept && !chunk_out_add(out, &(struct chunk_row){row.family, buf_bytes(&key), buf_bytes(&value)}))
@@ -89,7 +92,18 @@ static void add_changed(struct bytes rows, bool is_journal, struct bytes changes
     buf_done(&value);
 }
 
-static struct restore_source changed_snapshot(struct msg *msg, bool is_journal, struct bytes changes)
+static struct snapshot_counts counts_of(struct bytes rows)
+{
+    struct snapshot_counts counts = {0};
+    struct reader reader = reader_of(rows);
+    for (struct chunk_row row; chunk_row_next(&reader, &row);)
+        snapshot_row_count(&row, &counts);
+    return counts;
+}
+
+/* head: that of the full backup, or zero to make one. Clears *is_verified if the rows do not pass their check. */
+static struct restore_source changed_snapshot(struct msg *msg, struct snapshot_head *head, struct bytes changes,
+                                              bool forges_end, bool *is_verified)
 {
     struct snapshot_writer *writer = snapshot_writer_new();
     struct msg_snapshot *snapshot;
@@ -97,15 +111,22 @@ static struct restore_source changed_snapshot(struct msg *msg, bool is_journal, 
     struct buf file = BUF_INIT;
     struct bytes rows;
     bool is_last;
-    if (msg_snapshot_open(msg, 0, is_journal, &snapshot, NULL) != OK ||
+    uint64_t since = head->index;
+    if (msg_snapshot_open(msg, 0, since, &snapshot, NULL) != OK ||
         msg_snapshot_next(snapshot, &rows, &is_last, NULL) != OK || !is_last)
         abort();
     struct raft_pos pos = msg_snapshot_info(snapshot)->applied;
-    add_changed(rows, is_journal, changes, &chunk);
-    snapshot_write_begin(
-        writer, &(struct snapshot_head){is_journal, "fuzz", {{1}, 1}, 1, .index = pos.index, .term = pos.term}, &file);
+    *head =
+        (struct snapshot_head){since != 0, "fuzz", {{1}, 1}, 1, .index = pos.index, .term = pos.term, .since = since};
+    add_changed(rows, head->is_differential, changes, &chunk);
+    struct snapshot_counts counts = counts_of(forges_end ? buf_bytes(&chunk.rows) : rows);
+    snapshot_write_begin(writer, head, &file);
     snapshot_write_rows(writer, buf_bytes(&chunk.rows), &file);
-    snapshot_write_end(writer, (struct snapshot_counts){0}, &file);
+    snapshot_write_end(writer, counts, &file);
+    struct msg_catalog *catalog = msg_catalog_new(snapshot_scope_of(head));
+    if (msg_catalog_add(catalog, buf_bytes(&chunk.rows), NULL) != OK || msg_catalog_end(catalog, counts, NULL) != OK)
+        *is_verified = false;
+    msg_catalog_free(catalog);
     struct restore_source ret = memrestore_file("snapshot", buf_bytes(&file));
     msg_snapshot_close(snapshot);
     snapshot_writer_free(writer);
@@ -133,15 +154,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct msg *msg = memrestore_msg(store);
     struct restore_source sources[2];
     struct memrestore restore;
+    struct snapshot_head head = {0};
+    bool forges_end = size % CHANGE_BYTES != 0, is_verified = true;
     read_frames(input);
     for (uint8_t i = 0; i < ARRAY_LEN(sources); i++) {
         if (!play(store, msg, i + 1))
             abort();
-        sources[i] = changed_snapshot(msg, i == 1, input);
+        sources[i] = changed_snapshot(msg, &head, input, forges_end, &is_verified);
     }
     msg_free(msg);
     uint32_t count = size % 2 == 0 ? 2 : 1;
-    enum err err = memrestore_run(sources, count, &(struct restore_target){1, 1, {{2}, 2}, 100}, &restore);
+    enum err err = memrestore_run(sources, count, &(struct restore_target){1, 1, {{2}, 2}, 100}, NULL, &restore);
+    if (is_verified && !forges_end && (err != OK || restore_has_losses(&restore.report)))
+        abort();
     if (err == OK) {
         msg = memrestore_msg(restore.store);
         if (!play(restore.store, msg, 3))

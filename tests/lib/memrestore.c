@@ -31,7 +31,7 @@ struct msg *memrestore_msg(struct store *store)
 enum err memrestore_write_slot(struct msg *msg, struct snapshot_head *head, bool is_broken, struct buf *out)
 {
     struct msg_snapshot *rows = NULL;
-    enum err err = msg_snapshot_open(msg, head->slot, head->is_journal, &rows, NULL);
+    enum err err = msg_snapshot_open(msg, head->slot, head->since, &rows, NULL);
     if (err != OK)
         return err;
     struct snapshot_writer *writer = snapshot_writer_new();
@@ -46,7 +46,7 @@ enum err memrestore_write_slot(struct msg *msg, struct snapshot_head *head, bool
             snapshot_write_rows(writer, some, out);
     }
     if (err == OK && !is_broken)
-        snapshot_write_end(writer, (struct snapshot_counts){info->messages, info->channels}, out);
+        snapshot_write_end(writer, info->counts, out);
     snapshot_writer_free(writer);
     msg_snapshot_close(rows);
     return err;
@@ -89,19 +89,22 @@ static void on_warning(const char *text, void *warnings)
 }
 
 enum err memrestore_run(const struct restore_source *sources, uint32_t count, const struct restore_target *target,
-                        struct memrestore *ret)
+                        const struct msg_undo *undo, struct memrestore *ret)
 {
-    const struct restore_options options = {sources, count, .feature_level = 100, .on_warning = on_warning,
-                                            .arg = &ret->warnings};
+    const struct restore_options options = {
+        sources, count, .feature_level = 100, .undo = undo, .on_warning = on_warning, .arg = &ret->warnings};
     struct restore *restore = NULL;
     *ret = (struct memrestore){0};
     enum err err = restore_begin(&options, &restore, &ret->why);
     if (err != OK)
         return err;
-    ret->plan = *restore_plan(restore);
+    const struct restore_plan *plan = restore_plan(restore);
+    ret->planned_ms = plan->known_ms;
+    for (uint32_t slot = 0; slot < plan->slot_count; slot++)
+        ret->missing_count += ranges_has(&plan->missing, slot);
     ret->disk = memdisk_new();
-    ret->store = memrestore_open(ret->disk, ret->plan.cluster_id, target->node_id, ret->plan.slot_count);
-    struct scratch scratch = {.plan = &ret->plan};
+    ret->store = memrestore_open(ret->disk, plan->cluster_id, target->node_id, plan->slot_count);
+    struct scratch scratch = {.plan = plan};
     const struct restore_stores stores = {ret->store, open_scratch, close_scratch, &scratch};
     err = restore_fill(restore, &stores, target, &ret->report, &ret->why);
     restore_free(restore);
@@ -112,5 +115,6 @@ void memrestore_done(struct memrestore *restore)
 {
     store_close(restore->store);
     memdisk_free(restore->disk);
+    restore_report_done(&restore->report);
     buf_done(&restore->warnings);
 }

@@ -16,16 +16,17 @@ MUST_USE enum err memrestore_write_slot(struct msg *msg, struct snapshot_head *h
 struct restore_source memrestore_file(const char *name, struct bytes bytes);
 
 struct memrestore {
-    struct restore_plan plan;
-    struct restore_report report;
-    struct memdisk *disk; /* owned; the result */
-    struct store *store;  /* owned; open on that disk. NULL: the restore did not begin */
-    struct buf warnings;  /* owned; one line each */
+    uint64_t planned_ms, missing_count; /* of the plan: known_ms, and the number of missing slots */
+    struct restore_report report;       /* owned */
+    struct memdisk *disk;               /* owned; the result */
+    struct store *store;                /* owned; open on that disk. NULL: the restore did not begin */
+    struct buf warnings;                /* owned; one line each */
     struct why why;
 };
-/* Restores into a new disk. Slots without a source stay empty. Call memrestore_done afterwards, also after an error. */
+/* Restores into a new disk. It accepts all losses. undo may be NULL. Call memrestore_done afterwards, also after an error. */
 MUST_USE enum err memrestore_run(const struct restore_source *sources, uint32_t count,
-                                 const struct restore_target *target, struct memrestore *ret);
+                                 const struct restore_target *target, const struct msg_undo *undo,
+                                 struct memrestore *ret);
 void memrestore_done(struct memrestore *restore);
 
 #endif

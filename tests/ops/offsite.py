@@ -68,8 +68,8 @@ class Site:
         finally:
             node.kill()
 
-    def journals(self):
-        return [name for name in self.files(self.keys) if ".journal" in name]
+    def differentials(self):
+        return [name for name in self.files(self.keys) if ".differential" in name]
 
     def rclone(self, *words):
         return run(["rclone", *words], **self.environment)[1]
@@ -89,36 +89,65 @@ class Site:
 
 
 def round_trip(site, channel):
-    """A message that is deleted after the backup does not return. The journal of the old cluster stays until its last
+    """A message that is deleted after the backup does not return. The differential backup of the old cluster stays until its last
     backup has expired."""
     node, path = site.cluster.node(1), f"/v1/channels/2/{channel}"
     for text in ("kept-in-backup", "deleted-later"):
         node.insist("POST", path + "/messages", {"payload": text, "client_msg_no": text})
-    site.run("journal")
+    site.run("differential", error="has no full backup")
     site.run("backup")
+    site.run("differential")
     (name,) = site.names()
     node.insist("POST", path + "/deletes", {"seqs": [2]}, expect=200)
-    site.run("journal")
-    (journal,) = site.journals()
-    site.restore(name)
+    node.insist("POST", path + "/messages", {"payload": "sent-later", "client_msg_no": "sent-later"})
+    site.run("differential")
+    (differential,) = site.differentials()
+    site.restore("latest")
     with site.restored_node() as restored:
         page = restored.insist("GET", path + "/messages?start_seq=1", expect=200).json
-        equal([message["payload"] for message in page["messages"]], ["kept-in-backup"])
+        equal([message["payload"] for message in page["messages"]], ["kept-in-backup", "sent-later"])
 
-        site.run("journal", "--server", restored.address)
-        check(journal in site.journals() and len(site.journals()) == 2, site.journals())
+        site.run("differential", "--server", restored.address, error="make a new full backup")
+        site.run("backup", "--server", restored.address)
+        new = site.names()[1]
+        site.run("differential", "--server", restored.address)
+        check(differential in site.differentials() and len(site.differentials()) == 2, site.differentials())
         old = name.split("-until-")[0] + "-until-20200101T000000Z"
         site.rclone("moveto", f"{site.keys}/{name}.key", f"{site.keys}/{old}.key")
         site.rclone("moveto", f"{site.backups}/{name.split('/')[1]}.age", f"{site.backups}/{old.split('/')[1]}.age")
-        site.run("journal", "--server", "127.0.0.1:1", error="the journal has failed")  # it expires without the cluster
-        equal((site.names(), site.files(site.backups)), ([], []))
-        site.run("journal", "--server", restored.address)
-        check(journal not in site.journals() and len(site.journals()) == 1, site.journals())
+        site.run("differential", "--server", "127.0.0.1:1", error="the differential backup has failed")  # it expires without the cluster
+        equal((site.names(), site.files(site.backups)), ([new], [new.split("/")[1] + ".age"]))
+        site.run("differential", "--server", restored.address)
+        check(differential not in site.differentials() and len(site.differentials()) == 1, site.differentials())
 
 
 def test_local_remote(cluster):
     with Site(cluster) as site:
         round_trip(site, "local")
+
+
+def test_undo(cluster):
+    """a delete before the latest full backup is taken back with an older one, or all later deletes are"""
+    node, path = cluster.node(1), "/v1/channels/2/undone/messages"
+
+    def restored(*words, flags=()):
+        site.run("restore", "--identity", site.identity, *words, "--", "--data-dir", site.restored, "--yes", *flags)
+        with site.restored_node() as new:
+            page = new.insist("GET", path + "?start_seq=1", expect=200).json
+        shutil.rmtree(site.restored)
+        return [message["payload"] for message in page["messages"]]
+    with Site(cluster) as site:
+        for text in ("mistake", "deleted"):
+            node.insist("POST", path, {"payload": text, "client_msg_no": text})
+        site.run("backup")
+        (older,) = site.names()
+        mistake = node.ask("DELETE", path + "/1", expect=200).json["delete_id"]
+        node.insist("DELETE", path + "/2")
+        node.insist("POST", path, {"payload": "later", "client_msg_no": "later"})
+        site.run("backup")
+        site.run("differential")
+        equal(restored(older, flags=["--undo", mistake]), ["mistake", "later"])
+        equal(restored(older, "--alone"), ["mistake", "deleted"])
 
 
 def test_remove(cluster):
@@ -129,7 +158,7 @@ def test_remove(cluster):
         check("-until-21" in name, name)
         with site.broken("rclone", "*delete*/keys", "exit 1"):
             site.run("remove", name, error="the backup can still be read")
-        check("has no journal" in site.restore(name), "a restore without a journal does not say so")
+        check("has no differential backup" in site.restore(name), "a restore without a differential backup does not say so")
         shutil.rmtree(site.restored)
         with site.broken("rclone", "*delete*/backups", "echo locked >&2; exit 1"):
             check("stays: locked" in site.run("remove", name), "a locked bucket")
@@ -138,42 +167,43 @@ def test_remove(cluster):
 
 
 def test_failed_sends(cluster):
-    """if any part of the pipe fails or loses data, no backup counts, and the journal stays"""
+    """if any part of the pipe fails or loses data, no backup counts, and the differential backup stays"""
     with Site(cluster) as site:
-        site.run("journal")
-        before = files_below(site.keys)
+        site.run("backup")
+        site.run("differential")
+        names, before, copies = site.names(), files_below(site.keys), files_below(site.backups)
         for program, pattern, instead in (("lethectl", "*--server*", 'real "$@"; exit 1'),
                                           ("lethectl", "*--server*", 'real "$@" | head -c -1'),
                                           ("age", "*", 'real "$@" && [ ! -p /dev/stdout ]'),
                                           ("rclone", "*rcat*", 'head -c 100 | real "$@"; exit 1')):
             with site.broken(program, pattern, instead):
-                for command in ("backup", "journal"):
-                    site.run(command, error=f"the {command} has failed")
-            equal((files_below(site.keys), files_below(site.backups)), (before, {}))
-        with site.broken("rclone", "*copyto*", 'real "$@"; exit 1'):
-            for command in ("backup", "journal"):
+                for command in ("backup", "differential"):
+                    site.run(command, error="backup has failed")
+            equal((files_below(site.keys), files_below(site.backups)), (before, copies))
+        with site.broken("rclone", "*copyto*.part", 'real "$@"; exit 1'):
+            for command in ("backup", "differential"):
                 site.run(command, error="cannot send")
-        check(site.names() == [] and before.items() <= files_below(site.keys).items(), site.files(site.keys))
-        site.run("journal")
-        check(len(site.journals()) == 1 and site.journals()[0] not in before, site.journals())
+        check(site.names() == names and before.items() <= files_below(site.keys).items(), site.files(site.keys))
+        site.run("differential")
+        check(len(site.differentials()) == 1 and site.differentials()[0] not in before, site.differentials())
 
 
 def test_failed_restores(cluster):
     """each gives a clear error, and no data directory"""
     with Site(cluster) as site:
-        for command in ("backup", "backup", "journal"):
+        for command in ("backup", "backup", "differential"):
             site.run(command)
         for name, content in {**files_below(site.keys), **files_below(site.backups)}.items():
-            check(content.startswith(b"age-encryption.org/v1\n"), f"{name} is not encrypted")
+            check(name.endswith(".manifest") or content.startswith(b"age-encryption.org/v1\n"), f"{name} is not encrypted")
         name, other = site.names()
         copy, key = site.backups / f"{name.split('/')[1]}.age", site.keys / f"{name}.key"
-        journal = site.keys / site.journals()[0]
+        differential = site.keys / site.differentials()[0]
 
         site.restore(name, flags=(), error="--yes")
         run(["age-keygen", "-o", site.folder / "wrong"])
         site.restore(name, identity=site.folder / "wrong", error="is the wrong identity")
         for path, content in ((key, (site.keys / f"{other}.key").read_bytes()), (copy, copy.read_bytes()[:-1]),
-                              (journal, journal.read_bytes()[:-1])):
+                              (differential, differential.read_bytes()[:-1])):
             intact = path.read_bytes()
             path.write_bytes(content)
             site.restore(name, error="lethed restore has failed")

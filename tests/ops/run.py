@@ -103,7 +103,7 @@ def test_usage_errors_send_nothing():
         ("rolling-restart", "--command", "true", "--server"), ("rolling-restart", "--command", "true", "--timeout", "1s"),
         ("offsite", "list"), ("offsite", "list", "--keys")] + [
         ("offsite", "--backups", "b", "--keys", "k", *words.split()) for words in (
-            "", "lost", "list x", "list -- x", "journal", "backup --recipient r x", "remove", "remove x y",
+            "", "lost", "list x", "list -- x", "differential", "backup --recipient r x", "remove", "remove x y",
             "backup --recipient r --expire-days 0", "restore --identity i -- --yes", "restore x -- --yes")]
     with Scripted() as server:
         for name, *words in lines:

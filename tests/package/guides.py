@@ -15,6 +15,7 @@ from .run import read_options
 
 PATIENCE = 120
 ROOM = "2/room-test"
+DIFFERENTIAL = "lethectl backup --since lethe.manifest --file backups/newest.diff"
 
 
 def server(node):
@@ -118,13 +119,14 @@ def monitor(site):
 
 
 def back_up(site):
-    """the commands and the lines for cron write a backup and a journal"""
+    """the commands and the lines for cron write a full and a differential backup, and keep those of a week"""
     site.follow("back-up.md")
-    site.as_you("rm lethe.backup lethe.journal")
+    site.as_you("rm backups/* lethe.manifest; touch -d '6 days ago' backups/1.full; touch -d '8 days ago' backups/0.full")
     for line in blocks_of("back-up.md", "crontab")[0].splitlines():
         docker("exec", "-u", YOU, f"{site.project}-{YOURS}", "sh", "-c", 'exec env -i HOME="$HOME" PATH=/usr/bin:/bin sh -c "$0"',
-               line.split(None, 5)[5], seconds=PATIENCE)
-    site.as_you("lethectl backup verify lethe.backup; lethectl backup verify lethe.journal")
+               line.split(None, 5)[5].replace("\\%", "%"), seconds=PATIENCE)
+    site.as_you("test ! -e backups/0.full && rm backups/1.full && lethectl backup verify backups/*.full && "
+                "lethectl backup verify backups/newest.diff")
 
 
 def lose_a_volume(site):
@@ -140,9 +142,10 @@ def lose_a_volume(site):
 
 
 def restore(site, user):
-    site.as_you("lethectl backup --file lethe.backup")
+    site.as_you("lethectl backup --file backups/$(date +%F).full --manifest lethe.manifest")
+    send(site)
     delete_oldest(site)
-    site.as_you(f"lethectl journal --file lethe.journal; lethectl send {ROOM} after-the-backup")
+    site.as_you(f"{DIFFERENTIAL}; lethectl send {ROOM} after-the-backup")
     site.follow("restore.md", user)
     check_serves(site)
 
@@ -159,9 +162,9 @@ def restore_as_lethe(site):
 
 def lose_the_majority(site, user):
     site.sh("db1", "systemctl stop lethed")
-    retry(lambda: site.as_you("lethectl journal --file lethe.journal") or True, PATIENCE, "two nodes serve")
+    retry(lambda: site.as_you(DIFFERENTIAL) or True, PATIENCE, "two nodes serve")
     delete_oldest(site)
-    site.as_you("lethectl journal --file lethe.journal")
+    site.as_you(DIFFERENTIAL)
     lose_data(site, "db2")
     lose_data(site, "db3")
     site.sh("db1", "systemctl start lethed")
@@ -170,7 +173,7 @@ def lose_the_majority(site, user):
 
 
 def lose_the_majority_as_root(site):
-    """the last node and a journal give a cluster, without the message whose delete that node has missed"""
+    """the last node and the backups give a cluster, without the message whose delete that node has missed"""
     lose_the_majority(site, "root")
 
 

@@ -158,7 +158,7 @@ static enum step restore(struct founding *founding, node_id id)
         .name = "a disk", .store = memrestore_open(copy, "simulated", id, world->slots), .fd = -1};
     bool has_all = !node_has_peers(source.store, true); /* a node with peers may have missed messages */
     struct memrestore result;
-    enum err err = memrestore_run(&source, 1, &target, &result);
+    enum err err = memrestore_run(&source, 1, &target, NULL, &result);
     restore_close_source(&source);
     memdisk_free(copy);
     if (err == OK) {

@@ -602,7 +602,7 @@ static const struct {
     {"compact", verb_compact},
     {"lose-row", verb_lose_row},
     {"backup", verb_backup},
-    {"journal", verb_journal},
+    {"differential", verb_differential},
     {"restore", verb_restore},
     {"check", verb_check},
     {"audit", verb_audit},

@@ -15,8 +15,9 @@ enum { SNAPSHOTS_MAX = 8, SOURCES_MAX = SNAPSHOTS_MAX + WORLD_NODES_MAX };
 struct snapshots {
     struct snapshot {
         struct buf bytes; /* owned */
-        bool is_journal;
+        bool is_differential;
         struct raft_pos slots[WORLD_SLOTS_MAX];
+        uint64_t since[WORLD_SLOTS_MAX];
     } items[SNAPSHOTS_MAX];
     uint32_t count;
 };
@@ -75,11 +76,13 @@ static bool add_slot(struct machine *machine, slot_id slot, struct snapshot *sna
     store_last_applied(copy.store, slot, &applied);
     const struct witness_entry *entry =
         applied.index == 0 ? NULL : witness_at(world->sim->witness, slot, applied.index);
-    struct snapshot_head head = {snapshot->is_journal, "simulated", copy.cluster, world->slots, .slot = slot};
+    struct snapshot_head head = {snapshot->is_differential,     "simulated", copy.cluster, world->slots, .slot = slot,
+                                 .since = snapshot->since[slot]};
     struct msg *msg = memrestore_msg(copy.store);
-    enum err err = entry != NULL && entry->is_applied && entry->committed_by == applied.term
-                       ? memrestore_write_slot(msg, &head, false, &snapshot->bytes)
-                       : ERR_UNREADY;
+    enum err err =
+        entry != NULL && entry->is_applied && entry->committed_by == applied.term && applied.index >= head.since
+            ? memrestore_write_slot(msg, &head, false, &snapshot->bytes)
+            : ERR_UNREADY;
     if (err != OK && err != ERR_UNREADY)
         world_fail(world, "I42: node %llu cannot write a snapshot of slot %u", LLU(machine->id), slot);
     snapshot->slots[slot] = (struct raft_pos){.term = applied.term, .index = applied.index};
@@ -88,8 +91,9 @@ static bool add_slot(struct machine *machine, slot_id slot, struct snapshot *sna
     return err == OK;
 }
 
-/* backup [N], journal [N]: takes each slot from node N, or from the next node that has it. */
-static enum step take_snapshot(struct world *world, const struct words *words, bool is_journal)
+/* backup [N], differential [N]: takes each slot from node N, or from the next node that has it. A differential backup
+ * continues the last full one, if there is one. */
+static enum step take_snapshot(struct world *world, const struct words *words, bool is_differential)
 {
     uint64_t first = 1;
     if (words->words_count > 1 && (!word_to_number(words->word[1], &first) || world_machine(world, first) == NULL))
@@ -97,7 +101,10 @@ static enum step take_snapshot(struct world *world, const struct words *words, b
     if (world->sim->snapshots == NULL)
         world->sim->snapshots = alloc_zero(sizeof(*world->sim->snapshots));
     struct snapshots *snapshots = world->sim->snapshots;
-    struct snapshot snapshot = {.is_journal = is_journal};
+    struct snapshot snapshot = {.is_differential = is_differential};
+    for (uint32_t i = 0; is_differential && i < snapshots->count; i++)
+        for (slot_id slot = 0; !snapshots->items[i].is_differential && slot < world->slots; slot++)
+            snapshot.since[slot] = snapshots->items[i].slots[slot].index;
     bool is_whole = snapshots->count < SNAPSHOTS_MAX;
     for (slot_id slot = 0; is_whole && slot < world->slots; slot++) {
         is_whole = false;
@@ -116,7 +123,7 @@ enum step verb_backup(struct world *world, const struct words *words)
     return take_snapshot(world, words, false);
 }
 
-enum step verb_journal(struct world *world, const struct words *words)
+enum step verb_differential(struct world *world, const struct words *words)
 {
     return take_snapshot(world, words, true);
 }
@@ -125,9 +132,8 @@ enum step verb_journal(struct world *world, const struct words *words)
 
 /* Log indexes of a slot, in the history that the cluster has committed. */
 struct bounds {
-    uint64_t supplied; /* the result has the messages up to here */
-    uint64_t decided;  /* and lacks those that were deleted up to here */
-    bool is_exact;     /* no entry of a disk has deleted any other */
+    uint64_t decided; /* the result has the messages up to here, and lacks those that were deleted up to here */
+    bool is_exact;    /* no entry of a disk has deleted any other */
 };
 
 static bool is_committed(struct world *world, slot_id slot, struct raft_pos pos)
@@ -152,30 +158,28 @@ static struct bounds find_bounds(struct world *world, const struct restore_sourc
                                  slot_id slot)
 {
     const struct snapshots *snapshots = world->sim->snapshots;
-    struct raft_pos newest[2] = {{0}}; /* of the backups, and of the journals */
+    struct raft_pos newest = {0};
     for (uint32_t i = 0; snapshots != NULL && i < snapshots->count; i++)
-        if (pos_is_newer(snapshots->items[i].slots[slot], newest[snapshots->items[i].is_journal]))
-            newest[snapshots->items[i].is_journal] = snapshots->items[i].slots[slot];
+        if (pos_is_newer(snapshots->items[i].slots[slot], newest))
+            newest = snapshots->items[i].slots[slot];
     struct replica replica = newest_replica(sources, count, slot);
-    struct raft_pos end = newest[1].term > replica.last.term ? replica.committed : replica.last;
-    struct bounds ret = {.supplied = newest[0].index, .is_exact = true};
-    if (pos_is_newer(end, newest[0])) {
-        ret.is_exact = is_committed(world, slot, end);
-        ret.supplied = MAX(ret.supplied, ret.is_exact ? end.index : replica.committed.index);
+    struct bounds ret = {.decided = newest.index, .is_exact = true};
+    if (pos_is_newer(replica.last, newest)) {
+        ret.is_exact = is_committed(world, slot, replica.last);
+        ret.decided = MAX(ret.decided, ret.is_exact ? replica.last.index : replica.committed.index);
     }
-    ret.decided = MAX(ret.supplied, newest[1].index);
     return ret;
 }
 
 /* Whether the restore has claimed to know this delete. */
-static bool is_claimed(struct world *world, slot_id slot, uint64_t delete_index, const struct restore_plan *plan)
+static bool is_claimed(struct world *world, slot_id slot, uint64_t delete_index, uint64_t known_ms)
 {
     return delete_index != 0 && !world->sim->has_wrong_stamps &&
-           witness_at(world->sim->witness, slot, delete_index)->applied_ms + CLOCK_ERROR_MS < plan->known.deletes_ms;
+           witness_at(world->sim->witness, slot, delete_index)->applied_ms + CLOCK_ERROR_MS < known_ms;
 }
 
 static void check_channel(struct world *world, struct msg *msg, slot_id slot, const struct witness_channel *want,
-                          struct bounds bounds, const struct restore_plan *plan)
+                          struct bounds bounds, uint64_t known_ms)
 {
     struct arena arena;
     struct msg_page page;
@@ -188,13 +192,13 @@ static void check_channel(struct world *world, struct msg *msg, slot_id slot, co
         const struct witness_message *message = &want->messages[seq - 1];
         struct witness_text text = witness_text(message, bounds.decided);
         bool is_deleted = message->delete_index != 0 && message->delete_index <= bounds.decided;
-        bool is_supplied = message->append_index <= bounds.supplied && text.index <= bounds.supplied;
+        bool is_supplied = message->append_index <= bounds.decided;
         while (at < page.messages_count && page.messages[at].seq < seq)
             at++;
         const struct msg_message *got = at < page.messages_count ? &page.messages[at] : NULL;
         bool is_shown = got != NULL && got->seq == seq && got->message_id == message->id;
         const char *fault = is_shown && is_deleted ? "shows the deleted"
-                            : is_shown && is_claimed(world, slot, message->delete_index, plan)
+                            : is_shown && is_claimed(world, slot, message->delete_index, known_ms)
                                 ? "claims to know the delete of"
                             : is_shown && message_version(&got->body) < text.version     ? "shows a replaced text of"
                             : !is_shown && bounds.is_exact && is_supplied && !is_deleted ? "lacks"
@@ -202,7 +206,7 @@ static void check_channel(struct world *world, struct msg *msg, slot_id slot, co
         if (fault != NULL)
             world_fail(world, "I42: a restore %s seq %llu of '%c' in slot %u", fault, LLU(seq), want->name.id.data[0],
                        slot);
-        tally_add(&world->sim->events, "RESTORE_DROPS", is_deleted && message->append_index <= bounds.supplied);
+        tally_add(&world->sim->events, "RESTORE_DROPS", is_deleted);
     }
     arena_done(&arena);
 }
@@ -233,18 +237,21 @@ static void restore_and_check(struct world *world, const struct restore_source *
     const struct restore_target target = {1, 1, {{0xff}, world_true_ms(world)}, RESTORE_SEQ_MARGIN};
     struct witness *witness = world->sim->witness;
     struct memrestore restore;
-    if (memrestore_run(sources, count, &target, &restore) != OK) {
+    if (memrestore_run(sources, count, &target, NULL, &restore) != OK) {
         world_fail(world, "I42: a restore failed: %s", restore.why.text);
         memrestore_done(&restore);
         return;
     }
+    if (restore.report.lost_count > 0 || restore.report.outdated_count > 0)
+        world_fail(world, "I42: a restore with all backups reports a loss");
     struct msg *msg = memrestore_msg(restore.store);
     witness_check_restored_rules(witness, msg);
     for (slot_id slot = 0; slot < world->slots; slot++) {
         struct bounds bounds = find_bounds(world, sources, count, slot);
         tally_add(&world->sim->events, bounds.is_exact ? "RESTORED" : "RESTORED_TAIL", 1);
         for (uint32_t i = 0; i < witness->slots[slot].channels_count; i++)
-            check_channel(world, msg, slot, &witness->slots[slot].channels[i], bounds, &restore.plan);
+            check_channel(world, msg, slot, &witness->slots[slot].channels[i], bounds,
+                          MAX(restore.planned_ms, restore.report.known_ms));
         if (bounds.is_exact)
             witness_check_forgotten(witness, restore.store, slot, bounds.decided);
         for (uint32_t i = 0; i < witness->slots[slot].channels_count; i++)

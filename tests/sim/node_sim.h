@@ -8,6 +8,7 @@
 #include "store/store.h"
 #include "tally.h"
 #include "world.h"
+#include "wire/level.h"
 
 enum { WORLD_SLOTS_MAX = 4 };
 
@@ -146,7 +147,7 @@ enum step verb_roll_back(struct world *world, const struct words *words);
 /* ---- node_restore.c --------------------------------------------------------------------------- */
 void snapshots_free(struct sim *sim);
 enum step verb_backup(struct world *world, const struct words *words);
-enum step verb_journal(struct world *world, const struct words *words);
+enum step verb_differential(struct world *world, const struct words *words);
 enum step verb_restore(struct world *world, const struct words *words);
 /* ---- node_purge.c ----------------------------------------------------------------------------- */
 void check_purged(struct machine *machine, slot_id slot); /* I28, I29 */
@@ -206,7 +207,7 @@ void check_volume(struct machine *machine);    /* after a turn: I46, I83 */
 enum step verb_lose(struct world *world, const struct words *words);
 enum step verb_return(struct world *world, const struct words *words);
 /* ---- node_versions.c --------------------------------------------------------------------------- */
-enum { LEVEL_NEWEST = NODE_FEATURE_LEVEL + 2 }; /* simulated builds have the levels 1 to this */
+enum { LEVEL_NEWEST = WIRE_FEATURE_LEVEL + 2 }; /* simulated builds have the levels 1 to this */
 void versions_init(struct world *world, const struct words *words);
 void machine_take_build(struct machine *machine); /* switches to the build for the next start */
 /* If the node needs a newer build, sets it for the next start and returns true. */

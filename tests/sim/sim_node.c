@@ -476,7 +476,7 @@ static void draw_restore(struct rng *rng, struct buf *line, void *state)
     const struct drawn *d = state;
     unsigned first = any_node(rng, d), disks = (unsigned)rng_between(rng, 0, d->nodes);
     if (one_in(rng, 2)) {
-        buf_printf(line, "%s %u\n", one_in(rng, 2) ? "backup" : "journal", first);
+        buf_printf(line, "%s %u\n", one_in(rng, 2) ? "backup" : "differential", first);
         return;
     }
     buf_append_string(line, "restore");
@@ -1043,7 +1043,7 @@ static const struct generator generator = {
             "legal-hold HOLD_REFUSED JOB_HELD "
             "build wipe crash restart forget-log link-down cut heal drop dup reorder hold release clog "
             "unclog "
-            "backup journal restore fail-write fail-sync fail-promise fail-read damage "
+            "backup differential restore fail-write fail-sync fail-promise fail-read damage "
             "keep-disk spoil SERVED_BESIDE_DAMAGE compact flush "
             "cut-log roll-back check "
             "audit slow slow-reads APPLY_PAUSED APPLY_STALLED "

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `backup`, `journal` and `backup verify`. Backups and journals are both snapshots
- * (snapshot/snapshot.h).
+/* The command `backup`, which writes a snapshot (snapshot/snapshot.h).
  *
  * A snapshot is fetched one slot at a time, from any node that holds the slot. Only whole frames with a correct
  * checksum are written, and the format allows a slot to start over: its new frames replace the incomplete ones. So
@@ -10,13 +9,14 @@
  * the addresses that the nodes announce. */
 #include "base/alloc.h"
 #include "client/url.h"
+#include "ctl/admin/backup_file.h"
 #include "ctl/common/show.h"
-#include "snapshot/snapshot.h"
 #include "sys/clock.h"
 #include "sys/file.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -29,72 +29,12 @@ enum {
     SILENT_MS = 1000 /* progress is shown only after this time */
 };
 
-static const char *kind_of(bool is_journal)
-{
-    return is_journal ? "journal" : "backup";
-}
-
-static int describe(const struct ctl *ctl, const struct snapshot_state *state)
-{
-    const struct snapshot_head *head = &state->head;
-    struct cluster_identity_text identity = cluster_identity_text(&head->cluster);
-    char count[CLIENT_COUNT_SIZE];
-    identity.text[strcspn(identity.text, ",")] = '\0'; /* cut off the date, so that the identity is as in /v1/cluster */
-    if (ctl->is_json) {
-        json_t *root =
-            JTREE_OBJECT({"kind", jtree_text(kind_of(head->is_journal))}, {"cluster_id", jtree_text(head->cluster_id)},
-                         {"identity", jtree_text(identity.text)}, {"slots", jtree_u64(head->slot_count)},
-                         {"began_at", jtree_u64(state->began_ms)}, {"messages", jtree_u64(state->counts.messages)},
-                         {"channels", jtree_u64(state->counts.channels)}, {"bytes", jtree_u64(state->bytes)});
-        int code = ctl_write_tree(ctl, root, NULL);
-        json_decref(root);
-        return code;
-    }
-    struct buf out = BUF_INIT;
-    buf_printf(&out, "complete %s of cluster '", kind_of(head->is_journal));
-    client_append_plain(bytes_of_string(head->cluster_id), &out);
-    buf_printf(&out, "' (%s)\nknows deletes up to ", identity.text);
-    ctl_print_time(state->began_ms, &out);
-    buf_printf(&out, "\n%s, %s, ", client_plural(head->slot_count, "slot").text,
-               client_plural(state->counts.channels, "channel").text);
-    if (!head->is_journal)
-        buf_printf(&out, "%s, ", client_plural(state->counts.messages, "message").text);
-    buf_printf(&out, "%s\n", client_size_text(state->bytes, count));
-    return ctl_write_take(&out);
-}
-
-/* ---- backup verify -------------------------------------------------------------------------------- */
-
-int ctl_run_backup_verify(struct ctl *ctl)
-{
-    const char *path = ctl->words[0];
-    int fd = strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", path, strerror(errno));
-    struct snapshot_reader *reader = snapshot_reader_new();
-    struct snapshot_frame frame;
-    struct bytes rows;
-    struct why why = {0};
-    enum err err;
-    do {
-        err = snapshot_read(reader, fd, &frame, &why);
-        if (err == OK && frame.kind == SNAPSHOT_ROWS)
-            err = snapshot_rows(reader, &frame, &rows, &why);
-    } while (err == OK && frame.kind != SNAPSHOT_NO_FRAME);
-    int code =
-        err == OK ? describe(ctl, snapshot_reader_state(reader)) : ctl_fail(CTL_REFUSED, "'%s': %s", path, why.text);
-    snapshot_reader_free(reader);
-    close(fd);
-    return code;
-}
-
-/* ---- backup and journal --------------------------------------------------------------------------- */
-
 struct download {
     struct ctl *ctl;
     struct client *client; /* owned; has the given servers, and then the announced ones */
     size_t nodes_count;
-    bool is_journal;
+    const json_t *base;                 /* borrowed; the manifest of the full backup. NULL: this is a full backup */
+    json_t *indexes;                    /* owned; the log index of each finished slot */
     const char *identity;               /* identity of the cluster; borrowed */
     struct file_output output;          /* used only with --file */
     struct snapshot_reader *reader;     /* owned; validates each frame before it is written */
@@ -122,7 +62,7 @@ static void show_progress(struct download *download)
     client_print_bar((double)state->slots_done / download->slot_count, &text);
     buf_printf(&text, " %u of %s, %s", state->slots_done, client_plural(download->slot_count, "slot").text,
                client_size_text(state->bytes, size));
-    client_line_set(&download->progress, kind_of(download->is_journal), buf_string(&text));
+    client_line_set(&download->progress, "backup", buf_string(&text));
     buf_done(&text);
 }
 
@@ -146,6 +86,8 @@ static bool on_data(struct bytes data, void *arg)
             download->code = ctl_fail(CTL_REFUSED, "the servers belong to different clusters");
         else
             download->code = write_frame(download, frame.encoded);
+        if (frame.kind == SNAPSHOT_END)
+            json_array_append_new(download->indexes, jtree_u64(download->state->head.index));
         show_progress(download);
     }
     return false;
@@ -156,8 +98,10 @@ static bool on_data(struct bytes data, void *arg)
 static bool fetch_from(struct download *download, size_t server, bool *ret_is_refused)
 {
     uint32_t slot = download->state->slots_done;
-    char path[64];
-    snprintf(path, sizeof(path), "/v1/admin/snapshot?slot=%u%s", slot, download->is_journal ? "&journal=true" : "");
+    char path[96];
+    int len = snprintf(path, sizeof(path), "/v1/admin/snapshot?slot=%u", slot);
+    if (download->base != NULL)
+        snprintf(path + len, sizeof(path) - (size_t)len, "&since=%" PRIu64, manifest_index(download->base, slot));
     const struct client_request request = {.method = CLIENT_GET,
                                            .path = path,
                                            .accept = "application/octet-stream",
@@ -249,8 +193,8 @@ static int fetch_slot(struct download *download)
     return download->code;
 }
 
-/* Refuses to overwrite a snapshot of another cluster, or a backup with a journal or vice versa. After a restore the
- * cluster has a new identity, and a scheduled command would otherwise overwrite the last journal of the old cluster. */
+/* Refuses to overwrite a snapshot of another cluster, or one of the other kind. After a restore the cluster has a new
+ * identity, and a scheduled command would otherwise overwrite the last differential backup of the old cluster. */
 static int check_replaced(const struct download *download, const char *path)
 {
     struct stat status;
@@ -263,9 +207,9 @@ static int check_replaced(const struct download *download, const char *path)
     const struct snapshot_head *head = &snapshot_reader_state(reader)->head;
     struct snapshot_frame frame;
     if (snapshot_read(reader, fd, &frame, NULL) == OK &&
-        (head->is_journal != download->is_journal || !is_of_cluster(head, download->identity)))
-        code = ctl_fail(CTL_REFUSED, "'%s' is a %s of %s cluster, and a restore may need it: name another file", path,
-                        kind_of(head->is_journal), is_of_cluster(head, download->identity) ? "this" : "another");
+        (head->is_differential != (download->base != NULL) || !is_of_cluster(head, download->identity)))
+        code = ctl_fail(CTL_REFUSED, "'%s' is a %s backup of %s cluster, and a restore may need it: name another file",
+                        path, backup_kind(head), is_of_cluster(head, download->identity) ? "this" : "another");
     snapshot_reader_free(reader);
     close(fd);
     return code;
@@ -289,14 +233,35 @@ static int fetch_to_file(struct download *download, const char *path)
         return code;
     if (file_output_open(path, 0600, &download->output, &why) != OK)
         return ctl_fail(CTL_LOCAL, "%s", why.text);
-    /* Print a summary only for a regular file. A device or pipe may be stdout, where it would corrupt the data. */
-    bool is_file = download->output.path != NULL;
     code = fetch_all(download);
     if (code == CTL_OK && file_output_commit(&download->output, &why) != OK)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
     file_output_abort(&download->output);
-    return code == CTL_OK && is_file && !download->ctl->flags.is_quiet ? describe(download->ctl, download->state)
-                                                                       : code;
+    return code;
+}
+
+static bool is_regular_file(const char *path)
+{
+    struct stat status;
+    return path != NULL && stat(path, &status) == 0 && S_ISREG(status.st_mode);
+}
+
+/* Writes the backup, and then its manifest, so that no differential backup continues one that is incomplete. */
+static int write_files(struct download *download)
+{
+    const struct ctl_flags *flags = &download->ctl->flags;
+    int code = flags->file == NULL ? fetch_all(download) : fetch_to_file(download, flags->file);
+    if (code != CTL_OK)
+        return code;
+    json_t *manifest = manifest_new(download->state, download->indexes);
+    if (flags->manifest != NULL)
+        code = manifest_write(manifest, flags->manifest);
+    /* A device or a pipe may be standard output, where the summary would corrupt the data. */
+    bool has_summary = is_regular_file(flags->file) && (flags->manifest == NULL || is_regular_file(flags->manifest));
+    if (code == CTL_OK && has_summary && !flags->is_quiet)
+        code = manifest_show(download->ctl, manifest);
+    json_decref(manifest);
+    return code;
 }
 
 static void add_server(struct flag_list *servers, const char *url)
@@ -354,35 +319,49 @@ static void report_saved(const struct download *download)
     buf_done(&problem);
 }
 
-static int run_download(struct ctl *ctl, bool is_journal)
+static int check_flags(const struct ctl_flags *flags)
 {
-    struct download download = {.ctl = ctl, .is_journal = is_journal, .began_ms = clock_mono_ms()};
-    if (ctl->flags.file == NULL && isatty(STDOUT_FILENO) == 1)
-        return ctl_fail(CTL_USAGE, "a %s is binary: use --file, or redirect the output", kind_of(is_journal));
-    json_t *cluster = NULL;
-    int code = ctl_get(ctl, "/v1/cluster", &cluster);
-    if (code != CTL_OK)
-        return code;
-    connect_to_all(&download, json_object_get(cluster, "nodes"));
+    if (flags->file == NULL && isatty(STDOUT_FILENO) == 1)
+        return ctl_fail(CTL_USAGE, "a backup is binary: use --file, or redirect the output");
+    if (flags->manifest != NULL && flags->since != NULL)
+        return ctl_fail(CTL_USAGE, "only a full backup has a manifest: give --manifest or --since, not both");
+    if (flags->manifest != NULL && strcmp(flags->manifest, flags->file == NULL ? "-" : flags->file) == 0)
+        return ctl_fail(CTL_USAGE, "the backup and its manifest need different files");
+    return CTL_OK;
+}
+
+static int run_download(struct ctl *ctl, const json_t *base, const json_t *cluster)
+{
+    struct download download = {.ctl = ctl, .base = base, .began_ms = clock_mono_ms()};
     download.identity = jtree_get_text(cluster, "identity", "");
     download.slot_count = (uint32_t)MAX(jtree_get_u64(json_object_get(cluster, "slots"), "total", 1), 1);
+    if (base != NULL && strcmp(jtree_get_text(base, "identity", ""), download.identity) != 0)
+        return ctl_fail(CTL_REFUSED, "'%s' is from another cluster, or from before a restore: make a new full backup",
+                        ctl->flags.since);
+    connect_to_all(&download, json_object_get(cluster, "nodes"));
+    download.indexes = json_array();
     download.reader = snapshot_reader_new();
     download.state = snapshot_reader_state(download.reader);
-    code = ctl->flags.file == NULL ? fetch_all(&download) : fetch_to_file(&download, ctl->flags.file);
+    int code = write_files(&download);
     if (code == CTL_OK)
         report_saved(&download);
     snapshot_reader_free(download.reader);
+    json_decref(download.indexes);
     client_free(download.client);
-    json_decref(cluster);
     return code;
 }
 
 int ctl_run_backup(struct ctl *ctl)
 {
-    return run_download(ctl, false);
-}
-
-int ctl_run_journal(struct ctl *ctl)
-{
-    return run_download(ctl, true);
+    json_t *base = NULL, *cluster = NULL;
+    int code = check_flags(&ctl->flags);
+    if (code == CTL_OK && ctl->flags.since != NULL)
+        code = manifest_read(ctl->flags.since, &base);
+    if (code == CTL_OK)
+        code = ctl_get(ctl, "/v1/cluster", &cluster);
+    if (code == CTL_OK)
+        code = run_download(ctl, base, cluster);
+    json_decref(base);
+    json_decref(cluster);
+    return code;
 }

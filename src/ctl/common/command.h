@@ -32,7 +32,8 @@ struct ctl_flags {
     bool is_recent, omits_empty, has_slot, has_expected_last_seq, has_limit, has_channel_type;
     bool has_through_index, has_wait, has_watch, has_count, is_following, is_waiting_for_health;
     const char *consistency, *from_uid, *client_msg_no, *encoding;
-    const char *reason, *operator_name, *before, *seqs, *channel, *file;
+    const char *reason, *operator_name, *before, *seqs, *channel;
+    const char *file, *manifest; /* file: NULL is standard output */
     const char *since, *until, *zone, *channel_prefix, *channel_id, *users_file;
     const char *keys, *salt;
     bool is_verbose;
@@ -105,7 +106,6 @@ int ctl_run_upgrade_finalize(struct ctl *ctl);
 int ctl_run_leader_balance(struct ctl *ctl);
 int ctl_run_backup(struct ctl *ctl);
 int ctl_run_backup_verify(struct ctl *ctl);
-int ctl_run_journal(struct ctl *ctl);
 int ctl_run_alarm_list(struct ctl *ctl);
 int ctl_run_alarm_clear(struct ctl *ctl);
 int ctl_run_health(struct ctl *ctl);

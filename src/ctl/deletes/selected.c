@@ -350,7 +350,8 @@ static int check_erase_flags(const struct ctl *ctl)
     if (flags->is_dry_run)
         return CTL_OK;
     if (flags->file == NULL)
-        return ctl_fail(CTL_USAGE, "give --file, the file for the certificate");
+        return ctl_fail(CTL_USAGE,
+                        "give --file, the file for the certificate; its salt is saved beside it, so it cannot be -");
     if (flags->before != NULL && flags->before[0] == '-')
         return ctl_fail(CTL_USAGE, "--before must be a fixed time here, so that the command can be repeated");
     if (file_is_there(flags->file))

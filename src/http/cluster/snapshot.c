@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* GET /v1/admin/snapshot streams a backup or a journal (snapshot/snapshot.h) from this node's store.
+/* GET /v1/admin/snapshot streams a full or differential backup (snapshot/snapshot.h) from this node's store.
  *
  * Each slot begins with a linearizable read, so its rows reflect every delete that was acknowledged before. Only one
  * slot is open at a time, because an open slot holds a RocksDB snapshot, which keeps deleted rows from being purged.
@@ -64,8 +64,7 @@ static enum err write_rows(struct request *req, struct stream *stream, struct wh
         snapshot_write_rows(stream->writer, rows, &req->out);
     if (err != OK || !is_last)
         return err;
-    const struct msg_snapshot_info *info = msg_snapshot_info(stream->rows);
-    snapshot_write_end(stream->writer, (struct snapshot_counts){info->messages, info->channels}, &req->out);
+    snapshot_write_end(stream->writer, msg_snapshot_info(stream->rows)->counts, &req->out);
     msg_snapshot_close(stream->rows);
     stream->rows = NULL;
     stream->head.slot++;
@@ -147,6 +146,7 @@ void snapshot_run(struct request *req)
     struct why why = {.err = OK};
     bool has_slot = query_has(&req->query, "slot");
     uint64_t slot = 0;
+    stream->head.is_differential = query_has(&req->query, "since");
     /* A snapshot has messages and names, so the token needs the role read in addition to admin. */
     enum err err = access_check_role(req, ROLE_READ, &why);
     if (err == OK && query_has(&req->query, "saved")) {
@@ -154,7 +154,9 @@ void snapshot_run(struct request *req)
         return;
     }
     if (err == OK)
-        err = query_bool(&req->query, "journal", &stream->head.is_journal, &why);
+        err = query_number(&req->query, "since", 0, INT64_MAX, &stream->head.since, &why);
+    if (err == OK && stream->head.is_differential && !has_slot)
+        err = why_set(&why, ERR_BAD_PARAMETER, "'since' needs 'slot', because each slot has its own log indexes");
     if (err == OK)
         err = query_number(&req->query, "slot", 0, node_slot_count(node) - 1, &slot, &why);
     if (err == OK && !has_slot)

@@ -85,7 +85,6 @@ struct msg_source {
     uint64_t first_base;        /* the lowest base from which a delta is possible */
     uint64_t last_job_change;   /* the highest changed_index of an ended job, if it is above first_base; else 0 */
     enum msg_install_kind kind; /* 0: not started */
-    bool omits_messages;        /* for a journal: send no messages, only the struct row_edit of each edited message */
     uint64_t base;
     struct changes changes;
     struct store_value value; /* owned; the row that was read last */
@@ -105,7 +104,9 @@ struct chunk_writer {
 /* Adds a row to the chunk. If it does not fit, returns false and sets is_full. */
 bool source_add(struct chunk_writer *writer, enum store_family family, struct bytes key, struct bytes value);
 bool source_add_row(struct chunk_writer *writer, const struct store_row *row);
-/* source_delta.c: each of these adds the rows of one step, until the chunk is full. */
+/* Each of these adds the rows of one step, until the chunk is full. The last three are in source_delta.c. */
+MUST_USE enum err source_add_values(struct chunk_writer *writer, struct why *why);
+MUST_USE enum err source_add_messages(struct chunk_writer *writer, struct why *why);
 MUST_USE enum err source_add_records(struct chunk_writer *writer, struct why *why);
 MUST_USE enum err source_add_changes(struct chunk_writer *writer, struct why *why);
 MUST_USE enum err source_add_changed_users(struct chunk_writer *writer, struct why *why);

@@ -122,7 +122,7 @@ bool source_add_row(struct chunk_writer *writer, const struct store_row *row)
     return source_add(writer, row->family, buf_bytes(&source->key), buf_bytes(&source->row));
 }
 
-static enum err add_values(struct chunk_writer *writer, struct why *why)
+enum err source_add_values(struct chunk_writer *writer, struct why *why)
 {
     const enum store_slot_key *keys = store_replicated_keys;
     struct msg_source *source = writer->source;
@@ -204,7 +204,7 @@ static enum err skip_deleted(struct chunk_writer *writer, bool *ret_found, struc
                    channel.type, (int)channel.id.len, (const char *)channel.id.data);
 }
 
-static enum err add_messages(struct chunk_writer *writer, struct why *why)
+enum err source_add_messages(struct chunk_writer *writer, struct why *why)
 {
     bool is_found = true;
     enum err err = add_rows(writer, STORE_MESSAGES);
@@ -218,33 +218,13 @@ static enum err add_messages(struct chunk_writer *writer, struct why *why)
     return err == OK ? OK : source_fault(writer->source, err, "messages", why);
 }
 
-/* For a journal: adds each edited message as a row without a body. In this step, the cursor holds a key of the index of
- * edited messages. */
-static enum err add_edits(struct chunk_writer *writer, struct why *why)
-{
-    struct msg_source *source = writer->source;
-    struct store_raw_range range = {STORE_DELETE_LOG, source->slot, .of_edits = true,
-                                    .after = bytes_of(writer->at.key, writer->at.key_len)};
-    struct store_raw *raw = store_raw_open(source->store, source->snapshot, &range);
-    enum err err = OK;
-    while (err == OK && !writer->is_full && store_raw_next(raw)) {
-        struct store_row row;
-        err = store_edit_decode(source->slot, store_raw_key(raw), store_raw_value(raw), &row);
-        row.message.edit.excess = (struct totals){0};
-        if (err == OK && source_add_row(writer, &row))
-            cursor_set_key(&writer->at, store_raw_key(raw));
-    }
-    enum err done = store_raw_done(raw);
-    return err == OK && done == OK ? OK : source_fault(source, err != OK ? err : done, "edits", why);
-}
-
 static enum err add_step(struct chunk_writer *writer, struct why *why)
 {
     switch ((enum install_step)writer->at.step) {
     case STEP_VALUES:
-        return add_values(writer, why);
+        return source_add_values(writer, why);
     case STEP_MESSAGES:
-        return writer->source->omits_messages ? add_edits(writer, why) : add_messages(writer, why);
+        return source_add_messages(writer, why);
     case STEP_CHANNELS:
         return add_family(writer, STORE_CHANNELS, why);
     case STEP_DELETED:

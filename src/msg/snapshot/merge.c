@@ -1,440 +1,360 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Builds a slot of a restored store from a backup or a replica (the "source", which has the messages), and from a
- * journal if there is one.
+ * Builds a slot of a restored store from its sources, which come one after the other, the newest first.
  *
- * The newer of the two "decides": it supplies the channels, the delete log, user rows, jobs and the values of the slot.
- * A message is written only if the journal does not list it as deleted, so a dropped message never reaches a file.
+ * The first source "decides": all its rows are copied, except those about the nodes of the old cluster. Each later
+ * source supplies only what the decider lacks, and says that it exists: messages in exactly that version, and the rows
+ * that a differential backup leaves out. So a deleted message or a replaced text never reaches a file.
  *
- * The deleted ranges are rebuilt, not copied. Every seq without a written message becomes part of a deleted range, and
- * the running totals count only written messages. So the rows of a channel are consistent, whichever messages are
- * dropped or missing.
- *
- * Memory grows with the channels of the slot and with the journal, but not with the messages.
+ * Rows are copied as they are, with their running totals, so the order of the sources does not matter for them.
+ * channels.c then checks each channel. Memory grows with the channels, deleted ranges and edits of the slot, but not
+ * with the messages.
  */
 #include <stdlib.h>
 
-#include "msg/snapshot/rows.h"
-#include "store/forgotten.h"
+#include "msg/snapshot/merging.h"
 #include "store/jobs.h"
 #include "store/ttl.h"
 
 enum { BATCH_BYTES = 1 << 20 };
 
-struct merged_channel {
-    struct merged_channel *next;
-    struct channel name;
-    bool has_row;
-    struct row_channel row; /* from the journal if it decides, otherwise from the source */
-    /* The channel in the journal. NULL: the journal lacks the channel, or does not decide. */
-    const struct journal_channel *journaled;
-    uint64_t seen_seq;        /* of the last message in the source, written or not */
-    struct row_channel older; /* some fields of the source's channel row, if the journal decides */
-    /* Of the written messages: */
-    uint64_t count, edited_count, last_seq, last_timestamp_ms;
-    struct totals totals;
-    struct row_channel gaps; /* only the fields that row_channel_note_deleted_range sets */
-};
-
-struct msg_merge {
-    struct msg_merge_options options;
-    struct store_batch *batch; /* owned */
-    struct row_stream stream;  /* owned; of the source with messages */
-    struct arena arena;        /* owned; the channels */
-    struct map *by_name;       /* owned; name_key_of -> struct merged_channel */
-    struct merged_channel *channels;
-    struct map *dedup_ids; /* owned; of the dedup rows that were taken from the journal */
-    struct slot_state state;
-    struct hash128 digest;
-    struct msg_merge_counts counts;
-};
-
-static void add_hash(struct msg_merge *merge, struct hash128 hash)
+enum err merge_write(struct msg_merge *merge, struct why *why)
 {
-    merge->digest = hash128_add(merge->digest, hash);
+    return store_write_applied(merge->options.store, merge->batch, why);
 }
 
-static enum err write_if_full(struct msg_merge *merge, struct why *why)
+enum err merge_write_if_full(struct msg_merge *merge, struct why *why)
 {
-    bool is_full = store_batch_bytes(merge->batch) >= BATCH_BYTES;
-    return is_full ? store_write_applied(merge->options.store, merge->batch, why) : OK;
+    return store_batch_bytes(merge->batch) >= BATCH_BYTES ? merge_write(merge, why) : OK;
 }
 
-static struct merged_channel *channel_of(struct msg_merge *merge, struct channel name)
+enum err merge_fault(const struct msg_merge *merge, enum err err, struct why *why)
 {
-    if (merge->channels != NULL && channel_is_equal(merge->channels->name, name))
-        return merge->channels; /* the messages of a channel are consecutive */
-    struct name_key space;
-    struct bytes key = name_key_of(name, &space);
-    struct merged_channel *channel = map_find(merge->by_name, key);
-    if (channel != NULL)
-        return channel;
-    channel = arena_alloc(&merge->arena, sizeof(*channel));
-    *channel = (struct merged_channel){merge->channels, .name = {name.type, arena_copy(&merge->arena, name.id)}};
-    map_put(merge->by_name, key, channel);
-    return merge->channels = channel;
+    if (err == OK)
+        return OK;
+    return why_set(why, ERR_DISK_FAILED, "cannot read the restored rows of slot %u: %s", merge->options.slot,
+                   err_sentence(err));
+}
+
+struct generation *merge_find_generation(struct msg_merge *merge, uint64_t id)
+{
+    for (uint32_t i = 0; i < merge->state.generations_count; i++)
+        if (merge->state.generations[i].id == id)
+            return &merge->state.generations[i];
+    return NULL;
+}
+
+struct merged_channel *merged_of(struct msg_merge *merge, struct listed_channel *channel)
+{
+    if (channel->merged != NULL)
+        return channel->merged;
+    channel->merged = arena_zero(&merge->arena, sizeof(*channel->merged));
+    if (channel->existing.count > 0) {
+        ranges_add(&channel->merged->missing, 1, channel->row.last_seq);
+        ranges_subtract(&channel->merged->missing, &channel->deleted);
+    }
+    return channel->merged;
+}
+
+/* ---- writing rows ---------------------------------------------------------------------------------- */
+
+static void put_message(struct msg_merge *merge, const struct snapshot_row *row)
+{
+    const struct store_row *is = &row->is;
+    store_batch_put_raw(merge->batch, STORE_MESSAGES, row->raw.key, row->raw.value);
+    store_put_ttl(merge->batch, is->slot, is->channel, is->number, &is->message);
+    if (is->message.edit.log_index != 0)
+        store_put_edit(merge->batch, is->slot, is->channel, is->number, &is->message.edit);
+    merge_add_hash(merge, row->hash);
+    merge->result.messages++;
+}
+
+/* Writes a row other than a message or a channel. A dedup row is dropped if its generation has expired. */
+static void put_row(struct msg_merge *merge, const struct snapshot_row *row)
+{
+    const struct store_row *is = &row->is;
+    struct hash128 hash = row_hash(is);
+    if (is->family == STORE_DEDUP) {
+        struct generation *generation = merge_find_generation(merge, is->number);
+        if (generation == NULL)
+            return;
+        generation->rows++;
+        generation->digest = hash128_add(generation->digest, hash);
+    }
+    merge_add_hash(merge, hash);
+    if (is->family == STORE_DELETE_LOG) {
+        store_put_delete_record(merge->batch, is->slot, &is->record); /* also writes its index rows */
+        merge->state.delete_records++;
+    } else if (is->family == STORE_USERS && is->kind == STORE_USERS_JOB) {
+        store_put_delete_job(merge->batch, is->slot, NULL, &is->delete_job); /* likewise */
+    } else {
+        store_batch_put_raw(merge->batch, is->family, row->raw.key, row->raw.value);
+    }
 }
 
 /* ---- messages -------------------------------------------------------------------------------------- */
 
-/* Writes the deleted range between the last written message and next_seq, unless it is empty. */
-static void put_gap(struct msg_merge *merge, struct merged_channel *channel, uint64_t next_seq)
+static enum err take_message(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
 {
-    const struct row_deleted gap = {channel->last_seq + 1, next_seq - 1, channel->totals, channel->totals};
-    if (gap.start > gap.end)
-        return;
-    store_put_deleted(merge->batch, merge->options.slot, channel->name, &gap);
-    row_channel_note_deleted_range(&channel->gaps, &gap);
-    add_hash(merge, row_deleted_hash(merge->options.slot, channel->name, &gap));
-}
-
-static void put_message(struct msg_merge *merge, struct merged_channel *channel, uint64_t seq, struct row_message row)
-{
-    uint32_t slot = merge->options.slot;
-    struct hash128 hash = row_message_hash(slot, channel->name, seq, &row);
-    put_gap(merge, channel, seq);
-    channel->totals.bytes += row.body.payload.len;
-    channel->totals.digest = hash128_add(channel->totals.digest, hash);
-    row.totals = channel->totals;
-    row.edit.excess = (struct totals){0}; /* the new totals count the message as it is now */
-    store_put_message(merge->batch, slot, channel->name, seq, &row);
-    store_put_ttl(merge->batch, slot, channel->name, seq, &row);
-    if (row.edit.log_index != 0)
-        store_put_edit(merge->batch, slot, channel->name, seq, &row.edit);
-    add_hash(merge, hash);
-    channel->count++;
-    channel->edited_count += row.edit.log_index != 0;
-    channel->last_seq = seq;
-    channel->last_timestamp_ms = row.timestamp_ms;
-    merge->counts.messages++;
-}
-
-/* Returns whether the journal shows that a message was deleted or edited, or its channel forgotten. It consults the
- * journal even if the source seems to be newer. An old copy of a data directory that has run alone can have a higher
- * term, and so look newer than it is. *ret: the channel in the journal, or NULL. */
-static bool is_gone(const struct msg_merge *merge, const struct store_row *row, const struct journal_channel **ret)
-{
-    const struct msg_journal *journal = merge->options.journal;
-    uint64_t stored_index = message_id_log_index(row->message.message_id);
-    *ret = NULL;
-    if (journal == NULL)
-        return false;
-    *ret = journal_find(journal, row->channel, stored_index);
-    if (*ret == NULL)
-        return merge->options.journal_decides || stored_index <= journal->applied_index;
-    return journal_is_deleted(*ret, row->number) || journal_last_edit(*ret, row->number) > row->message.edit.log_index;
-}
-
-static enum err take_message(struct msg_merge *merge, const struct store_row *row, struct why *why)
-{
-    const struct journal_channel *journaled;
-    if (row->number == 0 || row->number > MSG_SEQ_MAX)
-        return why_set(why, ERR_CORRUPT, "a message of slot %u has an invalid seq", row->slot);
-    bool is_dropped = is_gone(merge, row, &journaled);
-    merge->counts.dropped += is_dropped;
-    if (is_dropped && journaled == NULL)
-        return OK; /* the channel was forgotten, so do not keep its name */
-    struct merged_channel *channel = channel_of(merge, row->channel);
-    channel->seen_seq = row->number;
-    if (!is_dropped)
-        put_message(merge, channel, row->number, row->message);
-    return OK;
-}
-
-/* ---- other rows ------------------------------------------------------------------------------------ */
-
-static void put_row(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw)
-{
-    add_hash(merge, row_hash(row));
-    if (row->family == STORE_DELETE_LOG) {
-        store_put_delete_record(merge->batch, row->slot, &row->record); /* also writes its index rows */
-        merge->state.delete_records++;
-    } else if (row->family == STORE_USERS && row->kind == STORE_USERS_JOB) {
-        store_put_delete_job(merge->batch, row->slot, NULL, &row->delete_job); /* likewise */
-    } else {
-        store_batch_put_raw(merge->batch, row->family, raw->key, raw->value);
+    uint64_t seq = row->is.number;
+    struct listed_channel *channel = catalog_find(merge->decider, row->is.channel);
+    struct merged_channel *merged = channel == NULL ? NULL : merged_of(merge, channel);
+    bool is_missing = merged != NULL && ranges_has(&merged->missing, seq);
+    if (is_missing && listed_last_edit(channel, seq) == row->is.message.edit.log_index) {
+        ranges_add(&merged->found, seq, seq);
+        message_sum_add(&merged->written, row->hash);
+        put_message(merge, row);
+        return OK;
     }
+    if (merge->undo == NULL)
+        return OK;
+    enum err err = undo_admit(merge, row, &channel, why);
+    if (err == OK && channel != NULL) {
+        merged_of(merge, channel)->has_returned = true;
+        put_message(merge, row);
+    }
+    return err;
 }
 
-/* Writes a dedup row, unless its generation has expired according to the one that decides (journal or source). */
-static void put_dedup(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw)
+/*
+ * Notes the messages of a channel that the current source knows as deleted or edited, although the decider has them.
+ * There are none unless the decider only seemed to be the newest: an old copy of a data directory that has run alone
+ * has a higher term, and a slot that a backup repeats is newer than at its first attempt.
+ */
+static void revoke_messages(struct msg_merge *merge, struct listed_channel *channel)
 {
-    for (uint32_t i = 0; i < merge->state.generations_count; i++) {
-        struct generation *generation = &merge->state.generations[i];
-        if (generation->id == row->number) {
-            generation->rows++;
-            generation->digest = hash128_add(generation->digest, row_hash(row));
-            put_row(merge, row, raw);
-            return;
+    struct merged_channel *merged = merged_of(merge, channel);
+    const struct listed_channel *other = catalog_find(merge->source, channel->name);
+    struct ranges gone = {0};
+    if (other != NULL)
+        ranges_add_all(&gone, other->deleted.items, other->deleted.count);
+    else if (message_id_log_index(channel->row.number) <= merge->source->scope.index) /* it was forgotten */
+        ranges_add(&gone, 1, channel->row.last_seq);
+    ranges_subtract(&gone, &channel->deleted);
+    for (size_t i = 0; i < gone.count && gone.items[i].start <= channel->row.last_seq; i++)
+        ranges_add(&merged->revoked, gone.items[i].start, gone.items[i].end);
+    ranges_done(&gone);
+    for (uint32_t i = 0; other != NULL && i < other->edits_count; i++) {
+        uint64_t seq = other->edits[i].seq;
+        if (listed_has_message(channel, seq) && other->edits[i].log_index > listed_last_edit(channel, seq)) {
+            ranges_add(&merged->revoked, seq, seq);
+            ranges_add(&merged->replaced, seq, seq);
         }
     }
 }
 
+/* ---- the catalog of the deciding source -------------------------------------------------------------- */
+
 /* Copies a slot value (enum store_slot_key) to the new slot. The values about the old cluster's nodes are dropped.
  * msg_merge_end writes STATE and SEQ_BASE. */
-static enum err take_value(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw,
-                           struct why *why)
+static enum err take_value(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
 {
-    uint64_t key = row->number;
-    struct reader reader = reader_of(row->small);
+    uint32_t slot = merge->options.slot;
+    uint64_t key = row->is.number;
+    struct bytes value = row->is.small;
+    struct reader reader = reader_of(value);
     bool is_about_nodes =
         key == STORE_SLOT_MEMBERS || key == STORE_SLOT_APPLIED_EVERYWHERE || key == STORE_SLOT_PURGED_EVERYWHERE;
-    if (key == STORE_SLOT_FLOOR && !floor_decode(row->small, &merge->state.floor))
-        return why_set(why, ERR_CORRUPT, "malformed floor of slot %u", row->slot);
+    if (key == STORE_SLOT_FLOOR && !floor_decode(value, &merge->state.floor))
+        return why_set(why, ERR_CORRUPT, "malformed floor of slot %u", slot);
+    if (key == STORE_SLOT_NAME_KEY)
+        merge->state.name_key = reader_le64(&reader);
     if (key == STORE_SLOT_SEQ_BASE)
         merge->state.seq_base = reader_le64(&reader);
     else if (key != STORE_SLOT_STATE && !is_about_nodes)
-        put_row(merge, row, raw);
-    return key == STORE_SLOT_GENERATIONS ? slot_decode_generations(row->slot, row->small, &merge->state, why) : OK;
+        put_row(merge, row);
+    return key == STORE_SLOT_GENERATIONS ? slot_decode_generations(slot, value, &merge->state, why) : OK;
 }
 
-static enum err take_channel(struct msg_merge *merge, const struct store_row *row, struct why *why)
+static enum err take_decided(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
 {
-    const struct msg_journal *journal = merge->options.journal;
-    uint32_t slot_count = store_identity(merge->options.store)->slot_count;
-    if (channel_check(row->channel, NULL) != OK || channel_slot(row->channel, slot_count) != row->slot ||
-        row->channel_row.last_seq > MSG_SEQ_MAX || row->channel_row.retention.len > MSG_RETENTION_BYTES)
-        return why_set(why, ERR_CORRUPT, "a channel of slot %u is invalid", row->slot);
-    struct merged_channel *channel = channel_of(merge, row->channel);
-    channel->has_row = true;
-    channel->row = row->channel_row;
-    channel->row.retention = arena_copy(&merge->arena, channel->row.retention);
-    channel->row.skipped = arena_copy(&merge->arena, channel->row.skipped);
-    if (merge->options.journal_decides)
-        channel->journaled = journal_find(journal, row->channel, UINT64_MAX);
+    if (row->is.family == STORE_SLOTS)
+        return take_value(merge, row, why);
+    bool is_about_nodes = row->is.family == STORE_USERS && row->is.kind == STORE_USERS_PROOF;
+    if (row->is.family != STORE_CHANNELS && !is_about_nodes)
+        put_row(merge, row);
     return OK;
 }
 
-/* Copies a row other than a message from the one that decides (journal or source). */
-static enum err take_decided(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw,
-                             struct why *why)
-{
-    if (row->family == STORE_SLOTS)
-        return take_value(merge, row, raw, why);
-    if (row->family == STORE_CHANNELS)
-        return take_channel(merge, row, why);
-    if (row->family == STORE_USERS && row->kind == STORE_USERS_PROOF)
-        return OK; /* it is about the nodes of the old cluster */
-    if (row->family == STORE_DEDUP)
-        put_dedup(merge, row, raw);
-    else if (row->family != STORE_DELETED || channel_is_pseudonym(row->channel))
-        put_row(merge, row, raw);
-    return OK;
-}
+/* ---- the rows that a differential backup leaves out (read.c) ------------------------------------------ */
 
-static struct bytes dedup_key(const struct store_row *row)
+static enum err take_dedup_row(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
 {
-    return bytes_of(&row->dedup_id, sizeof(row->dedup_id));
-}
-
-/*
- * Returns whether a dedup row of the journal must be kept because its message was deleted or edited, so that a retry
- * stores nothing. The row of a message that was merely lost is dropped, so that the message can be sent again.
- */
-static bool stops_retry(const struct msg_journal *journal, const struct store_row *row)
-{
-    if (channel_is_equal(row->channel, CHANNEL_FORGOTTEN))
-        return true;
-    const struct journal_channel *channel = journal_find(journal, row->channel, row->dedup.log_index);
-    return channel != NULL &&
-           (journal_is_deleted(channel, row->dedup.seq) || journal_last_edit(channel, row->dedup.seq) != 0);
-}
-
-static enum err take_from_journal(void *arg, const struct store_row *row, const struct chunk_row *raw, struct why *why)
-{
-    struct msg_merge *merge = arg;
-    if (row->family == STORE_MESSAGES)
-        return OK; /* in a journal, such a row only records an edit */
-    if (row->family == STORE_DEDUP && !stops_retry(merge->options.journal, row))
+    const struct store_row *is = &row->is;
+    const struct listed_channel *channel = catalog_find(merge->decider, is->channel);
+    struct row_dedup stored;
+    bool is_unchanged =
+        channel != NULL && listed_has_message(channel, is->dedup.seq) && listed_last_edit(channel, is->dedup.seq) == 0;
+    if (is->dedup.log_index > merge->complete_after || !is_unchanged)
         return OK;
-    if (row->family == STORE_DEDUP)
-        map_put(merge->dedup_ids, dedup_key(row), merge);
-    enum err err = take_decided(merge, row, raw, why);
-    return err == OK ? write_if_full(merge, why) : err;
+    enum err err = ERR_NOT_FOUND;
+    if (merge->may_repeat_rows)
+        err = store_get_dedup(merge->options.store, NULL, is->slot, is->number, is->channel, is->dedup_id, &stored);
+    if (err != ERR_NOT_FOUND)
+        return merge_fault(merge, err, why);
+    put_row(merge, row);
+    merge->has_supplied_rows = true;
+    return OK;
 }
 
-/* If the journal decides, this copies from the source the rows that a journal omits: dedup rows, and the delete records
- * of expiries and edits. These rows contain a channel name, so they are copied only if the channel still exists in the
- * journal. */
-static void take_omitted(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw)
+/* The decider has the record itself if the channel was forgotten since. */
+static enum err take_record(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
 {
-    const struct msg_journal *journal = merge->options.journal;
-    if (row->family == STORE_CHANNELS && journal_find(journal, row->channel, row->channel_row.log_index) != NULL)
-        channel_of(merge, row->channel)->older =
-            (struct row_channel){.last_seq = row->channel_row.last_seq,
-                                 .last_timestamp_ms = row->channel_row.last_timestamp_ms,
-                                 .import_position = row->channel_row.import_position};
-    bool is_dedup = row->family == STORE_DEDUP && map_find(merge->dedup_ids, dedup_key(row)) == NULL;
-    bool is_record = row->family == STORE_DELETE_LOG && !delete_is_requested(&row->record.origin) &&
-                     row->number > merge->state.floor.index && row->channel.id.len > 0;
-    if (!is_dedup && !is_record)
-        return;
-    uint64_t index = is_dedup ? row->dedup.log_index : row->number;
-    if (journal_find(journal, row->channel, index) == NULL)
-        return;
-    if (is_dedup)
-        put_dedup(merge, row, raw);
-    else
-        put_row(merge, row, raw);
+    const struct store_row *is = &row->is;
+    struct row_delete_record stored;
+    if (is->number > merge->complete_after || is->number <= merge->state.floor.index ||
+        delete_is_requested(&is->record.origin))
+        return OK;
+    enum err err = store_get_delete_record(merge->options.store, NULL, is->slot, is->number, &merge->value, &stored);
+    if (err != ERR_NOT_FOUND)
+        return merge_fault(merge, err, why);
+    if (catalog_find(merge->decider, is->channel) != NULL)
+        put_row(merge, row);
+    return OK;
 }
 
-static enum err take_from_source(void *arg, const struct store_row *row, const struct chunk_row *raw, struct why *why)
+/* ---- sources --------------------------------------------------------------------------------------- */
+
+static enum err take_row(void *arg, const struct snapshot_row *row, struct why *why)
 {
     struct msg_merge *merge = arg;
     enum err err = OK;
-    if (row->family == STORE_MESSAGES)
+    if (row->is_edit)
+        return OK; /* put_message writes the index of edited messages */
+    if (row->is.family == STORE_MESSAGES)
         err = take_message(merge, row, why);
-    else if (merge->options.journal_decides)
-        take_omitted(merge, row, raw);
-    else
-        err = take_decided(merge, row, raw, why);
-    return err == OK ? write_if_full(merge, why) : err;
+    else if (merge->source == merge->decider)
+        err = take_decided(merge, row, why);
+    else if (row->is.family == STORE_DEDUP)
+        err = take_dedup_row(merge, row, why);
+    else if (row->is.family == STORE_DELETE_LOG)
+        err = take_record(merge, row, why);
+    return err == OK ? merge_write_if_full(merge, why) : err;
 }
 
-/* ---- channels -------------------------------------------------------------------------------------- */
-
-/*
- * Adds to *skipped the seqs of lost messages: those sent after the source was taken, and not deleted according to the
- * journal.
- */
-static void add_lost(const struct merged_channel *channel, struct ranges *skipped)
+enum err msg_merge_begin_source(struct msg_merge *merge, struct snapshot_scope scope, struct why *why)
 {
-    const struct journal_channel *journaled = channel->journaled;
-    uint64_t from = channel->seen_seq + 1;
-    for (uint32_t i = 0; i <= journaled->deleted_count && skipped->count < SKIPPED_RANGES_MAX; i++) {
-        bool is_last = i == journaled->deleted_count;
-        uint64_t to = is_last ? channel->row.last_seq : MIN(journaled->deleted[i].start - 1, channel->row.last_seq);
-        if (from <= to)
-            ranges_add(skipped, from, to);
-        if (!is_last)
-            from = MAX(from, MIN(journaled->deleted[i].end, MSG_SEQ_MAX) + 1);
+    assert(merge->source == NULL && scope.slot == merge->options.slot);
+    merge->source = msg_catalog_new(scope);
+    if (merge->decider == NULL) {
+        merge->decider = merge->source;
+        merge->complete_after = scope.since;
     }
-}
-
-/* Returns the new value of row_channel.skipped. The caller frees its data. */
-static struct bytes encode_skipped(const struct merged_channel *channel, struct range margin)
-{
-    struct ranges skipped;
-    ranges_init(&skipped);
-    for (uint32_t i = 0; i < skipped_count(channel->row.skipped); i++) {
-        struct range range = skipped_at(channel->row.skipped, i);
-        if (range.start >= 1 && range.start <= range.end && range.end < margin.start)
-            ranges_add(&skipped, range.start, range.end);
-    }
-    if (channel->journaled != NULL)
-        add_lost(channel, &skipped);
-    if (margin.start <= margin.end)
-        ranges_add(&skipped, margin.start, margin.end);
-    struct bytes ret = skipped_encode(&skipped);
-    ranges_done(&skipped);
-    return ret;
-}
-
-/* Returns whether the restore loses messages that were imported after the source was taken, and they may be imported
- * again. The caller then moves the import position back. That is safe only if no message after the source's last seq
- * was deleted or edited. */
-static bool has_lost_import(const struct merged_channel *channel)
-{
-    const struct journal_channel *journaled = channel->journaled;
-    uint64_t last_seq = MAX(channel->older.last_seq, channel->seen_seq);
-    if (journaled == NULL || !import_position_is_after(channel->row.import_position, channel->older.import_position))
-        return false;
-    return (journaled->deleted_count == 0 || journaled->deleted[journaled->deleted_count - 1].end <= last_seq) &&
-           (journaled->edits_count == 0 || journaled->edits[journaled->edits_count - 1].seq <= last_seq);
-}
-
-/* Writes the channel row, with a last seq above every seq that the old cluster may have used. The old cluster may have
- * continued after the last known seq, so the margin (the new seq base) is added to it. A channel that has used no seq
- * stays at 0, because its first message will skip the margin anyway. */
-static enum err put_channel(struct msg_merge *merge, struct merged_channel *channel, struct why *why)
-{
-    uint32_t slot = merge->options.slot;
-    struct row_channel row = channel->row;
-    uint64_t known_seq = MAX(row.last_seq, channel->seen_seq);
-    uint64_t margin = merge->state.seq_base;
-    if (!channel->has_row)
-        return why_set(why, ERR_CORRUPT, "slot %u has messages without a channel", slot);
-    row.last_seq = known_seq == 0 ? 0 : known_seq + margin;
-    if (row.last_seq > MSG_SEQ_MAX)
-        return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
-    put_gap(merge, channel, row.last_seq + 1);
-    if (has_lost_import(channel)) {
-        row.import_position = channel->older.import_position;
-        row.last_timestamp_ms = channel->older.last_timestamp_ms;
-    }
-    row.last_timestamp_ms = MAX(row.last_timestamp_ms, channel->last_timestamp_ms);
-    row.totals_at_last = channel->totals;
-    row.deleted_count = row.last_seq - channel->count;
-    row.deleted_bytes = 0;
-    /* an unfinished FORGET must start again: the source may have added rows with the channel's name */
-    row.forgotten = (struct forget_progress){0};
-    row.first_deleted_end = channel->gaps.first_deleted_end;
-    row.longest_deleted = channel->gaps.longest_deleted;
-    row.edited_count = channel->edited_count;
-    row.skipped = encode_skipped(channel, (struct range){known_seq + 1, row.last_seq});
-    store_put_channel(merge->batch, slot, channel->name, &row);
-    add_hash(merge, row_channel_hash(slot, channel->name, &row));
-    free((void *)row.skipped.data);
-    merge->state.channels++;
-    return write_if_full(merge, why);
-}
-
-/* ---- the slot -------------------------------------------------------------------------------------- */
-
-enum err msg_merge_begin(const struct msg_merge_options *options, struct msg_merge **ret, struct why *why)
-{
-    struct msg_merge *merge = *ret = alloc_zero(sizeof(*merge));
-    merge->options = *options;
-    merge->batch = store_batch_new(options->store);
-    merge->stream.slot = options->slot;
-    arena_init(&merge->arena);
-    merge->by_name = map_new();
-    merge->dedup_ids = map_new();
-    merge->state.generations_count = 1; /* only generation 0, unless the slot has STORE_SLOT_GENERATIONS */
-    if (!options->journal_decides)
-        return OK;
-    struct row_stream stream = {.slot = options->slot};
-    enum err err = row_stream_visit(&stream, buf_bytes(&options->journal->rows), take_from_journal, merge, why);
-    row_stream_done(&stream);
-    return err;
+    return merge->undo == NULL ? OK : undo_begin_source(merge, why);
 }
 
 enum err msg_merge_add(struct msg_merge *merge, struct bytes rows, struct why *why)
 {
-    return row_stream_visit(&merge->stream, rows, take_from_source, merge, why);
+    return catalog_visit(merge->source, rows, take_row, merge, why);
 }
 
-enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct msg_merge_counts *ret, struct why *why)
+bool msg_merge_has_catalog(const struct msg_merge *merge)
+{
+    return merge->source->is_complete;
+}
+
+static enum err end_supplier(struct msg_merge *merge, bool is_whole, struct why *why)
+{
+    const struct snapshot_scope *scope = &merge->source->scope;
+    for (struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next)
+        if (channel->existing.count > 0 && (is_whole || merge->source->is_complete))
+            revoke_messages(merge, channel);
+    merge->may_repeat_rows = merge->has_supplied_rows;
+    if (is_whole && scope->index >= merge->complete_after)
+        merge->complete_after = MIN(merge->complete_after, scope->since);
+    enum err err = merge->undo == NULL ? OK : undo_end_source(merge, is_whole, why);
+    msg_catalog_free(merge->source);
+    return err;
+}
+
+enum err msg_merge_end_source(struct msg_merge *merge, const struct snapshot_counts *counts, struct why *why)
+{
+    bool is_decider = merge->source == merge->decider;
+    enum err err = counts == NULL ? OK : msg_catalog_end(merge->source, *counts, why);
+    for (struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next) {
+        struct merged_channel *merged = merged_of(merge, channel);
+        ranges_subtract(&merged->missing, &merged->found);
+        ranges_done(&merged->found);
+    }
+    enum err ended = is_decider ? OK : end_supplier(merge, counts != NULL && err == OK, why);
+    merge->source = NULL;
+    if (ended == OK)
+        ended = merge_write(merge, why);
+    if (ended != OK)
+        return ended;
+    return err == OK && is_decider && merge->options.undo != NULL ? undo_begin(merge, why) : err;
+}
+
+bool msg_merge_needs_source(const struct msg_merge *merge)
+{
+    if (merge->decider == NULL || merge->complete_after > 0)
+        return true;
+    for (const struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next)
+        if (channel->merged->missing.count > 0)
+            return true;
+    return merge->undo != NULL && undo_needs_source(merge->undo);
+}
+
+/* ---- the slot -------------------------------------------------------------------------------------- */
+
+struct msg_merge *msg_merge_new(const struct msg_merge_options *options)
+{
+    struct msg_merge *merge = alloc_zero(sizeof(*merge));
+    merge->options = *options;
+    merge->batch = store_batch_new(options->store);
+    store_value_init(&merge->value);
+    arena_init(&merge->arena);
+    merge->state.generations_count = 1; /* only generation 0, unless the slot has STORE_SLOT_GENERATIONS */
+    return merge;
+}
+
+enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct msg_merge_result *ret, struct why *why)
 {
     uint32_t slot = merge->options.slot;
     if (merge->state.seq_base > SEQ_BASE_MAX - merge->options.seq_margin)
         return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
     merge->state.seq_base += merge->options.seq_margin;
-    enum err err = OK;
-    for (struct merged_channel *channel = merge->channels; err == OK && channel != NULL; channel = channel->next)
-        err = put_channel(merge, channel, why);
+    enum err err = merge->undo == NULL ? OK : undo_end(merge, why);
+    if (err == OK && merge->decider != NULL)
+        err = channels_finish(merge, why);
     if (err != OK)
         return err;
     struct buf base = BUF_INIT;
     buf_put_le64(&base, merge->state.seq_base);
     store_put_slot_value(merge->batch, slot, STORE_SLOT_SEQ_BASE, buf_bytes(&base));
-    add_hash(merge, msg_slot_value_hash(slot, STORE_SLOT_SEQ_BASE, buf_bytes(&base)));
+    merge_add_hash(merge, msg_slot_value_hash(slot, STORE_SLOT_SEQ_BASE, buf_bytes(&base)));
     buf_done(&base);
     store_put_slot_value(merge->batch, slot, STORE_SLOT_STATE, slot_encode_counts(&merge->state, &merge->arena));
     store_put_applied(merge->batch, slot, &(struct row_applied){applied.index, applied.term, merge->digest});
-    merge->counts.channels = merge->state.channels;
-    *ret = merge->counts;
-    return store_write_applied(merge->options.store, merge->batch, why);
+    merge->result.channels = merge->state.channels;
+    *ret = merge->result;
+    return merge_write(merge, why);
+}
+
+static void free_merged(struct msg_catalog *decider)
+{
+    for (struct listed_channel *channel = decider->channels; channel != NULL; channel = channel->next) {
+        if (channel->merged == NULL)
+            continue;
+        ranges_done(&channel->merged->missing);
+        ranges_done(&channel->merged->found);
+        ranges_done(&channel->merged->revoked);
+        ranges_done(&channel->merged->replaced);
+    }
 }
 
 void msg_merge_free(struct msg_merge *merge)
 {
     if (merge == NULL)
         return;
+    if (merge->decider != NULL)
+        free_merged(merge->decider);
+    if (merge->source != merge->decider)
+        msg_catalog_free(merge->source);
+    msg_catalog_free(merge->decider);
+    undo_free(merge->undo);
     store_batch_free(merge->batch);
-    row_stream_done(&merge->stream);
+    store_value_done(&merge->value);
     arena_done(&merge->arena);
-    map_free(merge->by_name, NULL);
-    map_free(merge->dedup_ids, NULL);
     free(merge);
 }

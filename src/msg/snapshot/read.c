@@ -1,38 +1,85 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads the rows of a slot for a backup or a journal, with the code that sends a full install (struct msg_source).
+ * Reads the rows of a slot for a backup, in sections. It uses the snapshot and the chunks of an install's source.
  *
- * A backup gets all rows, and their hashes are checked against the slot's digest. A journal omits what a restore does
- * not need from it: messages, running totals, the delete records of expiries and edits, and most dedup rows. It keeps
- * the dedup rows of messages that a client has deleted or edited, so that a retry after a restore does not store them
- * again.
+ * Sends do not write the row of their channel, so each channel row is first brought up to its last message. All other
+ * rows are sent as they are stored. The hashes of the rows of a full backup are checked against the slot's digest.
+ *
+ * A differential backup has all channels, deleted ranges, edits, users and jobs, so it never depends on an older source
+ * to know what is gone. It leaves out only rows that an older source may supply: see has_record and has_dedup_row.
  */
 #include <stdlib.h>
 
+#include "msg/install/installing.h"
 #include "msg/snapshot/rows.h"
 
-/* Seqs that a client's request has deleted or edited, as opposed to retention. */
-struct request_range {
-    uint64_t channel; /* channel_hash: a collision only keeps an unnecessary dedup row */
-    struct range seqs;
+/* The most rows that one call looks at, so that it ends soon even if it leaves out all of them. */
+enum { SCANNED_MAX = 100000 };
+
+enum section {
+    SECTION_VALUES,
+    SECTION_CHANNELS,
+    SECTION_DELETED,
+    SECTION_RECORDS,
+    SECTION_EDITS,
+    SECTION_DEDUP,
+    SECTION_USERS,
+    SECTION_MESSAGES,
+    SECTIONS
+};
+
+/* For a differential backup: a channel that has deleted, edited or new messages. */
+struct changed_channel {
+    struct changed_channel *next; /* in the order of the keys */
+    struct channel name;
+    struct ranges deleted, edited;
+    struct range appended; /* the seqs of the messages that were stored after `since`; start 0: none */
+    struct ranges to_send; /* those, and the seqs of the messages that were edited after `since` */
 };
 
 struct msg_snapshot {
     struct msg_source *source; /* owned */
-    bool is_journal;
+    uint64_t since;
     struct msg_snapshot_info info;
-    struct buf cursor, next_cursor; /* owned */
-    struct chunk_out read, kept;    /* owned; the rows from the source, and the subset that a journal keeps */
-    struct row_stream stream;       /* owned */
-    struct hash128 digest;          /* of the rows of a backup */
-    /* For a journal: */
-    struct request_range *requests; /* owned; from the delete log, which comes before the dedup rows */
-    uint32_t requests_count, requests_capacity;
-    bool are_requests_sorted;
-    struct buf key, value; /* owned; the row that is being encoded */
+    enum section section;
+    struct chunk_writer writer; /* its cursor is the position in the section */
+    struct chunk_out chunk;     /* owned */
+    struct buf ranges;          /* owned; memory for a decoded delete record */
+    struct hash128 digest;      /* for a full backup: of the stored rows so far */
+    /* For a differential backup: */
+    struct arena arena;  /* owned; the changed channels */
+    struct map *by_name; /* owned; name_key_of -> struct changed_channel */
+    struct changed_channel *changed, **last_changed;
+    struct changed_channel *sending; /* the channel whose messages come next */
+    size_t sending_range;            /* the item of its to_send; the cursor has the last seq sent */
 };
 
-enum err msg_snapshot_open(struct msg *msg, uint32_t slot, bool is_journal, struct msg_snapshot **ret, struct why *why)
+struct hash128 row_hash(const struct store_row *row)
+{
+    switch (row->family) {
+    case STORE_SLOTS:
+        return msg_slot_value_hash(row->slot, (enum store_slot_key)row->number, row->small);
+    case STORE_MESSAGES:
+        return row_message_hash(row->slot, row->channel, row->number, &row->message);
+    case STORE_CHANNELS:
+        return row_channel_hash(row->slot, row->channel, &row->channel_row);
+    case STORE_DELETED:
+        return row_deleted_hash(row->slot, row->channel, &row->deleted);
+    case STORE_DELETE_LOG:
+        return row_delete_record_hash(row->slot, &row->record);
+    case STORE_DEDUP:
+        return row_dedup_hash(row->slot, row->number, row->channel, row->dedup_id, &row->dedup);
+    case STORE_USERS:
+        return user_row_hash(row);
+    case STORE_DEFAULT:
+    case STORE_FAMILIES:
+        break;
+    }
+    assert(!"store_row_decode returns no other family");
+    return (struct hash128){0};
+}
+
+enum err msg_snapshot_open(struct msg *msg, uint32_t slot, uint64_t since, struct msg_snapshot **ret, struct why *why)
 {
     struct msg_source *source;
     struct bytes marker;
@@ -42,20 +89,28 @@ enum err msg_snapshot_open(struct msg *msg, uint32_t slot, bool is_journal, stru
     err = store_get_slot_value(source->store, source->snapshot, slot, STORE_SLOT_INSTALLING, &source->value, &marker);
     if (err == OK)
         err = why_set(why, ERR_UNREADY, "the replica of slot %u is being replaced", slot);
-    else if (err == ERR_NOT_FOUND)
-        err = msg_source_start(source, MSG_INSTALL_FULL, 0, why);
-    else
+    else if (err != ERR_NOT_FOUND)
         err = source_fault(source, err, "values", why);
+    else if (since > source->applied.index)
+        err = why_set(why, ERR_CONFLICT, "'since' is above the last log index of slot %u, which is %" PRIu64, slot,
+                      source->applied.index);
+    else
+        err = OK;
     if (err != OK) {
         msg_source_close(source);
         return err;
     }
-    source->omits_messages = is_journal;
     struct msg_snapshot *snapshot = *ret = alloc_zero(sizeof(*snapshot));
     snapshot->source = source;
-    snapshot->is_journal = is_journal;
+    snapshot->since = since;
     snapshot->info.applied = (struct raft_pos){.term = source->applied.term, .index = source->applied.index};
-    snapshot->stream.slot = slot;
+    snapshot->writer.source = source;
+    snapshot->writer.chunk = &snapshot->chunk;
+    snapshot->writer.max_rows = WIRE_CHUNK_ROWS_MAX;
+    snapshot->writer.max_bytes = WIRE_CHUNK_SOFT_BYTES;
+    arena_init(&snapshot->arena);
+    snapshot->by_name = map_new();
+    snapshot->last_changed = &snapshot->changed;
     return OK;
 }
 
@@ -63,15 +118,16 @@ void msg_snapshot_close(struct msg_snapshot *snapshot)
 {
     if (snapshot == NULL)
         return;
+    for (struct changed_channel *channel = snapshot->changed; channel != NULL; channel = channel->next) {
+        ranges_done(&channel->deleted);
+        ranges_done(&channel->edited);
+        ranges_done(&channel->to_send);
+    }
     msg_source_close(snapshot->source);
-    buf_done(&snapshot->cursor);
-    buf_done(&snapshot->next_cursor);
-    chunk_out_done(&snapshot->read);
-    chunk_out_done(&snapshot->kept);
-    row_stream_done(&snapshot->stream);
-    free(snapshot->requests);
-    buf_done(&snapshot->key);
-    buf_done(&snapshot->value);
+    chunk_out_done(&snapshot->chunk);
+    buf_done(&snapshot->ranges);
+    arena_done(&snapshot->arena);
+    map_free(snapshot->by_name, NULL);
     free(snapshot);
 }
 
@@ -80,124 +136,233 @@ const struct msg_snapshot_info *msg_snapshot_info(const struct msg_snapshot *sna
     return &snapshot->info;
 }
 
-/* ---- the rows of a journal ------------------------------------------------------------------------- */
+/* ---- channels -------------------------------------------------------------------------------------- */
 
-static void note_request(struct msg_snapshot *snapshot, const struct row_delete_record *record)
+static struct changed_channel *find_changed(const struct msg_snapshot *snapshot, struct channel name)
 {
-    if (delete_is_by_retention(&record->origin) || record->channel.id.len == 0)
-        return;
-    uint64_t channel = channel_hash(record->channel);
-    for (uint32_t i = 0; i < record->ranges_count; i++) {
-        snapshot->requests = alloc_grow(snapshot->requests, snapshot->requests_count, &snapshot->requests_capacity,
-                                        sizeof(*snapshot->requests));
-        snapshot->requests[snapshot->requests_count++] = (struct request_range){channel, record->ranges[i]};
+    struct name_key space;
+    return map_find(snapshot->by_name, name_key_of(name, &space));
+}
+
+/* Remembers a channel for the later sections, unless it has no deleted, edited or new message. last_index: no message
+ * of the channel was stored after this log index. */
+static enum err note_channel(struct msg_snapshot *snapshot, struct channel_rows rows, uint64_t last_index,
+                             struct why *why)
+{
+    struct name_key space;
+    uint64_t first = 0, below;
+    enum err err = OK;
+    if (last_index > snapshot->since)
+        err = source_find_suffix(snapshot->source, rows, snapshot->since, &first, &below, why);
+    if (err != OK || (first == 0 && rows.row->deleted_count == 0 && rows.row->edited_count == 0))
+        return err;
+    struct changed_channel *channel = *snapshot->last_changed = arena_alloc(&snapshot->arena, sizeof(*channel));
+    *channel = (struct changed_channel){.name = {rows.channel.type, arena_copy(&snapshot->arena, rows.channel.id)},
+                                        .appended = {first, rows.row->last_seq}};
+    snapshot->last_changed = &channel->next;
+    map_put(snapshot->by_name, name_key_of(rows.channel, &space), channel);
+    return OK;
+}
+
+static enum err add_channel(struct msg_snapshot *snapshot, const struct store_row *stored, struct why *why)
+{
+    struct msg_source *source = snapshot->source;
+    struct store_row row = *stored;
+    const struct channel_rows rows = {source->store, source->snapshot, source->slot, row.channel, &row.channel_row};
+    struct found_message last;
+    uint64_t last_index = row.channel_row.log_index;
+    enum err err = rows_find_newest(rows, &source->value, &last);
+    if (err != OK && err != ERR_NOT_FOUND)
+        return source_fault(source, err, "messages", why);
+    if (err == OK) {
+        row.channel_row.last_seq = last.seq;
+        row.channel_row.last_timestamp_ms = last.timestamp_ms;
+        row.channel_row.totals_at_last = last.totals;
+        last_index = message_id_log_index(last.message_id);
     }
-}
-
-static int compare_starts(const void *a, const void *b)
-{
-    const struct request_range *x = a, *y = b;
-    if (x->channel != y->channel)
-        return x->channel < y->channel ? -1 : 1;
-    return (x->seqs.start > y->seqs.start) - (x->seqs.start < y->seqs.start);
-}
-
-/* Returns 0 for ranges that overlap. */
-static int compare_ranges(const void *a, const void *b)
-{
-    const struct request_range *x = a, *y = b;
-    return x->channel == y->channel && range_overlap(x->seqs, y->seqs) > 0 ? 0 : compare_starts(a, b);
-}
-
-/* Sorts the ranges, of which there is at least one, and joins those that overlap. */
-static void sort_requests(struct msg_snapshot *snapshot)
-{
-    struct request_range *last = snapshot->requests;
-    qsort(snapshot->requests, snapshot->requests_count, sizeof(*last), compare_starts);
-    for (uint32_t i = 1; i < snapshot->requests_count; i++)
-        if (compare_ranges(last, &snapshot->requests[i]) == 0)
-            last->seqs.end = MAX(last->seqs.end, snapshot->requests[i].seqs.end);
-        else
-            *++last = snapshot->requests[i];
-    snapshot->requests_count = (uint32_t)(last - snapshot->requests) + 1;
-    snapshot->are_requests_sorted = true;
-}
-
-/*
- * Returns whether a client's request may have deleted or edited the message of a dedup row. Returns true if the delete
- * log cannot tell: for a forgotten channel, and for a message that was stored before the floor.
- */
-static bool may_be_requested(struct msg_snapshot *snapshot, const struct store_row *row)
-{
-    bool is_below_floor = row->dedup.log_index < snapshot->source->state.floor.index;
-    if (is_below_floor || channel_is_equal(row->channel, CHANNEL_FORGOTTEN))
-        return true;
-    if (snapshot->requests_count == 0)
-        return false;
-    if (!snapshot->are_requests_sorted)
-        sort_requests(snapshot);
-    const struct request_range wanted = {channel_hash(row->channel), {row->dedup.seq, row->dedup.seq}};
-    return bsearch(&wanted, snapshot->requests, snapshot->requests_count, sizeof(wanted), compare_ranges) != NULL;
-}
-
-static enum err add_to_journal(void *arg, const struct store_row *read, const struct chunk_row *raw, struct why *why)
-{
-    struct msg_snapshot *snapshot = arg;
-    struct store_row row = *read;
-    (void)why;
-    if (row.family == STORE_DELETE_LOG)
-        note_request(snapshot, &row.record);
-    /* The records of expiries and edits are left out, because their number grows with the messages. */
-    if ((row.family == STORE_DELETE_LOG && !delete_is_requested(&row.record.origin)) ||
-        (row.family == STORE_DEDUP && !may_be_requested(snapshot, &row)))
+    if (!source_add_row(&snapshot->writer, &row))
         return OK;
-    snapshot->info.channels += row.family == STORE_CHANNELS;
-    if (row.family == STORE_CHANNELS)
-        row.channel_row.totals_at_last = (struct totals){0};
-    if (row.family == STORE_DELETED)
-        row.deleted.before_start = row.deleted.at_end = (struct totals){0};
-    store_row_encode(&row, &snapshot->key, &snapshot->value);
-    bool fits = chunk_out_add(&snapshot->kept, &(struct chunk_row){raw->family, raw->key, buf_bytes(&snapshot->value)});
-    assert(fits); /* the row is not longer than it was in the chunk that was read */
+    if (snapshot->since != 0)
+        return note_channel(snapshot, rows, last_index, why);
+    /* count_rows adds the hash of the row as it is sent */
+    snapshot->digest = hash128_add(snapshot->digest, hash128_sub(row_hash(stored), row_hash(&row)));
     return OK;
 }
 
-/* ---- reading --------------------------------------------------------------------------------------- */
+/* ---- the rows of a differential backup --------------------------------------------------------------- */
 
-static enum err add_to_digest(void *arg, const struct store_row *row, const struct chunk_row *raw, struct why *why)
+/* Older records of expiries and edits are left out, because their number grows with the messages. Those of a forgotten
+ * channel stay, because an older source has them with the channel's name. */
+static bool has_record(const struct msg_snapshot *snapshot, const struct row_delete_record *record)
 {
-    struct msg_snapshot *snapshot = arg;
-    (void)raw;
-    (void)why;
-    snapshot->digest = hash128_add(snapshot->digest, row_hash(row));
-    snapshot->info.messages += row->family == STORE_MESSAGES;
-    snapshot->info.channels += row->family == STORE_CHANNELS;
+    return record->log_index > snapshot->since || delete_is_requested(&record->origin) || record->channel.id.len == 0;
+}
+
+/* A dedup row is left out if its message is: an older source has both or neither. The row of a deleted or edited
+ * message stays, so that a retry does not store the old text again, whichever other sources a restore has. */
+static bool has_dedup_row(const struct msg_snapshot *snapshot, const struct store_row *row)
+{
+    if (row->dedup.log_index > snapshot->since || channel_is_equal(row->channel, CHANNEL_FORGOTTEN))
+        return true;
+    const struct changed_channel *channel = find_changed(snapshot, row->channel);
+    return channel != NULL &&
+           (ranges_has(&channel->deleted, row->dedup.seq) || ranges_has(&channel->edited, row->dedup.seq));
+}
+
+/* Notes a deleted range or an edit. It does no harm to note a row twice. */
+static void note_change(struct msg_snapshot *snapshot, const struct snapshot_row *row)
+{
+    struct changed_channel *channel = find_changed(snapshot, row->is.channel);
+    uint64_t seq = row->is.number;
+    if (channel == NULL) /* the pseudonym of a forgotten channel */
+        return;
+    if (!row->is_edit) {
+        ranges_add(&channel->deleted, seq, MAX(seq, row->is.deleted.end));
+        return;
+    }
+    ranges_add(&channel->edited, seq, seq);
+    if (row->is.message.edit.log_index > snapshot->since)
+        ranges_add(&channel->to_send, seq, seq);
+}
+
+static enum err add_range(struct msg_snapshot *snapshot, struct channel channel, struct range seqs, struct why *why)
+{
+    struct msg_source *source = snapshot->source;
+    struct chunk_writer *writer = &snapshot->writer;
+    struct store_iter *iter = store_iter_messages(source->store, source->snapshot, source->slot, channel,
+                                                  MAX(seqs.start, writer->at.number + 1), seqs.end, false);
+    while (store_iter_next(iter)) {
+        const struct store_row row = {.family = STORE_MESSAGES,
+                                      .slot = source->slot,
+                                      .channel = channel,
+                                      .number = store_iter_seq(iter),
+                                      .message = *store_iter_message(iter)};
+        if (!source_add_row(writer, &row))
+            break;
+        writer->at.number = row.number;
+    }
+    enum err err = store_iter_done(iter);
+    return err == OK ? OK : source_fault(source, err, "messages", why);
+}
+
+static enum err add_changed_messages(struct msg_snapshot *snapshot, struct why *why)
+{
+    for (; snapshot->sending != NULL; snapshot->sending = snapshot->sending->next) {
+        struct changed_channel *channel = snapshot->sending;
+        if (channel->appended.start != 0)
+            ranges_add(&channel->to_send, channel->appended.start, channel->appended.end);
+        for (; snapshot->sending_range < channel->to_send.count; snapshot->sending_range++) {
+            enum err err = add_range(snapshot, channel->name, channel->to_send.items[snapshot->sending_range], why);
+            if (err != OK || snapshot->writer.is_full)
+                return err;
+        }
+        snapshot->sending_range = 0;
+        snapshot->writer.at.number = 0;
+    }
     return OK;
 }
 
-static void clear_chunk(struct chunk_out *chunk)
+/* ---- sections -------------------------------------------------------------------------------------- */
+
+/* Adds a stored row of the catalog to the chunk, unless the backup leaves it out or the chunk is full. */
+static enum err add_row(struct msg_snapshot *snapshot, struct chunk_row raw, struct why *why)
 {
-    buf_clear(&chunk->rows);
-    chunk->head.rows.count = 0;
+    enum section section = snapshot->section;
+    struct snapshot_row row;
+    bool is_kept = true;
+    if (section == SECTION_CHANNELS || (snapshot->since != 0 && section != SECTION_USERS)) {
+        row.raw = raw;
+        enum err err = snapshot_row_decode(&row, snapshot->source->slot, &snapshot->ranges, why);
+        if (err != OK)
+            return err;
+        if (section == SECTION_CHANNELS)
+            return add_channel(snapshot, &row.is, why);
+        if (section == SECTION_RECORDS)
+            is_kept = has_record(snapshot, &row.is.record);
+        else if (section == SECTION_DEDUP)
+            is_kept = has_dedup_row(snapshot, &row.is);
+        else
+            note_change(snapshot, &row);
+    }
+    if (is_kept)
+        (void)source_add(&snapshot->writer, (enum store_family)raw.family, raw.key, raw.value);
+    return OK;
+}
+
+static enum err add_family(struct msg_snapshot *snapshot, enum store_family family, struct why *why)
+{
+    struct msg_source *source = snapshot->source;
+    struct chunk_writer *writer = &snapshot->writer;
+    const struct store_raw_range range = {family, source->slot, .of_edits = snapshot->section == SECTION_EDITS,
+                                          .after = bytes_of(writer->at.key, writer->at.key_len)};
+    struct store_raw *raw = store_raw_open(source->store, source->snapshot, &range);
+    enum err err = OK;
+    for (uint32_t scanned = 1; !writer->is_full && store_raw_next(raw); scanned++) {
+        err = add_row(snapshot, (struct chunk_row){(uint8_t)family, store_raw_key(raw), store_raw_value(raw)}, why);
+        if (err != OK || writer->is_full)
+            break;
+        cursor_set_key(&writer->at, store_raw_key(raw));
+        writer->is_full = scanned == SCANNED_MAX;
+    }
+    enum err done = store_raw_done(raw);
+    return err != OK || done == OK ? err : source_fault(source, done, "rows", why);
+}
+
+/* Adds rows of the current section, until it ends or the chunk is full. */
+static enum err add_section(struct msg_snapshot *snapshot, struct why *why)
+{
+    static const enum store_family families[SECTIONS] = {
+        [SECTION_CHANNELS] = STORE_CHANNELS, [SECTION_DELETED] = STORE_DELETED, [SECTION_RECORDS] = STORE_DELETE_LOG,
+        [SECTION_EDITS] = STORE_DELETE_LOG,  [SECTION_DEDUP] = STORE_DEDUP,     [SECTION_USERS] = STORE_USERS};
+    if (snapshot->section == SECTION_VALUES)
+        return source_add_values(&snapshot->writer, why);
+    if (snapshot->section != SECTION_MESSAGES)
+        return add_family(snapshot, families[snapshot->section], why);
+    return snapshot->since == 0 ? source_add_messages(&snapshot->writer, why) : add_changed_messages(snapshot, why);
+}
+
+/* Adds the rows of the chunk to the counts, and for a full backup to the digest. */
+static enum err count_rows(struct msg_snapshot *snapshot, struct why *why)
+{
+    struct reader reader = reader_of(buf_bytes(&snapshot->chunk.rows));
+    struct snapshot_row row;
+    while (chunk_row_next(&reader, &row.raw)) {
+        snapshot_row_count(&row.raw, &snapshot->info.counts);
+        if (snapshot->since != 0)
+            continue;
+        enum err err = snapshot_row_decode(&row, snapshot->source->slot, &snapshot->ranges, why);
+        if (err != OK)
+            return err;
+        if (!row.is_edit)
+            snapshot->digest = hash128_add(snapshot->digest, row_hash(&row.is));
+    }
+    return OK;
 }
 
 enum err msg_snapshot_next(struct msg_snapshot *snapshot, struct bytes *ret_rows, bool *ret_is_last, struct why *why)
 {
-    struct msg_source *source = snapshot->source;
-    clear_chunk(&snapshot->read);
-    clear_chunk(&snapshot->kept);
-    enum err err = msg_source_next(source, buf_bytes(&snapshot->cursor), 0, 0, &snapshot->read, &snapshot->next_cursor,
-                                   ret_is_last, why);
-    if (err == OK)
-        err = row_stream_visit(&snapshot->stream, buf_bytes(&snapshot->read.rows),
-                               snapshot->is_journal ? add_to_journal : add_to_digest, snapshot, why);
+    struct chunk_writer *writer = &snapshot->writer;
+    buf_clear(&snapshot->chunk.rows);
+    snapshot->chunk.head.rows.count = 0;
+    writer->is_full = false;
+    while (snapshot->section < SECTIONS) {
+        enum err err = add_section(snapshot, why);
+        if (err != OK)
+            return err;
+        if (writer->is_full)
+            break;
+        snapshot->section++;
+        snapshot->sending = snapshot->changed;
+        writer->at.number = 0;
+        writer->at.key_len = 0;
+    }
+    enum err err = count_rows(snapshot, why);
     if (err != OK)
         return err;
-    buf_clear(&snapshot->cursor);
-    buf_append_bytes(&snapshot->cursor, buf_bytes(&snapshot->next_cursor));
-    *ret_rows = buf_bytes(snapshot->is_journal ? &snapshot->kept.rows : &snapshot->read.rows);
-    bool has_all_rows = *ret_is_last && !snapshot->is_journal;
-    if (has_all_rows && !hash128_is_equal(snapshot->digest, source->applied.digest))
-        return why_set(why, ERR_CORRUPT, "the rows of slot %u do not match its digest", source->slot);
+    *ret_rows = buf_bytes(&snapshot->chunk.rows);
+    *ret_is_last = snapshot->section == SECTIONS;
+    bool has_all_rows = *ret_is_last && snapshot->since == 0;
+    if (has_all_rows && !hash128_is_equal(snapshot->digest, snapshot->source->applied.digest))
+        return why_set(why, ERR_CORRUPT, "the rows of slot %u do not match its digest", snapshot->source->slot);
     return OK;
 }

@@ -1,29 +1,31 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Private header of src/msg/snapshot: the decoding of rows, and the in-memory form of a journal. Thread: as
- * msg/snapshot.h.
+ * Private header of src/msg/snapshot: the rows of a backup, and its catalog in memory. rows.c and catalog.c must not
+ * call a function that needs a database, because lethectl links them. Thread: as msg/snapshot.h.
  */
 #ifndef MSG_SNAPSHOT_ROWS_H
 #define MSG_SNAPSHOT_ROWS_H
 
-#include "msg/install/installing.h"
+#include "base/map.h"
+#include "msg/inner.h"
 #include "msg/snapshot.h"
+#include "store/raw.h"
+#include "wire/chunk.h"
 
 /* ---- rows.c ---------------------------------------------------------------------------------------- */
-/* Decodes the rows of one slot of a backup, journal or replica, and checks their order. Set `slot`, and zero the other
- * members. */
-struct row_stream {
-    uint32_t slot;
-    uint8_t step;           /* of the last row: enum install_step */
-    struct buf key, ranges; /* owned. key: of the last row. ranges: memory for a decoded delete record */
+struct snapshot_row {
+    struct chunk_row raw;
+    struct store_row is; /* decoded */
+    /* The row is of the index of edited messages. `is` is then a message with only its key and `edit`. */
+    bool is_edit;
+    /* catalog.c sets these two for a message: */
+    struct listed_channel *listed;
+    struct hash128 hash;
 };
-typedef enum err row_visitor(void *arg, const struct store_row *row, const struct chunk_row *raw, struct why *why);
-/* Calls visit for each row, until it returns an error. */
-MUST_USE enum err row_stream_visit(struct row_stream *stream, struct bytes rows, row_visitor *visit, void *arg,
-                                   struct why *why);
-void row_stream_done(struct row_stream *stream);
-/* Returns the hash that the row adds to the digest of its slot. */
-struct hash128 row_hash(const struct store_row *row);
+
+/* Decodes row->raw. `ranges` provides the memory of a delete record. Errors: as store_row_decode */
+MUST_USE enum err snapshot_row_decode(struct snapshot_row *row, uint32_t slot, struct buf *ranges, struct why *why);
+void snapshot_row_count(const struct chunk_row *raw, struct snapshot_counts *counts);
 
 /* The key of a channel in a map. */
 struct name_key {
@@ -31,32 +33,69 @@ struct name_key {
 };
 struct bytes name_key_of(struct channel channel, struct name_key *space);
 
-/* ---- journal.c ------------------------------------------------------------------------------------- */
-struct journal_channel {
-    uint64_t created_index; /* of the entry that created the channel; UINT64_MAX: the journal has no row for it */
-    struct range *deleted;  /* ascending */
-    uint32_t deleted_count, deleted_capacity;
-    struct journal_edit {
+/* Removes the values of `other` from *ranges. */
+void ranges_subtract(struct ranges *ranges, const struct ranges *other);
+void ranges_add_all(struct ranges *ranges, const struct range *items, size_t count);
+uint64_t ranges_size(const struct ranges *ranges); /* the number of values */
+
+/* ---- read.c ---------------------------------------------------------------------------------------- */
+/* Returns the hash that the row adds to the digest of its slot. */
+struct hash128 row_hash(const struct store_row *row);
+
+/* ---- catalog.c ------------------------------------------------------------------------------------- */
+struct message_sum {
+    uint64_t count;
+    struct hash128 hash; /* the sum of their row_message_hash */
+};
+
+struct listed_channel {
+    struct listed_channel *next;
+    struct channel name;
+    struct row_channel row; /* last_seq and totals_at_last include all messages */
+    struct ranges deleted;
+    struct row_deleted last_deleted;
+    struct listed_edit {
         uint64_t seq, log_index;
     } *edits; /* the last edit of each edited message, by seq */
     uint32_t edits_count, edits_capacity;
+    struct message_sum existing;   /* the messages that the channel has, computed from the rows above */
+    struct message_sum included;   /* those that the source has given so far */
+    struct merged_channel *merged; /* borrowed; what a merge has written of it (merging.h) */
 };
 
-struct msg_journal {
-    uint64_t applied_index;
-    struct buf rows;          /* owned; all encoded rows of the journal */
-    struct map *channels;     /* owned; name_key_of -> struct journal_channel */
-    struct arena arena;       /* owned; the channels and their arrays */
-    struct row_stream stream; /* owned */
+struct msg_catalog {
+    struct snapshot_scope scope;
+    bool is_complete; /* the messages have begun */
+    struct snapshot_counts counts;
+    struct listed_channel *channels;
+    struct listed_channel *found; /* the last result of catalog_find */
+    struct map *by_name;          /* owned; name_key_of -> struct listed_channel */
+    struct arena arena;           /* owned; the channels and their edits */
+    uint8_t rank;                 /* of the family of the last row */
+    struct buf key, ranges;       /* owned. key: of the last row. ranges: memory for a decoded delete record */
 };
 
-/*
- * Finds the channel as it existed at log index `index`. Returns NULL if the journal has no channel with this name, or
- * only one that was created later, which means that the earlier channel was forgotten.
- */
-const struct journal_channel *journal_find(const struct msg_journal *journal, struct channel channel, uint64_t index);
-bool journal_is_deleted(const struct journal_channel *channel, uint64_t seq);
+typedef enum err row_visitor(void *arg, const struct snapshot_row *row, struct why *why);
+/* As msg_catalog_add, but also calls visit for each valid row, until it returns an error. */
+MUST_USE enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visitor *visit, void *arg,
+                                struct why *why);
+struct listed_channel *catalog_find(struct msg_catalog *catalog, struct channel name); /* NULL: there is none */
+/* Adds a copy of a channel that the catalog does not have. */
+struct listed_channel *catalog_add_channel(struct msg_catalog *catalog, struct channel name,
+                                           const struct row_channel *row);
+bool listed_has_message(const struct listed_channel *channel, uint64_t seq);
 /* Returns the log index of the last edit of a message; 0: none. */
-uint64_t journal_last_edit(const struct journal_channel *channel, uint64_t seq);
+uint64_t listed_last_edit(const struct listed_channel *channel, uint64_t seq);
+
+static inline void message_sum_add(struct message_sum *sum, struct hash128 hash)
+{
+    sum->count++;
+    sum->hash = hash128_add(sum->hash, hash);
+}
+
+static inline bool message_sum_is_equal(struct message_sum a, struct message_sum b)
+{
+    return a.count == b.count && hash128_is_equal(a.hash, b.hash);
+}
 
 #endif

@@ -135,7 +135,7 @@ enum err node_try_ask(struct node *node, const struct msg_query *query, struct a
 enum err node_open_snapshot(struct node *node, struct snapshot_head *head, struct msg_snapshot **ret, struct why *why)
 {
     struct msg_snapshot *snapshot = NULL;
-    enum err err = msg_snapshot_open(node->msg, head->slot, head->is_journal, &snapshot, why);
+    enum err err = msg_snapshot_open(node->msg, head->slot, head->since, &snapshot, why);
     err = check_read(node, head->slot, err, why);
     if (err != OK) {
         msg_snapshot_close(snapshot);

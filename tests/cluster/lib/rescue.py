@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Backups, journals, and new clusters from old data directories."""
+"""Backups, and new clusters from old data directories."""
 import datetime
 import os
 import re
@@ -27,16 +27,16 @@ def lethed(*words, code=None, text=None):
     return got, out + err
 
 
-def back_up(context, nodes, name="backup", command="backup"):
+def back_up(context, nodes, name="backup", *flags):
     """Writes a backup through any of the nodes, and returns its path."""
     path = os.path.join(context.directory, name)
-    words = [LETHECTL, command, "--file", path, "--server", ",".join(node.address for node in nodes)]
-    retry(lambda: run(words, 120), PATIENCE, f"a {command} is written")  # each slot needs a leader
+    words = [LETHECTL, "backup", "--file", path, *flags, "--server", ",".join(node.address for node in nodes)]
+    retry(lambda: run(words, 120), PATIENCE, "a backup is written")  # each slot needs a leader
     return path
 
 
-def write_journal(context, nodes, name="journal"):
-    return back_up(context, nodes, name, "journal")
+def back_up_since(context, nodes, full, name="differential"):
+    return back_up(context, nodes, name, "--since", full)
 
 
 def restore(context, name, sources, slot_count, *flags, address=None):
@@ -44,7 +44,7 @@ def restore(context, name, sources, slot_count, *flags, address=None):
     into = os.path.join(context.directory, name + "-data")
     _, text = lethed("restore", "--from", *sources, "--data-dir", into, "--yes", *flags, code=0)
     node = new_node(context, name, 1, into, address or f"127.0.0.1:{free_port()}", "test", slot_count)
-    node.known_until = datetime.datetime.fromisoformat(re.search(r"known up to (\S+)\.\s", text)[1]).timestamp()
+    node.known_until = datetime.datetime.fromisoformat(re.search(r"The restore .* up to (\S+)\.\s", text)[1]).timestamp()
     return node
 
 

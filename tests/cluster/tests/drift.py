@@ -28,7 +28,7 @@ from lib.dump import dump
 from lib.history import slot_of
 from lib.ledger import LIMIT_S, check_marks, marks_in
 from lib.mixed import Auditor, World
-from lib.rescue import back_up, restore, whole_channel, write_journal
+from lib.rescue import back_up, back_up_since, restore, whole_channel
 from lib.search import dump_of
 from lib.watch import Watch
 
@@ -235,15 +235,14 @@ class Faults:
 
     # ---- the work of an operator -----------------------------------------------------------------
     def do_restore(self, _):
-        """Restores a backup and a later journal to a new cluster, while the old one continues. The new cluster must have
-        the messages of the backup, except those deleted before the journal began."""
+        """Restores a backup and a differential one to a new cluster, while the old one continues. The new cluster must have
+        the messages from before the differential backup began, except those deleted by then."""
         context, channels = self.world.context, self.world.shared
-        live = [shared.snapshot()[0] for shared in channels]
         backup = back_up(context, self.cluster.nodes)
         self.pause(1, 4)
-        deleted = [shared.snapshot()[1] for shared in channels]
-        journal = write_journal(context, self.cluster.nodes)
-        node = restore(context, f"restored{self.counts['restore']}", [backup, journal], SLOTS)
+        live, deleted = zip(*(shared.snapshot()[:2] for shared in channels))
+        differential = back_up_since(context, self.cluster.nodes, backup)
+        node = restore(context, f"restored{self.counts['restore']}", [backup, differential], SLOTS)
         node.start()
         node.wait_ready()
         for shared, must_have, must_lack in zip(channels, live, deleted):

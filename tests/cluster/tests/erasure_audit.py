@@ -10,7 +10,7 @@ import os
 from lib import LETHECTL, retry, run as run_program
 from lib.context import expect, wait_until
 from lib.members import insist, wait_done
-from lib.rescue import back_up, restore, write_journal
+from lib.rescue import back_up, back_up_since, restore
 from lib.rows import channel_of
 from lib.search import find, hashes_of, read_files
 
@@ -129,15 +129,15 @@ def run(context):
     down.start().wait_ready(90)
     expect(search_file(backups["later"]), "the search does not find her in the backup")
     check_erased(context, nodes, job)
-    journal = write_journal(context, nodes)
-    for path in (back_up(context, nodes, "newest"), journal):
+    differential = back_up_since(context, nodes, backups["oldest"])
+    for path in (back_up(context, nodes, "newest"), differential):
         expect(not search_file(path), f"{path} has {search_file(path)}")
     check_name_goes_with_block(context, nodes)
     for node in nodes:
         node.stop()
 
     for name, backup in backups.items():
-        node = restore(context, "restored-" + name, [backup, journal], SLOTS)
+        node = restore(context, "restored-" + name, [backup, differential], SLOTS)
         found = find(read_files(node.data_dir), WANTED)
         expect(not found, f"before its start, the restored node has {found}")
         check_erased(context, [node.start().wait_ready(60)], job)

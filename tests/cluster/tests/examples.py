@@ -11,7 +11,7 @@ import sqlite3
 from lib import ROOT, Skip, equal, retry
 from lib.context import expect
 from lib.programs import CLIENT_PYTHON, LETHECTL, background, run as run_program
-from lib.rescue import back_up, restore, write_journal
+from lib.rescue import back_up, back_up_since, restore
 
 TITLE = "the example index and cache equal an export after kills and a restore"
 CI_SECONDS = 2
@@ -171,10 +171,10 @@ def run(context):
     copies.send("unknown-to-the-backup")
     copies.change()
     copies.compare()
-    journal = write_journal(context, cluster.nodes)
+    differential = back_up_since(context, cluster.nodes, backup)
     for node in cluster.nodes:
         node.stop()
-    node = restore(context, "restored", [backup, journal], cluster.slot_count).start().wait_ready(60)
+    node = restore(context, "restored", [backup, differential], cluster.slot_count).start().wait_ready(60)
     equal(state_of(node, confirmed), [("search", "pending")], "after the restore")
     copies.nodes = [node]
     copies.send(ROOMS[1])

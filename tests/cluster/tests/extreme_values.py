@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The largest and the smallest legal value of every field of a send, a delete and a retention, through everything
 that carries them: the log, a delta, a full copy, pages, tails, the delete log, exports and imports, a backup
-with a journal, and a restore."""
+with a differential backup, and a restore."""
 import base64
 import json
 import os
@@ -14,7 +14,7 @@ from lib.client import channel_path
 from lib.context import PATIENCE, expect, wait_until
 from lib.programs import LETHECTL
 from lib.members import ask
-from lib.rescue import back_up, restore, write_journal
+from lib.rescue import back_up, back_up_since, restore
 
 TITLE = "the largest and the smallest legal values, through all formats"
 CI_SECONDS = 1
@@ -217,6 +217,6 @@ def run(context):
         shown = tail(cluster.node(2), channel, messages[-1]["message_seq"])
         expect([one["payload"] for one in shown] == [one["payload"] for one in messages], f"a tail of {channel[1][:10]}")
     copy(context, cluster, expected)
-    node = restore(context, "restored", [backup, write_journal(context, cluster.nodes)], SLOTS).start().wait_ready()
+    node = restore(context, "restored", [backup, back_up_since(context, cluster.nodes, backup)], SLOTS).start().wait_ready()
     expect_equal(expected, content(node, "linearizable"), "after a restore")
     node.stop()

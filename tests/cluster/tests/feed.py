@@ -126,13 +126,13 @@ def after_a_restore(context):
     wait_until(lambda: old.ask("PUT", "/v1/consumers/search", {"cursor": copy.state["cursor"]},
                                timeout=50).json.get("state") == "confirmed", 60, "a consumer")
     backup = rescue.back_up(context, [old])
-    send(old, (2, "known"), "lost")
-    send(old, (2, "unknown"), "lost")
+    send(old, (2, "known"), "later")
+    send(old, (2, "unknown"), "later")
     catch_up(copy, old)
     expect(len(copy.messages) >= 3, f"before the restore: {copy.messages}")
-    journal = rescue.write_journal(context, [old])
+    differential = rescue.back_up_since(context, [old], backup)
     old.stop()
-    new = rescue.restore(context, "new", [backup, journal], 2).start().wait_ready(60)
+    new = rescue.restore(context, "new", [backup, differential], 2).start().wait_ready(60)
     send(new, (2, "known"), "new")
     stored = wait_until(lambda: new.ask("GET", "/v1/consumers/search", timeout=50, expect=200).json, 60, "the consumer",
                         ignore=Failure)
@@ -141,8 +141,8 @@ def after_a_restore(context):
     from_start = Copy()
     expect(status_of_feed(new, copy) == 410, "the new cluster accepts a cursor of the old one")
     catch_up(from_start, new)
-    expect([payload for _, payload in from_start.of((2, "known")).values()] == ["kept", "new"] and
-           not from_start.of((2, "unknown")), f"after the restore: {from_start.messages}")
+    expect([payload for _, payload in from_start.of((2, "known")).values()] == ["kept", "later", "new"] and
+           len(from_start.of((2, "unknown"))) == 1, f"after the restore: {from_start.messages}")
     wait_until(lambda: new.ask("PUT", "/v1/consumers/search", {"cursor": from_start.state["cursor"]},
                                timeout=50).json.get("state") == "confirmed", 60, "the consumer starts again")
     old.start().wait_ready(60)

@@ -8,7 +8,7 @@ import os
 
 from lib import Failure
 from lib.context import expect, wait_until
-from lib.rescue import back_up, restore, write_journal
+from lib.rescue import back_up, back_up_since, restore
 
 TITLE = "a channel is forgotten while a node is down: no file has its name, also after a restore"
 CI_SECONDS = 15
@@ -73,10 +73,10 @@ def run(context):
     wait_until(lambda: ask(third, "GET", f"/v1/jobs/{job}")["state"] == "done", 90, "the job ends")
     for path in (f"/v1/deletes/{delete}/certificate", f"/v1/jobs/{job}/certificate"):
         expect(SECRET not in str(ask(first, "GET", path)), f"{path} has the name")
-    journal = write_journal(context, cluster.nodes)
-    with open(journal, "rb") as file:
-        expect(SECRET.encode() not in file.read(), "the journal has the name")
+    differential = back_up_since(context, cluster.nodes, backup)
+    with open(differential, "rb") as file:
+        expect(SECRET.encode() not in file.read(), "the differential backup has the name")
     check_forgotten(cluster.nodes)
     for node in cluster.nodes:
         node.stop()
-    check_forgotten([restore(context, "restored", [backup, journal], cluster.slot_count).start().wait_ready(60)])
+    check_forgotten([restore(context, "restored", [backup, differential], cluster.slot_count).start().wait_ready(60)])

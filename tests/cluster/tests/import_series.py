@@ -10,7 +10,7 @@ from lib.checks import happens
 from lib.context import PATIENCE, expect, wait_until
 from lib.preload import Preload
 from lib.programs import LETHECTL
-from lib.rescue import back_up, restore, served, whole_channel, write_journal
+from lib.rescue import back_up, back_up_since, restore, served, whole_channel
 
 TITLE = "a series of overlapping exports, with deletes, sends, a copy and a restore"
 CI_SECONDS = 15
@@ -143,13 +143,13 @@ class Story:
         self.load(lines)
 
     def restore(self):
-        """It loses the last import, which is then repeated. One channel deletes a message of that import."""
+        """The last import is only in the differential backup, and is then repeated. One channel deletes a message of that import."""
         line = json.dumps({"channel_type": 2, "channel_id": "late", "payload": "x", "timestamp": 1460000000000}) + "\n"
         sources = [back_up(self.context, [self.node], self.name())]
         self.step()
         self.load(line)
         served(self.node, "DELETE", "/v1/channels/2/late/messages/1")
-        sources.append(write_journal(self.context, [self.node], self.name()))
+        sources.append(back_up_since(self.context, [self.node], sources[0], self.name()))
         self.start(restore(self.context, self.name(), sources, SLOTS))
         self.load(self.exports[-1] + line)
         expect(not whole_channel(self.node, (2, "late"))[0], "a message that was deleted after the backup has returned")

@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A cluster grows from three to four nodes, so that each slot leaves one node. After that, a backup and a journal
+"""A cluster grows from three to four nodes, so that each slot leaves one node. After that, a full and a differential backup
 through any node have all slots, and a restore brings back every channel, also from the data directories of two nodes. One
 directory is refused, because some slots are on other nodes only."""
 from lib.context import expect, wait_until
 from lib.members import add, ask, make_joiner, wait_done
-from lib.rescue import back_up, lethed, restore, served, whole_channel, write_journal
+from lib.rescue import back_up, back_up_since, lethed, restore, served, whole_channel
 
-TITLE = "backup, journal and restore after slots have moved"
+TITLE = "backup, differential and restore after slots have moved"
 CI_SECONDS = 1
 SECONDS = 1
 SLOTS = 8
@@ -48,7 +48,7 @@ def run(context):
     for number, channel in enumerate(CHANNELS):
         served(cluster.nodes[number % 4], "POST", f"/v1/channels/2/{channel[1]}/deletes",
                {"start_seq": 3, "end_seq": 5}, 200)
-    journal = write_journal(context, [context.random.choice(cluster.nodes)])
+    differential = back_up_since(context, [context.random.choice(cluster.nodes)], backup)
     expected = {channel: whole_channel(cluster.node(1), channel) for channel in CHANNELS}
     expect(all(len(found) == 7 for found, _ in expected.values()), f"after the deletes: {expected}")
     cluster.settle()
@@ -57,5 +57,5 @@ def run(context):
     folders = [node.data_dir for node in cluster.nodes[:2]]
     lethed("restore", "--from", folders[0], "--data-dir", folders[0] + "-new", "--yes", code=1, text="--accept-missing-slots")
     restore(context, "in-part", folders[:1], SLOTS, "--accept-missing-slots").start().wait_ready().stop()
-    judge(context, "from-files", [backup, journal], expected)
+    judge(context, "from-files", [backup, differential], expected)
     judge(context, "from-folders", folders, expected)

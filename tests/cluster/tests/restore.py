@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Five nodes under load. A backup goes into a pipe while the node that sends it is killed. Then a person is erased, a
-journal is taken, and all nodes are lost. The restored directory has no byte of what was deleted, and all other messages
-of the backup. It is another cluster: readers start again, seqs and ids are new, and a second node can join."""
+differential is taken, and all nodes are lost. The restored directory has no byte of what was deleted, and all
+other messages. It is another cluster: readers start again, seqs and ids are new, and a second node can join."""
 import base64
 import os
+import pathlib
 import subprocess
 import time
 
@@ -12,10 +13,10 @@ from lib.history import slot_of
 from lib.members import add, wait_done
 from lib.programs import LETHECTL, LETHED, free_port
 from lib.request import wait_job
-from lib.rescue import joiner, new_node, served, whole_channel, write_journal
+from lib.rescue import back_up_since, joiner, new_node, served, whole_channel
 from lib.search import find, read_files
 
-TITLE = "five nodes: backup with a kill, erasure, journal, loss of all, restore"
+TITLE = "five nodes: backup with a kill, erasure, differential, loss of all, restore"
 CI_SECONDS = 4
 SECONDS = 40
 SLOTS = 6
@@ -49,16 +50,14 @@ def back_up_with_kill(context, cluster):
 def restore(into, backup, *others):
     done = subprocess.run([LETHED, "restore", "--from", "-", *others, "--data-dir", into, "--yes"], input=backup,
                           capture_output=True, timeout=2 * PATIENCE, check=False)
-    expect(done.returncode == 0 and b"Deletes are known up to" in done.stdout, f"{done.stdout} {done.stderr}")
+    expect(done.returncode == 0 and b"The restore is complete up to" in done.stdout, f"{done.stdout} {done.stderr}")
 
 
-def check_channels(node, before, at_end):
-    """before: the messages before the backup began. at_end: those of the journal."""
-    for channel, (old, _) in before.items():
+def check_channels(node, at_end):
+    """at_end: the messages at the time of the differential backup."""
+    for channel, (final, final_last) in at_end.items():
         found, last = whole_channel(node, channel)
-        final, final_last = at_end[channel]
-        expect(all(final.get(seq) == found[seq] for seq in found), f"{channel}: a deleted or replaced message is back")
-        expect(all(seq in found for seq in old if final.get(seq) == old[seq]), f"{channel}: a message is missing")
+        expect(found == final, f"{channel}: the messages differ at {sorted(found.items() ^ final.items())[:5]}")
         reply = served(node, "POST", f"/v1/channels/{channel[0]}/{channel[1]}/messages", {"payload": "new"})
         expect(reply["message_seq"] > max(last, final_last), f"{channel}: seq {reply['message_seq']} is used again")
         expect(all(int(reply["message_id"]) > int(id_) for id_, _ in final.values()), f"{channel}: an id is used again")
@@ -69,7 +68,7 @@ def lose_all(cluster):
     last = cluster.holders(0)[0]
     for node in cluster.others(last):
         node.kill()
-    status = last.get("/v1/admin/snapshot?slot=0&journal=true")[0]
+    status = last.get("/v1/admin/snapshot?slot=0&since=1")[0]
     expect(status in (503, 504), f"a node without a majority answers {status}")
     last.kill()
 
@@ -95,7 +94,6 @@ def run(context):
     served(node, "DELETE", path_of("planted") + "/messages/1")
     time.sleep(context.seconds / 2)
     channels = context.channels() + [(2, "planted")]
-    before = {channel: whole_channel(node, channel) for channel in channels}
     expect(node.get("/v1/admin/snapshot")[0] == 409, "a node without all slots sends a snapshot")
     backup = back_up_with_kill(context, cluster)
 
@@ -110,20 +108,22 @@ def run(context):
     cluster.settle()
     at_end = {channel: whole_channel(node, channel) for channel in channels}
     position = served(node, "GET", path_of("planted") + "/messages?after_seq=0")["position"]
-    journal = write_journal(context, cluster.nodes)
+    full = pathlib.Path(context.directory, "full")
+    full.write_bytes(backup)
+    differential = back_up_since(context, cluster.nodes, full)
     lose_all(cluster)
 
     wanted = {name: [text.encode()] for name, text in planted.items()}
-    alone, into = os.path.join(context.directory, "without-journal"), os.path.join(context.directory, "restored")
+    alone, into = os.path.join(context.directory, "full-alone"), os.path.join(context.directory, "restored")
     restore(alone, backup)
     found = set(find(read_files(alone), wanted))
     expect(found == set(planted) - {"early"}, f"the backup has {found}")
-    restore(into, backup, journal)
+    restore(into, backup, differential)
     found = find(read_files(into), wanted)
     expect(set(found) == {"kept"}, f"the restored directory has {found}")
 
     node = new_node(context, "restored-node", 1, into, f"127.0.0.1:{free_port()}", "test", SLOTS).start().wait_ready()
-    check_channels(node, before, at_end)
+    check_channels(node, at_end)
     expect(send(node, "unknown", planted["late"], "6")["duplicate"], "a retry stores a deleted message again")
     expect(served(node, "GET", "/v1/jobs/" + job["id"])["state"] == "done", "the job is lost")
     reply = node.insist("GET", path_of("planted") + f"/messages:tail?position={position}")

@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """After a backup, users are erased, blocked and unblocked, and retention limits change. The restored directory has no
-erased payload or name before its node has started, and the node has the blocks and limits of the journal. It recognizes
+erased payload or name before its node has started, and the node has the blocks and limits of the differential backup. It recognizes
 the retries of deleted messages that the backup lacks, and still knows the channels of the other users."""
 from lib.context import expect, wait_until
 from lib.members import ask
 from lib.request import wait_job
-from lib.rescue import back_up, restore, write_journal
+from lib.rescue import back_up, back_up_since, restore
 from lib.search import find, read_files
 
 TITLE = "a restore repeats erasures, blocks and changes of retention"
@@ -72,13 +72,13 @@ def run(context):
     expect(node.get("/v1/channels/2/lifted/retention", method="DELETE")[0] < 300, "the limit did not end")
     limit(node, "z-changed", 7)
     limit(node, "added", 9)
-    journal = write_journal(context, [node])
-    with open(journal, "rb") as file:
+    differential = back_up_since(context, [node], backup)
+    with open(differential, "rb") as file:
         text = file.read()
-    expect(not any(name.encode() in text for name in (ann, bob, "pardoned")), "the journal has an erased name")
+    expect(not any(name.encode() in text for name in (ann, bob, "pardoned")), "the differential backup has an erased name")
     node.stop()
 
-    node = restore(context, "restored", [backup, journal], 1)
+    node = restore(context, "restored", [backup, differential], 1)
     into = node.data_dir
     for name, text in (("ann", ann), ("bob", bob), ("the payload", payload)):
         expect(not files_with(into, text), f"{name} is in {files_with(into, text)}")

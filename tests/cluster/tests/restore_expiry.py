@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Rules change after a backup, and messages expire while the cluster is gone. The restored node has the rules of the
-journal in every slot, and its first read shows no message that is due."""
+differential in every slot, and its first read shows no message that is due."""
 import time
 
 from lib import equal, retry, wait_until
 from lib.members import ask
-from lib.rescue import back_up, restore, write_journal
+from lib.rescue import back_up, back_up_since, restore
 
 TITLE = "a restore has the newest rules, and deletes what is due before the first read"
 CI_SECONDS = 3
@@ -23,10 +23,10 @@ def run(context):
     ask(node, "PUT", "/v1/retention/added", {"channel_type": 3, "max_messages": 1}, 200)
     ask(node, "PUT", "/v1/retention/lifted", {"channel_type": 2, "max_messages": 100}, 200)
     rules = ask(node, "GET", "/v1/retention", None, 200)[1]
-    journal = write_journal(context, [node])
+    differential = back_up_since(context, [node], backup)
     node.stop()
 
-    node = restore(context, "restored", [backup, journal], 4)
+    node = restore(context, "restored", [backup, differential], 4)
     due = max(one["timestamp"] for one in sent["results"]) / 1000 + 3.5
     wait_until(lambda: time.time() > due, 60, "the ttl has ended")
     node.start()

@@ -12,7 +12,7 @@ import subprocess
 
 from lib.context import PATIENCE, expect, wait_until
 from lib.programs import LETHECTL, LETHED, run as run_program
-from lib.rescue import back_up, lethed, served, write_journal
+from lib.rescue import back_up, back_up_since, lethed, served
 
 TITLE = "snapshots with curl; bad sources; owners of a restored directory"
 CI_SECONDS = 40
@@ -41,10 +41,11 @@ def refuse(folder, sources, text, code=1):
 def refuse_bad_sources(folder, node, backup, foreign):
     whole = backup.read_bytes()
     middle = len(whole) // 2
-    for name, content, text in (("cut", whole[:-1], "is cut"), ("empty", b"", "is empty"), ("text", b"{}\n", "neither"),
+    for name, content, text in (("cut", whole[:-1], "is cut"), ("empty", b"", "is empty"), ("text", b"{}\n", "not a backup"),
                                 ("flipped", whole[:middle] + bytes([whole[middle] ^ 1]) + whole[middle + 1:], "checksum")):
         (folder / name).write_bytes(content)
-        refuse(folder, [folder / name], f"'{folder / name}': ")
+        if name != "cut":  # that one has all rows, so a restore only warns
+            refuse(folder, [folder / name], f"'{folder / name}': ")
         code, _, err = run_program([LETHECTL, "backup", "verify", folder / name], may_fail=True)
         expect(code == 1 and text in err, f"verify {name}: {code} {err}")
     refuse(folder, [backup, foreign], "another cluster")
@@ -53,6 +54,36 @@ def refuse_bad_sources(folder, node, backup, foreign):
     refuse(folder, [foreign], "--accept-missing-slots")
     lethed("restore", "--from", backup, "--data-dir", folder / "a", code=2, text="--yes")
     lethed("restore", "--from", backup, "--data-dir", folder, "--yes", code=2, text="is not empty")
+
+
+def check_manifest(folder, node, backup, other, differential):
+    """A manifest takes the place of a full backup, but only of one of this cluster."""
+    def ctl(server, *words):
+        return run_program([LETHECTL, "backup", "--server", server.address, *words], may_fail=True)
+    manifest, full, newest = folder / "manifest", folder / "full", folder / "newest"
+    expect(ctl(node, "--file", full, "--manifest", manifest)[0] == 0 and b"room" not in manifest.read_bytes(), "no manifest")
+    served(node, "PUT", "/v1/channels/2/room/messages/2", {"payload": "corrected", "expected_version": 1})
+    code, out, err = ctl(node, "--since", manifest, "--file", newest, "-o", "json")
+    expect(code == 0 and (json.loads(out)["kind"], json.loads(out)["messages"]) == ("differential", 1), out + err)
+    for source in (full, backup):  # an older full backup fits if it has the messages
+        _, text = lethed("restore", "--from", source, newest, "--data-dir", folder / "fits", "--yes", code=0)
+        expect("Restored 7 messages" in text and "is complete up to" in text, text)
+        shutil.rmtree(folder / "fits")
+    lethed("restore", "--from", newest, "--data-dir", folder / "part", "--yes", "--accept-missing-slots", code=0,
+           text="Lost: 6 messages of channel 2/room in slot 0.")
+    manifest.with_name("short").write_text(json.dumps({**json.loads(manifest.read_text()), "log_indexes": []}))
+    for server, since, text in ((other, manifest, "another cluster"), (other, differential, "needs a full backup"),
+                                (node, folder / "short", "not the manifest"), (node, folder / "cut", "is cut")):
+        code, _, err = ctl(server, "--since", since, "--file", folder / "refused")
+        expect(code == 1 and text in err and not (folder / "refused").exists(), f"--since {since}: {code} {err}")
+
+
+def check_standard_output(folder, node):
+    """No command makes a file that is named '-'."""
+    for line, code in (("backup", 0), ("export --all", 0), ("messages export --channel-id room", 0), ("erase ann --yes", 2)):
+        done = subprocess.run([LETHECTL, *line.split(), "--file", "-", "--server", node.address], cwd=folder,
+                              capture_output=True, timeout=PATIENCE, check=False)
+        expect(done.returncode == code and bool(done.stdout) == (code == 0) and not list(folder.glob("-*")), f"{line}: {done.stderr}")
 
 
 def interrupt(folder, backup):
@@ -105,14 +136,16 @@ def run(context):
     run_program(["curl", "-sfo", folder / "curl", f"http://{node.address}/v1/admin/snapshot"])
     described = json.loads(run_program([LETHECTL, "backup", "verify", folder / "curl", "-o", "json"])[1])
     expect((described["kind"], described["messages"], described["identity"]) ==
-           ("backup", 7, served(node, "GET", "/v1/cluster")["identity"]), described)
+           ("full", 7, served(node, "GET", "/v1/cluster")["identity"]), described)
     backup = pathlib.Path(back_up(context, [node]))
-    foreign = write_journal(context, [other])
+    foreign = back_up_since(context, [other], back_up(context, [other], "other"))
     expect(backup.stat().st_mode & 0o777 == 0o600, "others can read the backup")
     for path in (backup, foreign):
-        code, _, err = run_program([LETHECTL, "journal", "--file", path, "--server", node.address], may_fail=True)
-        expect(code == 1 and "a restore may need it" in err, f"a journal replaces {path}: {err}")
+        code, _, err = run_program([LETHECTL, "backup", "--since", backup, "--file", path, "--server", node.address], may_fail=True)
+        expect(code == 1 and "a restore may need it" in err, f"a differential backup replaces {path}: {err}")
     refuse_bad_sources(folder, node, backup, foreign)
+    check_manifest(folder, node, backup, other, foreign)
+    check_standard_output(folder, node)
     interrupt(folder, backup)
     node.stop()
     if os.geteuid() == 0:

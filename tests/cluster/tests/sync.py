@@ -6,7 +6,7 @@ import zlib
 
 from lib.checks import retry
 from lib.context import expect
-from lib.rescue import back_up, restore, whole_channel, write_journal
+from lib.rescue import back_up, back_up_since, restore, whole_channel
 
 TITLE = "a copy follows deletes through any node, and starts again after a restore"
 CI_SECONDS = 1
@@ -74,21 +74,23 @@ def run(context):
         waiting.result()
     copy.follow(near)
 
-    for name in NAMES:  # the backup lacks these, and knows nothing of one channel
+    for name in NAMES:  # the full backup lacks these, and knows nothing of one channel
         send(near, name, 4)
     copy.follow(far)
     delete(near, "a", 2)
-    journal = write_journal(context, cluster.nodes)
+    copy.follow(near)
+    before = {name: list(held) for name, held in copy.messages.items()}
+    differential = back_up_since(context, cluster.nodes, backup)
     far.stop()
     wanted = {name: 503 for name in NAMES if slot_of(name) == slot_of("d")}
     retry(lambda: {name: status for name, status in Copy().sync(near).items() if status != 200} == wanted, 60,
           "only the channels of the stopped node fail")
     near.stop()
 
-    node = restore(context, "restored", [backup, journal], SLOTS).start().wait_ready()
+    node = restore(context, "restored", [backup, differential], SLOTS).start().wait_ready()
     expect(copy.sync(node) == dict.fromkeys(NAMES, 410), "a position from before the restore is accepted")
     copy.follow(node)
-    expect({name: list(held) for name, held in copy.messages.items()} == {"a": [1, 3, 4], "d": [2, 3, 4], "late": []},
+    expect({name: list(held) for name, held in copy.messages.items()} == before,
            f"after the restore: {copy.messages}")
     send(node, "late", 5)
     copy.follow(node)

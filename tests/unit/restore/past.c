@@ -200,16 +200,31 @@ void source_done(struct source *source)
 void past_add_slot(struct past *past, struct source *snapshot, bool is_broken)
 {
     uint32_t slot = snapshot->slots_done;
-    struct snapshot_head head = {snapshot->kind == JOURNAL, "test", past->cluster, SLOTS, slot,
-                                 .known_ms = past->time_ms};
+    struct holding *holding = &snapshot->slots[slot];
+    struct snapshot_head head = {
+        snapshot->kind == DIFFERENTIAL, "test", past->cluster, SLOTS, slot, .since = holding->since,
+        .known_ms = past->time_ms};
+    holding->start = snapshot->bytes.len;
     ck_assert_int_eq(memrestore_write_slot(past->now.msg, &head, is_broken, &snapshot->bytes), OK);
-    snapshot->slots[slot] = (struct holding){true, .last = past->logs[slot].last};
+    holding->end = snapshot->bytes.len;
+    holding->last = past->logs[slot].last;
+    if (!holding->is_whole)
+        holding->first = holding->last;
+    holding->is_whole = true;
     snapshot->slots_done += !is_broken;
 }
 
-struct source past_snapshot(struct past *past, bool is_journal)
+struct source past_begin_backup(const struct source *full)
 {
-    struct source ret = {.kind = is_journal ? JOURNAL : BACKUP};
+    struct source ret = {.kind = full != NULL ? DIFFERENTIAL : FULL};
+    for (uint32_t slot = 0; full != NULL && slot < SLOTS; slot++)
+        ret.slots[slot].since = full->slots[slot].last.index;
+    return ret;
+}
+
+struct source past_backup(struct past *past, const struct source *full)
+{
+    struct source ret = past_begin_backup(full);
     while (ret.slots_done < SLOTS)
         past_add_slot(past, &ret, false);
     return ret;
@@ -262,7 +277,7 @@ struct source past_directory(const struct past *past)
 }
 
 enum err past_restore(const struct past *past, const struct source *const *sources, uint32_t count,
-                      struct memrestore *ret)
+                      const struct msg_undo *undo, struct memrestore *ret)
 {
     struct restore_source opened[RESTORE_SOURCES_MAX];
     struct restore_target target = {1, 1, {.began_ms = past->time_ms}, MARGIN};
@@ -274,7 +289,7 @@ enum err past_restore(const struct past *past, const struct source *const *sourc
                         ? (struct restore_source){names[i], memrestore_open(sources[i]->disk, "test", 1, SLOTS), -1}
                         : memrestore_file(names[i], buf_bytes(&sources[i]->bytes));
     }
-    enum err err = memrestore_run(opened, count, &target, ret);
+    enum err err = memrestore_run(opened, count, &target, undo, ret);
     for (uint32_t i = 0; i < count; i++)
         restore_close_source(&opened[i]);
     return err;

@@ -71,11 +71,16 @@ struct holding {
     bool is_whole;
     uint64_t applied, committed; /* of a directory */
     struct raft_pos last;
+    /* Of a backup: `since` of its head; `last` of the slot's first attempt, which differs if the slot is repeated; and
+     * where the last attempt begins and ends in the file. */
+    uint64_t since;
+    struct raft_pos first;
+    size_t start, end;
     struct bytes stale; /* of a directory: its last entry is this command, which was never committed; empty: none */
 };
 
 struct source {
-    enum { BACKUP, JOURNAL, DIRECTORY } kind;
+    enum { FULL, DIFFERENTIAL, DIRECTORY } kind;
     struct holding slots[SLOTS];
     uint32_t slots_done;  /* of a snapshot */
     struct buf bytes;     /* owned; of a snapshot */
@@ -84,13 +89,15 @@ struct source {
 void source_done(struct source *source);
 /* Adds the next slot to a snapshot, as it is now. is_broken: the slot must be added again. */
 void past_add_slot(struct past *past, struct source *snapshot, bool is_broken);
-struct source past_snapshot(struct past *past, bool is_journal);
+/* Returns a backup without slots: a differential one since `full`, or a full one if that is NULL. */
+struct source past_begin_backup(const struct source *full);
+struct source past_backup(struct past *past, const struct source *full); /* likewise, with all slots */
 /* Sets directory->disk to what directory->slots describes. */
 void past_make_directory(const struct past *past, struct source *directory);
 /* A directory whose rows and log are up to date. */
 struct source past_directory(const struct past *past);
 /* As memrestore_run. The sources are named 'source 1' and so on. */
 enum err past_restore(const struct past *past, const struct source *const *sources, uint32_t count,
-                      struct memrestore *ret);
+                      const struct msg_undo *undo, struct memrestore *ret);
 
 #endif

@@ -9,6 +9,7 @@ static struct past *past;
 static struct channel room; /* in slot 0 */
 static struct source sources[3];
 static struct memrestore result;
+static const struct msg_undo *undo;
 
 static void begin(void)
 {
@@ -24,13 +25,15 @@ static void end(void)
     past_free(past);
     memset(sources, 0, sizeof(sources));
     memset(&result, 0, sizeof(result));
+    undo = NULL;
 }
 
 /* Restores from the first `count` sources into `result`. */
 static enum err restore(uint32_t count)
 {
     memrestore_done(&result);
-    return past_restore(past, (const struct source *const[]){&sources[0], &sources[1], &sources[2]}, count, &result);
+    return past_restore(past, (const struct source *const[]){&sources[0], &sources[1], &sources[2]}, count, undo,
+                        &result);
 }
 
 static void send_one(struct bytes payload)
@@ -59,47 +62,119 @@ static void assert_error(enum err got, enum err want, const char *text)
     ck_assert_msg(got == want && strstr(result.why.text, text) != NULL, "%s: %s", err_slug(got), result.why.text);
 }
 
-START_TEST(every_cut_and_every_flipped_bit_is_found)
+static bool has_warning(const char *text)
+{
+    return strstr(buf_string(&result.warnings), text) != NULL;
+}
+
+/* Each slot has a message in the full backup, and one in the differential backup. */
+START_TEST(a_flipped_bit_costs_one_slot_and_every_cut_is_found)
 {
     begin();
-    send_some(3);
-    sources[0] = past_snapshot(past, false);
-    sources[1] = past_snapshot(past, true);
+    for (uint32_t which = 0; which < 2; which++) {
+        for (uint32_t slot = 0; slot < SLOTS; slot++) {
+            const struct command_part part = {past_channel(past, "room", slot),
+                                              .messages = &(struct message_body){.payload = room.id},
+                                              .messages_count = 1};
+            (void)past_apply(past, slot, (struct command){COMMAND_APPEND, .append = {&part, 1}});
+        }
+        sources[which] = past_backup(past, which == 0 ? NULL : &sources[0]);
+    }
     for (uint32_t which = 0; which < 2; which++) {
         struct buf *file = &sources[which].bytes;
         const char *name = which == 0 ? "'source 1': " : "'source 2': ";
-        size_t len = file->len;
-        for (size_t at = 0; at < len; at++) {
+        for (size_t len = file->len, at = 0; at < len; at++) {
             file->len = at;
-            assert_error(restore(2), ERR_CORRUPT, name);
+            ck_assert(restore(2) == OK ? has_warning(name) : strstr(result.why.text, name) != NULL);
+            ck_assert(result.report.messages == 2 * SLOTS || result.why.err != OK ||
+                      restore_has_losses(&result.report));
             file->len = len;
             file->data[at] ^= (uint8_t)(1 << at % 8);
-            ck_assert(restore(2) != OK && strstr(result.why.text, name) != NULL);
+            ck_assert(restore(2) == OK && has_warning(name));
+            ck_assert_uint_eq(result.report.messages + result.report.lost_count + result.report.outdated_count,
+                              2 * SLOTS);
+            ck_assert_uint_ge(result.report.messages, 2 * SLOTS - 1);
             file->data[at] ^= (uint8_t)(1 << at % 8);
         }
     }
-    ck_assert_int_eq(restore(2), OK);
+    ck_assert(restore(2) == OK && !restore_has_losses(&result.report) && result.warnings.len == 0);
     buf_put_u8(&sources[1].bytes, 0);
     assert_error(restore(2), ERR_BAD_FORMAT, "more bytes follow");
     end();
 }
 END_TEST
 
+static void send_large(int count)
+{
+    static uint8_t large[200 * 1024];
+    for (int i = 0; i < count; i++)
+        send_one(bytes_of(large, sizeof(large)));
+}
+
+/* The newest source breaks off after its catalog, so it still says what is deleted. */
+START_TEST(an_older_source_supplies_what_a_damaged_one_lacks)
+{
+    begin();
+    send_large(4);
+    sources[1] = past_backup(past, NULL);
+    delete_one(3, "op");
+    send_large(1);
+    sources[0] = past_backup(past, NULL);
+    sources[0].bytes.data[sources[0].slots[0].end - 60] ^= 1; /* in the frame of the last message */
+    ck_assert_int_eq(restore(2), OK);
+    ck_assert(result.report.messages == 3 && result.report.outdated_count == 0 && result.report.lost_count == 1);
+    ck_assert(channel_is_equal(result.report.lost[0].channel, room) && result.report.lost[0].count == 1);
+    struct store_iter *iter = store_iter_dedup(result.store, NULL, 0);
+    int retry_records = 0;
+    while (store_iter_next(iter))
+        retry_records++;
+    ck_assert(store_iter_done(iter) == OK && retry_records == 4); /* the lost message can be sent again */
+    source_done(&sources[0]);
+    sources[0] = past_backup(past, &sources[1]);
+    sources[2] = past_backup(past, NULL);
+    sources[2].bytes.data[sources[2].slots[0].end - 200] ^= 1;
+    ck_assert(restore(3) == OK && result.report.messages == 4 && !restore_has_losses(&result.report));
+    end();
+}
+END_TEST
+
+/* A message that does not compress is in the file as it is. This one is a backup of the same cluster, with a newer log. */
+START_TEST(frames_in_a_payload_are_not_read)
+{
+    struct rng rng = rng_of(1);
+    struct buf payload = BUF_INIT;
+    begin();
+    send_some(5);
+    struct source inner = past_backup(past, NULL);
+    end();
+    begin();
+    for (int i = 0; i < 20000; i++)
+        buf_put_u8(&payload, (uint8_t)rng_below(&rng, 256));
+    buf_append_bytes(&payload, buf_bytes(&inner.bytes));
+    send_one(buf_bytes(&payload));
+    sources[0] = past_backup(past, NULL);
+    ck_assert(restore(1) == OK && result.report.messages == 1 && result.warnings.len == 0);
+    sources[0].bytes.data[1000] ^= 1;
+    ck_assert(restore(1) == OK && result.report.messages == 0 && ranges_has(&result.report.empty_slots, 0));
+    buf_done(&payload);
+    source_done(&inner);
+    end();
+}
+END_TEST
+
 START_TEST(a_missing_frame_is_found)
 {
-    static const uint8_t large[200 * 1024];
     begin();
-    for (int i = 0; i < 4; i++)
-        send_one(bytes_of(large, sizeof(large)));
-    struct source whole = past_snapshot(past, false);
+    send_large(4);
+    struct source whole = past_backup(past, NULL);
     struct snapshot_reader *reader = snapshot_reader_new();
     struct snapshot_frame frame;
     snapshot_feed(reader, buf_bytes(&whole.bytes));
     for (int number = 0; snapshot_next(reader, &frame, NULL) == OK && frame.kind != SNAPSHOT_NO_FRAME; number++)
         if (number != 2) /* the second message */
             buf_append_bytes(&sources[0].bytes, frame.encoded);
-    ck_assert_uint_eq(snapshot_reader_state(reader)->counts.messages, 4);
-    assert_error(restore(1), ERR_CORRUPT, "wrong checksum");
+    ck_assert_uint_eq(snapshot_reader_state(reader)->messages, 4);
+    ck_assert(restore(1) == OK && has_warning("wrong checksum") && restore_has_losses(&result.report));
     snapshot_reader_free(reader);
     source_done(&whole);
     end();
@@ -109,13 +184,13 @@ END_TEST
 START_TEST(sources_of_two_clusters_are_refused)
 {
     begin();
-    sources[0] = past_snapshot(past, false);
+    sources[0] = past_backup(past, NULL);
     sources[2] = past_directory(past);
     past->cluster.id[15]++;
-    sources[1] = past_snapshot(past, true);
+    sources[1] = past_backup(past, &sources[0]);
     assert_error(restore(2), ERR_WRONG_IDENTITY, "'source 2': it is from another cluster");
     source_done(&sources[0]);
-    sources[0] = past_snapshot(past, false);
+    sources[0] = past_backup(past, NULL);
     assert_error(restore(3), ERR_WRONG_IDENTITY, "'source 3': it is from another cluster");
     end();
 }
@@ -126,7 +201,7 @@ START_TEST(a_damaged_replica_is_left_out)
 {
     begin();
     send_some(2);
-    sources[1] = past_snapshot(past, false);
+    sources[1] = past_backup(past, NULL);
     send_some(3);
     sources[0] = past_directory(past);
     struct store *store = memrestore_open(sources[0].disk, "test", 1, SLOTS);
@@ -136,12 +211,12 @@ START_TEST(a_damaged_replica_is_left_out)
     store_batch_free(batch);
     store_close(store);
     ck_assert_int_eq(restore(1), OK);
-    ck_assert_uint_eq(result.plan.missing_count, 1);
+    ck_assert_uint_eq(result.missing_count, 1);
     ck_assert_str_eq(buf_string(&result.warnings),
                      "'source 1': slot 0 is not used: the rows of slot 0 do not match its digest\n");
     ck_assert_int_eq(restore(2), OK);
-    ck_assert_uint_eq(result.plan.missing_count, 0);
-    ck_assert_uint_eq(result.report.counts.messages, 2);
+    ck_assert_uint_eq(result.missing_count, 0);
+    ck_assert_uint_eq(result.report.messages, 2);
     end();
 }
 END_TEST
@@ -159,7 +234,7 @@ START_TEST(a_lost_log_takes_back_the_time)
     }
     past_make_directory(past, &sources[0]);
     ck_assert_int_eq(restore(1), OK);
-    ck_assert(result.report.counts.messages == 1 && result.plan.known.deletes_ms > deleted_ms);
+    ck_assert(result.report.messages == 1 && result.planned_ms > deleted_ms);
     struct store *store = memrestore_open(sources[0].disk, "test", 1, SLOTS);
     struct store_batch *batch = store_batch_new(store);
     store_truncate_suffix(batch, 0, 4); /* the delete */
@@ -168,44 +243,99 @@ START_TEST(a_lost_log_takes_back_the_time)
     store_batch_free(batch);
     store_close(store);
     ck_assert_int_eq(restore(1), OK);
-    ck_assert(result.report.counts.messages == 2 && result.plan.known.deletes_ms < deleted_ms);
+    ck_assert(result.report.messages == 2 && result.planned_ms < deleted_ms);
     end();
 }
 END_TEST
 
-/* The operator has started a single node on an old copy of its directory, which gave the copy a higher term. */
-START_TEST(the_times_are_those_of_the_oldest_slot)
+START_TEST(the_time_is_that_of_the_oldest_slot)
 {
     begin();
     send_some(1);
-    sources[0] = past_snapshot(past, false);
-    uint64_t backup_ms = past->time_ms;
+    sources[0] = past_backup(past, NULL);
     send_some(2);
     uint64_t first_ms = past->time_ms;
-    sources[1].kind = JOURNAL;
+    sources[1] = past_begin_backup(&sources[0]);
     for (uint32_t slot = 0; slot < SLOTS; slot++, past->time_ms--) /* as if the last slot was taken first */
         past_add_slot(past, &sources[1], false);
     ck_assert_int_eq(restore(2), OK);
-    ck_assert(result.plan.known.messages_ms == backup_ms && result.report.known.messages_ms == backup_ms);
-    ck_assert(result.plan.known.deletes_ms == first_ms && result.report.known.deletes_ms == first_ms - (SLOTS - 1));
+    ck_assert(result.planned_ms == first_ms && result.report.known_ms == first_ms - (SLOTS - 1));
     end();
 }
 END_TEST
 
-START_TEST(a_journal_counts_beside_an_old_copy)
+static void count_leftover(struct bytes key, uint64_t version, void *count)
 {
+    (void)key;
+    (void)version;
+    ++*(int *)count;
+}
+
+/* The operator has started a single node on an old copy of its directory, which gave the copy a higher term. */
+START_TEST(a_backup_counts_beside_an_old_copy)
+{
+    int leftovers = 0;
     begin();
     send_some(3);
     delete_one(2, "op");
-    struct source journal = past_snapshot(past, true);
+    struct source backup = past_backup(past, NULL);
     end();
     begin();
     send_some(3);
     past_new_term(past, 0);
     sources[0] = past_directory(past);
-    sources[1] = journal;
+    sources[1] = backup;
     ck_assert_int_eq(restore(2), OK);
-    ck_assert_uint_eq(result.report.counts.messages, 2);
+    memdisk_visit_leftovers(result.disk, count_leftover, &leftovers);
+    ck_assert(result.report.messages == 2 && leftovers == 0);
+    end();
+}
+END_TEST
+
+/* The directory has the same log positions as the full backup, and other messages. */
+START_TEST(other_messages_under_the_same_seqs_are_refused)
+{
+    begin();
+    send_one(bytes_of_string("other"));
+    struct source other = past_directory(past);
+    end();
+    begin();
+    send_some(1);
+    sources[2] = past_backup(past, NULL);
+    send_some(1);
+    sources[0] = past_backup(past, &sources[2]);
+    sources[1] = other;
+    assert_error(restore(2), ERR_CORRUPT, "different messages under the same seqs of channel 2/room");
+    end();
+}
+END_TEST
+
+/* The edit after the first full backup is recorded only in the second. */
+START_TEST(an_undo_needs_the_delete_log_since_its_source)
+{
+    begin();
+    send_some(2);
+    sources[0] = past_backup(past, NULL);
+    (void)past_apply(past, 0, (struct command){COMMAND_EDIT, .edit = {room, 1, 1, .payload = bytes_of_string("new")}});
+    (void)past_apply(past, 0, (struct command){COMMAND_DELETE, .delete_ = {room, &(struct range){1, 2}, 1}});
+    struct msg_undo mistake = {.slot = 0, .index = past->logs[0].last.index};
+    undo = &mistake;
+    sources[2] = past_backup(past, NULL);
+    send_some(1);
+    sources[1] = past_backup(past, &sources[2]);
+    assert_error(restore(2), ERR_CONFLICT, "does not reach back");
+    ck_assert(restore(3) == OK && result.report.undone == 2 && result.report.returned == 1);
+    source_done(&sources[1]);
+    sources[1] = past_backup(past, NULL);
+    mistake.index--;
+    assert_error(restore(3), ERR_CONFLICT, "is an edit or an expiry");
+    mistake.index--;
+    assert_error(restore(3), ERR_NOT_FOUND, "does not know the delete");
+    mistake.index += 2;
+    (void)past_apply(past, 0, (struct command){COMMAND_RAISE_FLOOR, .raise_floor.floor = mistake.index - 1});
+    source_done(&sources[1]);
+    sources[1] = past_backup(past, NULL);
+    assert_error(restore(2), ERR_CONFLICT, "does not reach back");
     end();
 }
 END_TEST
@@ -223,7 +353,7 @@ START_TEST(an_old_job_does_not_begin_again)
     past->time_ms += 3600 * 1000;
     (void)past_apply(past, 0, (struct command){COMMAND_RAISE_FLOOR, .raise_floor.floor = past->logs[0].last.index});
     send_some(1);
-    sources[0] = past_snapshot(past, false);
+    sources[0] = past_backup(past, NULL);
     ck_assert_int_eq(restore(1), OK);
     struct store_iter *iter = store_iter_delete_jobs(result.store, NULL, 0);
     ck_assert(!store_iter_next(iter));
@@ -232,25 +362,18 @@ START_TEST(an_old_job_does_not_begin_again)
 }
 END_TEST
 
-static void count_leftover(struct bytes key, uint64_t version, void *count)
-{
-    (void)key;
-    (void)version;
-    ++*(int *)count;
-}
-
 START_TEST(a_forgotten_channel_leaves_no_name)
 {
     struct msg_forgets plan;
     begin();
     send_some(2);
     delete_one(2, DELETE_OPERATOR_RETENTION); /* only the backup has this record */
-    sources[0] = past_snapshot(past, false);
+    sources[0] = past_backup(past, NULL);
     delete_one(1, "op");
     const struct msg_forgets_query query = {0, selection_of_channel(room), .below_index = UINT64_MAX};
     ck_assert_ok(msg_plan_forgets(past->now.msg, &query, &past->arena, &plan, why));
     (void)past_apply(past, 0, (struct command){COMMAND_FORGET, .forget = plan.commands[0]});
-    sources[1] = past_snapshot(past, true);
+    sources[1] = past_backup(past, &sources[0]);
     for (uint32_t count = 1; count <= 2; count++) {
         ck_assert_int_eq(restore(count), OK);
         ck_assert(state_has_text(&(struct state){.store = result.store}, 0, room.id) == (count == 1));
@@ -259,20 +382,20 @@ START_TEST(a_forgotten_channel_leaves_no_name)
 }
 END_TEST
 
-/* The last seq of the forgotten channel comes from a journal, and then from a backup. */
+/* The last seq of the forgotten channel comes from a differential backup, and then from a full one. */
 START_TEST(a_forgotten_name_keeps_its_last_seq)
 {
     struct msg_forgets plan;
     begin();
-    sources[0] = past_snapshot(past, false);
+    sources[0] = past_backup(past, NULL);
     send_some(1);
     delete_one(1, "op");
     const struct msg_forgets_query query = {0, selection_of_channel(room), .below_index = UINT64_MAX};
     ck_assert_ok(msg_plan_forgets(past->now.msg, &query, &past->arena, &plan, why));
     (void)past_apply(past, 0, (struct command){COMMAND_FORGET, .forget = plan.commands[0]});
-    for (int is_journal = 1; is_journal >= 0; is_journal--) {
+    for (int is_full = 0; is_full <= 1; is_full++) {
         source_done(&sources[1]);
-        sources[1] = past_snapshot(past, is_journal);
+        sources[1] = past_backup(past, is_full ? NULL : &sources[0]);
         ck_assert_int_eq(restore(2), OK);
         const struct state restored = {.store = result.store, .msg = memrestore_msg(result.store)};
         const struct message_body message = {.payload = bytes_of_string("text")};
@@ -296,35 +419,67 @@ START_TEST(a_repeated_slot_leaves_no_bytes)
         past_add_slot(past, &sources[0], false);
     ck_assert_int_eq(restore(1), OK);
     memdisk_visit_leftovers(result.disk, count_leftover, &leftovers);
-    ck_assert(result.report.counts.messages == 0 && leftovers == 0);
+    ck_assert(result.report.messages == 0 && leftovers == 0);
     end();
 }
 END_TEST
 
-START_TEST(a_journal_ignores_expiries_and_edits)
+START_TEST(a_differential_backup_does_not_grow_with_older_messages)
 {
+    size_t first_len = 0;
     begin();
     send_some(1);
-    for (uint64_t seq = 2; seq < 500; seq++) {
-        const struct command_edit edit = {room, 1, seq - 1, .payload = past_text(past, "version %u", (unsigned)seq)};
+    for (uint64_t version = 1; version < 300; version++) {
+        const struct command_edit edit = {room, 1, version, .payload = past_text(past, "text %u", (unsigned)version)};
         send_some(1);
-        delete_one(seq, DELETE_OPERATOR_RETENTION);
         ck_assert_int_eq(past_apply(past, 0, (struct command){COMMAND_EDIT, .edit = edit}).edited.err, OK);
-        if (seq == 2)
-            sources[0] = past_snapshot(past, true);
+        if (version != 1 && version != 299)
+            continue;
+        struct source full = past_backup(past, NULL), differential = past_backup(past, &full);
+        first_len = version == 1 ? differential.bytes.len : first_len;
+        ck_assert_uint_le(differential.bytes.len, first_len + 48); /* numbers have become longer */
+        source_done(&full);
+        source_done(&differential);
     }
-    sources[1] = past_snapshot(past, true);
-    ck_assert_uint_le(sources[1].bytes.len, sources[0].bytes.len + 32); /* numbers have become longer */
+    end();
+}
+END_TEST
+
+/* Its sections and the messages of one channel each fill several frames. */
+START_TEST(a_large_differential_backup_is_complete)
+{
+    enum { BATCH = 2000, BATCHES = 12 };
+    static struct message_body bodies[BATCH];
+    static struct range ranges[BATCH / 4];
+    begin();
+    for (int round = 0; round < BATCHES; round++) {
+        if (round == BATCHES / 2)
+            sources[0] = past_backup(past, NULL);
+        for (int i = 0; i < BATCH; i++) {
+            uint64_t seq = (uint64_t)(round * BATCH + i + 1);
+            bodies[i] = (struct message_body){.client_msg_no = past_text(past, "%u", (unsigned)seq)};
+            ranges[i / 4] = (struct range){seq, seq};
+        }
+        const struct command_part part = {room, .messages = bodies, .messages_count = BATCH};
+        (void)past_apply(past, 0, (struct command){COMMAND_APPEND, .append = {&part, 1}});
+        (void)past_apply(past, 0, (struct command){COMMAND_DELETE, .delete_ = {room, ranges, ARRAY_LEN(ranges)}});
+    }
+    sources[1] = past_backup(past, &sources[0]);
+    ck_assert(restore(2) == OK && !restore_has_losses(&result.report) && result.warnings.len == 0);
+    ck_assert_uint_eq(result.report.messages, BATCHES * BATCH / 4 * 3);
     end();
 }
 END_TEST
 
 Suite *suite_cases(void)
 {
-    return UNIT_SUITE("cases", 60, every_cut_and_every_flipped_bit_is_found, a_missing_frame_is_found,
-                      sources_of_two_clusters_are_refused, a_damaged_replica_is_left_out,
-                      a_lost_log_takes_back_the_time, the_times_are_those_of_the_oldest_slot,
-                      a_journal_counts_beside_an_old_copy, an_old_job_does_not_begin_again,
+    return UNIT_SUITE("cases", 60, a_flipped_bit_costs_one_slot_and_every_cut_is_found,
+                      an_older_source_supplies_what_a_damaged_one_lacks, frames_in_a_payload_are_not_read,
+                      a_missing_frame_is_found, sources_of_two_clusters_are_refused, a_damaged_replica_is_left_out,
+                      a_lost_log_takes_back_the_time, the_time_is_that_of_the_oldest_slot,
+                      a_backup_counts_beside_an_old_copy, other_messages_under_the_same_seqs_are_refused,
+                      an_undo_needs_the_delete_log_since_its_source, an_old_job_does_not_begin_again,
                       a_forgotten_channel_leaves_no_name, a_forgotten_name_keeps_its_last_seq,
-                      a_repeated_slot_leaves_no_bytes, a_journal_ignores_expiries_and_edits);
+                      a_repeated_slot_leaves_no_bytes, a_differential_backup_does_not_grow_with_older_messages,
+                      a_large_differential_backup_is_complete);
 }

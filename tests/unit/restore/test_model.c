@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Draws histories with every command, takes backups, journals and directories at random moments, and restores from random
- * choices of them. The last result then continues as the next cluster, and is restored again.
+/* Draws histories with every command, takes full and differential backups and directories at random moments, and restores
+ * from random choices of them. Some restores get a damaged file, and some take back a delete or a job. The last result
+ * then continues as the next cluster, and is restored again.
  *
- * The model is the state machine itself, at two points of the log: `supplier`, where the newest source with messages ends,
- * and `decider`, where the newest source ends. A restored message must be the same in both. All else is the decider's. */
+ * The model is the state machine itself. The result must be its state where the newest source ends, without the messages
+ * that no source covers. For an undo, the model reads the commands of the log, and not the delete log as a restore does. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,15 +12,22 @@
 #include "base/alloc.h"
 #include "past.h"
 
-enum { CHANNELS = 7, USERS = 3, STEPS = 260, SOURCES_MAX = 12, SENDS_MAX = 4000, RESTORES = 6, EPOCHS = 2 };
+enum { CHANNELS = 7, USERS = 3, STEPS = 260, SOURCES_MAX = 12, SENDS_MAX = 4000, RESTORES = 8, EPOCHS = 3 };
 
 /* A stored message with a client_msg_no. */
 struct send {
     struct channel channel;
     struct message_body body;
     uint64_t seq, stored_index;
-    uint64_t requested_index; /* of the first request that deleted or edited it; 0: none */
-    bool is_stored_twice;     /* a retry came after its dedup row had expired */
+    bool is_stored_twice; /* a retry came after its dedup row had expired */
+};
+
+/* A delete or an edit that has a record. */
+struct removal {
+    struct channel channel;
+    struct range seqs;
+    uint64_t index, first_index; /* first_index: of the first part of its request */
+    struct bytes request;        /* empty: an expiry, an edit, or the end of a channel that no job has forgotten */
 };
 
 struct run {
@@ -30,11 +38,18 @@ struct run {
     uint64_t used_seq[CHANNELS]; /* the highest one of this cluster and of those before it */
     struct send sends[SENDS_MAX];
     uint32_t sends_count;
+    struct removal removals[SENDS_MAX];
+    uint32_t removals_count;
     struct command broadcast; /* a command for all slots, which has reached the first `reached` of them */
     uint32_t reached, serial;
     struct source sources[SOURCES_MAX];
     uint32_t sources_count;
 };
+
+/* How often the restores have met the cases that the test is about. */
+static struct {
+    uint32_t complete, lossy, outdated, returned, kept_deleted, recalled, refused, later_jobs;
+} met;
 
 static bool one_in(struct run *run, uint64_t n)
 {
@@ -103,24 +118,34 @@ static void draw_hole(struct run *run, uint32_t c)
     (void)append(run, c, &(struct message_body){0}, &hole);
 }
 
-static void note_request(struct run *run, struct channel channel, struct range seqs)
+/* Notes the last entry of the channel's slot, and returns its index. */
+static uint64_t note_removal(struct run *run, struct channel channel, struct range seqs, struct bytes request,
+                             uint64_t first_index)
 {
-    for (struct send *send = run->sends; send < run->sends + run->sends_count; send++)
-        if (channel_is_equal(send->channel, channel) && send->seq >= seqs.start && send->seq <= seqs.end &&
-            send->requested_index == 0)
-            send->requested_index = run->past->logs[slot_of(channel)].last.index;
+    uint64_t index = run->past->logs[slot_of(channel)].last.index;
+    run->removals[run->removals_count++] = (struct removal){
+        channel, seqs, index, first_index != 0 ? first_index : index, arena_copy(&run->past->arena, request)};
+    return index;
 }
 
-/* request: empty for an expiry. */
-static void delete_range(struct run *run, struct channel channel, struct range seqs, struct bytes request)
+/* request: empty for an expiry. previous_index: of the first part of the request, or 0. Returns the index of the record,
+ * or 0 if there is none. */
+static uint64_t delete_part(struct run *run, struct channel channel, struct range seqs, struct bytes request,
+                            uint64_t previous_index)
 {
     const struct delete_origin origin = {request, bytes_of_string(request.len > 0 ? "op" : DELETE_OPERATOR_RETENTION),
-                                         .reason = bytes_of_string("why")};
-    (void)past_apply(run->past, slot_of(channel),
-                     (struct command){COMMAND_DELETE, COMMAND_CLAMP | (one_in(run, 4) ? COMMAND_ERASE : 0),
-                                      .delete_ = {channel, &seqs, 1, .origin = origin}});
-    if (request.len > 0)
-        note_request(run, channel, seqs);
+                                         .reason = bytes_of_string("why"), .previous_index = previous_index};
+    struct msg_result result =
+        past_apply(run->past, slot_of(channel),
+                   (struct command){COMMAND_DELETE, COMMAND_CLAMP | (one_in(run, 4) ? COMMAND_ERASE : 0),
+                                    .delete_ = {channel, &seqs, 1, .origin = origin}});
+    seqs.end = result.deleted.end_seq;
+    return result.deleted.logged ? note_removal(run, channel, seqs, request, previous_index) : 0;
+}
+
+static void delete_range(struct run *run, struct channel channel, struct range seqs, struct bytes request)
+{
+    (void)delete_part(run, channel, seqs, request, 0);
 }
 
 static const struct msg_message *any_message(struct run *run, uint32_t c)
@@ -132,9 +157,14 @@ static const struct msg_message *any_message(struct run *run, uint32_t c)
 static void draw_delete(struct run *run, uint32_t c)
 {
     const struct msg_message *message = any_message(run, c);
-    if (message != NULL)
-        delete_range(run, run->channels[c], (struct range){message->seq, message->seq + rng_below(&run->rng, 3)},
-                     one_in(run, 3) ? BYTES_NONE : bytes_of_string("request"));
+    if (message == NULL)
+        return;
+    struct bytes request = one_in(run, 3) ? BYTES_NONE : bytes_of_string("request");
+    uint64_t start = message->seq - rng_below(&run->rng, MIN(message->seq, 3)); /* it may overlap an earlier delete */
+    struct range seqs = {start, message->seq + rng_below(&run->rng, 3)};
+    uint64_t index = delete_part(run, run->channels[c], seqs, request, 0);
+    if (request.len > 0 && one_in(run, 3))
+        (void)delete_part(run, run->channels[c], (struct range){seqs.end + 2, seqs.end + 3}, request, index);
 }
 
 static void draw_edit(struct run *run, uint32_t c)
@@ -145,18 +175,28 @@ static void draw_edit(struct run *run, uint32_t c)
     const struct command_edit edit = {run->channels[c], message->seq, message_version(&message->body),
                                       .payload = past_text(run->past, "edited text %u", run->serial++)};
     if (past_apply(run->past, slot_of(edit.channel), (struct command){COMMAND_EDIT, .edit = edit}).edited.err == OK)
-        note_request(run, edit.channel, (struct range){edit.seq, edit.seq});
+        (void)note_removal(run, edit.channel, (struct range){edit.seq, edit.seq}, BYTES_NONE, 0);
+}
+
+/* Forgets a channel if it is empty. job: empty if no job does that. */
+static void forget(struct run *run, struct channel channel, struct bytes job)
+{
+    const struct msg_forgets_query query = {slot_of(channel), selection_of_channel(channel), .below_index = UINT64_MAX};
+    struct range all = {1, state_page(&run->past->now, channel, &run->arena).last_seq};
+    struct msg_forgets plan;
+    ck_assert_ok(msg_plan_forgets(run->past->now.msg, &query, &run->arena, &plan, why));
+    for (uint32_t i = 0; i < plan.count; i++) {
+        struct command command = {COMMAND_FORGET, .forget = plan.commands[i]};
+        command.forget.origin.request_id = job;
+        if (past_apply(run->past, query.slot, command).deleted.logged)
+            (void)note_removal(run, channel, all, job, 0);
+    }
 }
 
 static void draw_forget(struct run *run, uint32_t c)
 {
-    struct channel channel = run->channels[c];
-    const struct msg_forgets_query query = {slot_of(channel), selection_of_channel(channel), .below_index = UINT64_MAX};
-    struct msg_forgets plan;
-    delete_range(run, channel, (struct range){1, INT64_MAX}, bytes_of_string("request"));
-    ck_assert_ok(msg_plan_forgets(run->past->now.msg, &query, &run->arena, &plan, why));
-    for (uint32_t i = 0; i < plan.count; i++)
-        (void)past_apply(run->past, query.slot, (struct command){COMMAND_FORGET, .forget = plan.commands[i]});
+    delete_range(run, run->channels[c], (struct range){1, INT64_MAX}, bytes_of_string("request"));
+    forget(run, run->channels[c], BYTES_NONE);
 }
 
 static void draw_limits(struct run *run, uint32_t c)
@@ -178,7 +218,7 @@ static void draw_upkeep(struct run *run, uint32_t c)
     members_encode(&encoded, &table);
     const struct command commands[] = {
         {COMMAND_DEDUP_GENERATION, .dedup_generation.window_ms = 8000},
-        {COMMAND_RAISE_FLOOR, .raise_floor.floor = last - rng_below(&run->rng, MIN(last, 20))},
+        {COMMAND_RAISE_FLOOR, .raise_floor.floor = last - rng_below(&run->rng, MIN(last, 120))},
         {COMMAND_CHECK, .check.id = 1},
         {COMMAND_DROP_TTLS, .drop_ttls = {&ttl, 1}},
         {COMMAND_CONSUMER, .consumer = {.stated.name = past_text(run->past, "c%u", c),
@@ -240,6 +280,8 @@ static void draw_job(struct run *run, uint32_t c)
             if (slot_of(*channel) == slot && bytes_is_equal(one->body.from_uid, job->selection.from_uid) &&
                 message_id_log_index(one->message_id) < job->log_index)
                 delete_range(run, *channel, (struct range){one->seq, one->seq}, job->job);
+        if (slot_of(*channel) == slot && page.messages_count > 0 && one_in(run, 2))
+            forget(run, *channel, job->job);
     }
     (void)past_apply(run->past, slot,
                      (struct command){COMMAND_DELETE_JOB, .delete_job = {DELETE_JOB_END, .job = job->job}});
@@ -283,6 +325,17 @@ static void draw_directory(struct run *run, struct source *directory)
     directory->slots_done = SLOTS;
 }
 
+static struct source new_source(struct run *run)
+{
+    const struct source *full = NULL;
+    if (one_in(run, 4))
+        return (struct source){.kind = DIRECTORY};
+    for (const struct source *source = run->sources; source < run->sources + run->sources_count; source++)
+        if (source->kind == FULL && source->slots_done == SLOTS && !one_in(run, 3))
+            full = source;
+    return past_begin_backup(full);
+}
+
 /* Begins a source, or adds a slot to a snapshot. */
 static void draw_source(struct run *run, uint32_t c)
 {
@@ -292,12 +345,14 @@ static void draw_source(struct run *run, uint32_t c)
         source++;
     if (source == run->sources + SOURCES_MAX)
         return;
-    if (source == run->sources + run->sources_count)
-        run->sources[run->sources_count++] = (struct source){.kind = rng_below(&run->rng, 3)};
+    if (source == run->sources + run->sources_count) {
+        *source = new_source(run);
+        run->sources_count++;
+    }
     if (source->kind == DIRECTORY)
         draw_directory(run, source);
     else
-        past_add_slot(run->past, source, one_in(run, 5));
+        past_add_slot(run->past, source, one_in(run, 10));
 }
 
 static void draw_history(struct run *run)
@@ -322,10 +377,33 @@ static void draw_history(struct run *run)
 
 /* ---- what a restore must give -------------------------------------------------------------------------- */
 
+/* A source of a slot has the messages that were stored or edited in (since, pos.index]. */
+struct offer {
+    uint64_t since;
+    struct raft_pos pos, first; /* as in struct holding */
+    bool is_directory, has_stale;
+};
+
+struct expected_slot {
+    struct offer offers[SOURCES_MAX];
+    uint32_t offers_count;
+    const struct offer *decider; /* NULL: the slot has no source */
+    uint64_t decided;            /* the last log index of the decider that the cluster has committed */
+    bool is_exact;               /* no stale entry and no repeated slot that is newer than the decider takes part */
+    bool has_base;               /* the sources cover all log indexes */
+    struct raft_pos damaged;     /* the position of a damaged source; zero: none */
+};
+
 struct expected {
-    uint64_t supplied[SLOTS], decided[SLOTS]; /* log indexes */
-    bool has_messages[SLOTS], has_source[SLOTS], has_stale[SLOTS];
-    struct state supplier, decider, result;
+    const struct source *sources[SOURCES_MAX];
+    uint32_t sources_count;
+    struct source damaged; /* a copy of one of the sources with a flipped bit, or zero */
+    struct expected_slot slots[SLOTS];
+    const struct removal *undone; /* a part of the delete or job that is taken back; NULL: none */
+    struct msg_undo undo;
+    uint64_t returned;
+    struct state decider, result;
+    struct memrestore restore;
 };
 
 static bool is_newer(struct raft_pos a, struct raft_pos b)
@@ -333,26 +411,100 @@ static bool is_newer(struct raft_pos a, struct raft_pos b)
     return a.term != b.term ? a.term > b.term : a.index > b.index;
 }
 
-static void expect_slot(const struct run *run, const struct source *const *chosen, uint32_t count, uint32_t slot,
-                        struct expected *ret)
+static void choose_sources(struct run *run, struct expected *want)
 {
-    struct holding newest[3] = {{0}};
-    for (uint32_t i = 0; i < count; i++) {
-        const struct holding *holding = &chosen[i]->slots[slot], *best = &newest[chosen[i]->kind];
-        if (holding->is_whole && (is_newer(holding->last, best->last) ||
-                                  (!is_newer(best->last, holding->last) && holding->committed > best->committed)))
-            newest[chosen[i]->kind] = *holding;
+    uint64_t rarity = rng_between(&run->rng, 1, 4);
+    for (uint32_t i = 0, first = (uint32_t)rng_below(&run->rng, run->sources_count); i < run->sources_count; i++)
+        if (i == 0 || one_in(run, rarity))
+            want->sources[want->sources_count++] = &run->sources[(first + i) % run->sources_count];
+}
+
+/* Flips a bit in one slot of a backup, before its END frame, so that all its rows are lost. */
+static void draw_damage(struct run *run, struct expected *want)
+{
+    uint32_t slot = (uint32_t)rng_below(&run->rng, SLOTS);
+    const struct source **source = &want->sources[rng_below(&run->rng, want->sources_count)];
+    const struct holding *holding = &(*source)->slots[slot];
+    if ((*source)->kind == DIRECTORY || is_newer(holding->last, holding->first))
+        return;
+    want->damaged = **source;
+    want->damaged.bytes = (struct buf)BUF_INIT;
+    buf_append_bytes(&want->damaged.bytes, buf_bytes(&(*source)->bytes));
+    size_t end = holding->end - 4;
+    while (memcmp(want->damaged.bytes.data + end, "LSNP", 4) != 0)
+        end--;
+    want->damaged.bytes.data[rng_between(&run->rng, holding->start, end - 1)] ^= 1 << rng_below(&run->rng, 8);
+    want->damaged.slots[slot].is_whole = false;
+    want->slots[slot].damaged = holding->last;
+    *source = &want->damaged;
+}
+
+/* Of the directories, only the one with the newest log counts. */
+static void add_directory(const struct run *run, const struct expected *want, uint32_t slot, struct expected_slot *ret)
+{
+    struct holding newest = {0};
+    uint64_t term = ret->damaged.term;
+    for (uint32_t i = 0; i < want->sources_count; i++) {
+        const struct holding *holding = &want->sources[i]->slots[slot];
+        bool knows_more = !is_newer(newest.last, holding->last) && holding->committed > newest.committed;
+        if (want->sources[i]->kind != DIRECTORY)
+            term = MAX(term, holding->first.term);
+        else if (holding->is_whole && (is_newer(holding->last, newest.last) || knows_more))
+            newest = *holding;
     }
-    struct holding supplier = newest[DIRECTORY];
-    if (supplier.is_whole && newest[JOURNAL].last.term > supplier.last.term)
-        supplier = (struct holding){true, .last = past_pos(run->past, slot, supplier.committed)};
-    if (!is_newer(supplier.last, newest[BACKUP].last))
-        supplier = newest[BACKUP];
-    ret->has_messages[slot] = supplier.is_whole;
-    ret->has_source[slot] = supplier.is_whole || newest[JOURNAL].is_whole;
-    ret->has_stale[slot] = supplier.stale.len > 0;
-    ret->supplied[slot] = supplier.last.index - ret->has_stale[slot];
-    ret->decided[slot] = MAX(ret->supplied[slot], newest[JOURNAL].last.index);
+    bool is_cut = term > newest.last.term;
+    if (!newest.is_whole)
+        return;
+    struct raft_pos end = is_cut ? past_pos(run->past, slot, newest.committed) : newest.last;
+    ret->offers[ret->offers_count++] = (struct offer){0, end, end, true, !is_cut && newest.stale.len > 0};
+}
+
+static void expect_slot(const struct run *run, struct expected *want, uint32_t slot)
+{
+    struct expected_slot *ret = &want->slots[slot];
+    for (uint32_t i = 0; i < want->sources_count; i++) {
+        const struct holding *holding = &want->sources[i]->slots[slot];
+        if (want->sources[i]->kind != DIRECTORY && holding->is_whole)
+            ret->offers[ret->offers_count++] =
+                (struct offer){holding->since, holding->last, holding->first, false, false};
+    }
+    add_directory(run, want, slot, ret);
+    for (const struct offer *offer = ret->offers; offer < ret->offers + ret->offers_count; offer++)
+        if (ret->decider == NULL || is_newer(offer->first, ret->decider->first))
+            ret->decider = offer;
+    if (ret->decider == NULL)
+        return;
+    ret->decided = ret->decider->pos.index - ret->decider->has_stale;
+    ret->is_exact = !ret->decider->has_stale;
+    uint64_t covered = 0;
+    for (uint32_t round = 0; round < ret->offers_count; round++)
+        for (const struct offer *offer = ret->offers; offer < ret->offers + ret->offers_count; offer++) {
+            bool is_rival = offer != ret->decider && !is_newer(ret->decider->first, offer->first) &&
+                            is_newer(ret->decider->pos, offer->pos); /* either may be read first */
+            ret->is_exact &= !is_newer(offer->pos, ret->decider->pos) && !is_rival;
+            if (offer->since <= covered)
+                covered = MAX(covered, offer->pos.index);
+        }
+    ret->has_base = covered >= ret->decided;
+}
+
+static bool is_covered(const struct expected_slot *slot, uint64_t index)
+{
+    for (const struct offer *offer = slot->offers; offer < slot->offers + slot->offers_count; offer++)
+        if (offer->since < index && index <= offer->pos.index)
+            return true;
+    return false;
+}
+
+/* Returns the log index at which a message of the state was stored or last edited. */
+static uint64_t version_index(const struct state *state, struct channel channel, uint64_t seq)
+{
+    struct store_value value;
+    struct row_message row;
+    store_value_init(&value);
+    ck_assert_int_eq(store_get_message(state->store, NULL, slot_of(channel), channel, seq, &value, &row), OK);
+    store_value_done(&value);
+    return MAX(row.edit.log_index, message_id_log_index(row.message_id));
 }
 
 static const struct msg_message *find_seq(const struct msg_page *page, uint64_t seq)
@@ -370,43 +522,207 @@ static struct msg_channel figures_of(struct run *run, const struct state *state,
     return ret;
 }
 
-static void check_channel(struct run *run, const struct expected *want, struct channel channel)
+static void check_message(const struct msg_page *got, const struct msg_message *model)
 {
-    uint32_t slot = slot_of(channel), kept = 0, replaced = 0;
-    struct msg_page supplied = state_page(&want->supplier, channel, &run->arena);
+    const struct msg_message *one = find_seq(got, model->seq);
+    ck_assert_msg(one != NULL, "seq %" PRIu64 " is missing", model->seq);
+    ck_assert(one->message_id == model->message_id && one->timestamp_ms == model->timestamp_ms);
+    ck_assert(one->body.edits == model->body.edits && bytes_is_equal(one->body.payload, model->body.payload));
+}
+
+/* ---- undo -------------------------------------------------------------------------------------------- */
+
+static bool is_undone(const struct expected *want, const struct removal *removal)
+{
+    if (want->undone == NULL)
+        return false;
+    if (want->undo.job.len > 0)
+        return bytes_is_equal(removal->request, want->undo.job);
+    return slot_of(removal->channel) == want->undo.slot && removal->first_index == want->undone->first_index;
+}
+
+static void draw_undo(struct run *run, struct expected *want)
+{
+    for (int tries = 0; tries < 8 && want->undone == NULL && run->removals_count > 0; tries++) {
+        const struct removal *removal = &run->removals[rng_below(&run->rng, run->removals_count)];
+        uint32_t slot = slot_of(removal->channel);
+        if (removal->request.len == 0 || removal->index > want->slots[slot].decided)
+            continue;
+        bool is_job = !bytes_is_equal(removal->request, bytes_of_string("request"));
+        want->undone = removal;
+        want->undo = (struct msg_undo){is_job ? removal->request : BYTES_NONE, slot, removal->index};
+    }
+    /* The first attempts of a repeated slot are sources too, and one of them may be from before the delete. */
+    for (struct expected_slot *slot = want->slots; want->undone != NULL && slot < want->slots + SLOTS; slot++)
+        for (const struct offer *offer = slot->offers; offer < slot->offers + slot->offers_count; offer++)
+            slot->is_exact &= offer == slot->decider || !is_newer(offer->pos, offer->first);
+}
+
+/* Whether a job other than the undone one blocks the user. */
+static bool is_blocked(struct run *run, const struct expected *want, uint32_t slot, struct bytes user)
+{
+    struct msg_delete_jobs jobs = jobs_of(run, &want->decider, slot, BYTES_NONE);
+    for (const struct msg_delete_job *job = jobs.items; job < jobs.items + jobs.count; job++)
+        if (job->blocks && bytes_is_equal(job->selection.from_uid, user) && !bytes_is_equal(job->job, want->undo.job))
+            return true;
+    return false;
+}
+
+/* Whether a message that was the same from log index `version` until the undone delete removed it at `index` is in a
+ * source, and no other command has asked for its removal since. */
+static bool may_return(const struct run *run, const struct expected *want, const struct removal *undone, uint64_t seq,
+                       uint64_t version)
+{
+    const struct expected_slot *slot = &want->slots[slot_of(undone->channel)];
+    bool is_in_source = false;
+    for (const struct offer *offer = slot->offers; offer < slot->offers + slot->offers_count; offer++)
+        is_in_source |= offer->since < version && version <= offer->pos.index && offer->pos.index < undone->index;
+    for (const struct removal *other = undone; other < run->removals + run->removals_count; other++)
+        if (channel_is_equal(other->channel, undone->channel) && other->index <= slot->decided &&
+            !is_undone(want, other) && other->seqs.start <= seq && seq <= other->seqs.end)
+            return false;
+    return is_in_source;
+}
+
+/* Checks that the messages of the undone delete are back if they may be, and returns their number. */
+static uint32_t check_returned(struct run *run, struct expected *want, struct channel channel,
+                               const struct msg_page *got)
+{
+    uint32_t slot = slot_of(channel), count = 0;
+    for (const struct removal *undone = run->removals; undone < run->removals + run->removals_count; undone++) {
+        if (!channel_is_equal(undone->channel, channel) || !is_undone(want, undone) ||
+            undone->index > want->slots[slot].decided)
+            continue;
+        uint64_t indexes[SLOTS] = {0};
+        indexes[slot] = undone->index - 1;
+        struct state before = past_state_at(run->past, indexes);
+        struct msg_page page = state_page(&before, channel, &run->arena);
+        struct msg_channel old = figures_of(run, &before, channel), now = figures_of(run, &want->decider, channel);
+        bool is_forgotten = !state_has_text(&want->decider, slot, channel.id);
+        bool has_other_channel = !is_forgotten && old.created_ms != now.created_ms;
+        for (const struct msg_message *one = page.messages; one < page.messages + page.messages_count; one++) {
+            if (one->seq < undone->seqs.start || one->seq > undone->seqs.end)
+                continue;
+            bool returns = may_return(run, want, undone, one->seq, version_index(&before, channel, one->seq)) &&
+                           !is_blocked(run, want, slot, one->body.from_uid) && !has_other_channel;
+            if (returns)
+                check_message(got, one);
+            count += returns;
+            met.recalled += returns && is_forgotten;
+            met.kept_deleted += !returns;
+        }
+        state_close(&before);
+    }
+    want->returned += count;
+    return count;
+}
+
+/* The undone delete has left no record and no job. Each job that ended after it in a slot with returned messages is
+ * listed. */
+static void check_undone_slot(struct run *run, const struct expected *want, uint32_t slot, bool has_returned)
+{
+    const struct restore_report *report = &want->restore.report;
+    uint64_t first_index = UINT64_MAX;
+    struct store_value value;
+    struct row_delete_record record;
+    store_value_init(&value);
+    for (const struct removal *one = run->removals; one < run->removals + run->removals_count; one++) {
+        if (slot_of(one->channel) != slot || !is_undone(want, one))
+            continue;
+        first_index = MIN(first_index, one->index);
+        ck_assert_int_eq(store_get_delete_record(want->result.store, NULL, slot, one->index, &value, &record),
+                         ERR_NOT_FOUND);
+    }
+    store_value_done(&value);
+    ck_assert(want->undo.job.len == 0 || jobs_of(run, &want->result, slot, want->undo.job).count == 0);
+    struct msg_delete_jobs jobs = jobs_of(run, &want->decider, slot, BYTES_NONE);
+    for (const struct msg_delete_job *job = jobs.items; has_returned && job < jobs.items + jobs.count; job++) {
+        bool is_listed = false;
+        for (uint32_t i = 0; i < report->later_jobs_count; i++)
+            is_listed |= bytes_is_equal(report->later_jobs[i].id, job->job);
+        ck_assert(is_listed || job->ended_index <= first_index || bytes_is_equal(job->job, want->undo.job));
+        met.later_jobs += is_listed;
+    }
+}
+
+/* A restore may refuse an undo only if the delete log is incomplete, if a slot lacks the job, or if nothing would return. */
+static void check_refusal(struct run *run, struct expected *want, enum err err)
+{
+    bool has_whole_logs = true;
+    ck_assert_msg(want->undone != NULL && (err == ERR_CONFLICT || err == ERR_NOT_FOUND), "%s", want->restore.why.text);
+    met.refused++;
+    for (uint32_t slot = 0; slot < SLOTS; slot++) {
+        struct store_value value;
+        struct bytes floor;
+        store_value_init(&value);
+        has_whole_logs &= want->slots[slot].has_base && want->slots[slot].is_exact &&
+                          store_get_slot_value(want->decider.store, NULL, slot, STORE_SLOT_FLOOR, &value, &floor) != OK;
+        store_value_done(&value);
+        has_whole_logs &= want->undo.job.len == 0 || jobs_of(run, &want->decider, slot, want->undo.job).count > 0;
+    }
+    ck_assert_msg(!has_whole_logs || err == ERR_NOT_FOUND, "%s", want->restore.why.text);
+    for (uint32_t c = 0; has_whole_logs && c < CHANNELS; c++)
+        (void)check_returned(run, want, run->channels[c], &(struct msg_page){0});
+}
+
+/* ---- the result -------------------------------------------------------------------------------------- */
+
+static uint64_t listed_as_lost(const struct restore_report *report, struct channel channel)
+{
+    for (uint32_t i = 0; i < report->lost_count; i++)
+        if (channel_is_equal(report->lost[i].channel, channel))
+            return report->lost[i].count;
+    return 0;
+}
+
+/* Without an exact model: the result has no message that was gone where any of its backups ends. */
+static void check_deleted_stay_deleted(struct run *run, const struct expected *want, struct channel channel)
+{
+    const struct expected_slot *slot = &want->slots[slot_of(channel)];
+    struct msg_page got = state_page(&want->result, channel, &run->arena);
+    uint64_t known = 0;
+    for (const struct offer *offer = slot->offers; offer < slot->offers + slot->offers_count; offer++)
+        known = MAX(known, offer->is_directory ? 0 : offer->pos.index);
+    for (const struct removal *one = run->removals; one < run->removals + run->removals_count; one++)
+        if (channel_is_equal(one->channel, channel) && one->index <= known && want->undone == NULL)
+            for (const struct msg_message *at = got.messages; at < got.messages + got.messages_count; at++)
+                ck_assert(at->seq < one->seqs.start || at->seq > one->seqs.end ||
+                          version_index(&want->result, channel, at->seq) >= one->index);
+}
+
+/* Returns the number of messages that an undo has brought back. */
+static uint32_t check_channel(struct run *run, struct expected *want, struct channel channel)
+{
+    uint32_t slot = slot_of(channel), kept = 0;
     struct msg_page decided = state_page(&want->decider, channel, &run->arena);
     struct msg_page got = state_page(&want->result, channel, &run->arena);
     uint64_t bytes = 0;
-    for (uint32_t i = 0; want->has_messages[slot] && i < supplied.messages_count; i++) {
-        const struct msg_message *old = &supplied.messages[i], *new = find_seq(&decided, old->seq);
-        replaced += new != NULL &&new->body.edits != old->body.edits;
-        if (new == NULL || new->body.edits != old->body.edits)
+    for (const struct msg_message *one = decided.messages; one < decided.messages + decided.messages_count; one++) {
+        if (!is_covered(&want->slots[slot], version_index(&want->decider, channel, one->seq)))
             continue;
-        const struct msg_message *one = find_seq(&got, old->seq);
-        ck_assert_msg(one != NULL, "seq %" PRIu64 " is missing", old->seq);
-        ck_assert(one->message_id == old->message_id && one->timestamp_ms == old->timestamp_ms);
-        ck_assert(one->body.edits == old->body.edits && bytes_is_equal(one->body.payload, old->body.payload));
+        check_message(&got, one);
         kept++;
         bytes += one->body.payload.len;
     }
-    if (want->has_stale[slot] && channel_is_equal(channel, run->channels[slot])) {
-        ck_assert_uint_eq(got.messages_count, kept + 1);
-        return;
-    }
-    ck_assert_msg(got.messages_count == kept, "%u messages instead of %u", got.messages_count, kept);
-    if (!want->has_source[slot])
-        return;
+    uint32_t returned = check_returned(run, want, channel, &got);
+    ck_assert_msg(got.messages_count == kept + returned, "%u messages instead of %u and %u that return",
+                  got.messages_count, kept, returned);
+    ck_assert_uint_eq(listed_as_lost(&want->restore.report, channel), decided.messages_count - kept);
+    if (returned > 0)
+        return returned;
     struct msg_channel figures = figures_of(run, &want->result, channel),
                        model = figures_of(run, &want->decider, channel);
     ck_assert_uint_eq(figures.bytes, bytes);
-    ck_assert_uint_eq(figures.deleted_count, model.deleted_count + replaced);
+    ck_assert_uint_eq(figures.deleted_count, model.deleted_count);
     ck_assert_uint_eq(figures.created_ms, model.created_ms);
     ck_assert_uint_eq(figures.retention_max_messages, model.retention_max_messages);
     ck_assert(state_has_text(&want->result, slot, channel.id) == state_has_text(&want->decider, slot, channel.id));
+    return 0;
 }
 
-/* The sum of the hashes of the rows of users, of the records of requested deletes, and of the consumers. */
-static struct hash128 sum_of_state(const struct state *state, uint32_t slot)
+/* The sum of the hashes of the rows of users, of the records of requested deletes, and of the consumers. With has_all,
+ * also of all other records and of the dedup rows. */
+static struct hash128 sum_of_state(const struct state *state, uint32_t slot, bool has_all)
 {
     struct hash128 sum = {0};
     struct store_iter *iter = store_iter_user_channels(state->store, NULL, slot, BYTES_NONE, (struct channel){0});
@@ -417,8 +733,16 @@ static struct hash128 sum_of_state(const struct state *state, uint32_t slot)
     ck_assert_int_eq(store_iter_done(iter), OK);
     iter = store_iter_delete_log(state->store, NULL, slot, NULL, 0, UINT64_MAX);
     while (store_iter_next(iter))
-        if (store_iter_delete_record(iter)->origin.request_id.len > 0)
+        if (has_all || delete_is_requested(&store_iter_delete_record(iter)->origin))
             sum = hash128_add(sum, row_delete_record_hash(slot, store_iter_delete_record(iter)));
+    ck_assert_int_eq(store_iter_done(iter), OK);
+    iter = store_iter_dedup(state->store, NULL, slot);
+    while (has_all && store_iter_next(iter)) {
+        uint64_t generation;
+        struct hash128 id;
+        const struct row_dedup *row = store_iter_dedup_row(iter, &generation, &id);
+        sum = hash128_add(sum, row_dedup_hash(slot, generation, store_iter_channel(iter), id, row));
+    }
     ck_assert_int_eq(store_iter_done(iter), OK);
     struct store_value value;
     struct bytes consumers;
@@ -435,7 +759,7 @@ static void check_job(struct run *run, const struct expected *want, struct bytes
     bool blocks = true, is_cancelled = false, runs = false;
     for (uint32_t slot = 0; slot < SLOTS; slot++) {
         struct msg_delete_jobs known = jobs_of(run, &want->decider, slot, id);
-        if (!want->has_source[slot] || known.count == 0)
+        if (want->slots[slot].decider == NULL || known.count == 0)
             continue;
         blocks &= known.items[0].blocks;
         is_cancelled |= known.items[0].state == DELETE_JOB_CANCELLED;
@@ -444,7 +768,8 @@ static void check_job(struct run *run, const struct expected *want, struct bytes
     for (uint32_t slot = 0; slot < SLOTS; slot++) {
         struct msg_delete_jobs known = jobs_of(run, &want->decider, slot, id),
                                got = jobs_of(run, &want->result, slot, id);
-        bool was_done = want->has_source[slot] && known.count == 1 && known.items[0].state == DELETE_JOB_DONE;
+        bool was_done =
+            want->slots[slot].decider != NULL && known.count == 1 && known.items[0].state == DELETE_JOB_DONE;
         if (got.count == 0 && known.count == 0 && run->past->logs[slot].base.index > 0)
             continue; /* the job can be of the earlier cluster, and too old: see an_old_job_does_not_begin_again */
         ck_assert_msg(got.count == 1, "slot %u lacks a job", slot);
@@ -455,47 +780,74 @@ static void check_job(struct run *run, const struct expected *want, struct bytes
     }
 }
 
-static void check_slots(struct run *run, const struct expected *want, const struct restore_plan *plan)
+/* The restore claims no time at which it lacks an entry, and says so if damage has cost the slot its newest source. */
+static void check_time(const struct run *run, const struct expected *want, uint32_t slot)
+{
+    const struct restore_report *report = &want->restore.report;
+    const struct expected_slot *expected = &want->slots[slot];
+    const struct past_log *log = &run->past->logs[slot];
+    uint64_t known_ms = report->known_ms;
+    bool is_outdated = false;
+    for (uint32_t i = 0; i < report->outdated_count; i++)
+        if (report->outdated[i].slot == slot) {
+            known_ms = report->outdated[i].known_ms;
+            is_outdated = true;
+        }
+    ck_assert(is_outdated || !is_newer(expected->damaged, expected->decider->pos));
+    ck_assert(!is_outdated || expected->damaged.index != 0);
+    met.outdated += is_outdated;
+    if (expected->decided < log->last.index) /* the first entry that it does not know */
+        ck_assert_uint_le(known_ms, log->entries[expected->decided - log->base.index].time_ms);
+}
+
+static void check_jobs_and_rules(struct run *run, const struct expected *want)
 {
     uint64_t revision = 0;
-    uint32_t missing = 0;
     for (uint32_t slot = 0; slot < SLOTS; slot++) {
-        const struct past_log *log = &run->past->logs[slot];
-        missing += !want->has_messages[slot];
-        if (!want->has_source[slot])
+        if (want->slots[slot].decider == NULL)
             continue;
         revision = MAX(revision, rules_of(run, &want->decider, slot).revision);
-        ck_assert(want->has_stale[slot] ||
-                  hash128_is_equal(sum_of_state(&want->result, slot), sum_of_state(&want->decider, slot)));
         struct msg_delete_jobs jobs = jobs_of(run, &want->decider, slot, BYTES_NONE);
         for (uint32_t i = 0; i < jobs.count; i++)
-            check_job(run, want, jobs.items[i].job);
-        if (want->has_messages[slot] &&
-            want->decided[slot] < log->last.index) /* the first entry that it does not know */
-            ck_assert_uint_le(plan->known.deletes_ms, log->entries[want->decided[slot] - log->base.index].time_ms);
-        if (want->has_messages[slot] && want->supplied[slot] < log->last.index)
-            ck_assert_uint_le(plan->known.messages_ms, log->entries[want->supplied[slot] - log->base.index].time_ms);
+            if (!bytes_is_equal(jobs.items[i].job, want->undo.job))
+                check_job(run, want, jobs.items[i].job);
     }
-    ck_assert_uint_eq(plan->missing_count, missing);
     for (uint32_t slot = 0; slot < SLOTS; slot++)
         ck_assert_uint_eq(rules_of(run, &want->result, slot).revision, revision);
 }
 
-/* A retry stores a message again only if its dedup row has expired, or if the message is lost. The retry of an expired
- * message that no source had may do either. */
+static void check_slot(struct run *run, struct expected *want, uint32_t slot)
+{
+    const struct expected_slot *expected = &want->slots[slot];
+    uint32_t returned = 0;
+    ck_assert(ranges_has(&want->restore.report.empty_slots, slot) == (expected->decider == NULL));
+    for (uint32_t c = slot; c < CHANNELS; c += SLOTS) {
+        check_deleted_stay_deleted(run, want, run->channels[c]);
+        if (expected->is_exact)
+            returned += check_channel(run, want, run->channels[c]);
+    }
+    if (!expected->is_exact)
+        return;
+    check_time(run, want, slot);
+    if (want->undone != NULL)
+        check_undone_slot(run, want, slot, returned > 0);
+    else
+        ck_assert(hash128_is_equal(sum_of_state(&want->result, slot, expected->has_base),
+                                   sum_of_state(&want->decider, slot, expected->has_base)));
+}
+
+/* A retry stores a message again only if its dedup row has expired, or if the message is lost. */
 static void check_retry(const struct expected *want, const struct send *send)
 {
-    uint32_t slot = slot_of(send->channel);
-    if (send->is_stored_twice || send->stored_index > want->decided[slot] || !want->has_source[slot])
+    const struct expected_slot *slot = &want->slots[slot_of(send->channel)];
+    if (send->is_stored_twice || send->stored_index > slot->decided || !slot->is_exact)
         return;
     struct msg_append_result model = state_send(&want->decider, send->channel, send->body);
     struct msg_append_result got = state_send(&want->result, send->channel, send->body);
-    bool was_supplied = want->has_messages[slot] && send->stored_index <= want->supplied[slot];
-    bool was_requested = send->requested_index != 0 && send->requested_index <= want->decided[slot];
     ck_assert(got.err == OK || got.err == ERR_USER_BLOCKED);
-    if (model.duplicate && (was_supplied || was_requested))
-        ck_assert_msg(got.duplicate && got.seq == send->seq && got.deleted >= model.deleted, "a retry is stored again");
-    else if (!model.duplicate || !model.deleted)
+    if (model.duplicate && (model.deleted || model.edited || is_covered(slot, send->stored_index)))
+        ck_assert_msg(got.duplicate && got.seq == send->seq, "a retry is stored again");
+    else
         ck_assert_msg(!got.duplicate, "a retry is not stored");
 }
 
@@ -506,47 +858,67 @@ static void check_new_messages(const struct run *run, const struct expected *wan
         struct msg_append_result got = state_send(&want->result, run->channels[c], (struct message_body){0});
         bool is_in_margin = run->past->logs[slot].base.index == 0; /* otherwise each forget adds the old base */
         ck_assert_msg(got.seq > run->used_seq[c] || !is_in_margin, "seq %" PRIu64 " is used again", got.seq);
-        ck_assert(got.log_index > run->past->logs[slot].last.index || !want->has_source[slot]);
+        ck_assert(got.log_index > run->past->logs[slot].last.index || want->slots[slot].decider == NULL);
     }
 }
 
-/* Returns the restored disk. */
-static struct memdisk *check_restore(struct run *run)
+static void check_result(struct run *run, struct expected *want)
 {
-    const struct source *chosen[SOURCES_MAX];
-    struct expected want;
-    struct memrestore restore;
-    uint32_t count = (uint32_t)rng_between(&run->rng, 1, 4);
-    for (uint32_t i = 0; i < count; i++) {
-        chosen[i] = &run->sources[rng_below(&run->rng, run->sources_count)];
-        for (uint32_t k = 0; k < i; k++)
-            count = chosen[k] == chosen[i] ? i : count;
+    const struct restore_report *report = &want->restore.report;
+    const char *warnings = buf_string(&want->restore.warnings);
+    bool is_exact = true;
+    ck_assert_ptr_null(strstr(warnings, "is not used"));
+    ck_assert((strstr(warnings, "is damaged") != NULL) == (want->damaged.bytes.len > 0));
+    want->result = state_open(memdisk_clone(want->restore.disk));
+    for (uint32_t slot = 0; slot < SLOTS; slot++) {
+        check_slot(run, want, slot);
+        is_exact &= want->slots[slot].is_exact || want->slots[slot].decider == NULL;
     }
-    for (uint32_t slot = 0; slot < SLOTS; slot++)
-        expect_slot(run, chosen, count, slot, &want);
-    ck_assert_msg(past_restore(run->past, chosen, count, &restore) == OK, "%s", restore.why.text);
-    ck_assert_ptr_null(strstr(buf_string(&restore.warnings), "is not used"));
-    ck_assert_ptr_null(strstr(buf_string(&restore.warnings), "damaged"));
-    want.supplier = past_state_at(run->past, want.supplied);
-    want.decider = past_state_at(run->past, want.decided);
-    want.result = state_open(memdisk_clone(restore.disk));
-    for (uint32_t c = 0; c < CHANNELS; c++)
-        check_channel(run, &want, run->channels[c]);
-    check_slots(run, &want, &restore.plan);
+    if (is_exact) {
+        check_jobs_and_rules(run, want);
+        ck_assert_uint_eq(report->returned, want->returned);
+    }
     for (uint32_t i = 0; i < run->sends_count; i++)
-        check_retry(&want, &run->sends[i]);
-    check_new_messages(run, &want);
+        check_retry(want, &run->sends[i]);
+    check_new_messages(run, want);
     for (uint32_t slot = 0; slot < SLOTS; slot++) {
         struct msg_check check;
-        ck_assert_ok(msg_recompute(want.result.msg, slot, &check, why));
+        ck_assert_ok(msg_recompute(want->result.msg, slot, &check, why));
         ck_assert_msg(check.is_consistent && hash128_is_equal(check.stored, check.recomputed), "%s",
                       check.inconsistency);
     }
-    struct memdisk *ret = memdisk_clone(restore.disk);
-    state_close(&want.supplier);
-    state_close(&want.decider);
-    state_close(&want.result);
-    memrestore_done(&restore);
+    met.complete += !restore_has_losses(report);
+    met.lossy += report->lost_count > 0;
+    met.returned += report->returned > 0;
+    state_close(&want->result);
+}
+
+/* Returns the restored disk, or NULL if the restore has refused an undo. */
+static struct memdisk *check_restore(struct run *run)
+{
+    struct expected *want = arena_zero(&run->arena, sizeof(*want));
+    uint64_t decided[SLOTS];
+    choose_sources(run, want);
+    bool has_damage = one_in(run, 4);
+    if (has_damage)
+        draw_damage(run, want);
+    for (uint32_t slot = 0; slot < SLOTS; slot++) {
+        expect_slot(run, want, slot);
+        decided[slot] = want->slots[slot].decided;
+    }
+    if (!has_damage && !one_in(run, 3))
+        draw_undo(run, want);
+    want->decider = past_state_at(run->past, decided);
+    enum err err = past_restore(run->past, want->sources, want->sources_count,
+                                want->undone != NULL ? &want->undo : NULL, &want->restore);
+    if (err == OK)
+        check_result(run, want);
+    else
+        check_refusal(run, want, err);
+    struct memdisk *ret = err == OK ? memdisk_clone(want->restore.disk) : NULL;
+    state_close(&want->decider);
+    source_done(&want->damaged);
+    memrestore_done(&want->restore);
     arena_clear(&run->arena);
     return ret;
 }
@@ -560,18 +932,23 @@ static void run_seed(uint64_t seed)
     arena_init(&run->arena);
     for (int epoch = 0; epoch < EPOCHS; epoch++, cluster.id[0]++) {
         run->past = past_new(restored, cluster);
-        run->sends_count = run->sources_count = run->reached = 0;
+        run->sends_count = run->removals_count = run->sources_count = run->reached = 0;
         for (uint32_t c = 0; c < CHANNELS; c++)
             run->channels[c] =
                 past_channel(run->past, (const char[]){'r', 'o', 'o', 'm', (char)('a' + c), 0}, c % SLOTS);
         draw_history(run);
         restored = NULL;
         for (int i = 0; i < RESTORES && run->sources_count > 0; i++) {
+            struct memdisk *disk = check_restore(run);
+            if (disk == NULL)
+                continue;
             memdisk_free(restored);
-            restored = check_restore(run);
+            restored = disk;
         }
         for (uint32_t i = 0; i < run->sources_count; i++)
             source_done(&run->sources[i]);
+        if (restored == NULL) /* the next cluster is a new one */
+            memset(run->used_seq, 0, sizeof(run->used_seq));
         cluster.began_ms = run->past->time_ms;
         past_free(run->past);
     }
@@ -587,6 +964,9 @@ START_TEST(restores_match_the_model)
         run_seed(strtoull(only, NULL, 10));
     for (uint64_t seed = 1; only == NULL && seed <= unit_rounds(30); seed++)
         run_seed(seed);
+    bool has_met_all = met.complete > 0 && met.lossy > 0 && met.outdated > 0 && met.returned > 0 &&
+                       met.kept_deleted > 0 && met.recalled > 0 && met.refused > 0 && met.later_jobs > 0;
+    ck_assert_msg(only != NULL || has_met_all, "the histories leave out a case");
 }
 END_TEST
 

@@ -1,0 +1,152 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Manifests, and the command `backup verify`, which checks the rows with the code of a restore (msg/snapshot.h). */
+#include "ctl/admin/backup_file.h"
+
+#include "ctl/common/show.h"
+#include "msg/snapshot.h"
+#include "sys/file.h"
+#include "wire/level.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { MANIFEST_MAX_BYTES = 1 << 20 };
+
+const char *backup_kind(const struct snapshot_head *head)
+{
+    return head->is_differential ? "differential" : "full";
+}
+
+json_t *manifest_new(const struct snapshot_state *state, json_t *indexes)
+{
+    const struct snapshot_head *head = &state->head;
+    struct cluster_identity_text identity = cluster_identity_text(&head->cluster);
+    identity.text[strcspn(identity.text, ",")] = '\0'; /* cut off the date, so that the identity is as in /v1/cluster */
+    return JTREE_OBJECT({"kind", jtree_text(backup_kind(head))}, {"cluster_id", jtree_text(head->cluster_id)},
+                        {"identity", jtree_text(identity.text)}, {"slots", jtree_u64(head->slot_count)},
+                        {"began_at", jtree_u64(state->began_ms)}, {"messages", jtree_u64(state->messages)},
+                        {"channels", jtree_u64(state->channels)}, {"bytes", jtree_u64(state->bytes)},
+                        {"log_indexes", json_incref(indexes)});
+}
+
+static bool is_full(const json_t *manifest)
+{
+    return strcmp(jtree_get_text(manifest, "kind", ""), "full") == 0;
+}
+
+int manifest_show(const struct ctl *ctl, const json_t *manifest)
+{
+    char size[CLIENT_COUNT_SIZE];
+    struct buf out = BUF_INIT;
+    if (ctl->is_json)
+        return ctl_write_tree(ctl, manifest, NULL);
+    buf_printf(&out, "%s backup of cluster '", jtree_get_text(manifest, "kind", ""));
+    client_append_plain(bytes_of_string(jtree_get_text(manifest, "cluster_id", "")), &out);
+    buf_printf(&out, "' (%s)\n%s up to ", jtree_get_text(manifest, "identity", ""),
+               is_full(manifest) ? "complete" : "together with its full backup, complete");
+    ctl_print_time(jtree_get_u64(manifest, "began_at", 0), &out);
+    buf_printf(&out, "\n%s, %s, %s, %s\n", client_plural(jtree_get_u64(manifest, "slots", 0), "slot").text,
+               client_plural(jtree_get_u64(manifest, "channels", 0), "channel").text,
+               client_plural(jtree_get_u64(manifest, "messages", 0), "message").text,
+               client_size_text(jtree_get_u64(manifest, "bytes", 0), size));
+    return ctl_write_take(&out);
+}
+
+int manifest_write(const json_t *manifest, const char *path)
+{
+    struct buf text = BUF_INIT;
+    struct why why = {0};
+    jtree_append(&text, manifest);
+    buf_put_u8(&text, '\n');
+    if (strcmp(path, "-") == 0)
+        return ctl_write_take(&text);
+    enum err err = file_write_atomic(path, buf_bytes(&text), 0600, &why);
+    buf_done(&text);
+    return err == OK ? CTL_OK : ctl_fail(CTL_LOCAL, "%s", why.text);
+}
+
+uint64_t manifest_index(const json_t *manifest, uint32_t slot)
+{
+    return (uint64_t)json_integer_value(json_array_get(json_object_get(manifest, "log_indexes"), slot));
+}
+
+/* ---- reading a backup ------------------------------------------------------------------------------ */
+
+/* Checks the content of a frame. *catalog is that of the current slot. */
+static enum err check_frame(struct snapshot_reader *reader, const struct snapshot_frame *frame,
+                            struct msg_catalog **catalog, struct why *why)
+{
+    const struct snapshot_head *head = &snapshot_reader_state(reader)->head;
+    struct bytes rows;
+    if (frame->kind == SNAPSHOT_END)
+        return msg_catalog_end(*catalog, frame->counts, why);
+    if (frame->kind == SNAPSHOT_BEGIN) {
+        msg_catalog_free(*catalog);
+        *catalog = msg_catalog_new(snapshot_scope_of(head));
+        return snapshot_check_level(head, wire_feature_level(), why);
+    }
+    enum err err = snapshot_rows(reader, frame, &rows, why);
+    return err == OK ? msg_catalog_add(*catalog, rows, why) : err;
+}
+
+/* Reads a whole backup, and returns its manifest. Without checks_rows, it checks only the frames. */
+static int read_backup(const char *path, bool checks_rows, json_t **ret)
+{
+    int fd = strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", path, strerror(errno));
+    struct snapshot_reader *reader = snapshot_reader_new();
+    const struct snapshot_state *state = snapshot_reader_state(reader);
+    struct msg_catalog *catalog = NULL;
+    struct snapshot_frame frame;
+    struct why why = {0};
+    json_t *indexes = json_array();
+    enum err err = OK;
+    while (err == OK && (err = snapshot_read(reader, fd, &frame, &why)) == OK && frame.kind != SNAPSHOT_NO_FRAME) {
+        if (checks_rows)
+            err = check_frame(reader, &frame, &catalog, &why);
+        if (frame.kind == SNAPSHOT_END)
+            json_array_append_new(indexes, jtree_u64(state->head.index));
+    }
+    if (err == OK)
+        *ret = manifest_new(state, indexes);
+    json_decref(indexes);
+    msg_catalog_free(catalog);
+    snapshot_reader_free(reader);
+    close(fd);
+    return err == OK ? CTL_OK : ctl_fail(CTL_REFUSED, "'%s': %s", path, why.text);
+}
+
+static bool has_indexes(const json_t *manifest)
+{
+    const json_t *indexes = json_object_get(manifest, "log_indexes");
+    JTREE_EACH (index, indexes)
+        if (!json_is_integer(index) || json_integer_value(index) < 0)
+            return false;
+    return json_array_size(indexes) > 0 && json_array_size(indexes) == jtree_get_u64(manifest, "slots", 0);
+}
+
+int manifest_read(const char *path, json_t **ret)
+{
+    struct buf text = BUF_INIT;
+    bool is_json = file_read(path, MANIFEST_MAX_BYTES, &text, NULL) == OK && text.len > 0 && text.data[0] == '{';
+    int code = is_json ? CTL_OK : read_backup(path, false, ret);
+    if (is_json && (jtree_parse(buf_bytes(&text), ret, NULL) != OK || !has_indexes(*ret)))
+        code = ctl_fail(CTL_REFUSED, "'%s' is not the manifest of a backup", path);
+    buf_done(&text);
+    if (code == CTL_OK && !is_full(*ret))
+        return ctl_fail(CTL_REFUSED, "'%s' is differential: --since needs a full backup or its manifest", path);
+    return code;
+}
+
+int ctl_run_backup_verify(struct ctl *ctl)
+{
+    json_t *manifest = NULL;
+    int code = read_backup(ctl->words[0], true, &manifest);
+    if (code == CTL_OK)
+        code = manifest_show(ctl, manifest);
+    json_decref(manifest);
+    return code;
+}

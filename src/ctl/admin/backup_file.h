@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The manifest of a backup: a JSON object that describes it. `backup verify -o json` prints it too. It has the log index
+ * of each slot, which is all that a differential backup needs of its full backup, and no name or message.
+ * Functions that return an int print their error, and return an exit code. */
+#ifndef CTL_ADMIN_BACKUP_FILE_H
+#define CTL_ADMIN_BACKUP_FILE_H
+
+#include "ctl/common/command.h"
+#include "snapshot/snapshot.h"
+
+const char *backup_kind(const struct snapshot_head *head); /* "full" or "differential" */
+
+/* state: of a reader that has accepted a whole backup. indexes: borrowed. The caller owns the result. */
+json_t *manifest_new(const struct snapshot_state *state, json_t *indexes);
+int manifest_show(const struct ctl *ctl, const json_t *manifest);
+int manifest_write(const json_t *manifest, const char *path); /* path may be "-" */
+/* Reads the manifest of a full backup from its own file, or from that backup. The caller owns *ret, also after an error. */
+int manifest_read(const char *path, json_t **ret);
+uint64_t manifest_index(const json_t *manifest, uint32_t slot);
+
+#endif

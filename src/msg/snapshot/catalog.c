@@ -1,0 +1,206 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Checks the rows of one slot of a source, and keeps in memory which messages exist.
+ *
+ * The number and the hash of a channel's messages follow from its catalog alone. The channel row has the running totals
+ * of all messages as they were first stored. Each deleted range has those of its messages, and each edit has the
+ * difference that it made (struct row_edit).
+ */
+#include <stdlib.h>
+
+#include "msg/apply/state.h"
+#include "msg/snapshot/rows.h"
+#include "store/forgotten.h"
+
+struct msg_catalog *msg_catalog_new(struct snapshot_scope scope)
+{
+    struct msg_catalog *catalog = alloc_zero(sizeof(*catalog));
+    catalog->scope = scope;
+    catalog->by_name = map_new();
+    arena_init(&catalog->arena);
+    return catalog;
+}
+
+void msg_catalog_free(struct msg_catalog *catalog)
+{
+    if (catalog == NULL)
+        return;
+    for (struct listed_channel *channel = catalog->channels; channel != NULL; channel = channel->next)
+        ranges_done(&channel->deleted);
+    map_free(catalog->by_name, NULL);
+    arena_done(&catalog->arena);
+    buf_done(&catalog->key);
+    buf_done(&catalog->ranges);
+    free(catalog);
+}
+
+/* ---- what exists ----------------------------------------------------------------------------------- */
+
+struct listed_channel *catalog_find(struct msg_catalog *catalog, struct channel name)
+{
+    struct name_key space;
+    if (name.id.len == 0)
+        return NULL;
+    if (catalog->found == NULL || !channel_is_equal(catalog->found->name, name)) /* a channel's rows are consecutive */
+        catalog->found = map_find(catalog->by_name, name_key_of(name, &space));
+    return catalog->found;
+}
+
+struct listed_channel *catalog_add_channel(struct msg_catalog *catalog, struct channel name,
+                                           const struct row_channel *row)
+{
+    struct name_key space;
+    struct listed_channel *channel = arena_alloc(&catalog->arena, sizeof(*channel));
+    *channel = (struct listed_channel){.next = catalog->channels,
+                                       .name = {name.type, arena_copy(&catalog->arena, name.id)},
+                                       .row = *row,
+                                       .existing = {row->last_seq, row->totals_at_last.digest}};
+    channel->row.retention = arena_copy(&catalog->arena, row->retention);
+    channel->row.skipped = arena_copy(&catalog->arena, row->skipped);
+    map_put(catalog->by_name, name_key_of(name, &space), channel);
+    return catalog->channels = channel;
+}
+
+bool listed_has_message(const struct listed_channel *channel, uint64_t seq)
+{
+    return seq >= 1 && seq <= channel->row.last_seq && !ranges_has(&channel->deleted, seq);
+}
+
+static int compare_with_edit(const void *seq, const void *edit)
+{
+    return compare_u64s(seq, &((const struct listed_edit *)edit)->seq);
+}
+
+uint64_t listed_last_edit(const struct listed_channel *channel, uint64_t seq)
+{
+    if (channel->edits_count == 0)
+        return 0;
+    const struct listed_edit *edit =
+        bsearch(&seq, channel->edits, channel->edits_count, sizeof(*edit), compare_with_edit);
+    return edit == NULL ? 0 : edit->log_index;
+}
+
+/* ---- rows: each of these functions returns false if the row does not fit those before it ------------ */
+
+static bool list_channel(struct msg_catalog *catalog, const struct store_row *row)
+{
+    const struct snapshot_scope *scope = &catalog->scope;
+    if (channel_check(row->channel, NULL) != OK || channel_slot(row->channel, scope->slot_count) != scope->slot)
+        return false;
+    if (row->channel_row.last_seq > MSG_SEQ_MAX || row->channel_row.retention.len > MSG_RETENTION_BYTES ||
+        row->channel_row.log_index > scope->index)
+        return false;
+    (void)catalog_add_channel(catalog, row->channel, &row->channel_row);
+    return true;
+}
+
+static bool list_deleted(struct msg_catalog *catalog, const struct store_row *row)
+{
+    const struct row_deleted *range = &row->deleted;
+    if (channel_is_pseudonym(row->channel))
+        return true;
+    struct listed_channel *channel = catalog_find(catalog, row->channel);
+    if (channel == NULL || range->start <= channel->last_deleted.end || range->start > range->end ||
+        range->end > channel->row.last_seq)
+        return false;
+    ranges_add(&channel->deleted, range->start, range->end);
+    channel->last_deleted = *range;
+    channel->existing.count -= range->end - range->start + 1;
+    channel->existing.hash =
+        hash128_sub(channel->existing.hash, hash128_sub(range->at_end.digest, range->before_start.digest));
+    return true;
+}
+
+static bool list_edit(struct msg_catalog *catalog, const struct store_row *row)
+{
+    struct listed_channel *channel = catalog_find(catalog, row->channel);
+    if (channel == NULL || !listed_has_message(channel, row->number))
+        return false;
+    if (channel->edits_count > 0 && channel->edits[channel->edits_count - 1].seq >= row->number)
+        return false;
+    if (channel->edits_count == channel->edits_capacity)
+        channel->edits = arena_grow(&catalog->arena, channel->edits, channel->edits_count, &channel->edits_capacity,
+                                    sizeof(*channel->edits));
+    channel->edits[channel->edits_count++] = (struct listed_edit){row->number, row->message.edit.log_index};
+    channel->existing.hash = hash128_add(channel->existing.hash, row->message.edit.excess.digest);
+    return true;
+}
+
+static bool list_message(struct msg_catalog *catalog, struct snapshot_row *row)
+{
+    const struct store_row *is = &row->is;
+    catalog->is_complete = true;
+    row->listed = catalog_find(catalog, is->channel);
+    if (row->listed == NULL || !listed_has_message(row->listed, is->number) ||
+        listed_last_edit(row->listed, is->number) != is->message.edit.log_index ||
+        message_id_log_index(is->message.message_id) > catalog->scope.index)
+        return false;
+    row->hash = row_message_hash(is->slot, is->channel, is->number, &is->message);
+    message_sum_add(&row->listed->included, row->hash);
+    return true;
+}
+
+static bool list_row(struct msg_catalog *catalog, struct snapshot_row *row)
+{
+    if (row->is_edit)
+        return list_edit(catalog, &row->is);
+    if (row->is.family == STORE_MESSAGES)
+        return list_message(catalog, row);
+    if (row->is.family == STORE_CHANNELS)
+        return list_channel(catalog, &row->is);
+    if (row->is.family == STORE_DELETED)
+        return list_deleted(catalog, &row->is);
+    return row->is.family != STORE_DELETE_LOG || row->is.number <= catalog->scope.index;
+}
+
+/* The families ascend, except that the messages come last. The keys of a family ascend, so no key comes twice. */
+static bool follows(struct msg_catalog *catalog, const struct chunk_row *raw)
+{
+    uint8_t rank = raw->family == STORE_MESSAGES ? STORE_FAMILIES : raw->family;
+    bool ret = rank > catalog->rank || (rank == catalog->rank && bytes_compare(raw->key, buf_bytes(&catalog->key)) > 0);
+    catalog->rank = rank;
+    buf_clear(&catalog->key);
+    buf_append_bytes(&catalog->key, raw->key);
+    return ret;
+}
+
+enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visitor *visit, void *arg, struct why *why)
+{
+    uint32_t slot = catalog->scope.slot;
+    struct reader reader = reader_of(rows);
+    struct snapshot_row row;
+    while (chunk_row_next(&reader, &row.raw)) {
+        enum err err = snapshot_row_decode(&row, slot, &catalog->ranges, why);
+        if (err != OK)
+            return err;
+        if (!follows(catalog, &row.raw))
+            return why_set(why, ERR_CORRUPT, "a row of slot %u is out of order", slot);
+        if (!list_row(catalog, &row))
+            return why_set(why, ERR_CORRUPT, "a row of slot %u contradicts the rows before it", slot);
+        snapshot_row_count(&row.raw, &catalog->counts);
+        err = visit == NULL ? OK : visit(arg, &row, why);
+        if (err != OK)
+            return err;
+    }
+    return reader.failed ? why_set(why, ERR_CORRUPT, "a row of slot %u is truncated", slot) : OK;
+}
+
+enum err msg_catalog_add(struct msg_catalog *catalog, struct bytes rows, struct why *why)
+{
+    return catalog_visit(catalog, rows, NULL, NULL, why);
+}
+
+enum err msg_catalog_end(const struct msg_catalog *catalog, struct snapshot_counts counts, struct why *why)
+{
+    const struct snapshot_counts *own = &catalog->counts;
+    uint32_t slot = catalog->scope.slot;
+    if (own->messages != counts.messages || own->channels != counts.channels || own->hash != counts.hash)
+        return why_set(why, ERR_CORRUPT, "the rows of slot %u are not those that the node has sent", slot);
+    if (catalog->scope.since != 0)
+        return OK;
+    for (const struct listed_channel *channel = catalog->channels; channel != NULL; channel = channel->next)
+        if (!message_sum_is_equal(channel->included, channel->existing))
+            return why_set(why, ERR_CORRUPT, "the messages of channel %u/%.*s in slot %u do not match its totals",
+                           channel->name.type, (int)channel->name.id.len, (const char *)channel->name.id.data, slot);
+    return OK;
+}

@@ -1,0 +1,209 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The end of a merge: checks the messages of each channel against the deciding source, and writes the channel's row.
+ *
+ * A channel that has exactly the messages of the deciding source keeps all its rows. Any other channel is rebuilt: every
+ * seq without a message becomes part of a deleted range, and the running totals count only the messages that are there.
+ * The seq of a lost message is skipped, so that it does not count as deleted.
+ */
+#include <stdlib.h>
+
+#include "msg/snapshot/merging.h"
+
+/* Writes the deleted range from the seq after `after` to `end`, unless it is empty. It has had no messages. */
+static void put_gap(struct msg_merge *merge, struct listed_channel *channel, uint64_t after, uint64_t end)
+{
+    uint32_t slot = merge->options.slot;
+    struct row_deleted *last = &channel->last_deleted;
+    if (end <= after)
+        return;
+    if (after > 0 && last->end == after)
+        merge_sub_hash(merge, row_deleted_hash(slot, channel->name, last));
+    else
+        *last = (struct row_deleted){after + 1, end, channel->row.totals_at_last, channel->row.totals_at_last};
+    last->end = end;
+    store_put_deleted(merge->batch, slot, channel->name, last);
+    merge_add_hash(merge, row_deleted_hash(slot, channel->name, last));
+    row_channel_note_deleted_range(&channel->row, last);
+    channel->row.deleted_count += end - after;
+}
+
+/* ---- rebuilding a channel -------------------------------------------------------------------------- */
+
+static enum err remove_deleted_ranges(struct msg_merge *merge, const struct store_snapshot *snapshot,
+                                      struct channel name, struct why *why)
+{
+    uint32_t slot = merge->options.slot;
+    struct store_iter *iter = store_iter_deleted(merge->options.store, snapshot, slot, name, 1, MSG_SEQ_MAX, false);
+    enum err err = OK;
+    while (err == OK && store_iter_next(iter)) {
+        const struct row_deleted *old = store_iter_deleted_row(iter);
+        merge_sub_hash(merge, row_deleted_hash(slot, name, old));
+        store_remove_deleted(merge->batch, slot, name, &old->start, 1);
+        err = merge_write_if_full(merge, why);
+    }
+    enum err done = store_iter_done(iter);
+    return err == OK ? merge_fault(merge, done, why) : err;
+}
+
+static void remove_message(struct msg_merge *merge, struct channel name, uint64_t seq, const struct row_message *row)
+{
+    uint32_t slot = merge->options.slot;
+    merge_sub_hash(merge, row_message_hash(slot, name, seq, row));
+    store_remove_messages(merge->batch, slot, name, seq, seq);
+    if (row->edit.log_index != 0)
+        store_remove_edit(merge->batch, slot, name, seq);
+    merge->result.messages--;
+    merge->result.needs_purge = true;
+}
+
+/* Writes a message again with the new running totals. They count it as it is now, so its edits have no excess. */
+static void count_message(struct msg_merge *merge, struct listed_channel *channel, uint64_t seq, struct row_message row)
+{
+    uint32_t slot = merge->options.slot;
+    struct totals *totals = &channel->row.totals_at_last;
+    totals->bytes += row.body.payload.len;
+    totals->digest = hash128_add(totals->digest, row_message_hash(slot, channel->name, seq, &row));
+    row.totals = *totals;
+    row.edit.excess = (struct totals){0};
+    store_put_message(merge->batch, slot, channel->name, seq, &row);
+    if (row.edit.log_index != 0)
+        store_put_edit(merge->batch, slot, channel->name, seq, &row.edit);
+    channel->row.edited_count += row.edit.log_index != 0;
+}
+
+static enum err rebuild(struct msg_merge *merge, const struct store_snapshot *snapshot, struct listed_channel *channel,
+                        struct why *why)
+{
+    struct row_channel *row = &channel->row;
+    uint64_t last_seq = 0;
+    row->totals_at_last = (struct totals){0};
+    row->deleted_count = row->deleted_bytes = row->edited_count = row->first_deleted_end = 0;
+    row->longest_deleted = (struct range){0};
+    row->forgotten = (struct forget_progress){0}; /* as after a delete */
+    channel->last_deleted = (struct row_deleted){0};
+    enum err err = remove_deleted_ranges(merge, snapshot, channel->name, why);
+    struct store_iter *iter =
+        store_iter_messages(merge->options.store, snapshot, merge->options.slot, channel->name, 1, MSG_SEQ_MAX, false);
+    while (err == OK && store_iter_next(iter)) {
+        uint64_t seq = store_iter_seq(iter);
+        if (ranges_has(&channel->merged->revoked, seq)) {
+            remove_message(merge, channel->name, seq, store_iter_message(iter));
+        } else {
+            put_gap(merge, channel, last_seq, seq - 1);
+            count_message(merge, channel, seq, *store_iter_message(iter));
+            last_seq = seq;
+        }
+        err = merge_write_if_full(merge, why);
+    }
+    put_gap(merge, channel, last_seq, row->last_seq);
+    enum err done = store_iter_done(iter);
+    return err == OK ? merge_fault(merge, done, why) : err;
+}
+
+/* ---- lost messages --------------------------------------------------------------------------------- */
+
+/* Removes the dedup rows of lost messages, so that they can be sent again. The row of an edited message stays, because
+ * a retry has the replaced text. */
+static enum err allow_retries(struct msg_merge *merge, const struct store_snapshot *snapshot, struct why *why)
+{
+    uint32_t slot = merge->options.slot;
+    struct store_iter *iter = store_iter_dedup(merge->options.store, snapshot, slot);
+    enum err err = OK;
+    while (err == OK && store_iter_next(iter)) {
+        uint64_t generation_id;
+        struct hash128 id;
+        const struct row_dedup *row = store_iter_dedup_row(iter, &generation_id, &id);
+        const struct listed_channel *channel = catalog_find(merge->decider, store_iter_channel(iter));
+        if (channel == NULL || !ranges_has(&channel->merged->missing, row->seq) ||
+            listed_last_edit(channel, row->seq) != 0 || ranges_has(&channel->merged->revoked, row->seq))
+            continue;
+        struct generation *generation = merge_find_generation(merge, generation_id);
+        struct hash128 hash = row_dedup_hash(slot, generation_id, channel->name, id, row);
+        generation->rows--;
+        generation->digest = hash128_sub(generation->digest, hash);
+        merge_sub_hash(merge, hash);
+        store_remove_dedup(merge->batch, slot, generation_id, channel->name, id);
+        err = merge_write_if_full(merge, why);
+    }
+    enum err done = store_iter_done(iter);
+    return err == OK ? merge_fault(merge, done, why) : err;
+}
+
+/* Returns the new value of row_channel.skipped. The caller frees its data. */
+static struct bytes encode_skipped(const struct listed_channel *channel, struct range margin)
+{
+    const struct ranges *lost = &channel->merged->missing;
+    struct ranges skipped = {0};
+    for (uint32_t i = 0; i < skipped_count(channel->row.skipped); i++) {
+        struct range range = skipped_at(channel->row.skipped, i);
+        if (range.start >= 1 && range.start <= range.end && range.end < margin.start)
+            ranges_add(&skipped, range.start, range.end);
+    }
+    for (size_t i = 0; i < lost->count && skipped.count < SKIPPED_RANGES_MAX; i++)
+        ranges_add(&skipped, lost->items[i].start, lost->items[i].end);
+    if (margin.start <= margin.end)
+        ranges_add(&skipped, margin.start, margin.end);
+    struct bytes ret = skipped_encode(&skipped);
+    ranges_done(&skipped);
+    return ret;
+}
+
+/* ---- the row of a channel -------------------------------------------------------------------------- */
+
+/* Writes the channel row, with a last seq above every seq that the old cluster may have used. The old cluster may have
+ * continued after the last known seq, so the margin (the new seq base) is added to it. A channel that has used no seq
+ * stays at 0, because its first message will skip the margin anyway. */
+static enum err put_channel(struct msg_merge *merge, struct listed_channel *channel, struct why *why)
+{
+    uint32_t slot = merge->options.slot;
+    uint64_t known_seq = channel->row.last_seq;
+    uint64_t margin = merge->state.seq_base;
+    uint64_t last_seq = known_seq == 0 ? 0 : known_seq + margin;
+    if (last_seq > MSG_SEQ_MAX)
+        return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
+    put_gap(merge, channel, known_seq, last_seq);
+    struct row_channel row = channel->row;
+    row.last_seq = last_seq;
+    row.skipped = encode_skipped(channel, (struct range){known_seq + 1, last_seq});
+    store_put_channel(merge->batch, slot, channel->name, &row);
+    merge_add_hash(merge, row_channel_hash(slot, channel->name, &row));
+    free((void *)row.skipped.data);
+    merge->state.channels++;
+    return merge_write_if_full(merge, why);
+}
+
+/* Afterwards, channel->merged->missing has the seqs of the lost messages. */
+static enum err finish_channel(struct msg_merge *merge, const struct store_snapshot *snapshot,
+                               struct listed_channel *channel, struct why *why)
+{
+    struct merged_channel *merged = channel->merged;
+    bool has_all = merged->missing.count == 0;
+    if (has_all && !message_sum_is_equal(merged->written, channel->existing))
+        return why_set(why, ERR_CORRUPT,
+                       "the sources have different messages under the same seqs of channel %u/%.*s: leave out a data "
+                       "directory that has run apart from its cluster",
+                       channel->name.type, (int)channel->name.id.len, (const char *)channel->name.id.data);
+    ranges_subtract(&merged->missing, &merged->revoked);
+    ranges_add_all(&merged->missing, merged->replaced.items, merged->replaced.count);
+    if (merged->missing.count > 0)
+        merge->options.on_lost(channel->name, ranges_size(&merged->missing), merge->options.arg);
+    bool is_unchanged = has_all && merged->revoked.count == 0 && !merged->has_returned;
+    enum err err = is_unchanged ? OK : rebuild(merge, snapshot, channel, why);
+    return err == OK ? put_channel(merge, channel, why) : err;
+}
+
+enum err channels_finish(struct msg_merge *merge, struct why *why)
+{
+    struct store_snapshot *snapshot = store_snapshot_new(merge->options.store);
+    bool has_lost = false;
+    enum err err = OK;
+    for (struct listed_channel *at = merge->decider->channels; err == OK && at != NULL; at = at->next) {
+        err = finish_channel(merge, snapshot, at, why);
+        has_lost |= at->merged->missing.count > 0;
+    }
+    if (err == OK && has_lost)
+        err = allow_retries(merge, snapshot, why);
+    store_snapshot_free(merge->options.store, snapshot);
+    return err;
+}

@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Private header of src/restore: the state that restore.c and slot.c share. Not thread-safe. */
+#ifndef RESTORE_RESTORING_H
+#define RESTORE_RESTORING_H
+
+#include "restore/replica.h"
+#include "snapshot/snapshot.h"
+
+/* A source that is a backup. Between two slots, its reader has just passed a BEGIN frame. That is the frame of the next
+ * slot, or of a later one if the file is damaged. */
+struct file {
+    const struct restore_source *source; /* borrowed */
+    struct snapshot_reader *reader;      /* owned */
+    const struct snapshot_state *state;  /* of the reader */
+    struct why damage;                   /* the last that was found */
+};
+
+struct restore {
+    struct restore_options options;
+    struct restore_plan plan;
+    const char *first_name; /* name of the first source, which determines the plan's cluster */
+    struct file files[RESTORE_SOURCES_MAX];
+    uint32_t files_count;
+    bool has_full_backup;
+    struct replica *replicas; /* owned; for each slot, the newest usable replica in the data directories */
+    enum restore_phase phase;
+    uint32_t slot; /* the current slot: the one being read, written or checked */
+};
+
+/* The working state of restore_fill. */
+struct fill {
+    struct restore *restore;
+    const struct restore_stores *stores;
+    const struct restore_target *target;
+    struct restore_report *report;
+    struct store_purge discarded; /* slots whose rows were written and then discarded; purged at the end */
+    /* Whether a slot had the delete or job of options.undo, and whether one with a source did not. */
+    bool has_undone, lacks_undone;
+};
+
+/* Whether an error of a file's frames or rows concerns only the slot in which it was found. */
+static inline bool is_damage(enum err err)
+{
+    return err == ERR_CORRUPT || err == ERR_BAD_FORMAT;
+}
+
+/* ---- restore.c ------------------------------------------------------------------------------------- */
+/* Calls on_progress. Errors: ERR_INTERRUPTED  the callback asks to stop */
+MUST_USE enum err report_progress(const struct restore *restore, struct why *why);
+/* Adds the name of the source to an error that comes from its data, and returns err. */
+enum err blame(const struct restore_source *source, enum err err, struct why *why);
+/* Reports a warning about the current slot of a source: what follows for the slot, and why. */
+void warn_of_slot(const struct restore *restore, const struct restore_source *source, const char *effect,
+                  const char *cause);
+
+/* ---- slot.c ---------------------------------------------------------------------------------------- */
+/* Writes the current slot from its sources, and adds it to the report. *ret_known_ms is the time up to which the slot is
+ * complete; 0: it has no source. Errors: as restore_fill */
+MUST_USE enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why);
+
+#endif

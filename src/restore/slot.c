@@ -1,0 +1,329 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Passes the sources of one slot to a merge (msg/snapshot.h), the newest first, and deals with damage in files.
+ *
+ * All files are read side by side, one slot at a time, so the log positions of all sources are known before any of their
+ * rows are read. Each source is read to its end before the next one begins. So if the deciding source breaks off, the
+ * slot can begin again with the others, even if they are pipes. */
+#include "base/alloc.h"
+#include "restore/restoring.h"
+
+/* How recent a source is for one slot: its last log entry, and the time before which it has every acknowledged
+ * write. */
+struct version {
+    struct raft_pos pos;
+    uint64_t known_ms;
+};
+
+struct slot_fill {
+    struct fill *fill;
+    struct restore *restore;
+    uint32_t slot;
+    struct msg_merge *merge;       /* owned */
+    const struct replica *replica; /* NULL: there is none, or it was read */
+    struct raft_pos replica_end;   /* the entry up to which its log is applied */
+    bool is_decided;
+    struct version decided;  /* of the deciding source. known_ms also counts sources that it is not behind */
+    bool needs_comparison;   /* a directory has decided, and no file has been compared with it yet */
+    struct version unusable; /* the newest of the slots of files that are damaged, as far as that is known */
+    struct raft_pos highest; /* the highest term and the highest index of all sources */
+};
+
+static struct version version_of(const struct file *file)
+{
+    const struct snapshot_head *head = &file->state->head;
+    return (struct version){{.term = head->term, .index = head->index}, head->known_ms};
+}
+
+static void note_highest(struct slot_fill *slot, struct raft_pos pos)
+{
+    slot->highest.term = MAX(slot->highest.term, pos.term);
+    slot->highest.index = MAX(slot->highest.index, pos.index);
+}
+
+/* Notes a source that has been read. */
+static void note_source(struct slot_fill *slot, struct version version)
+{
+    if (!slot->is_decided)
+        slot->decided = version;
+    else if (!pos_is_newer(version.pos, slot->decided.pos))
+        slot->decided.known_ms = MAX(slot->decided.known_ms, version.known_ms);
+    slot->is_decided = true;
+}
+
+/* ---- the merge ------------------------------------------------------------------------------------- */
+
+static void on_lost(struct channel channel, uint64_t count, void *arg)
+{
+    const struct slot_fill *slot = arg;
+    struct restore_report *report = slot->fill->report;
+    if (report->lost_count == report->lost_capacity)
+        report->lost =
+            arena_grow(&report->arena, report->lost, report->lost_count, &report->lost_capacity, sizeof(*report->lost));
+    channel.id = arena_copy(&report->arena, channel.id);
+    report->lost[report->lost_count++] = (struct restore_lost_channel){slot->slot, channel, count};
+}
+
+static void on_later_job(const struct row_delete_job *job, void *arg)
+{
+    struct restore_report *report = ((const struct slot_fill *)arg)->fill->report;
+    for (uint32_t i = 0; i < report->later_jobs_count; i++)
+        if (bytes_is_equal(report->later_jobs[i].id, job->job))
+            return;
+    if (report->later_jobs_count == report->later_jobs_capacity)
+        report->later_jobs = arena_grow(&report->arena, report->later_jobs, report->later_jobs_count,
+                                        &report->later_jobs_capacity, sizeof(*report->later_jobs));
+    report->later_jobs[report->later_jobs_count++] = (struct restore_later_job){
+        arena_copy(&report->arena, job->job), arena_copy(&report->arena, job->origin.reason), job->began_ms};
+}
+
+static void begin_merge(struct slot_fill *slot)
+{
+    slot->merge = msg_merge_new(&(struct msg_merge_options){.store = slot->fill->stores->result,
+                                                            .slot = slot->slot,
+                                                            .seq_margin = slot->fill->target->seq_margin,
+                                                            .undo = slot->restore->options.undo,
+                                                            .on_lost = on_lost,
+                                                            .on_later_job = on_later_job,
+                                                            .arg = slot});
+}
+
+/* Removes what a source that cannot decide has written, and begins the slot again. */
+static enum err restart_merge(struct slot_fill *slot, struct why *why)
+{
+    struct store *store = slot->fill->stores->result;
+    struct store_batch *batch = store_batch_new(store);
+    store_remove_slot_state(batch, slot->slot);
+    enum err err = store_write_applied(store, batch, why);
+    store_batch_free(batch);
+    store_purge_add_slot(&slot->fill->discarded, slot->slot);
+    msg_merge_free(slot->merge);
+    begin_merge(slot);
+    return err;
+}
+
+static enum err add_to_merge(void *arg, struct bytes rows, struct why *why)
+{
+    struct slot_fill *slot = arg;
+    enum err err = msg_merge_add(slot->merge, rows, why);
+    return err == OK ? report_progress(slot->restore, why) : err;
+}
+
+/* As blame, but not for a failed write of the result. */
+static enum err blame_unless_disk(const struct restore_source *source, enum err err, struct why *why)
+{
+    return err == ERR_DISK_FAILED || err == ERR_DISK_FULL ? err : blame(source, err, why);
+}
+
+/* ---- a replica ------------------------------------------------------------------------------------- */
+
+static enum err read_replica(struct slot_fill *slot, struct why *why)
+{
+    const struct replica *replica = slot->replica;
+    struct raft_pos end = slot->replica_end;
+    struct snapshot_counts counts;
+    slot->replica = NULL;
+    slot->needs_comparison = !slot->is_decided;
+    note_source(slot, (struct version){end, replica->known_ms});
+    if (!msg_merge_needs_source(slot->merge))
+        return OK;
+    const struct snapshot_scope scope = {slot->slot, slot->restore->plan.slot_count, end.index, .since = 0};
+    enum err err = msg_merge_begin_source(slot->merge, scope, why);
+    if (err == OK)
+        err = replica_read(replica, end.index, slot->fill->stores, add_to_merge, slot, &counts, why);
+    if (err == OK)
+        err = msg_merge_end_source(slot->merge, &counts, why);
+    return blame_unless_disk(replica->source, err, why);
+}
+
+/* ---- a file ---------------------------------------------------------------------------------------- */
+
+/* How the frames after one BEGIN frame have ended. */
+struct attempt {
+    bool is_whole; /* with an END frame, which had `counts` */
+    struct snapshot_counts counts;
+    bool has_wrong_rows; /* the frames were intact, but their rows were not */
+};
+
+static enum err take_rows(struct slot_fill *slot, struct file *file, const struct snapshot_frame *frame,
+                          struct attempt *attempt, struct why *why)
+{
+    struct bytes rows;
+    enum err err = snapshot_rows(file->reader, frame, &rows, why);
+    if (err == OK)
+        err = add_to_merge(slot, rows, why);
+    if (!is_damage(err))
+        return err;
+    attempt->has_wrong_rows = true;
+    file->damage = *why;
+    return OK;
+}
+
+/* Reads the frames up to the next valid BEGIN frame or the end of the file. is_wanted: the merge gets their rows. */
+static enum err read_frames(struct slot_fill *slot, struct file *file, bool is_wanted, struct attempt *attempt,
+                            struct why *why)
+{
+    struct snapshot_frame frame;
+    enum err err;
+    while ((err = snapshot_read(file->reader, file->source->fd, &frame, why)) == OK) {
+        if (frame.kind != SNAPSHOT_ROWS && frame.kind != SNAPSHOT_END)
+            return OK;
+        attempt->is_whole = frame.kind == SNAPSHOT_END;
+        attempt->counts = frame.counts;
+        bool takes_rows = frame.kind == SNAPSHOT_ROWS && is_wanted && !attempt->has_wrong_rows;
+        err = takes_rows ? take_rows(slot, file, &frame, attempt, why) : report_progress(slot->restore, why);
+        if (err != OK)
+            return err;
+    }
+    if (!is_damage(err) || snapshot_is_complete(file->reader))
+        return err;
+    file->damage = *why;
+    return snapshot_skip_damage(file->reader, file->source->fd, why);
+}
+
+static enum err end_attempt(struct slot_fill *slot, struct file *file, struct attempt *attempt, struct why *why)
+{
+    bool has_counts = attempt->is_whole && !attempt->has_wrong_rows;
+    enum err err = msg_merge_end_source(slot->merge, has_counts ? &attempt->counts : NULL, why);
+    if (!is_damage(err))
+        return err;
+    attempt->has_wrong_rows = true;
+    file->damage = *why;
+    return OK;
+}
+
+static enum err read_file(struct slot_fill *slot, struct file *file, struct why *why)
+{
+    const struct snapshot_head *head = &file->state->head;
+    struct version version = version_of(file);
+    struct attempt attempt = {0};
+    bool is_wanted =
+        msg_merge_needs_source(slot->merge) || slot->needs_comparison || pos_is_newer(version.pos, slot->decided.pos);
+    note_highest(slot, version.pos);
+    enum err err = snapshot_check_level(head, slot->restore->options.feature_level, why);
+    if (err == OK && is_wanted)
+        err = msg_merge_begin_source(slot->merge, snapshot_scope_of(head), why);
+    if (err == OK)
+        err = read_frames(slot, file, is_wanted, &attempt, why);
+    if (err != OK)
+        return err;
+    bool is_repeated = file->state->slots_done == slot->slot;
+    bool has_catalog = is_wanted && (attempt.is_whole || msg_merge_has_catalog(slot->merge));
+    if (is_wanted && (slot->is_decided || (has_catalog && !is_repeated)))
+        err = end_attempt(slot, file, &attempt, why);
+    if (err != OK)
+        return err;
+    bool is_intact = attempt.is_whole && !attempt.has_wrong_rows;
+    if (!is_intact && !is_repeated)
+        warn_of_slot(slot->restore, file->source, "is damaged", file->damage.text);
+    bool has_counted = is_intact || (has_catalog && !is_repeated && !attempt.has_wrong_rows);
+    if (has_counted) {
+        slot->needs_comparison = false;
+        note_source(slot, version);
+        return OK;
+    }
+    if (!is_repeated && pos_is_newer(version.pos, slot->unusable.pos))
+        slot->unusable.pos = version.pos;
+    return slot->is_decided ? OK : restart_merge(slot, why);
+}
+
+/* Returns the newest file whose frames of the slot are still unread, or NULL. Of equal ones, a full backup. */
+static struct file *next_file(const struct slot_fill *slot)
+{
+    struct restore *restore = slot->restore;
+    struct file *ret = NULL;
+    for (struct file *file = restore->files; file < restore->files + restore->files_count; file++) {
+        if (file->state->slots_done != slot->slot)
+            continue;
+        struct raft_pos pos = version_of(file).pos;
+        if (ret == NULL || pos_is_newer(pos, version_of(ret).pos) ||
+            (!pos_is_newer(version_of(ret).pos, pos) && file->state->head.since < ret->state->head.since))
+            ret = file;
+    }
+    return ret;
+}
+
+/* ---- the slot -------------------------------------------------------------------------------------- */
+
+/* Notes the files whose BEGIN frame of the slot was damaged. Their log position is unknown, so the time of the nearest
+ * intact slot says how recent they were. */
+static void note_skipped_files(struct slot_fill *slot)
+{
+    const struct restore *restore = slot->restore;
+    for (const struct file *file = restore->files; file < restore->files + restore->files_count; file++) {
+        if (file->state->slots_done <= slot->slot)
+            continue;
+        warn_of_slot(restore, file->source, "is damaged", file->damage.text);
+        slot->unusable.known_ms = MAX(slot->unusable.known_ms, file->state->head.known_ms);
+    }
+}
+
+/* Returns the entry up to which the restore applies a replica's log. Normally that is the last entry, because the
+ * leader may have committed entries without this replica learning of it. But if a file is from a later term, a later
+ * leader may have replaced the uncommitted entries, and given their seqs to other messages. So only committed entries
+ * are used in that case. Entries of the file's own term are safe (Raft's Log Matching Property). */
+static struct raft_pos end_of(const struct replica *replica, const struct file *newest)
+{
+    bool may_be_replaced = newest != NULL && newest->state->head.term > replica->last.term;
+    return may_be_replaced ? replica->committed : replica->last;
+}
+
+static enum err read_sources(struct slot_fill *slot, struct why *why)
+{
+    const struct replica *replica = &slot->restore->replicas[slot->slot];
+    enum err err = OK;
+    if (replica->source != NULL) {
+        slot->replica = replica;
+        slot->replica_end = end_of(replica, next_file(slot));
+        note_highest(slot, replica->last);
+    }
+    note_skipped_files(slot);
+    for (struct file *file; err == OK && ((file = next_file(slot)) != NULL || slot->replica != NULL);)
+        if (slot->replica != NULL && (file == NULL || pos_is_newer(slot->replica_end, version_of(file).pos)))
+            err = read_replica(slot, why);
+        else
+            err = blame_unless_disk(file->source, read_file(slot, file, why), why);
+    return err;
+}
+
+static void report_slot(const struct slot_fill *slot, const struct msg_merge_result *result)
+{
+    struct restore_report *report = slot->fill->report;
+    uint64_t known_ms = MAX(slot->decided.known_ms, slot->restore->plan.cluster.began_ms);
+    report->messages += result->messages;
+    report->channels += result->channels;
+    report->undone += result->undone;
+    report->returned += result->returned;
+    if (!slot->is_decided) {
+        ranges_add(&report->empty_slots, slot->slot, slot->slot);
+    } else if (pos_is_newer(slot->unusable.pos, slot->decided.pos) || slot->unusable.known_ms > known_ms) {
+        if (report->outdated_count == report->outdated_capacity)
+            report->outdated = arena_grow(&report->arena, report->outdated, report->outdated_count,
+                                          &report->outdated_capacity, sizeof(*report->outdated));
+        report->outdated[report->outdated_count++] = (struct restore_outdated_slot){slot->slot, known_ms};
+    } else {
+        report->known_ms = MIN(report->known_ms, known_ms);
+    }
+}
+
+enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why)
+{
+    struct slot_fill slot = {.fill = fill, .restore = fill->restore, .slot = fill->restore->slot};
+    struct msg_merge_result result = {0};
+    begin_merge(&slot);
+    enum err err = read_sources(&slot, why);
+    const struct raft_pos next = {.term = slot.highest.term + 1, .index = slot.highest.index + RESTORE_INDEX_GAP};
+    if (err == OK && slot.highest.index > SNAPSHOT_INDEX_MAX)
+        err = why_set(why, ERR_CONFLICT, "slot %u has no log indexes left", slot.slot);
+    if (err == OK)
+        err = msg_merge_end(slot.merge, next, &result, why);
+    msg_merge_free(slot.merge);
+    if (err != OK)
+        return err;
+    if (result.needs_purge)
+        store_purge_add_slot(&fill->discarded, slot.slot);
+    fill->has_undone |= result.has_undone;
+    fill->lacks_undone |= slot.is_decided && !result.has_undone;
+    report_slot(&slot, &result);
+    *ret_known_ms = slot.decided.known_ms;
+    return OK;
+}

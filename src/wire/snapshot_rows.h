@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What the frames of a backup (src/snapshot) say about the rows of a slot (src/msg/snapshot.h). Thread: any. */
+#ifndef WIRE_SNAPSHOT_ROWS_H
+#define WIRE_SNAPSHOT_ROWS_H
+
+#include <stdint.h>
+
+/* Which rows there are. */
+struct snapshot_scope {
+    uint32_t slot, slot_count;
+    uint64_t index; /* of the last log entry that the rows reflect */
+    uint64_t since; /* the messages that were neither stored nor edited after this log index are left out; 0: none is */
+};
+
+/* What they add up to. */
+struct snapshot_counts {
+    uint64_t messages, channels;
+    uint64_t hash; /* the sum of the hashes of the encoded rows */
+};
+
+#endif
