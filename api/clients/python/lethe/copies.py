@@ -36,7 +36,8 @@ def altered(copy: Copy, **members: object) -> Copy:
 
 def summary(copy: Copy) -> object:
     """Differs between two copies that look different to a reader."""
-    return copy["unread"], [(one["message_id"], one["version"]) for one in copy["messages"]]
+    versions = [(one["message_id"], one["version"]) for one in copy["messages"]]
+    return copy["unread"], copy["unread_is_lower_bound"], versions
 
 
 def copied(item: Json) -> CopiedMessage:

@@ -27,7 +27,8 @@ export function empty(readSeq = 0, newest: number | null = 0): Copy {
 
 /** Differs between two copies that look different to a reader. */
 export function summary(copy: Copy): string {
-  return [copy.unread, ...copy.messages.map((one) => `${one.message_id}.${one.version}`)].join(" ");
+  const versions = copy.messages.map((one) => `${one.message_id}.${one.version}`);
+  return [copy.unread, copy.unread_is_lower_bound, ...versions].join(" ");
 }
 
 /** Turns a message of a reply into plain JSON. */

@@ -10,10 +10,12 @@ import { now, sleep, waitFor } from "./waiting.js";
 const MAX_CHANNELS = 1024;
 /** The pause after a wait that ended early and brought nothing new. */
 export const QUIET_PAUSE = 250;
-/** The pause between two polls, if one request cannot wait for all channels. */
+/** The pause between two polls, if there is no long poll. */
 const POLL_PAUSE = 1000;
 /** How long the next poll waits for callers that were woken, so that it need not be aborted when they return. */
 const RETURN_TIME = 100;
+/** The long polls of all tabs to one server. The other tabs ask after each POLL_PAUSE. */
+const MAX_LONG_POLLS = 4;
 
 export interface Interest {
   channel: string;
@@ -29,6 +31,25 @@ export function partsOf<T>(channels: T[]): T[][] {
   const parts = [];
   for (let at = 0; at < channels.length; at += MAX_CHANNELS) parts.push(channels.slice(at, at + MAX_CHANNELS));
   return parts;
+}
+
+/** Takes a lock that all tabs share. Returns a function that releases it, or nothing if it is taken. */
+function tryLock(name: string): Promise<(() => void) | undefined> {
+  return new Promise((resolve) => {
+    const hold = (lock: unknown) => (lock ? new Promise<void>((release) => resolve(release)) : resolve(undefined));
+    // A page that may not store data has no locks, and so no limit.
+    navigator.locks.request(name, { ifAvailable: true }, hold).catch(() => resolve(() => {}));
+  });
+}
+
+/** Returns a function to call after the long poll, or nothing if other tabs have too many. */
+async function reserveLongPoll(server: string): Promise<(() => void) | undefined> {
+  if (typeof document === "undefined" || !globalThis.navigator?.locks) return () => {};
+  for (let number = 0; number < MAX_LONG_POLLS; number++) {
+    const release = await tryLock(`lethe poll ${number} ${server}`);
+    if (release) return release;
+  }
+  return undefined;
 }
 
 export class Poller {
@@ -101,13 +122,19 @@ export class Poller {
     const parts = partsOf(interests);
     const begun = now();
     const changed = new Set<string>();
-    for (const part of parts) {
-      const channels = part.map(({ channel, position }) => ({ ...channelMembers(channel), position }));
-      const body = { newest: 1, channels };
-      const wait = parts.length === 1 ? MAX_WAIT : 0;
-      const call: Call = { method: "POST", path: "/v1/channels:sync", body, wait, expect: "channels", signal };
-      const reply = (await this.net.attempt(this.net.node, call, toJson(body))).value;
-      for (const change of reply.channels) changed.add(nameOf(change));
+    const { node, servers } = this.net;
+    const release = parts.length === 1 ? await reserveLongPoll(servers[node]) : undefined;
+    const wait = release ? MAX_WAIT : 0;
+    try {
+      for (const part of parts) {
+        const channels = part.map(({ channel, position }) => ({ ...channelMembers(channel), position }));
+        const body = { newest: 1, channels };
+        const call: Call = { method: "POST", path: "/v1/channels:sync", body, wait, expect: "channels", signal };
+        const reply = (await this.net.attempt(node, call, toJson(body))).value;
+        for (const change of reply.channels) changed.add(nameOf(change));
+      }
+    } finally {
+      release?.();
     }
     if (changed.size === 0) await sleep(begun + POLL_PAUSE - now(), signal);
     return changed;
