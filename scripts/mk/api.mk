@@ -7,8 +7,8 @@ api-check: all ## test the HTTP API of a running lethed against api/openapi.yaml
 client-check: $(BUILD)/bin/lethed ## generate Go clients from api/openapi.yaml, and use one; skipped without Go
 	$(Q)$(RUN_SUITE).client.run
 
-clients-check: $(BUILD)/bin/lethed ## test the Python and the TypeScript client with three nodes (T=name)
-	$(Q)$(RUN_SUITE).clients.run $(T)
+clients-check: $(BUILD)/bin/lethed ## test the Python and the TypeScript client with three nodes (T=name FULL=1)
+	$(Q)FULL=$(FULL) $(RUN_SUITE).clients.run $(T)
 
 .PHONY: files-check
 files-check: all ## test the sealed files of both clients (T=name)

@@ -28,6 +28,7 @@ export function driverOf(lethe) {
   const rows = new Map();
   let cursor = null;
   let client;
+  let newClient;
 
   const remove = (isGone) => rows.forEach((one, key) => isGone(one) && rows.delete(key));
   const cache = {
@@ -56,7 +57,8 @@ export function driverOf(lethe) {
 
   const commands = {
     connect(servers, _isDirect, options) {
-      client = reactive(new lethe.Client(servers, options));
+      newClient = () => reactive(new lethe.Client(servers, options));
+      client = newClient();
     },
     names: () => [...Object.getOwnPropertyNames(lethe.Client.prototype), ...Object.keys(lethe)],
     markRead: (...values) => lethe.markRead(...values.slice(0, -1)),
@@ -69,9 +71,14 @@ export function driverOf(lethe) {
       await client.batch(target, again);
     },
 
-    /** Follows more rooms than a browser has connections, and sends to each. Returns what the tails have yielded. */
-    async sendToOpenRooms(rooms) {
-      const tails = rooms.map((room) => settle(client.tail(room, { afterSeq: 0, heartbeat: 600_000 }), 2));
+    /**
+     * Follows more rooms than a browser has connections, and sends to each. Returns what the tails have yielded.
+     * asTabs: each room has a client of its own.
+     */
+    async sendToOpenRooms(rooms, { asTabs }) {
+      const tailOf = (room) => (asTabs ? newClient() : client).tail(room, { afterSeq: 0, heartbeat: 600_000 });
+      const tails = rooms.map((room) => settle(tailOf(room), 2));
+      await new Promise((resolve) => setTimeout(resolve, 1000)); // the long polls begin
       for (const text of ["first", "second"]) {
         for (const room of rooms) await client.send(room, text, { fromUid: "ann" });
       }

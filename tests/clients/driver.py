@@ -2,7 +2,7 @@
 """Calls the Python client for the shared suite: one JSON line in, one out. The argument says where the calls run:
 
 plain     Client.
-fork      Client. Before each call the process forks, and the child reads with the same client meanwhile.
+fork      Client. Before every fifth call (FULL=1: each) the process forks, and the child reads with the same client.
 loops     AsyncClient with an async cache and store, alternately in a lasting event loop and in a new one.
 cancels   AsyncClient. During each call, other calls of the same client are cancelled at random moments.
 """
@@ -19,6 +19,7 @@ import lethe
 
 MODE = sys.argv[1]
 OTHER_CHANNEL = "9/other"
+forks = itertools.cycle([True] if os.environ.get("FULL") == "1" else [True] + 4 * [False])
 copies = {}  # as JSON
 rows = {}
 
@@ -154,7 +155,7 @@ async def perform(commands, name, arguments, options, take):
     method = getattr(commands, name, None) or getattr(commands.client, name)
     with contextlib.ExitStack() as stack:
         is_disturbed = commands.is_direct and name != "connect"
-        if MODE == "fork" and is_disturbed:
+        if MODE == "fork" and is_disturbed and next(forks):
             stack.enter_context(reading_child(commands.client))
         if MODE == "cancels" and is_disturbed:
             task = asyncio.create_task(cancel_calls(commands.client))

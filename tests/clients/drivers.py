@@ -16,6 +16,7 @@ from ..ui.run import Browser
 HERE = os.path.dirname(__file__)
 CLIENTS = os.path.join(ROOT, "api", "clients")
 COMPILED = os.path.join(BUILD, "clients")
+IS_FULL = os.environ.get("FULL") == "1"  # as in `make soak`
 DURATIONS = ("timeout", "retry_for", "wait", "heartbeat", "ttl", "max_age", "max_idle")
 NODE_PROGRAM = f"""
 import {{ createInterface }} from "node:readline";

@@ -1,20 +1,23 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests the clients of api/clients against three nodes. A client that lacks a tool is skipped.
 
-The arguments select the tests whose name contains one of them, such as `typescript` or `erasure`."""
+The arguments select the tests whose name contains one of them, such as `typescript` or `erasure`.
+FULL=1 adds the packages, the types of Python, two more places, and more forks, kills and pauses."""
 import concurrent.futures
 import contextlib
 import os
 import shutil
 import sys
 
-from ..cluster.lib import Runner, TemporaryCluster, free_port, run, tests_in
+from ..cluster.lib import Runner, Skip, TemporaryCluster, free_port, run, tests_in
 from ..cluster.lib.programs import CLIENT_PYTHON
 from . import contract, packages, suite
-from .drivers import COMPILED, HERE, BrowserDriver, ProcessDriver
+from .drivers import COMPILED, HERE, IS_FULL, BrowserDriver, ProcessDriver
 
 
 def python_hosts(nodes):
+    if run([CLIENT_PYTHON, "-c", "import uvloop"], may_fail=True)[0]:
+        raise Skip("no uvloop: scripts/install-deps")
     run([CLIENT_PYTHON, os.path.join(HERE, "hosts.py"), nodes.node(1).address, free_port()], 240)
 
 
@@ -52,6 +55,9 @@ def find_places(runner):
             places.append("chromium")
         else:
             runner.skip("TypeScript in Chromium", "no browser or no esbuild: scripts/install-deps test ui")
+    if not IS_FULL:  # these run the same code as another place
+        repeated = {"plain", "node"} if "chromium" in places else {"plain"}
+        places = [name for name in places if name not in repeated]
     return places
 
 
@@ -59,16 +65,21 @@ def tests_of(nodes, drivers):
     """Returns {name: (test, arguments ...)}. The last two leave the cluster changed."""
     tests = {}
     if any(call.is_python for call in drivers):
-        tests["python: types"] = (packages.python_types,)
-        tests["python: package"] = (packages.python_package, nodes)
+        if IS_FULL:
+            tests["python: types"] = (packages.python_types,)
+            tests["python: package"] = (packages.python_package, nodes)
         tests["python: hosts"] = (python_hosts, nodes)
     if typescript := [call for call in drivers if not call.is_python]:
+        if IS_FULL:
+            tests["typescript: package"] = (packages.typescript_package, nodes)
         tests["typescript: names"] = (packages.typescript_names,)
-        tests["typescript: package"] = (packages.typescript_package, nodes)
         tests["typescript: hosts"] = (typescript_hosts, nodes)
         tests["typescript: many open rooms"] = (for_each, suite.many_open_rooms, nodes, typescript)
     for name, test in (tests_in(vars(contract)) | tests_in(vars(suite))).items():
         tests[f"all: {name}"] = (for_each, test, nodes, drivers)
+    one_of_each_language = list({call.is_python: call for call in drivers}.values())
+    exporters = drivers if IS_FULL else one_of_each_language
+    tests["all: an export of several requests"] = (for_each, suite.export_of_several_requests, nodes, exporters)
     tests["all: kills and pauses"] = (suite.kills_and_pauses, nodes, drivers)
     tests["all: kills and pauses, then a restore"] = (suite.restore, nodes, drivers)
     return tests

@@ -9,9 +9,10 @@ import urllib.parse
 import zlib
 
 from ..cluster.lib import LETHECTL, LETHED, check, equal, retry, run
-from .drivers import ProcessDriver, altered, cut, dropped, instead, intact, lost, problem, proxied, refusal, with_headers
+from .drivers import (IS_FULL, ProcessDriver, altered, cut, dropped, instead, intact, lost, problem, proxied, refusal,
+                      with_headers)
 
-ROUNDS = [1, 2, 3, 4, 5, 6]  # of kills_and_pauses, and the payloads that it leaves
+ROUNDS = [1, 2, 3, 4, 5, 6] if IS_FULL else [1, 2]  # of kills_and_pauses, and the payloads that it leaves
 SLOTS = 8  # the message ids of slots 4 to 7 are above 2^53
 
 
@@ -292,7 +293,7 @@ def test_a_legal_hold(_nodes, call):
     equal(call("count", name)["messages"], 0)
 
 
-def test_an_export_of_several_requests(nodes, call):
+def export_of_several_requests(nodes, call):
     room = f"2/export-{call.name}"
     for at in range(6):
         body = {"payload": str(at) * 1000000, "client_msg_no": str(at)}
@@ -345,6 +346,28 @@ def test_inbox_and_scrolling_are_one_copy(_nodes, call):
     equal(after_sync(), [1000, 1001])
 
 
+def test_an_unread_count_that_is_a_lower_bound(nodes, call):
+    """The server stops counting after 1,000 deleted ranges."""
+    room = f"3/sieve-{call.name}"
+
+    def count_after_sync():
+        changed = call("sync", "$cache", [room], newest=1)
+        return changed, *(call.last["cache"][room][name] for name in ("unread", "unread_is_lower_bound"))
+
+    for _ in range(5):
+        nodes.node(1).insist("POST", f"/v1/channels/{room}/messages:batch", {"messages": [{"payload": ""}] * 1000})
+    call("delete", room, [*range(2, 5000, 2), 4999])
+    call("mark_read", "$cache", room, 2500)
+    equal(count_after_sync(), ([room], 1001, True))
+    equal(count_after_sync(), ([], 1001, True))
+    call("mark_read", "$cache", room, 4000)
+    equal(count_after_sync(), ([room], 500, False))
+    call("delete", room, 4997)
+    call("mark_read", "$cache", room, 4996)  # the copy cannot know that the next message is deleted
+    check(call.last["cache"][room]["unread_is_lower_bound"])
+    equal(count_after_sync(), ([room], 1, False))
+
+
 def test_a_tail_resumes_at_each_event(_nodes, call):
     room = f"3/resume-{call.name}"
 
@@ -372,15 +395,18 @@ def test_a_tail_resumes_at_each_event(_nodes, call):
 
 
 def many_open_rooms(nodes, call):
-    """With a connection for each tail, a browser would have none left for the sends."""
-    call.connect(nodes.node(1).address, timeout=10, retry_for=10)
-    tails = call("send_to_open_rooms", [f"8/{call.name}-{n}" for n in range(12)])
-    call.connect(nodes.servers())
-    equal([payloads(event["message"] for event in tail) for tail in tails], [["first", "second"]] * 12)
+    """With a connection for each tail or each tab, a browser would have none left for the sends."""
+    call.connect(nodes.node(1).address, timeout=15, retry_for=0)
+    try:
+        for as_tabs in (False, True):
+            tails = call("send_to_open_rooms", [f"8/{call.name}-{as_tabs}-{n}" for n in range(8)], as_tabs=as_tabs)
+            equal([payloads(event["message"] for event in tail) for tail in tails], [["first", "second"]] * 8)
+    finally:
+        call.connect(nodes.servers())
 
 
 def kills_and_pauses(nodes, drivers):
-    """Each node is killed, and then each is paused. Meanwhile the clients write, keep copies and follow a tail."""
+    """Nodes are killed, and then paused, one in each round. Meanwhile the clients write, keep copies and follow a tail."""
 
     def work(call, number):
         room = f"4/{call.name}"
@@ -397,7 +423,7 @@ def kills_and_pauses(nodes, drivers):
             follower.connect(nodes.servers())
             tails.append(pool.submit(follower, "tail", f"5/{call.name}", after_seq=0, heartbeat=2, take=len(ROUNDS)))
         for number, node in zip(ROUNDS, nodes.nodes * 2):
-            is_kill = number <= len(nodes.nodes)
+            is_kill = number <= len(ROUNDS) // 2
             (node.kill if is_kill else node.pause)()
             try:
                 list(pool.map(work, drivers, [number] * len(drivers)))
