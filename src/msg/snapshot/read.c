@@ -15,6 +15,8 @@
 
 /* The most rows that one call looks at, so that it ends soon even if it leaves out all of them. */
 enum { SCANNED_MAX = 100000 };
+/* Stepping over this many messages costs about as much as a search for the last one of a channel. */
+enum { STEPS_PER_SEARCH = 48 };
 
 enum section {
     SECTION_VALUES,
@@ -46,6 +48,9 @@ struct msg_snapshot {
     struct chunk_out chunk;     /* owned */
     struct buf ranges;          /* owned; memory for a decoded delete record */
     struct hash128 digest;      /* for a full backup: of the stored rows so far */
+    /* Owned; at the first message of the next channel. It is open only during a call, and may be NULL. */
+    struct store_raw *ahead;
+    struct buf last_key, last_value; /* owned; the last message that it has passed */
     /* For a differential backup: */
     struct arena arena;  /* owned; the changed channels */
     struct map *by_name; /* owned; name_key_of -> struct changed_channel */
@@ -126,6 +131,8 @@ void msg_snapshot_close(struct msg_snapshot *snapshot)
     msg_source_close(snapshot->source);
     chunk_out_done(&snapshot->chunk);
     buf_done(&snapshot->ranges);
+    buf_done(&snapshot->last_key);
+    buf_done(&snapshot->last_value);
     arena_done(&snapshot->arena);
     map_free(snapshot->by_name, NULL);
     free(snapshot);
@@ -164,6 +171,58 @@ static enum err note_channel(struct msg_snapshot *snapshot, struct channel_rows 
     return OK;
 }
 
+static enum err close_ahead(struct msg_snapshot *snapshot)
+{
+    enum err err = store_raw_done(snapshot->ahead);
+    snapshot->ahead = NULL;
+    return err;
+}
+
+/* Steps over the messages of the next channel, and keeps the last one. Returns false if it has too many, or after an
+ * error. */
+static bool pass_messages(struct msg_snapshot *snapshot, struct channel_rows rows)
+{
+    bool has_row = true;
+    if (snapshot->ahead == NULL) {
+        store_message_key(rows.slot, rows.channel, rows.row->last_seq, &snapshot->last_key);
+        const struct store_raw_range range = {STORE_MESSAGES, rows.slot, .after = buf_bytes(&snapshot->last_key)};
+        snapshot->ahead = store_raw_open(rows.store, rows.snapshot, &range);
+        has_row = store_raw_next(snapshot->ahead);
+    }
+    buf_clear(&snapshot->last_key);
+    for (uint32_t steps = 0; has_row && steps < STEPS_PER_SEARCH; steps++) {
+        struct channel channel;
+        uint64_t seq;
+        if (!store_message_key_parse(store_raw_key(snapshot->ahead), &channel, &seq))
+            break;
+        if (!channel_is_equal(channel, rows.channel))
+            return true;
+        buf_clear(&snapshot->last_key);
+        buf_clear(&snapshot->last_value);
+        buf_append_bytes(&snapshot->last_key, store_raw_key(snapshot->ahead));
+        buf_append_bytes(&snapshot->last_value, store_raw_value(snapshot->ahead));
+        has_row = store_raw_next(snapshot->ahead);
+    }
+    return close_ahead(snapshot) == OK && !has_row;
+}
+
+/* As rows_find_newest, for one channel after the other. Most channels are short, and one iterator passes them much faster
+ * than a search in each. */
+static enum err find_newest(struct msg_snapshot *snapshot, struct channel_rows rows, struct found_message *ret)
+{
+    struct store_row last;
+    if (!pass_messages(snapshot, rows))
+        return rows_find_newest(rows, &snapshot->source->value, ret);
+    if (snapshot->last_key.len == 0)
+        return ERR_NOT_FOUND;
+    enum err err =
+        store_row_decode(STORE_MESSAGES, buf_bytes(&snapshot->last_key), buf_bytes(&snapshot->last_value), NULL, &last);
+    if (err != OK)
+        return err;
+    *ret = (struct found_message){last.number, last.message.message_id, last.message.timestamp_ms, last.message.totals};
+    return last.number > rows.row->last_seq ? OK : ERR_NOT_FOUND;
+}
+
 static enum err add_channel(struct msg_snapshot *snapshot, const struct store_row *stored, struct why *why)
 {
     struct msg_source *source = snapshot->source;
@@ -171,7 +230,7 @@ static enum err add_channel(struct msg_snapshot *snapshot, const struct store_ro
     const struct channel_rows rows = {source->store, source->snapshot, source->slot, row.channel, &row.channel_row};
     struct found_message last;
     uint64_t last_index = row.channel_row.log_index;
-    enum err err = rows_find_newest(rows, &source->value, &last);
+    enum err err = find_newest(snapshot, rows, &last);
     if (err != OK && err != ERR_NOT_FOUND)
         return source_fault(source, err, "messages", why);
     if (err == OK) {
@@ -304,6 +363,7 @@ static enum err add_family(struct msg_snapshot *snapshot, enum store_family fami
         cursor_set_key(&writer->at, store_raw_key(raw));
         writer->is_full = scanned == SCANNED_MAX;
     }
+    (void)close_ahead(snapshot); /* it is at a row, so it has had no error */
     enum err done = store_raw_done(raw);
     return err != OK || done == OK ? err : source_fault(source, done, "rows", why);
 }
