@@ -687,6 +687,13 @@ paths:
           short or empty although `more` is true.
         schema:
           type: boolean
+      - name: include_first_message
+        in: query
+        description: >-
+          `true` adds `first_message` to each channel that has one, for example the title of a conversation. It costs one
+          read for each channel of the page. A page ends after about 1 MiB.
+        schema:
+          type: boolean
       - $ref: '#/components/parameters/only_slot'
       - $ref: '#/components/parameters/limit'
       - $ref: '#/components/parameters/cursor'
@@ -3750,6 +3757,9 @@ components:
         hold:
           type: string
           description: only for the role `admin`, the name of such a hold
+        first_message:
+          $ref: '#/components/schemas/Message'
+          description: Only with `include_first_message`. The oldest message that is not deleted, read after the other members.
         retention:
           type: object
           description: The channel's own limits, if it has any. Only in lists.

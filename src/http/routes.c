@@ -82,7 +82,7 @@ const struct route routes[] = {
      .parameters = DELETE_OPTIONS, .takes_if_match = true},
     {"GET", "/v1/channels", "channels", channels_run, ROLE_READ | ACCESS_IN_BODY,
      .offers = JSON,
-     .parameters = "channel_type channel_prefix order include_empty slot limit cursor consistency"},
+     .parameters = "channel_type channel_prefix order include_empty include_first_message slot limit cursor consistency"},
     {"POST", "/v1/channels:sync", "sync", sync_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON, .parameters = "wait",
      .takes = TAKES_JSON, .members = "channels newest"},
     {"POST", "/v1/messages:batch", "batch", batch_run, ROLE_WRITE | ACCESS_IN_BODY,

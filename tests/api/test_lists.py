@@ -45,6 +45,37 @@ def test_recent_channels(daemon):
     equal((code, [line.split()[0] for line in out.splitlines()[1:]]), (0, ["%d/%s" % one for one in got]), err)
 
 
+def test_first_messages(daemon):
+    client, names = Client(daemon), [f"first/{n:02}" for n in range(40)]
+    items = [{"channel_type": 4, "channel_id": name, "payload": f"{text} {name}"} for name in names for text in ("title", "turn")]
+    client.post("/v1/messages:batch", {"messages": items}, expect=200)
+    wanted = {name: f"title {name}" for name in names}
+
+    def pages(query):
+        found, cursor = [], ""
+        while cursor is not None:
+            page = client.get(f"/v1/channels?channel_prefix=first/&{query}" + (cursor and f"&cursor={cursor}"), expect=200).json
+            found.append([(one["channel_id"], one.get("first_message", {}).get("payload")) for one in page["channels"]])
+            cursor = page["next_cursor"]
+        return found
+
+    def edit(name, text):
+        client.ask("PUT", f"{path_of((4, name))}/messages/1", {"payload": text, "expected_version": 1}, expect=200)
+        wanted[name] = text
+    edit(names[1], "renamed")
+    client.delete(f"{path_of((4, names[2]))}/messages/1", expect=200)
+    client.delete(path_of((4, names[3])), expect=200)
+    wanted |= {names[2]: f"turn {names[2]}", names[3]: None}
+    equal(pages("include_first_message=true"), [list(wanted.items())])
+    equal(pages("include_first_message=false"), [[(name, None) for name in names]])
+    for name in names[10:15]:  # two of them fill a page
+        edit(name, "x" * 600000)
+    for order in "name", "recent":
+        found = pages(f"include_first_message=true&order={order}&limit=30")
+        check(sorted(sum(found, [])) == list(wanted.items()), "each channel once, with its message")
+        check(all(sum(len(text or "") for _, text in page) < 1300000 for page in found), "a page is too large")
+
+
 def test_pages_among_many_empty_channels(_daemon):
     """A page ends early when it has passed over too many. The next one continues there, and misses nothing."""
     with Daemon("--cluster-slot-count", "4") as daemon:
@@ -107,5 +138,5 @@ def test_bad_lists(daemon):
     for query in ["limit=0", "limit=10001", "channel_type=256", "channel_type=x", "slot=64", "slot=-1", "nothing=1",
                   "limit=1&limit=2", "channel_prefix=%ff", "cursor=AAAA", f"cursor={cursor}&channel_type=4",
                   f"cursor={cursor}&channel_prefix=x", "consistency=none", "order=recent", "include_empty=false",
-                  "order=desc", "prefix=a"]:
+                  "order=desc", "prefix=a", "include_first_message=last"]:
         client.get(f"/v1/channels?{query}", expect=400)

@@ -39,6 +39,7 @@ def test_payloads_pages_and_names(_nodes, call):
     equal(payloads(call("history", room, after_seq=4)), list(range(1, 601)))
     equal(payloads(call("history", room, newest_first=True, limit=550)), list(range(600, 50, -1)))
     equal([one["channel"] for one in call("channels", f"2/{call.name}/", recent=True)], [room])
+    equal(call("channels", f"2/{call.name}/", include_first_message=True)[0]["first_message"], call("history", room)[0])
     equal(call("clear", room, keep=2)["deleted_count"], 602)
 
 

@@ -8,6 +8,8 @@
 #include "http/request/cursor.h"
 #include "http/messages/delete_reply.h"
 #include "http/messages/handlers.h"
+#include "http/messages/payload.h"
+#include "sys/clock.h"
 #include "text/jwrite.h"
 #include "http/request/held.h"
 #include "http/request/read_options.h"
@@ -86,9 +88,14 @@ void channel_run(struct request *req)
  * far. Once these fill the page, the first channel that did not fit becomes a bound, at which reading each further slot
  * can stop. So a page of n channels reads about n * (1 + ln(slots)) of them, plus a few in each slot. With
  * order=recent, the list is sorted by time, so reading a slot cannot stop early, and each page reads all channels with
- * the requested prefix. CHANNELS_READ_MAX bounds that, and the empty channels that include_empty=false passes over. */
+ * the requested prefix. CHANNELS_READ_MAX bounds that, and the empty channels that include_empty=false passes over.
+ *
+ * With include_first_message, a second round of reads follows, only for the channels of the page. */
 
-enum { CHANNELS_READ_MAX = 20000 };
+enum {
+    CHANNELS_READ_MAX = 20000,
+    FIRST_MESSAGES_AT_ONCE = 16 /* each can have the size of a whole reply, and come from another node */
+};
 
 /* The sort key of a channel in the list: the latest time first, and then by name. */
 struct rank {
@@ -110,7 +117,7 @@ struct channels_state {
     struct slot_scan scan; /* must be the first member. `left` is the page limit, and never decreases */
     int type;
     struct bytes prefix;
-    bool is_recent, has_empty;
+    bool is_recent, has_empty, has_first_message;
     uint64_t scope;
     struct rank after;      /* the last channel of the previous page; empty id: none */
     uint32_t first_piece;   /* limit of the first query in each slot */
@@ -124,6 +131,10 @@ struct channels_state {
     struct candidate *items;     /* in request_scratch, with their strings */
     uint32_t count, capacity;
     uint64_t bytes;
+    /* For include_first_message: */
+    uint32_t written;          /* items that are in the reply */
+    struct node_call *calls;   /* FIRST_MESSAGES_AT_ONCE, for the next items */
+    struct msg_query *queries; /* one for each call */
 };
 
 enum { CURSOR_TIME, CURSOR_TYPE, PIECE_MIN = 4 };
@@ -265,21 +276,17 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     return err;
 }
 
-static void finish(struct request *req)
+/* Ends the reply, which has all of state->items. */
+static void send_page(struct request *req, struct channels_state *state)
 {
-    struct channels_state *state = req->state;
     struct cursor next = {.scope = state->scope};
-    trim(req, state);
-    buf_append_string(&req->out, "{\"channels\":[");
-    for (uint32_t i = 0; i < state->count; i++) {
-        const struct candidate *item = &state->items[i];
-        jwrite_comma(&req->out);
-        buf_append_bytes(&req->out, item->json);
-        next.numbers[CURSOR_TIME] = item->rank.time_ms;
-        next.numbers[CURSOR_TYPE] = item->rank.channel.type;
-        next.name = item->rank.channel.id;
-    }
     buf_put_u8(&req->out, ']');
+    if (state->count > 0) {
+        const struct rank *last = &state->items[state->count - 1].rank;
+        next.numbers[CURSOR_TIME] = last->time_ms;
+        next.numbers[CURSOR_TYPE] = last->channel.type;
+        next.name = last->channel.id;
+    }
     bool is_full = is_set(&state->bound) && !is_past_horizon(state, &state->bound.rank);
     if (!is_full && is_set(&state->horizon)) {
         next.numbers[CURSOR_TYPE] = state->horizon.rank.channel.type;
@@ -288,6 +295,90 @@ static void finish(struct request *req)
     state->scan.more = is_full || is_set(&state->horizon);
     slot_scan_reply(req, &state->scan, &next);
     arena_done(request_scratch(req));
+}
+
+/* Writes an item with the message that `call` has read. The channel may have become empty since it was listed. */
+static enum err write_with_first_message(struct request *req, const struct candidate *item,
+                                         const struct node_call *call, struct why *why)
+{
+    struct msg_answer answer;
+    struct arena arena;
+    arena_init(&arena);
+    enum err err = node_answer(http_node(req->http), call, 0, &arena, &answer, why);
+    if (err == OK) {
+        jwrite_comma(&req->out);
+        buf_append_bytes(&req->out, bytes_of(item->json.data, item->json.len - 1)); /* without the closing brace */
+        if (answer.page.messages_count > 0) {
+            jwrite_key(&req->out, "first_message");
+            payload_write_message(&req->out, &answer.page.messages[0]);
+        }
+        buf_put_u8(&req->out, '}');
+    }
+    arena_done(&arena);
+    return err;
+}
+
+static void read_first_messages(struct request *req, struct channels_state *state);
+
+static void first_messages_read(struct request *req)
+{
+    struct channels_state *state = req->state;
+    struct why why = {.err = OK};
+    if (reply_calls_error(req))
+        return;
+    for (uint32_t i = 0; i < req->calls_count; i++) {
+        const struct candidate *item = &state->items[state->written];
+        if (req->out.len >= HTTP_REPLY_MAX_BYTES) { /* the next page begins with this item */
+            keep_rank(&state->bound, item->rank);
+            state->count = state->written;
+            break;
+        }
+        enum err err = write_with_first_message(req, item, &state->calls[i], &why);
+        if (err != OK) {
+            reply_problem(req, err, &why);
+            return;
+        }
+        state->written++;
+    }
+    req->timed_from_ms = clock_mono_ms();
+    read_first_messages(req, state);
+}
+
+/* Starts the reads for the next items, or ends the reply. */
+static void read_first_messages(struct request *req, struct channels_state *state)
+{
+    uint32_t count = MIN(state->count - state->written, (uint32_t)FIRST_MESSAGES_AT_ONCE);
+    if (count == 0) {
+        send_page(req, state);
+        return;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        struct channel channel = state->items[state->written + i].rank.channel;
+        uint32_t slot = channel_slot(channel, node_slot_count(http_node(req->http)));
+        state->queries[i] = (struct msg_query){.kind = MSG_QUERY_PAGE, .page = {.channel = channel, .limit = 1}};
+        request_prepare_read(req, &state->calls[i], slot, state->scan.consistency);
+        state->calls[i].read.queries = &state->queries[i];
+        state->calls[i].read.queries_count = 1;
+    }
+    request_wait_calls(req, state->calls, count, first_messages_read);
+}
+
+static void finish(struct request *req)
+{
+    struct channels_state *state = req->state;
+    trim(req, state);
+    buf_append_string(&req->out, "{\"channels\":[");
+    if (state->has_first_message) {
+        state->calls = arena_alloc(&req->arena, FIRST_MESSAGES_AT_ONCE * sizeof(*state->calls));
+        state->queries = arena_alloc(&req->arena, FIRST_MESSAGES_AT_ONCE * sizeof(*state->queries));
+        read_first_messages(req, state);
+        return;
+    }
+    for (uint32_t i = 0; i < state->count; i++) {
+        jwrite_comma(&req->out);
+        buf_append_bytes(&req->out, state->items[i].json);
+    }
+    send_page(req, state);
 }
 
 static enum err read_cursor(struct request *req, struct channels_state *state, struct why *why)
@@ -337,6 +428,8 @@ static enum err read_query(struct request *req, struct channels_state *state, st
         err = query_number(&req->query, "channel_type", 0, UINT8_MAX, &type, why);
     if (err == OK)
         err = query_number(&req->query, "slot", 0, slots - 1, &slot, why);
+    if (err == OK)
+        err = query_bool(&req->query, "include_first_message", &state->has_first_message, why);
     if (err == OK)
         err = read_order(req, state, why);
     if (err != OK)

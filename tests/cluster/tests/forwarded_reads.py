@@ -114,7 +114,7 @@ def every_read(slot, last, delete_id):
              PATH + "/messages?client_msg_no=m7&from_uid=u1", PATH + "/messages?client_msg_no=none", PATH,
              channel_path((2, "nobody")), PATH + "/deletes", PATH + "/deletes?limit=1", PATH + "/retention",
              "/v1/channels", f"/v1/channels?slot={slot}", "/v1/channels?channel_prefix=else", "/v1/channels?limit=2",
-             "/v1/channels?channel_prefix=else&order=recent&include_empty=0",
+             "/v1/channels?channel_prefix=else&order=recent&include_empty=0", "/v1/channels?include_first_message=1",
              "/v1/deletes", f"/v1/deletes?slot={slot}", "/v1/deletes?limit=1", f"/v1/deletes/{delete_id}",
              f"/channel/max_message_seq?channel_id={CHANNEL[1]}&channel_type=2&login_uid=u1"]
     return [(path, {}) for path in kinds] + [

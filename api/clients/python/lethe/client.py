@@ -68,6 +68,12 @@ def unchanged(item: Json) -> Json:
     return item
 
 
+def listed_channel(item: Json) -> Json:
+    if "first_message" in item:
+        item["first_message"] = message_of(item["first_message"])
+    return with_name(item)
+
+
 class AsyncClient:
     """A client for asyncio. Tasks, event loops and forked processes can share it.
 
@@ -233,18 +239,27 @@ class AsyncClient:
         return state
 
     def channels(
-        self, prefix: str | None = None, *, recent: bool = False, include_empty: bool = True, limit: int | None = None
+        self,
+        prefix: str | None = None,
+        *,
+        recent: bool = False,
+        include_empty: bool = True,
+        include_first_message: bool = False,
+        limit: int | None = None,
     ) -> AsyncStream[Channel]:
         """Yields the channels whose names begin with `prefix`, by name.
 
         recent: the channel with the latest message comes first.
         include_empty: False leaves out the channels that have no message now.
         Both need a prefix with a part of the id.
+        include_first_message: each channel that is not empty has its `first_message`.
         """
         filters = filter_members(prefix) | {"order": "recent" if recent else "name"}
         if not include_empty:
             filters["include_empty"] = False
-        return self._stream(Pages(self._net, "/v1/channels", "channels", with_name, limit, filters))
+        if include_first_message:
+            filters["include_first_message"] = True
+        return self._stream(Pages(self._net, "/v1/channels", "channels", listed_channel, limit, filters))
 
     def tail(
         self, channel: str, *, after_seq: int | None = None, position: str | None = None, heartbeat: float = 15

@@ -113,6 +113,7 @@ class Channel(TypedDict):
     bytes: int
     last_timestamp: int
     etag: NotRequired[str]  # for `if_match`; not in lists
+    first_message: NotRequired[Message]  # with `include_first_message`
 
 
 class Counts(TypedDict):

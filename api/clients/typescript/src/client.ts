@@ -212,10 +212,13 @@ export class Client {
 
   /** Yields the channels whose names begin with `prefix`, by name. */
   channels(prefix?: string, options: ChannelsOptions = {}): Stream<Channel> {
-    only(options, ["recent", "includeEmpty", "limit"]);
+    only(options, ["recent", "includeEmpty", "includeFirstMessage", "limit"]);
     const filters: Members = { ...filterMembers(prefix), order: options.recent ? "recent" : "name" };
     if (options.includeEmpty === false) filters.include_empty = false;
-    return this.list("/v1/channels", "channels", withName, filters, options);
+    if (options.includeFirstMessage) filters.include_first_message = true;
+    const convert: typeof withName = (item) =>
+      withName(item.first_message ? { ...item, first_message: messageOf(item.first_message) } : item);
+    return this.list("/v1/channels", "channels", convert, filters, options);
   }
 
   /**

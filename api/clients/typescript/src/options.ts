@@ -110,6 +110,8 @@ export interface ChannelsOptions extends ListOptions {
   recent?: boolean;
   /** false leaves out the channels that have no message now. It needs a prefix with a part of the id. */
   includeEmpty?: boolean;
+  /** Each channel that is not empty has its `first_message`. */
+  includeFirstMessage?: boolean;
 }
 
 export interface DeletesOptions extends ListOptions {

@@ -112,6 +112,8 @@ export interface Channel {
   last_timestamp: number;
   /** For `ifMatch`. Not in lists. */
   etag?: string;
+  /** With `includeFirstMessage`. */
+  first_message?: Message;
 }
 
 export interface Counts {
