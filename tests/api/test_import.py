@@ -377,7 +377,8 @@ def test_slack(daemon):
         {"reactions": 2, "profiles": 2, "repetitions": 1, "not objects": 1, "contents of files": 1, "deletes": 2,
          "export lacks": 1}, other_time=1)
     empty = write_files(daemon, "empty", {"channels.json": files["channels.json"], "küche/day.json": [first]})[1]
-    check("no messages" in convert("slack", empty, expect=1).stderr, "nothing was found")
+    done = convert("slack", empty)
+    check(not done.stdout and "converted 0 messages" in done.stderr and "1 other files" in done.stderr, done)
     broken = write_files(daemon, "broken", files | {"D1/2016-04-09.json": "[{"})[1]
     check("D1/2016-04-09.json" in convert("slack", broken, expect=1).stderr, "the file is named")
 
@@ -439,27 +440,37 @@ def test_chatgpt(daemon):
         return {"parent": parent, "message": {"author": {"role": role}, "create_time": after and OLD / 1000 + after,
                                               "content": content or {"content_type": "text", "parts": parts}}}
 
-    def export(name, mapping):
-        talk = {"id": "talk", "title": "Soup", "create_time": OLD / 1000, "mapping": mapping}
-        return write_files(daemon, name, {"user.json": {"id": "user-A"}, "conversations-000.json": [talk]})
-    image = {"asset_pointer": "file-1"}
+    def export(name, mapping, **more):
+        talk = {"id": "talk", "title": "Soup", "create_time": OLD / 1000, "mapping": mapping, "is_starred": True, **more}
+        return write_files(daemon, name, {"user.json": {"id": "user-A"}, "conversations-000.json": [talk], "one.json": talk})
+
+    def parents():
+        return [(one["payload"]["role"], one["payload"].get("parent")) for one in Client(daemon).page(channel)["messages"]]
+    image, channel = {"asset_pointer": "file-1"}, (2, "user-A/talk")
     first = {"a": node("q", "assistant", 2.5, "yes"), "root": {"message": None}, "hidden": node("root", "system", None, ""),
              "rules": node("hidden", "system", None, "be brief"), "q": node("rules", "user", 1, image, "soup?"),
              "code": node("a", "tool", 2, content_type="code", text="1+1", language="python"),
              "loop": node("loop", "user", 1, "x")}
+    first["a"]["message"]["status"] = "in_progress"
     check_conversion(daemon, convert("chatgpt", export("chatgpt", first)[1]), {
-        (1, "talk"): [("user-A", OLD + 1000, "rules", 1, {"text": "be brief", "role": "system"}),
-                      ("user-A", OLD + 1000, "q", 1, {"text": "soup?", "role": "user", "parent": "rules", "extra": {"parts": [image]}}),
-                      ("user-A", OLD + 2500, "a", 1, {"text": "yes", "role": "assistant", "parent": "q"}),
-                      ("user-A", OLD + 2500, "code", 1, {"text": "1+1", "role": "tool", "parent": "a", "kind": "code",
-                                                         "extra": {"language": "python"}})],
-        (1, "titles-user-A"): [("user-A", OLD, "talk", 1, {"text": "Soup", "role": "title", "conversation": "talk"})]},
-        {"empty messages": 1, "ancestors": 1}, other_time=2)
-    Client(daemon).delete(f"{path_of((1, 'talk'))}/messages/4", expect=200)
-    folder, _ = export("later", {"again": node("q", "assistant", 9, "no"), "thanks": node("again", "user", None, "ok")} | first)
+        channel: [("user-A", OLD, "title", 1, {"text": "Soup", "role": "title"}),
+                  ("user-A", OLD, "rules", 1, {"text": "be brief", "role": "system", "parent": "title"}),
+                  ("user-A", OLD + 1000, "q", 1, {"text": "soup?", "role": "user", "parent": "rules", "extra": {"parts": [image]}}),
+                  ("user-A", OLD + 2500, "a", 1, {"text": "yes", "role": "assistant", "parent": "q"}),
+                  ("user-A", OLD + 2500, "code", 1, {"text": "1+1", "role": "tool", "parent": "a", "kind": "code",
+                                                     "extra": {"language": "python"}})]},
+        {"empty messages": 1, "ancestors": 1, "conversations with 'is_starred'": 1, "messages with 'status'": 1}, other_time=2)
+    Client(daemon).delete(f"{path_of(channel)}/messages/5", expect=200)
+    later = {"again": node("q", "assistant", 9, "no"), "thanks": node("again", "user", None, "ok")} | first
+    folder, _ = export("later", later, current_node="a")
     lines = convert("chatgpt", f"{folder}/conversations-000.json").stdout
-    equal(load(daemon, lines, expect=1)[0], {"stored": 2, "other_time": 1, "duplicates": 4, "deleted": 1})
-    equal([one["payload"].get("parent") for one in Client(daemon).page((1, "talk"))["messages"]], [None, "rules", "q", "q", "again"])
+    equal(convert("chatgpt", f"{folder}/one.json").stdout, lines, "a conversation that is not in an array")
+    check("must be a conversation" in convert("chatgpt", f"{folder}/user.json", expect=1).stderr, "another object")
+    equal(load(daemon, lines, expect=1)[0], {"stored": 3, "other_time": 1, "duplicates": 4, "deleted": 1})
+    equal(parents()[3:], [("assistant", "q"), ("assistant", "q"), ("user", "again"), ("choice", "a")])
+    last, _ = export("last", later | {"more": node("thanks", "assistant", 12, "well")}, current_node="more")
+    load(daemon, convert("chatgpt", last).stdout, expect=1)
+    equal(parents()[7:], [("assistant", "thanks"), ("choice", "more")], "a later export has chosen another branch")
     os.remove(f"{folder}/user.json")
     check("--owner" in convert("chatgpt", folder, expect=1).stderr, "the owner is unknown")
     equal(convert("chatgpt", folder, "--owner", "user-A").stdout, lines)
