@@ -27,8 +27,8 @@ bench-prosody: all ## compare that module with Prosody's own storage and its SQL
 	$(Q)BUILD=$(BUILD) $(PYTHON) scripts/bench/prosody.py $(ARGS)
 
 .PHONY: assistant assistant-check
-assistant: ## run the example assistant on localhost:8000; it needs a node (make run)
-	$(Q)scripts/client-python docs/examples/assistant/server.py
+assistant: all ## run the example assistant on localhost:8000, with a node unless one runs
+	$(Q)BUILD=$(BUILD) scripts/with-node scripts/client-python docs/examples/assistant/server.py
 
-assistant-check: $(BUILD)/bin/lethed ## test the example assistant in headless Chromium
-	$(Q)$(RUN_SUITE).clients.assistant
+assistant-check: all ## test the example assistant, over HTTP and in headless Chromium (T=name)
+	$(Q)$(RUN_SUITE).clients.assistant $(T)

@@ -1,109 +1,190 @@
 # SPDX-License-Identifier: Apache-2.0
-"""An assistant whose history is in Lethe; see docs/guides/assistant.md. Environment: LETHE_SERVER, LETHE_TOKEN, PORT."""
-import contextlib
-import http.server
+"""An assistant whose history is in Lethe. This file has the routes and the login; README.md describes the others."""
 import json
+import logging
+import mimetypes
 import os
 import pathlib
 import re
 import secrets
-import threading
-import time
+import signal
+import sys
+from collections.abc import Callable, Iterable
 
-from lethe import Client, Conflict, Denied, LetheError
+from lethe import Conflict, Held, Invalid, LetheError, NotFound
 
-lethe = Client(os.environ.get("LETHE_SERVER", "localhost:5001"), token=os.environ.get("LETHE_TOKEN"))
+import accounts
+import answers
+import conversations
+import events
+from conversations import Conversation, Refused
+from web import QuietHandler, Reply, Request, Server, json_reply, stream_reply
+
+PAGE_FILES = {path.name: path for path in pathlib.Path(__file__).with_name("page").iterdir()}
+
+log = logging.getLogger("assistant")
 
 
-def model(turns):
-    """Replace this function. It takes [{"role", "text"}], and yields the parts of an answer."""
-    for word in f"I am not a model. You wrote: {turns[-1]['text']}".split():
-        time.sleep(0.2)
-        yield word + " "
+# The login. Replace these two functions: here each browser is an account, and its id is its password.
 
 
-def answer(user, talk, draft, turns):
-    """Everything is sent as the user, so erasing the user removes it."""
+def user_of(request: Request) -> str | None:
+    """Returns the id of the user. It must have no "/". It stays in Lethe after an erasure, so let it be random."""
+    found = re.search(r"(?:^|; *)user=([0-9a-f]{32})(?:;|$)", request.header("Cookie"))
+    return found[1] if found else None
+
+
+def login_headers(request: Request, user: str | None) -> dict[str, str]:
+    """Renews the login of a user, or begins a new account."""
+    cookie = f"user={user or secrets.token_hex(16)}; HttpOnly; SameSite=Lax; Path=/; Max-Age=31536000"
+    is_https = request.header("X-Forwarded-Proto") == "https"
+    return {"Set-Cookie": cookie + "; Secure" if is_https else cookie}
+
+
+# The routes
+
+
+def get_titles(request: Request, user: str) -> Reply:
+    entries, cursor = conversations.recent(user, request.query.get("cursor"))
+    return json_reply(entries, headers={"Next-Cursor": cursor} if cursor else {})
+
+
+def get_events(request: Request, user: str) -> Reply:
+    found = events.follow(conversation_of(request, user))
+    return stream_reply((f"data: {json.dumps(event)}\n\n" if event else ":\n\n" for event in found), "text/event-stream")
+
+
+def post_ask(request: Request, user: str) -> Reply:
+    answers.ask(conversation_of(request, user), key_of(request), request.text(), request.query.get("parent"))
+    return json_reply({})
+
+
+def post_regenerate(request: Request, user: str) -> Reply:
+    answers.regenerate(conversation_of(request, user), key_of(request), request.query.get("question"))
+    return json_reply({})
+
+
+def post_stop(request: Request, user: str) -> Reply:
+    answers.stop(conversation_of(request, user), "stopped")
+    return json_reply({})
+
+
+def post_choose(request: Request, user: str) -> Reply:
+    conversation_of(request, user).choose(request.query.get("turn", ""))
+    return json_reply({})
+
+
+def post_rename(request: Request, user: str) -> Reply:
+    return json_reply({"title": conversation_of(request, user).rename(request.text())})
+
+
+def delete_conversation(request: Request, user: str) -> Reply:
+    conversation_of(request, user).delete()
+    return json_reply({})
+
+
+def get_account(request: Request, user: str) -> Reply:
+    return json_reply({"id": user})
+
+
+def get_export(request: Request, user: str) -> Reply:
+    headers = {"Content-Disposition": 'attachment; filename="my-data.json"'}
+    return stream_reply(accounts.export(user), "application/json", headers)
+
+
+def delete_account(request: Request, user: str) -> Reply:
+    return json_reply(accounts.erase(user))
+
+
+def get_erasure(request: Request, user: str) -> Reply:
+    return json_reply(accounts.erasure(user, request.name))
+
+
+def post_logout(request: Request, user: str) -> Reply:
+    return json_reply({}, headers=login_headers(request, None))
+
+
+ROUTES: dict[str, Callable[[Request, str], Reply]] = {
+    "GET titles": get_titles,  # ?cursor=
+    "GET events": get_events,  # /NAME
+    "POST ask": post_ask,  # /NAME?key=&parent=, with the question as the body
+    "POST regenerate": post_regenerate,  # /NAME?key=&question=
+    "POST stop": post_stop,  # /NAME
+    "POST choose": post_choose,  # /NAME?turn=
+    "POST rename": post_rename,  # /NAME, with the title as the body
+    "DELETE conversation": delete_conversation,  # /NAME
+    "GET account": get_account,
+    "GET export": get_export,
+    "DELETE account": delete_account,
+    "GET erasure": get_erasure,  # /JOB
+    "POST logout": post_logout,
+}
+
+
+def conversation_of(request: Request, user: str) -> Conversation:
+    if not re.fullmatch(r"[^\x00-\x1f]{1,128}", request.name):
+        raise Refused(404, "There is no such conversation.")
+    return Conversation(user, request.name)
+
+
+def key_of(request: Request) -> str:
+    """The page chooses a key for each question, and sends it again if it repeats the request."""
+    key = request.query.get("key") or secrets.token_hex(16)
+    if not re.fullmatch(r"[0-9A-Za-z]{1,64}", key):
+        raise Refused(400, "'key' must have 1 to 64 letters and digits.")
+    return key
+
+
+def serve(request: Request) -> Reply:
+    user = user_of(request)
+    file = PAGE_FILES.get(request.action or "index.html")
+    if request.method == "GET" and file:
+        headers = {} if request.action else login_headers(request, user)
+        return Reply([file.read_bytes()], f"{mimetypes.guess_type(file)[0]}; charset=utf-8", headers=headers)
+    route = ROUTES.get(f"{request.method} {request.action}")
+    if not route:
+        raise Refused(404, "There is no such page.")
+    if not user:
+        raise Refused(401, "You are not logged in. Reload the page.")
+    if request.method != "GET" and request.header("Sec-Fetch-Site") not in ("", "same-origin"):
+        raise Refused(403, "The request comes from another site.")
+    return route(request, user)
+
+
+def refusal_of(error: LetheError) -> Refused:
+    """Says what an error of Lethe means for the user."""
+    if isinstance(error, Held):
+        return Refused(423, "We are legally required to keep this conversation as it is for now.")
+    if error.code == "user_blocked":
+        return Refused(403, "This account was deleted.")
+    if isinstance(error, Conflict):
+        return Refused(409, "The conversation was changed or deleted meanwhile.")
+    if isinstance(error, NotFound):
+        return Refused(404, "This no longer exists.")
+    log.error("Lethe has failed or refused a request: %s", error)
+    if isinstance(error, Invalid):
+        return Refused(400, "The request is not valid.")
+    return Refused(502, "Your conversations cannot be reached right now. Try again in a moment.")
+
+
+def application(environ: dict, start_response: Callable) -> Iterable[bytes]:
+    """The entry for a WSGI server. Each open page takes one of its threads."""
     try:
-        text = ""
-        for part in model(turns):
-            lethe.send(draft, part, from_uid=user, ttl=600, unless_empty=True)
-            text += part
-        lethe.send(talk, {"role": "assistant", "text": text}, from_uid=user, unless_empty=True)
-    except (Conflict, Denied):
-        pass  # the conversation or the account was deleted
-    finally:  # also if the model fails, because the page accepts no question while there is a draft
-        lethe.clear(draft)
+        reply = serve(Request(environ))
+    except (Refused, LetheError) as error:
+        refusal = error if isinstance(error, Refused) else refusal_of(error)
+        reply = json_reply({"error": str(refusal)}, refusal.status)
+    return reply.send(start_response)
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
-    def reply(self, body, kind="application/json", status=200, cookie=None):
-        self.send_response(status)
-        self.send_header("Content-Type", kind)
-        self.send_header("Cache-Control", "no-store")
-        if cookie:
-            self.send_header("Set-Cookie", f"user={cookie}; HttpOnly; SameSite=Strict; Path=/; Max-Age=31536000")
-        self.end_headers()
-        self.wfile.write(body if isinstance(body, bytes) else json.dumps(body).encode())
-
-    def serve(self):
-        found = re.search(r"\buser=([0-9a-f]{32})", self.headers.get("Cookie", ""))  # replace this with your login
-        user = found[1] if found else secrets.token_hex(16)
-        action, _, name = self.path[1:].partition("/")
-        titles, talk, draft = f"1/{user}", f"2/{user}/{name}", f"3/{user}/{name}"
-        route = f"{self.command} {action}"
-        if route == "GET ":
-            self.reply(pathlib.Path(__file__).with_name("index.html").read_bytes(), "text/html; charset=utf-8", cookie=user)
-        elif not found:
-            self.reply({}, status=401)
-        elif route == "GET titles":
-            self.reply([one["payload"] for one in lethe.history(titles, newest_first=True)])
-        elif route == "GET events":
-            self.reply(b"", "text/event-stream")
-            cache, wait = {}, 0
-            while True:
-                lethe.sync(cache, [talk, draft], newest=10000, wait=wait)
-                turns, parts = ([one["payload"] for one in cache[key]["messages"]] for key in (talk, draft))
-                self.wfile.write(b"data: %s\n\n" % json.dumps({"turns": turns, "draft": parts}).encode())
-                wait = 15
-        elif route in ("POST ask", "POST regenerate"):
-            text = self.rfile.read(min(int(self.headers.get("Content-Length", 0)), 100000)).decode(errors="replace")
-            history = list(lethe.history(talk))
-            turns = [one["payload"] for one in history]
-            if action == "ask":
-                turns.append({"role": "user", "text": text})
-                if not history:
-                    lethe.send(titles, {"id": name, "title": text[:40]}, from_uid=user)
-                lethe.send(talk, turns[-1], from_uid=user)
-            elif turns and turns[-1]["role"] == "assistant":
-                lethe.delete(talk, history[-1]["message_seq"])
-                turns.pop()
-            if turns:
-                lethe.send(draft, "", from_uid=user, ttl=600)
-                threading.Thread(target=answer, args=(user, talk, draft, turns), daemon=True).start()
-            self.reply({})
-        elif route == "DELETE conversation":
-            lethe.clear(talk)
-            lethe.clear(draft)
-            if seqs := [one["message_seq"] for one in lethe.history(titles) if one["payload"]["id"] == name]:
-                lethe.delete(titles, seqs)
-            self.reply({})
-        elif route == "DELETE account":  # block refuses the rest of an answer that is still growing
-            self.reply(lethe.erase(user, block=True, forget_channels=True), cookie=secrets.token_hex(16))
-        else:
-            self.reply({}, status=404)
-
-    def do_GET(self):
-        with contextlib.suppress(ConnectionError):  # the browser has left
-            try:
-                self.serve()
-            except LetheError as error:
-                self.reply({"error": str(error)}, status=502)
-
-    do_POST = do_DELETE = do_GET
+def main() -> None:
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: sys.exit())
+    with Server(("127.0.0.1", int(os.environ.get("PORT", 8000))), QuietHandler) as server:
+        server.set_app(application)
+        print(f"open http://localhost:{server.server_port}", flush=True)
+        server.serve_forever()
 
 
 if __name__ == "__main__":
-    with http.server.ThreadingHTTPServer(("127.0.0.1", int(os.environ.get("PORT", 8000))), Handler) as server:
-        print(f"open http://localhost:{server.server_port}", flush=True)
-        server.serve_forever()
+    main()

@@ -1,0 +1,167 @@
+# SPDX-License-Identifier: Apache-2.0
+"""How a conversation is stored. The server keeps nothing itself, so any number of its processes can run.
+
+The channel 2/USER/NAME has the conversation. The id of a message is its client_msg_no.
+
+    {"role": "title", "text"}                            the first message; a rename edits it
+    {"role": "user" or "assistant", "text", "parent"}    a turn. Turns with the same parent begin branches
+    {"role": "choice", "parent"}                         the user has switched to the branch that ends there
+
+The last turn or choice decides which branch is shown. An answer that is incomplete has an "ending": "stopped",
+"interrupted" or "failed". scripts/convert-export writes the same messages for ChatGPT.
+
+The channel 3/USER/NAME has the draft: the parts of the answer that is growing (answers.py).
+
+Everything is sent as the user, also the answers. They quote the user, and an erasure selects by sender.
+"""
+import dataclasses
+import os
+from collections.abc import Iterable
+
+from lethe import Client, Message
+
+lethe = Client(os.environ.get("LETHE_SERVER", "localhost:5001"), token=os.environ.get("LETHE_TOKEN"))
+
+ROOT = ""  # the parent of a first question
+TITLE_CHARACTERS = 80
+SIDEBAR_PAGE = 20
+
+
+class Refused(Exception):
+    """A request that cannot be served. The text is for the user."""
+
+    def __init__(self, status: int, text: str) -> None:
+        super().__init__(text)
+        self.status = status
+
+
+class Tree:
+    """The title and the turns that the messages of a conversation describe."""
+
+    def __init__(self, messages: Iterable[Message]) -> None:
+        self.title = ""
+        self.turns: dict[str, dict] = {}  # by id, each after its parent
+        self.current = ROOT  # the last turn of the branch that is shown
+        # The nearest turn at or above each message. An import also has messages that are not shown, such as tool calls.
+        nearest = {ROOT: ROOT}
+        for message in messages:
+            key, payload = message["client_msg_no"], message["payload"]
+            if key in nearest:
+                continue
+            parent = nearest.get(payload.get("parent"), self.current)
+            if payload.get("role") == "title":
+                self.title = title_of(payload["text"])
+            if is_turn(payload):
+                self.turns[key] = turn_of(key, parent, payload)
+            self.current = nearest[key] = key if key in self.turns else parent
+
+    def find(self, key: str) -> dict:
+        if key not in self.turns:
+            raise Refused(404, "This message no longer exists.")
+        return self.turns[key]
+
+    def branch(self, key: str) -> list[dict]:
+        """Returns the turns from the first question to this one."""
+        turns = []
+        while key != ROOT:
+            turns.append(self.find(key))
+            key = turns[-1]["parent"]
+        return turns[::-1]
+
+    def newest_below(self, key: str) -> str:
+        """Returns the newest turn of all branches that pass through this one."""
+        below, newest = {key}, self.find(key)
+        for turn in self.turns.values():
+            if turn["parent"] in below:
+                below.add(turn["id"])
+                newest = turn
+        return newest["id"]
+
+
+def is_turn(payload: dict) -> bool:
+    if payload.get("role") not in ("user", "assistant") or "recipient" in payload:
+        return False
+    return bool(payload["text"] or "ending" in payload or files_of(payload))
+
+
+def turn_of(key: str, parent: str, payload: dict) -> dict:
+    """Returns a turn as the page gets it."""
+    turn = {"id": key, "parent": parent, "role": payload["role"], "text": payload["text"]}
+    if "ending" in payload:
+        turn["ending"] = payload["ending"]
+    if files := files_of(payload):
+        turn["files"] = files
+    return turn
+
+
+def files_of(payload: dict) -> list[str]:
+    """An import has the names of files, but not their contents."""
+    has_media = "parts" in payload.get("extra", {})
+    return payload.get("files") or (["Image or recording"] if has_media else [])
+
+
+def title_of(text: str) -> str:
+    return " ".join(text.split())[:TITLE_CHARACTERS] or "Untitled"
+
+
+@dataclasses.dataclass(frozen=True)
+class Conversation:
+    user: str
+    name: str
+
+    @property
+    def channel(self) -> str:
+        return f"2/{self.user}/{self.name}"
+
+    @property
+    def draft_channel(self) -> str:
+        return f"3/{self.user}/{self.name}"
+
+    def read(self) -> Tree:
+        return Tree(lethe.history(self.channel))
+
+    def begin(self, key: str, question: dict) -> None:
+        """Stores the title and the first question, both or none."""
+        title = {"role": "title", "text": title_of(question["text"])}
+        messages = [
+            {"payload": title, "from_uid": self.user, "client_msg_no": f"{key}-title"},
+            {"payload": question, "from_uid": self.user, "client_msg_no": key},
+        ]
+        lethe.batch(self.channel, messages)
+
+    def append(self, payload: dict, key: str | None = None) -> None:
+        """Stores a message once. Raises Conflict if the conversation was deleted, so that nothing late revives it."""
+        lethe.send(self.channel, payload, from_uid=self.user, client_msg_no=key, unless_empty=True)
+
+    def choose(self, key: str) -> None:
+        self.append({"role": "choice", "parent": self.read().newest_below(key)})
+
+    def rename(self, text: str) -> str:
+        first = next(lethe.history(self.channel, after_seq=0, limit=1), None)
+        if not first or first["payload"].get("role") != "title":
+            raise Refused(404, "This conversation no longer exists.")
+        title = first["payload"] | {"text": title_of(text)}
+        lethe.edit(self.channel, first["message_seq"], title, expected_version=first["version"])
+        return title["text"]
+
+    def delete(self) -> None:
+        for channel in (self.channel, self.draft_channel):
+            while lethe.channel(channel)["message_count"]:  # `clear` leaves what an answer adds meanwhile
+                lethe.clear(channel)
+
+
+def recent(user: str, cursor: str | None) -> tuple[list[dict], str | None]:
+    """Returns a page of the sidebar and the cursor of the next one, with one request."""
+    prefix = f"{user}/"
+    query = {"channel_type": 2, "channel_prefix": prefix, "order": "recent", "limit": SIDEBAR_PAGE, "cursor": cursor}
+    page = lethe.request("GET", "/v1/channels", query=query | {"include_empty": False, "include_first_message": True})
+    entries = [
+        {
+            "id": one["channel_id"].removeprefix(prefix),
+            "title": title_of(one["first_message"]["payload"]["text"]),
+            "time": one["last_timestamp"],
+        }
+        for one in page["channels"]
+        if "first_message" in one
+    ]
+    return entries, page["next_cursor"]

@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+// "Your data": the export, and the erasure with its progress. The browser keeps the job and its salt until the user
+// has seen the result, so both outlast a reload and a restart of the server.
+import { $, action, call, confirmIn, sleep } from "./common.js";
+
+const json = async (method, path) => (await call(method, path)).json();
+const items = (count) => `${count.toLocaleString("en")} ${count === 1 ? "item" : "items"}`;
+const download = (text) => URL.createObjectURL(new Blob([text]));
+
+/** Returns the heading and the text for a report of accounts.erasure. */
+function describe({ state, deleted, held }) {
+  switch (state) {
+    case "deleting":
+      return ["Deleting your conversations…", `${items(deleted)} deleted so far.`];
+    case "purging":
+      return ["Removing the last traces…", `${items(deleted)} deleted. Each server must now clear its files. You can close this page and return later.`];
+    case "erased":
+      return ["Your account is erased", `We erased your questions, answers and titles: ${items(deleted)}. Every server has confirmed that its files no longer have them. Older backups can have them until they expire.`];
+    case "held":
+      return ["Your account is closed, but not all is erased", `We deleted ${items(deleted)}. We are legally required to keep ${items(held)} for now, so there is no certificate yet. To ask about this, give us the account id below.`];
+    default:
+      return ["The erasure has not finished", `It stopped after ${items(deleted)}. Others may remain.`];
+  }
+}
+
+function show(report, salt) {
+  const isRunning = ["deleting", "purging"].includes(report.state);
+  [$("result-title").textContent, $("result-text").textContent] = describe(report);
+  $("progress").hidden = !isRunning;
+  if (report.state === "deleting") $("progress").value = report.progress;
+  else $("progress").removeAttribute("value");
+  $("proof").hidden = !report.certificate;
+  if (report.certificate) {
+    $("certificate").href = download(report.certificate);
+    $("salt").href = download(`${salt}\n`);
+  }
+  $("erase-again").hidden = report.state !== "failed";
+  $("done").hidden = isRunning || report.state === "failed";
+  if (!$("result").open) $("result").showModal();
+  return isRunning;
+}
+
+/** Follows the erasure that this browser has begun, if there is one. */
+export async function followErasure() {
+  if (!localStorage.erasure) return;
+  const { account, job_id, salt } = JSON.parse(localStorage.erasure);
+  $("result-account").textContent = account;
+  let isRunning = show({ state: "deleting", progress: 0, deleted: 0 }, salt);
+  while (isRunning) {
+    try {
+      isRunning = show(await json("GET", `erasure/${job_id}`), salt);
+    } catch (error) {
+      if (error.status === 404) return forgetErasure(error);
+      $("result-text").textContent = "The server cannot be reached. The erasure continues.";
+    }
+    if (isRunning) await sleep(500);
+  }
+}
+
+/** The job is too old, or belongs to another login. */
+function forgetErasure(error) {
+  localStorage.removeItem("erasure");
+  $("result").close();
+  throw error;
+}
+
+async function erase() {
+  const { id } = await json("GET", "account");
+  localStorage.erasure = JSON.stringify({ account: id, ...(await json("DELETE", "account")) });
+  await followErasure();
+}
+
+$("account").onclick = action(async () => {
+  $("account-id").textContent = (await json("GET", "account")).id;
+  if ((await confirmIn($("account-dialog"))) && (await confirmIn($("erase-dialog")))) await erase();
+});
+
+$("result").oncancel = (event) => event.preventDefault();
+$("erase-again").onclick = action(erase);
+$("done").onclick = action(async () => {
+  await call("POST", "logout");
+  localStorage.removeItem("erasure");
+  location.replace(location.pathname);
+});
