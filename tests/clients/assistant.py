@@ -103,7 +103,7 @@ class User:
     def erase(self):
         job = self.ask("DELETE", "/account").json["job_id"]
         User(self.site).ask("GET", f"/erasure/{job}", expect=404)
-        wait_until(lambda: self.ask("GET", f"/erasure/{job}").json["state"] not in ("deleting", "purging"), PATIENCE, "the erasure")
+        wait_until(lambda: self.ask("GET", f"/erasure/{job}").json["state"] != "running", PATIENCE, "the erasure")
         return self.ask("GET", f"/erasure/{job}").json
 
 
@@ -213,6 +213,9 @@ def test_only_what_is_new_is_sent(site):
     call.put(END)
     page.until(lambda: not page.last["answering"])
     check(page.bytes - before < 10000, page.bytes - before)
+    user.ask("POST", "/ask/talk", "without end")
+    site.say("z" * 100000, "z" * 100000)
+    page.until(lambda: page.branch()[-1] == "z" * 100000 + "[failed]")
 
 
 def test_a_sidebar_of_many(site):
@@ -225,13 +228,18 @@ def test_a_sidebar_of_many(site):
         lines = site.node.ask("GET", "/metrics").body.decode().splitlines()
         return sum(float(line.split()[-1]) for line in lines if line.startswith("lethe_http_requests_total")
                    and '"metrics"' not in line and '"sync"' not in line)
-    before = requests()
-    first = user.ask("GET", "/titles")
-    equal(requests() - before, 1)
+
+    def first_page():
+        before = requests()
+        reply = user.ask("GET", "/titles")
+        equal(requests() - before, 1)
+        return reply
+    first = retry(first_page, PATIENCE, "one request, once the answers of other tests have ended")
     check(len(first.body) < 3000, len(first.body))
     second = user.ask("GET", f"/titles?cursor={first.headers['Next-Cursor']}")
     equal([int(one["id"]) for one in first.json + second.json], list(range(999, 959, -1)))
     User(site).ask("GET", f"/titles?cursor={first.headers['Next-Cursor']}", expect=400)
+    return f"20 of 1,000 conversations: 1 request, {len(first.body)} bytes"
 
 
 def chatgpt(name, title, when, current, messages):
@@ -263,7 +271,7 @@ def test_imported_conversations(site):
 
 
 def test_a_legal_hold(site):
-    """The parts of answers stay in their channel, and the conversation goes on."""
+    """The parts of answers stay in their channel, and the conversation continues."""
     user = User(site)
     site.node.ask("PUT", "/v1/admin/holds/case", {"channel_prefix": f"{user.id}/held", "reason": "a test"}, expect=200)
     for name in "free", "held":
@@ -319,7 +327,8 @@ SOUP = """A **red lentil soup** takes about 25 minutes.
 
 It keeps for three days, and is even better on the second."""
 TITLES = ["A week in Lisbon by train", "Why is my query slow?", "Letter to the landlord", "Explain Raft to a beginner",
-          "Birthday ideas for a six-year-old", "Which bicycle for commuting?", "Plants for a dark balcony"]
+          "Birthday ideas for a six-year-old", "Which bicycle for commuting?", "Plants for a dark balcony",
+          "A cover letter, second try", "How do tides work?", "Names for a grey cat", "Packing list for the Alps", "Chess openings"]
 
 
 def test_in_a_browser(site):
@@ -329,7 +338,7 @@ def test_in_a_browser(site):
         browser, secret = Browser(stack, 1100, 680), secrets.token_hex(12)
         browser.go(types.SimpleNamespace(address=f"localhost:{site.port}"), "/")
         owner = browser.call("GET", "/cookie/user")["value"]
-        import_chatgpt(site, owner, [chatgpt(f"c{at}", TITLES[at % 7], int(time.time()) - 60 - 6000 * at**2, "q", [("q", None, "user", secret)])
+        import_chatgpt(site, owner, [chatgpt(f"c{at}", TITLES[at % len(TITLES)], int(time.time()) - 60 - 6000 * at**2, "q", [("q", None, "user", secret)])
                                      for at in range(25)])
 
         def click(selector):
@@ -407,7 +416,16 @@ def test_in_a_browser(site):
         browser.shot("assistant-erased")
         equal(site.found(secret), {}, "texts in the files")
         click("#done")
-        wait_until(lambda: browser.call("GET", "/cookie/user")["value"] != owner, PATIENCE, "a new account")
+
+        soon(browser, "a new page", "return !document.querySelector('#result').open && !document.querySelector('#welcome').hidden")
+        new_owner = browser.call("GET", "/cookie/user")["value"]
+        check(new_owner != owner, "a new account")
+        import_chatgpt(site, new_owner, [chatgpt(name, name, 1700000000, "q", [("q", None, "user", "hello")]) for name in ("free", "held")])
+        site.node.ask("PUT", "/v1/admin/holds/other", {"channel_prefix": f"{new_owner}/held", "reason": "a test"}, expect=200)
+        for selector in "#menu", "#account", "#erase", "#erase-dialog .danger":
+            click(selector)
+        shows(browser, "#result", "not all is erased", "deleted 2 items", "keep 2 items")
+        browser.shot("assistant-held")
         equal(browser.complaints(), [])
 
 

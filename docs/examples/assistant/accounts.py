@@ -33,7 +33,7 @@ def erase(user: str) -> dict:
 
 
 def erasure(user: str, job_id: str) -> dict:
-    """Returns the progress of an erasure. Its `state` is deleting, purging, erased, held or failed."""
+    """Returns the progress of an erasure. Its `state` is running, erased, held or failed."""
     job = lethe.job(job_id)
     if job.get("from_uid") != user:  # a job keeps the name of a blocked user
         raise Refused(404, "This account has no such erasure.")
@@ -45,4 +45,4 @@ def erasure(user: str, job_id: str) -> dict:
     if job["state"] == "done":
         with contextlib.suppress(Conflict):  # a node still has the texts in its files
             return report | {"state": "erased", "certificate": lethe.job_certificate(job_id)}
-    return report | {"state": "purging" if job["progress"] == 1 else "deleting"}
+    return report | {"state": "running"}

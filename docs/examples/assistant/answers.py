@@ -29,6 +29,8 @@ HEARTBEAT = 3
 LEASE = 15  # the clocks of this machine and of Lethe must differ by much less
 DRAFT_TTL = 12 * 3600  # for a dead draft that no one opens
 
+ANSWER_CHARACTERS = 150_000  # so that a turn fits into a message of 1 MiB
+
 log = logging.getLogger("assistant")
 is_exiting = threading.Event()
 
@@ -183,14 +185,16 @@ class Writer(threading.Thread):
 
     def run_model(self) -> None:
         try:
-            has_text = False
+            length = 0
             with contextlib.closing(model.generate(self.turns)) as words:
                 for word in words:
                     if self.is_over.is_set():
                         return
+                    length += len(word)
+                    if length > ANSWER_CHARACTERS:
+                        raise OverflowError("the answer is too long")
                     self.words.put(word)
-                    has_text = has_text or bool(word)
-            self.ending = None if has_text else "failed"
+            self.ending = None if length else "failed"
         except Exception as error:  # its text may quote the user, and no erasure reaches a log
             status = getattr(getattr(error, "response", None), "status_code", "")
             log.error("the model has failed: %s %s", type(error).__name__, status)

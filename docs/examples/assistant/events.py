@@ -7,9 +7,10 @@
     answering         {"id", "parent"} of the answer that is growing, or null
     draft             the new parts of that answer; all of them if its id is new
 """
+import contextlib
 from collections.abc import Iterator
 
-from lethe import messages_of
+from lethe import Denied, messages_of
 
 import answers
 from conversations import Conversation, Tree, lethe
@@ -29,7 +30,8 @@ def follow(conversation: Conversation) -> Iterator[dict | None]:
             if draft and draft.question not in tree.turns:
                 draft = None  # its question is on the way, or was deleted
             if draft and draft.is_abandoned:
-                answers.stop(conversation, "interrupted")
+                with contextlib.suppress(Denied):  # the account was deleted, and a legal hold keeps the draft
+                    answers.stop(conversation, "interrupted")
             yield page.update(tree, draft)
 
 

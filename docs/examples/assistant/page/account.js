@@ -2,6 +2,7 @@
 // "Your data": the export, and the erasure with its progress. The browser keeps the job and its salt until the user
 // has seen the result, so both outlast a reload and a restart of the server.
 import { $, action, call, confirmIn, sleep } from "./common.js";
+import * as sidebar from "./sidebar.js";
 
 const json = async (method, path) => (await call(method, path)).json();
 const items = (count) => `${count.toLocaleString("en")} ${count === 1 ? "item" : "items"}`;
@@ -10,24 +11,33 @@ const download = (text) => URL.createObjectURL(new Blob([text]));
 /** Returns the heading and the text for a report of accounts.erasure. */
 function describe({ state, deleted, held }) {
   switch (state) {
-    case "deleting":
-      return ["Deleting your conversations…", `${items(deleted)} deleted so far.`];
-    case "purging":
-      return ["Removing the last traces…", `${items(deleted)} deleted. Each server must now clear its files. You can close this page and return later.`];
+    case "running":
+      return [
+        "Erasing your account…",
+        `${items(deleted)} deleted so far. Each server also clears its files. You can close this page and return later.`,
+      ];
     case "erased":
-      return ["Your account is erased", `We erased your questions, answers and titles: ${items(deleted)}. Every server has confirmed that its files no longer have them. Older backups can have them until they expire.`];
+      return [
+        "Your account is erased",
+        `We erased your questions, answers and titles: ${items(deleted)}. Every server has confirmed that its files ` +
+          "no longer have them. Older backups can have them until they expire.",
+      ];
     case "held":
-      return ["Your account is closed, but not all is erased", `We deleted ${items(deleted)}. We are legally required to keep ${items(held)} for now, so there is no certificate yet. To ask about this, give us the account id below.`];
+      return [
+        "Your account is closed, but not all is erased",
+        `We deleted ${items(deleted)}. We are legally required to keep ${held ? items(held) : "some records"} for now, ` +
+          "so there is no certificate yet. To ask about this, give us the id of your account.",
+      ];
     default:
       return ["The erasure has not finished", `It stopped after ${items(deleted)}. Others may remain.`];
   }
 }
 
 function show(report, salt) {
-  const isRunning = ["deleting", "purging"].includes(report.state);
+  const isRunning = report.state === "running";
   [$("result-title").textContent, $("result-text").textContent] = describe(report);
   $("progress").hidden = !isRunning;
-  if (report.state === "deleting") $("progress").value = report.progress;
+  if (report.progress > 0) $("progress").value = report.progress;
   else $("progress").removeAttribute("value");
   $("proof").hidden = !report.certificate;
   if (report.certificate) {
@@ -45,7 +55,7 @@ export async function followErasure() {
   if (!localStorage.erasure) return;
   const { account, job_id, salt } = JSON.parse(localStorage.erasure);
   $("result-account").textContent = account;
-  let isRunning = show({ state: "deleting", progress: 0, deleted: 0 }, salt);
+  let isRunning = show({ state: "running", progress: 0, deleted: 0 }, salt);
   while (isRunning) {
     try {
       isRunning = show(await json("GET", `erasure/${job_id}`), salt);
@@ -55,6 +65,7 @@ export async function followErasure() {
     }
     if (isRunning) await sleep(500);
   }
+  await sidebar.refresh();
 }
 
 /** The job is too old, or belongs to another login. */

@@ -15,6 +15,7 @@ async function load(query, kept) {
   entries = [...kept, ...page];
   cursor = reply.headers.get("Next-Cursor");
   render();
+  if (!kept.length) $("titles").parentElement.scrollTop = 0;
 }
 
 export const refresh = () => load({}, []);
