@@ -74,6 +74,8 @@ def test_first_messages(daemon):
         found = pages(f"include_first_message=true&order={order}&limit=30")
         check(sorted(sum(found, [])) == list(wanted.items()), "each channel once, with its message")
         check(all(sum(len(text or "") for _, text in page) < 1300000 for page in found), "a page is too large")
+    for name in names[10:15]:
+        client.delete(path_of((4, name)), expect=200)
 
 
 def test_pages_among_many_empty_channels(_daemon):
