@@ -5000,7 +5000,7 @@ components:
           description: >-
             `held`: a delete job has deleted the rest, but a legal hold keeps some of its messages, or empty channels that it was
             to forget. It gets no certificate. After the hold is lifted, begin a new job. Unlike `done`, this state does not wait
-            for a node that is down: see `purged_everywhere`.
+            for a node that is down. The job is listed as `open` until all nodes have purged the rest.
         node:
           type:
           - integer
@@ -5068,7 +5068,7 @@ components:
           type: boolean
         purged_everywhere:
           type: boolean
-          description: for a delete job, whether all nodes have purged the messages that it has deleted. With `wait_for=purged`, `detail` names one that has not
+          description: for a delete job, whether it is done and all nodes have purged its messages. With `wait_for=purged`, `detail` names one that has not
         consumers:
           $ref: '#/components/schemas/Confirmations'
         confirmed_everywhere:

@@ -112,7 +112,7 @@ def test_a_job_leaves_held_messages(_daemon):
         path, job = run_job(daemon, from_uid="ann", erase=True)
         equal((job["state"], job["messages"], job["held_messages"]), ("held", 1, 2))
         equal((seqs(client.page(HELD)), seqs(client.page(FREE))), ([1, 2], []))
-        check(client.get(path + "?wait_for=purged&wait=30s", expect=200).json["purged_everywhere"], "the rest is not purged")
+        equal(client.get(path + "?wait_for=purged&wait=30s", expect=200).json["purged_everywhere"], False)
         equal([one["id"] for one in client.get("/v1/jobs?state=held", expect=200).json["jobs"]], [job["id"]])
         equal(client.get("/v1/jobs?state=open", expect=200).json["jobs"], [])
 

@@ -251,7 +251,9 @@ struct job_view job_sum_view(const struct job_reading *reading, const struct job
 {
     enum node_job_state state = job_sum_state(reading, job);
     json_t *details = details_of(job);
-    json_object_set_new(details, "purged_everywhere", json_boolean(job_sum_is_purged(reading, job)));
+    /* Clients take this member for "all is gone", which is false for a held job. */
+    bool is_gone = state == NODE_JOB_DONE && job_sum_is_purged(reading, job);
+    json_object_set_new(details, "purged_everywhere", json_boolean(is_gone));
     return (struct job_view){.id = arena_string(&reading->req->arena, job->first.job),
                              .kind = "delete_messages",
                              .state = state,
