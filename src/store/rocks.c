@@ -322,13 +322,18 @@ static enum err find_row(struct rocks *rocks, const rocksdb_readoptions_t *optio
     return OK;
 }
 
+bool rocks_has_row(struct rocks *rocks, struct bytes key)
+{
+    return find_row(rocks, rocks->newest, key) == OK;
+}
+
 bool rocks_is_only_in_memory(struct rocks *rocks, struct bytes key)
 {
     enum { PERSISTED_TIER = 2 }; /* skips the memtables, if they may have unlogged writes */
     rocksdb_readoptions_t *tables = read_options_new(NULL);
     rocksdb_readoptions_set_read_tier(tables, PERSISTED_TIER);
     /* The second lookup shows that the first has not failed because of a tombstone. */
-    bool ret = find_row(rocks, tables, key) == ERR_NOT_FOUND && find_row(rocks, rocks->newest, key) == OK;
+    bool ret = find_row(rocks, tables, key) == ERR_NOT_FOUND && rocks_has_row(rocks, key);
     rocksdb_readoptions_destroy(tables);
     return ret;
 }

@@ -70,6 +70,8 @@ uint64_t rocks_newest_table(struct engine *engine);
 uint64_t rocks_bytes_between(struct rocks *rocks, struct bytes start, struct bytes end);
 /* Returns ERR_CORRUPT if a table is known to be damaged. Call it before a compaction, which must not run then. */
 MUST_USE enum err rocks_check_damage(struct rocks *rocks, struct why *why);
+/* Returns true if a row exists. In doubt, returns false. The key begins with its family. */
+bool rocks_has_row(struct rocks *rocks, struct bytes key);
 /* Returns true if a row exists, and no table has a version of it. In doubt, returns false. The key begins with its
  * family, and must be one that is never written again after its removal. */
 bool rocks_is_only_in_memory(struct rocks *rocks, struct bytes key);

@@ -9,10 +9,11 @@
  *      row that has never been in a table, so such a row needs no compaction.
  *   3. Compact all tables that may have keys of the ranges into the last level, one range after the other.
  *      Compacting one range can copy rows of the next range to a new table. So the file number that separates old
- *      tables from new ones is taken for each range just before its compaction.
+ *      tables from new ones is taken for each range just before its compaction. A new number alone does not prove that
+ *      a table is clean, because automatic compactions copy rows too: see compact_to_last_level.
  *   4. Make RocksDB begin a new MANIFEST, because the old one has the first and last keys of the old tables.
- *   5. Check that no old table with such keys, old MANIFEST or old write-ahead log exists, either in the database or
- *      as a file that an iterator still reads. Files are numbered in the order in which they are created. */
+ *   5. Check that the database has no old table with such keys, and that no old MANIFEST or write-ahead log exists, nor
+ *      any table that was replaced before the end of step 3. Files are numbered in the order in which they are created. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -111,11 +112,90 @@ static bool is_unpurged(const rocksdb_livefiles_t *files, int i, const struct st
            bytes_compare(bytes_of(first, first_len), range->end) < 0;
 }
 
+/* An *anchor* of a range is the first or last key of a table in the last level. These are the nearest ones, or empty. */
+struct anchors {
+    struct bytes before, within, after;
+};
+
+static void offer_anchor(struct rocks *rocks, const struct store_purge_range *range, struct bytes key,
+                         struct anchors *nearest)
+{
+    if (bytes_compare(key, range->start) < 0) {
+        if (bytes_compare(key, nearest->before) > 0)
+            nearest->before = key;
+    } else if (bytes_compare(key, range->end) >= 0) {
+        if (nearest->after.len == 0 || bytes_compare(key, nearest->after) < 0)
+            nearest->after = key;
+    } else if (nearest->within.len == 0 && rocks_has_row(rocks, key)) { /* the purge would drop a removed one */
+        nearest->within = key;
+    }
+}
+
+static struct bytes cheapest_anchor(struct rocks *rocks, const struct store_purge_range *range, struct anchors nearest)
+{
+    if (nearest.within.len > 0)
+        return nearest.within;
+    if (nearest.before.len == 0 || nearest.after.len == 0)
+        return nearest.before.len > 0 ? nearest.before : nearest.after;
+    uint64_t bytes_before = rocks_bytes_between(rocks, nearest.before, range->start);
+    return bytes_before <= rocks_bytes_between(rocks, range->end, nearest.after) ? nearest.before : nearest.after;
+}
+
+/* Sets *ret to the anchor that widens the range least. It is empty if the last level has no key outside the range. */
+static void find_anchor(struct rocks *rocks, const struct store_purge_range *range, struct buf *ret)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
+    int last_level = rocksdb_options_get_num_levels(rocks->options.db) - 1;
+    struct anchors nearest = {0};
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
+        if (rocksdb_livefiles_level(files, i) != last_level)
+            continue;
+        size_t first_len, last_len;
+        const char *first = rocksdb_livefiles_smallestkey(files, i, &first_len);
+        const char *last = rocksdb_livefiles_largestkey(files, i, &last_len);
+        offer_anchor(rocks, range, bytes_of(first, first_len), &nearest);
+        offer_anchor(rocks, range, bytes_of(last, last_len), &nearest);
+    }
+    buf_clear(ret);
+    buf_append_bytes(ret, cheapest_anchor(rocks, range, nearest));
+    rocksdb_livefiles_destroy(files);
+}
+
+static enum err compact_with_anchor(struct rocks *rocks, const struct store_purge_range *range, struct bytes anchor,
+                                    struct why *why)
+{
+    bool is_before = anchor.len > 0 && bytes_compare(anchor, range->start) < 0;
+    bool is_after = bytes_compare(anchor, range->end) > 0;
+    return rocks_compact_keys(rocks, is_before ? anchor : range->start, is_after ? anchor : range->end, why);
+}
+
+/* Moves all rows and deletes of the range through all levels. Rows only move down, so each delete meets its row,
+ * whatever other compactions do meanwhile, and the last level drops both.
+ *
+ * RocksDB by itself stops at the lowest level that has a key of the range when it begins. An automatic compaction can
+ * then move a row below that level, where its delete never arrives. So the range is widened to include an anchor. If
+ * the anchor has left the last level, it may have done so before RocksDB looked, and the compaction is repeated. */
+static enum err compact_to_last_level(struct rocks *rocks, const struct store_purge_range *range, struct why *why)
+{
+    struct buf anchor = BUF_INIT, used = BUF_INIT;
+    enum err err;
+    find_anchor(rocks, range, &anchor);
+    do {
+        err = compact_with_anchor(rocks, range, buf_bytes(&anchor), why);
+        if (err != OK || (anchor.len > 0 && rocks_has_row(rocks, buf_bytes(&anchor))))
+            break;
+        buf_clear(&used);
+        buf_append_bytes(&used, buf_bytes(&anchor));
+        find_anchor(rocks, range, &anchor);
+    } while (!bytes_is_equal(buf_bytes(&anchor), buf_bytes(&used)));
+    buf_done(&anchor);
+    buf_done(&used);
+    return err;
+}
+
 /* Rewrites the old tables whose first and last keys enclose the range, but that have no key in it, oldest first.
  * RocksDB skips them when it compacts the range, but the purge sees only their first and last keys, and so cannot prove
- * that they are clean. Compacting a table's first key forces its rewrite. For a table in the last level, the compaction
- * extends to the end of the range, because the tables above it keep the keys of removed rows until they are compacted
- * into it. */
+ * that they are clean. Compacting a table's first key forces its rewrite. */
 static enum err rewrite_others(struct rocks *rocks, const struct store_purge_range *range, struct why *why)
 {
     enum err err = OK;
@@ -136,9 +216,7 @@ static enum err rewrite_others(struct rocks *rocks, const struct store_purge_ran
         if (is_found) {
             size_t len;
             const char *first = rocksdb_livefiles_smallestkey(files, next, &len);
-            bool is_last =
-                rocksdb_livefiles_level(files, next) == rocksdb_options_get_num_levels(rocks->options.db) - 1;
-            err = rocks_compact_keys(rocks, bytes_of(first, len), is_last ? range->end : bytes_of(first, len), why);
+            err = rocks_compact_keys(rocks, bytes_of(first, len), bytes_of(first, len), why);
             last = number;
         }
         rocksdb_livefiles_destroy(files);
@@ -191,7 +269,7 @@ static enum err rewrite(struct rocks *rocks, struct store_purge *purge, struct w
     for (uint32_t i = 0; err == OK && i < purge->ranges_count; i++) {
         struct store_purge_range *range = &purge->ranges[i];
         range->table = rocks_newest_table(&rocks->engine);
-        err = rocks_compact_keys(rocks, range->start, range->end, why);
+        err = compact_to_last_level(rocks, range, why);
         if (err == OK)
             err = rewrite_others(rocks, range, why);
     }
@@ -229,9 +307,8 @@ static const char *find_old_files(const struct rocks *rocks, struct store_purge 
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
     struct map *live = index_tables(files);
     const char *kept = NULL;
-    uint64_t number, newest = 0;
-    for (uint32_t r = 0; r < purge->ranges_count; r++)
-        newest = MAX(purge->ranges[r].table, newest);
+    /* Any table from before the end of the compactions may be a copy of purged rows. Their MANIFEST is newer. */
+    uint64_t number, newest = purge->ranges_count > 0 ? purge->manifest : 0;
     for (int i = 0; i < rocksdb_livefiles_count(files) && kept == NULL; i++) {
         for (uint32_t r = 0; r < purge->ranges_count; r++) {
             if (is_unpurged(files, i, &purge->ranges[r])) {

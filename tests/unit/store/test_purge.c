@@ -197,7 +197,8 @@ START_TEST(an_iterator_keeps_removed_messages)
 }
 END_TEST
 
-/* RocksDB leaves the file if a lookup has read it last. No test can pause a lookup, so this one puts the file back. */
+/* RocksDB leaves the file if a lookup has read it last. No test can pause a lookup, so this one puts the file back.
+ * _i is 1: as a copy that an automatic compaction has made during the purge. */
 START_TEST(an_old_table_that_nothing_reads_is_removed)
 {
     struct fixture f;
@@ -219,6 +220,8 @@ START_TEST(an_old_table_that_nothing_reads_is_removed)
     struct store_purge of_slot = {0};
     store_purge_add_slot(&of_slot, 3);
     ck_assert_str_eq(purge(&f, &of_slot), "nothing");
+    if (_i == 1)
+        snprintf(path, sizeof(path), "%s/db/%06u.sst", f.dir, (unsigned)of_slot.manifest);
     ck_assert_int_eq(rename(kept, path), 0);
     ck_assert_int_eq(count_left(&f, &gone), MESSAGES);
     ck_assert_str_eq(purge(&f, &of_slot), "iterator");
@@ -381,6 +384,91 @@ START_TEST(purges_beside_few_writes_rewrite_little)
 }
 END_TEST
 
+static void set_option(struct fixture *f, const char *name, const char *value)
+{
+    struct rocks *rocks = rocks_of(f->store->engine);
+    mutex_lock(&rocks->space.switching);
+    ck_assert(rocks_set_options(rocks, 1, &name, &value));
+    mutex_unlock(&rocks->space.switching);
+}
+
+static int count_tables(struct fixture *f, int level)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks_of(f->store->engine)->db);
+    int count = 0;
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++)
+        count += rocksdb_livefiles_level(files, i) == level;
+    rocksdb_livefiles_destroy(files);
+    return count;
+}
+
+/* Moves the new rows into one table of the level below level 0. The size limit of that level decides which one it is. */
+static void flush_to_level(struct fixture *f, int level, const char *limit_bytes)
+{
+    set_option(f, "max_bytes_for_level_base", limit_bytes);
+    set_option(f, "target_file_size_base", "100000000");
+    set_option(f, "level0_file_num_compaction_trigger", "1");
+    assert_ok(store_flush(f->store, &f->why));
+    unit_wait_for(count_tables(f, 0) == 0);
+    set_option(f, "level0_file_num_compaction_trigger", "8");
+    ck_assert_int_eq(count_tables(f, level), 1);
+}
+
+/* The purge makes the levels small. So RocksDB moves the messages to the last level, just as their deletes come down. */
+START_TEST(an_automatic_compaction_does_not_carry_rows_away_from_a_purge)
+{
+    struct fixture f;
+    struct planted gone;
+    struct rng rng = rng_of(1);
+    struct store_purge of_room = {0};
+    fixture_open(&f, ON_ROCKS);
+    write_noise(&f, &rng, 12 << 10);
+    flush_to_level(&f, 6, "8000000");
+    plant(&f, &gone, 3);
+    write_noise(&f, &rng, 3 << 10);
+    flush_to_level(&f, 5, "8000000");
+    remove_all(&f, 3);
+    store_purge_add_messages(&of_room, 3, channel_of(2, "a"), (struct range){1, MESSAGES});
+    atomic_store(&rocks_of(f.store->engine)->bytes_since_purge, 0);
+    unit_wait_for(strcmp(purge(&f, &of_room), "nothing") == 0);
+    ck_assert_int_eq(count_some_left(&f, &gone, 100), 0);
+    store_purge_done(&of_room);
+    fixture_done(&f);
+}
+END_TEST
+
+/* A tombstone has the key of its row. RocksDB keeps it while a table of a lower level has keys on both sides of it. */
+START_TEST(the_key_of_a_removed_row_does_not_stay_in_an_upper_level)
+{
+    struct fixture f;
+    struct planted name;
+    struct rng rng = rng_of(1);
+    struct store_purge of_names = {0};
+    const struct row_user_channel row = {1, 1};
+    fixture_open(&f, ON_ROCKS);
+    for (int i = 0; i < PAYLOAD_BYTES; i++)
+        name.payloads[0][i] = (uint8_t)rng_next(&rng);
+    write_noise(&f, &rng, 2000);
+    flush_to_level(&f, 6, "1000000");
+    store_put_user_channel(f.batch, 2, TEXT("ann"), channel_of(2, "a"), &row);
+    store_put_user_channel(f.batch, 4, TEXT("bob"), channel_of(2, "a"), &row);
+    write_noise(&f, &rng, 10);
+    flush_to_level(&f, 5, "1000000");
+    store_put_user_channel(f.batch, 3, bytes_of(name.payloads[0], PAYLOAD_BYTES), channel_of(2, "a"), &row);
+    fixture_write(&f, true);
+    flush_to_level(&f, 4, "100000");
+    ck_assert_int_eq(count_some_left(&f, &name, MESSAGES), 1);
+
+    store_remove_user_channel(f.batch, 3, bytes_of(name.payloads[0], PAYLOAD_BYTES), channel_of(2, "a"));
+    fixture_write(&f, true);
+    store_purge_add_names(&of_names, 3);
+    unit_wait_for(strcmp(purge(&f, &of_names), "nothing") == 0);
+    ck_assert_int_eq(count_some_left(&f, &name, MESSAGES), 0);
+    store_purge_done(&of_names);
+    fixture_done(&f);
+}
+END_TEST
+
 Suite *suite_purge(void)
 {
     Suite *suite = suite_create("purge");
@@ -390,11 +478,13 @@ Suite *suite_purge(void)
     tcase_add_test(tests, a_table_around_the_slot_does_not_block_a_purge);
     tcase_add_test(tests, a_snapshot_keeps_removed_messages);
     tcase_add_test(tests, an_iterator_keeps_removed_messages);
-    tcase_add_test(tests, an_old_table_that_nothing_reads_is_removed);
+    tcase_add_loop_test(tests, an_old_table_that_nothing_reads_is_removed, 0, 2);
     tcase_add_test(tests, writes_during_a_purge_do_not_keep_it_open);
     tcase_add_test(tests, names_in_keys_are_in_no_file);
     tcase_add_loop_test(tests, a_replaced_row_is_compacted_only_if_a_table_has_it, 0, NAME_PLACES);
     tcase_add_test(tests, purges_beside_few_writes_rewrite_little);
+    tcase_add_test(tests, an_automatic_compaction_does_not_carry_rows_away_from_a_purge);
+    tcase_add_test(tests, the_key_of_a_removed_row_does_not_stay_in_an_upper_level);
     tcase_set_timeout(tests, 120);
     suite_add_tcase(suite, tests);
     return suite;
