@@ -13,6 +13,9 @@
  *
  * delete_obsolete_files_period_micros is 0, or the tables of an aborted compaction would stay for six hours.
  *
+ * avoid_unnecessary_blocking_io is on, or the thread that closes the last iterator over old tables would delete their
+ * files. After a purge that is often an event loop.
+ *
  * max_manifest_file_size is 1, so that each flush and compaction begins a new MANIFEST (about 150 bytes per table).
  * A MANIFEST keeps the first and last key of every table that it has ever listed, and keys contain names that a
  * purge must erase.
@@ -43,6 +46,7 @@ static const char all_options[] =
     "max_open_files=-1;"
     "allow_fallocate=false;"
     "delete_obsolete_files_period_micros=0;"
+    "avoid_unnecessary_blocking_io=true;"
     "allow_mmap_reads=false;"
     "allow_mmap_writes=false;"
     "use_direct_reads=false;"

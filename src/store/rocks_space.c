@@ -109,8 +109,7 @@ void rocks_switch_compactions(struct rocks *rocks)
 /* ---- compactions that Lethe asks for ---------------------------------------------------------- */
 
 /* The thread that checks the free space. It aborts a manual compaction at the reserve, and switches automatic
- * compactions on and off. It runs at normal priority, whereas the thread that requested the compaction may have a
- * low one. */
+ * compactions on and off. */
 static void watch(void *arg)
 {
     struct rocks *rocks = arg;

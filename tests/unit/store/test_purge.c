@@ -188,8 +188,9 @@ START_TEST(an_iterator_keeps_removed_messages)
     ck_assert_str_eq(purge(&f, &of_slot), "iterator");
     ck_assert_int_eq(count_left(&f, &gone), MESSAGES);
     assert_ok(store_iter_done(iter));
+    unit_wait_for(count_left(&f, &gone) == 0); /* a background thread removes the table */
     fixture_syncs = 0;
-    ck_assert_str_eq(purge(&f, &of_slot), "nothing");
+    unit_wait_for(strcmp(purge(&f, &of_slot), "nothing") == 0);
     ck_assert_msg(fixture_syncs > 0, "the removal of the table is not durable");
     ck_assert_int_eq(count_left(&f, &gone), 0);
     store_purge_done(&of_slot);

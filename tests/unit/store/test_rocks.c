@@ -57,6 +57,7 @@ START_TEST(all_settings_are_in_force)
         "wal_recovery_mode=kPointInTimeRecovery",
         "track_and_verify_wals_in_manifest=false",
         "max_manifest_file_size=1",
+        "avoid_unnecessary_blocking_io=true",
         "bytes_per_sync=262144",
         "recycle_log_file_num=0",
         "WAL_ttl_seconds=0",
