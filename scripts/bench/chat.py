@@ -16,7 +16,8 @@ from nodes import Nodes, add_cost, bytes_in, latency, lib, machine, sentences, w
 
 FILES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "postgresql")
 MEMORY = "1GiB"  # as in postgresql.conf
-BATCH, STEP, CLIENTS = 1000, 1000000, 32
+BATCH, STEP, CLIENTS, MEASURED = 1000, 1000000, 32, 10000
+WARM_UP = {"send": 0.5, "recent": 2, "page": 2, "delete": 0.5}  # requests before the measured ones, relative to these
 KINDS = {"send": "single send", "recent": "newest page of a room", "page": "page of old history", "delete": "delete of one message"}
 
 
@@ -42,8 +43,11 @@ class Lethe(contextlib.ExitStack):
     def settle(self):
         self.nodes.settle_tables()
 
-    def flush(self):
-        self.nodes.flush()
+    def end_fill(self):
+        self.nodes.flush()  # or a later request would cause the flush of the batches, and its compactions
+
+    def end_size(self):
+        pass
 
     def disk_bytes(self):
         return self.nodes.disk_bytes()
@@ -53,7 +57,8 @@ class Postgresql(contextlib.ExitStack):
     """A primary, and standbys of which one must have synced a commit: with two of them, that is a majority."""
     name = "postgresql"
 
-    def start(self, count):
+    def start(self, count, texts=None):
+        """texts: a file with the sentences of the messages; None: those of the chat."""
         self.folder = self.enter_context(tempfile.TemporaryDirectory(prefix="bench-postgresql-"))
         self.as_user, self.pids, self.port = [], [], lib.free_port(count)
         if os.getuid() == 0:  # the server refuses to run as root
@@ -75,7 +80,7 @@ class Postgresql(contextlib.ExitStack):
             lib.retry(lambda: self.sql("SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'") == str(count - 1),
                       120, "the standbys are synchronous")
         # All runs share their connections, as a pool would: a new one costs PostgreSQL as much as hundreds of requests.
-        words = [os.path.join(lib.BIN, "peer-bench"), self.name, str(self.port), f"sentences={sentences().name}",
+        words = [os.path.join(lib.BIN, "peer-bench"), self.name, str(self.port), f"sentences={(texts or sentences()).name}",
                  f"statements={FILES}/statements.sql", "-"]
         self.pool = self.enter_context(subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
 
@@ -119,6 +124,12 @@ class Postgresql(contextlib.ExitStack):
         for number in range(len(self.pids)):
             self.sql("CHECKPOINT", number)
 
+    def end_fill(self):
+        pass  # after a checkpoint, each single request would log several whole pages
+
+    def end_size(self):
+        self.flush()
+
     def disk_bytes(self):
         tables = self.sql("SELECT pg_total_relation_size('messages') + pg_total_relation_size('rooms')")
         return int(tables), bytes_in(f"{self.folder}/0/pg_wal")
@@ -140,28 +151,28 @@ def play(system, sizes):
             seconds += system.run("send", min(4, requests), requests, stored, BATCH)["seconds"]
             stored, batched = stored + requests * BATCH, batched + requests * BATCH
             print(f"{time.strftime('%X')} {system.name}: {stored:,} messages", flush=True)
+        system.end_fill()
     for size in sizes:
         add_cost(batches, system.pids, lambda: fill(size), system.settle)
         rows = {}
         for kind in KINDS:
-            measured = min(20000, max(2 * CLIENTS, size // 50))
-            for requests in (measured // 2, measured):  # the first run warms up
+            measured = min(MEASURED, max(2 * CLIENTS, size // 50))
+            for requests in (round(WARM_UP[kind] * measured), measured):  # the first run warms up
                 total = {}
                 got = add_cost(total, system.pids, lambda: system.run(kind, CLIENTS, requests, stored), system.settle)
                 stored += requests if kind == "send" else 0
             rows[kind] = {**per(requests, total), "per_second": requests / got.pop("seconds"), **got}
-        # Not earlier: after a checkpoint, each single send would make PostgreSQL log several whole pages.
-        add_cost(batches, system.pids, system.flush, system.settle)
+        add_cost(batches, system.pids, system.end_size, system.settle)
         tables, logs = system.disk_bytes()
         rows["batch"] = {**per(batched, batches), "per_second": batched / seconds, "table_bytes": tables / stored, "log_mib": logs / 2**20}
         yield size, rows
 
 
-def measure(names, sizes_by_nodes, rounds):
-    """Returns the report, in which each system has a list of its rounds. sizes_by_nodes: {number of nodes: sizes in messages}"""
+def measure(names, sizes, rounds):
+    """Returns the report, in which each system has a list of its rounds. sizes: in messages"""
     runs = {}
     for kind in [kind for kind in (Postgresql, Lethe) if kind.name in names] * rounds:
-        for count, sizes in sizes_by_nodes.items():
+        for count in (1, 3):
             with kind() as system:
                 system.start(count)
                 for size, rows in play(system, sizes):
@@ -201,7 +212,8 @@ def page_lines(report):
              "Both systems get the same messages of `lethe-bench chat`: 200,000 rooms, of which a thousandth gets a tenth of the messages;",
              "five writers in each room; a `client_msg_no` of 32 hex digits; payloads of about 70 bytes. Four clients fill the store with",
              "batches of 1,000 messages over all rooms. At each size, 32 clients then send single messages, read pages of up to 50",
-             "messages, and delete: up to 20,000 requests of each kind, after half as many to warm up.", "",
+             f"messages, and delete: up to {MEASURED:,} requests of each kind. Twice as many reads, or half as many writes, warm up before them,",
+             "and background work has ended when they begin. Both systems keep a record of each delete.", "",
              "PostgreSQL gets prepared statements over lasting connections, with one round trip for each request. Its schema, statements and",
              "settings are in `scripts/bench/postgresql`. With three nodes, it has two standbys, of which one must have synced each commit;",
              f"its clients ask the primary, and those of Lethe ask any node. Each node has {MEMORY[:-3]} GiB for its caches; the machine has more memory than the files need.", "",

@@ -3,7 +3,8 @@
 """bench-compare: compares Lethe with other systems for similar work on this machine.
 
     scripts/bench/compare.py [--install] [--only lethe,etcd,...] [--rounds N] [--seconds N] [--output FILE]
-    scripts/bench/compare.py --chat [--millions 4,16] [--cluster-millions 1] [--rounds N] [--busy] [--only lethe] [--output FILE]
+    scripts/bench/compare.py --chat [--millions 1,4] [--rounds N] [--busy] [--only lethe] [--output FILE]
+    scripts/bench/compare.py --erasures [--gb 2,9] [--blocked N] [--count N] [--stores DIR] [--busy] [--only lethe] [--output FILE]
     scripts/bench/compare.py --quick      measure only Lethe for two minutes, and compare with the stored results
 
 Starts three nodes of a system on loopback, with data in a temporary folder, runs the same load against it, and
@@ -11,9 +12,11 @@ continues with the next system. The results are medians of --rounds (default: 3)
 packages; --install installs missing ones, otherwise they are skipped. Writes docs/benchmarks.md and
 docs/benchmarks.json. Nothing else should run on the machine.
 
---chat compares Lethe with PostgreSQL instead, with the workload of `lethe-bench chat`: on one node at the sizes of
---millions, and on three nodes at those of --cluster-millions. It counts CPU time and bytes, which hardly change if other
-programs run; say so with --busy. Each of the two comparisons keeps the stored results of the other.
+--chat compares Lethe with PostgreSQL instead, with the workload of `lethe-bench chat`: on one node and on three, at the
+sizes of --millions. It counts CPU time and bytes, which hardly change if other programs run; say so with --busy.
+
+--erasures erases messages and users beside steady sends on one node, and a message in PostgreSQL. It counts the bytes
+written. Each comparison keeps the stored results of the others.
 """
 import argparse
 import contextlib
@@ -27,6 +30,7 @@ import sys
 import tempfile
 
 import chat
+import erasures
 from nodes import Nodes, latency, lib, machine, resident_mib, stat_of
 
 PACKAGES = {"etcd": "etcd-server", "nats": "nats-server", "redis": "redis-server", "rabbitmq": "rabbitmq-server"}
@@ -376,28 +380,43 @@ def save(path, results):
     os.makedirs(os.path.dirname(os.path.abspath(path)), exist_ok=True)
     with open(stored, "w", encoding="utf8") as file:
         json.dump(report, file, indent=1, sort_keys=True)
-    lines = ["# Benchmarks", "", "`make bench-compare` and `make bench-compare ARGS=--chat` generate this page.", ""]
+    lines = ["# Benchmarks", "", "`make bench-compare` generates this page: its first part with `ARGS=--chat`, and its second with `ARGS=--erasures`.", ""]
     lines += chat.page_lines(report["chat"]) if "chat" in report else []
+    lines += erasures.page_lines(report["erasures"]) if "erasures" in report else []
     lines += rates_lines(report) if "medians" in report else []
     with open(path, "w", encoding="utf8") as file:
         file.write("\n".join(lines))
     print(f"wrote {path}")
 
 
+def conditions(options, flags):
+    """What a report of a comparison with PostgreSQL says about its run. Ends the program if PostgreSQL is missing."""
+    programs = [lib.LETHED]
+    if "postgresql" in options.only.split(","):
+        if chat.postgresql_folder() is None:
+            raise SystemExit("bench-compare: PostgreSQL is not installed (see --install)")
+        programs.append(os.path.join(chat.postgresql_folder(), "postgres"))
+    return {"is_quiet": not options.busy, "versions": ", ".join(version_of([program, "--version"]) for program in programs),
+            "command": f"scripts/bench/compare.py {flags}" + " --busy" * options.busy}
+
+
 def compare_chat(options):
-    names = options.only.split(",")
-    if "postgresql" in names and chat.postgresql_folder() is None:
-        raise SystemExit("bench-compare: PostgreSQL is not installed (see --install)")
-    sizes = {count: sorted(round(float(word) * 1e6) for word in text.split(","))
-             for count, text in ((1, options.millions), (3, options.cluster_millions)) if text}
-    report = chat.measure(names, sizes, options.rounds)
-    programs = [lib.LETHED] + ([os.path.join(chat.postgresql_folder(), "postgres")] if "postgresql" in names else [])
-    report.update(is_quiet=not options.busy, versions=", ".join(version_of([program, "--version"]) for program in programs),
-                  command=f"scripts/bench/compare.py --chat --millions {options.millions} --cluster-millions {options.cluster_millions}"
-                  + f" --rounds {options.rounds}" + " --busy" * options.busy)
+    report = conditions(options, f"--chat --millions {options.millions} --rounds {options.rounds}")
+    sizes = sorted(round(float(word) * 1e6) for word in options.millions.split(","))
+    report.update(chat.measure(options.only.split(","), sizes, options.rounds))
     for run in report["runs"]:
         print("\n".join(chat.table(run, report["is_quiet"])))
     save(options.output, {"chat": report})
+    return 0
+
+
+def compare_erasures(options):
+    report = conditions(options, f"--erasures --gb {options.gb} --blocked {options.blocked} --count {options.count}")
+    sizes = sorted(map(float, options.gb.split(",")))
+    with tempfile.TemporaryDirectory(prefix="bench-erasures-") as folder:
+        report.update(erasures.measure(options.only.split(","), sizes, options.blocked, options.count, options.stores or folder))
+    print("\n".join(erasures.table(report["runs"])))
+    save(options.output, {"erasures": report})
     return 0
 
 
@@ -436,9 +455,13 @@ def main():
     parser.add_argument("--output", default=os.path.join(lib.ROOT, "docs", "benchmarks.md"))
     parser.add_argument("--quick", action="store_true", help="measure only Lethe, and compare with the stored results")
     parser.add_argument("--chat", action="store_true", help="compare the costs of a chat with PostgreSQL")
-    parser.add_argument("--millions", default="4,16", help="--chat: messages on one node (default: 4,16); empty: none")
-    parser.add_argument("--cluster-millions", default="1", help="--chat: messages on three nodes (default: 1); empty: none")
-    parser.add_argument("--busy", action="store_true", help="--chat: other programs run on the machine; leave out rates")
+    parser.add_argument("--millions", default="1,4", help="--chat: numbers of messages (default: 1,4)")
+    parser.add_argument("--erasures", action="store_true", help="measure the costs of erasures beside sends")
+    parser.add_argument("--gb", default="2,9", help="--erasures: sizes of the store (default: 2,9)")
+    parser.add_argument("--blocked", type=int, default=10000, help="--erasures: blocked users of a last run (default: 10000); 0: no such run")
+    parser.add_argument("--count", type=int, default=12, choices=range(1, 100), metavar="N", help="--erasures: of each kind (default: 12)")
+    parser.add_argument("--stores", help="--erasures: keep the filled stores in this folder below $TMPDIR, and use them again")
+    parser.add_argument("--busy", action="store_true", help="--chat, --erasures: other programs run on the machine")
     options = parser.parse_args()
     if options.quick:
         return quick(options.seconds)
@@ -447,6 +470,8 @@ def main():
         subprocess.run([os.path.join(lib.ROOT, "scripts", "install-deps"), "bench"], check=True)
     if options.chat:
         return compare_chat(options)
+    if options.erasures:
+        return compare_erasures(options)
     systems = []
     for system in SYSTEMS:
         program = {"rabbitmq": "/usr/lib/rabbitmq/bin/rabbitmq-server", "lethe": lib.LETHED, "etcd": "etcd",

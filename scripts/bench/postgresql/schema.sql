@@ -17,3 +17,13 @@ CREATE TABLE messages (
     UNIQUE (room, from_uid, client_msg_no)
 );
 CREATE INDEX ON messages (from_uid);
+
+-- Lethe keeps a record of each delete, and finds it by its number and by the message.
+CREATE TABLE deletes (
+    id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+    seq bigint NOT NULL,
+    deleted_at timestamptz NOT NULL DEFAULT now(),
+    room text NOT NULL,
+    operator text NOT NULL DEFAULT session_user
+);
+CREATE INDEX ON deletes (room, seq);

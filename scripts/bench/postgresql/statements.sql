@@ -25,4 +25,7 @@ PREPARE recent (text) AS SELECT * FROM messages WHERE room = $1 ORDER BY seq DES
 
 PREPARE page (text, bigint) AS SELECT * FROM messages WHERE room = $1 AND seq >= $2 ORDER BY seq LIMIT 50;
 
-PREPARE remove (text, bigint) AS DELETE FROM messages WHERE room = $1 AND seq = $2;
+PREPARE remove (text, bigint) AS
+WITH gone AS (DELETE FROM messages WHERE room = $1 AND seq = $2 RETURNING room, seq)
+INSERT INTO deletes (room, seq) SELECT room, seq FROM gone
+RETURNING id;
