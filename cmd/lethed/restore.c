@@ -214,8 +214,8 @@ static void print_undo(const struct restore_report *report)
         printf("The others are in no source from before the delete, another delete or an edit covers them, or their\n"
                "senders are blocked.\n");
     if (report->later_jobs_count > 0)
-        printf(
-            "These jobs ended after the delete, and have not seen the messages that are back. You must repeat them:\n");
+        printf("These jobs ended after the delete, and have not seen the messages that are back. They get no\n"
+               "certificate in the new cluster, and need a new salt. You must repeat them:\n");
     for (uint32_t i = 0; i < report->later_jobs_count; i++) {
         const struct restore_later_job *job = &report->later_jobs[i];
         printf("  ");

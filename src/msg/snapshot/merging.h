@@ -71,7 +71,7 @@ MUST_USE enum err undo_admit(struct msg_merge *merge, const struct snapshot_row 
 /* Errors: ERR_CONFLICT  the delete log does not reach back to this source */
 MUST_USE enum err undo_end_source(struct msg_merge *merge, bool is_whole, struct why *why);
 bool undo_needs_source(const struct undo *undo);
-/* Writes the user rows of the messages that have returned, and reports the jobs that have not seen them. */
+/* Writes the user rows of the messages that have returned, and reports and cancels the jobs that have not seen them. */
 MUST_USE enum err undo_end(struct msg_merge *merge, struct why *why);
 void undo_free(struct undo *undo); /* NULL is allowed */
 

@@ -7,7 +7,7 @@
  * Channels are known by their numbers here, because the records of a forgotten channel have no name.
  *
  * The records of the delete and the row of the job are removed. Otherwise they would prove an erasure that no longer
- * holds, and the job would run again.
+ * holds, and the job would run again. For the same reason, a later job that has not seen the messages is no longer done.
  */
 #include <stdlib.h>
 
@@ -327,6 +327,18 @@ static enum err put_sender(struct msg_merge *merge, const struct sender *sender,
     return merge_write_if_full(merge, why);
 }
 
+/* A job that is done gets a certificate, and a request with the same salt deletes nothing more. Both are wrong once
+ * messages that it may select are back. Its names are gone, so it cannot run again. Its block stays. */
+static void cancel_job(struct msg_merge *merge, const struct row_delete_job *done)
+{
+    uint32_t slot = merge->options.slot;
+    struct row_delete_job cancelled = *done;
+    cancelled.state = DELETE_JOB_CANCELLED;
+    merge_sub_hash(merge, row_delete_job_hash(slot, done));
+    merge_add_hash(merge, row_delete_job_hash(slot, &cancelled));
+    store_put_delete_job(merge->batch, slot, done, &cancelled);
+}
+
 enum err undo_end(struct msg_merge *merge, struct why *why)
 {
     enum err err = OK;
@@ -337,8 +349,13 @@ enum err undo_end(struct msg_merge *merge, struct why *why)
         return err;
     /* A job that is still running begins its search again in the new cluster. */
     struct store_iter *iter = store_iter_delete_jobs(merge->options.store, NULL, merge->options.slot);
-    while (store_iter_next(iter))
-        if (store_iter_delete_job(iter)->ended_index > merge->undo->first_index)
-            merge->options.on_later_job(store_iter_delete_job(iter), merge->options.arg);
+    while (store_iter_next(iter)) {
+        const struct row_delete_job *job = store_iter_delete_job(iter);
+        if (job->ended_index <= merge->undo->first_index)
+            continue;
+        merge->options.on_later_job(job, merge->options.arg);
+        if (job->state == DELETE_JOB_DONE)
+            cancel_job(merge, job);
+    }
     return merge_fault(merge, store_iter_done(iter), why);
 }

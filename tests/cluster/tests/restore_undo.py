@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A job deletes and forgets the wrong channels, and a user is erased after that. A restore takes back the job, keeps the
-other deletes, and says that the erasure must be repeated. Then the erasure finds the messages that are back."""
+other deletes, and says that the erasure must be repeated. It gets no certificate, and a new one finds the messages that are back."""
 import os
 
 from lib.checks import equal
@@ -31,7 +31,7 @@ def run(context):
         for user in ("ann", "bob", "carl"):
             served(node, "POST", f"/v1/channels/2/{room}/messages", {"payload": user, "from_uid": user, "client_msg_no": "1"})
     sources = [back_up(context, [node])]
-    delete(node, from_uid="carl", erase=True)
+    earlier = delete(node, from_uid="carl", erase=True)
     mistake = delete(node, channel_prefix="team-", forget_channels=True)
     erasure = delete(node, from_uid="ann", erase=True, reason="ticket 7")
     served(node, "POST", "/v1/channels/2/other/messages", {"payload": "later", "client_msg_no": "2"})
@@ -50,6 +50,9 @@ def run(context):
     equal([texts(node, room) for room in ROOMS], [["ann", "bob"]] * len(ROOMS))
     equal(texts(node, "other"), ["bob", "later"])
     served(node, "GET", "/v1/jobs/" + mistake, status=404)
+    equal(served(node, "GET", "/v1/jobs/" + erasure)["state"], "cancelled")
+    expect("was cancelled" in served(node, "GET", f"/v1/jobs/{erasure}/certificate", status=409)["detail"], "the refusal")
+    equal(served(node, "GET", "/v1/jobs/" + earlier)["state"], "done")
     delete(node, from_uid="ann", erase=True)
     equal([texts(node, room) for room in ROOMS], [["bob"]] * len(ROOMS))
     node.stop()

@@ -617,11 +617,19 @@ static uint32_t check_returned(struct run *run, struct expected *want, struct ch
     return count;
 }
 
-/* The undone delete has left no record and no job. Each job that ended after it in a slot with returned messages is
- * listed. */
-static void check_undone_slot(struct run *run, const struct expected *want, uint32_t slot, bool has_returned)
+static bool is_listed(const struct expected *want, struct bytes job)
 {
     const struct restore_report *report = &want->restore.report;
+    for (uint32_t i = 0; i < report->later_jobs_count; i++)
+        if (bytes_is_equal(report->later_jobs[i].id, job))
+            return true;
+    return false;
+}
+
+/* The undone delete has left no record and no job. Each job that ended after it in a slot with returned messages is
+ * listed, and is not done there. */
+static void check_undone_slot(struct run *run, const struct expected *want, uint32_t slot, bool has_returned)
+{
     uint64_t first_index = UINT64_MAX;
     struct store_value value;
     struct row_delete_record record;
@@ -637,11 +645,11 @@ static void check_undone_slot(struct run *run, const struct expected *want, uint
     ck_assert(want->undo.job.len == 0 || jobs_of(run, &want->result, slot, want->undo.job).count == 0);
     struct msg_delete_jobs jobs = jobs_of(run, &want->decider, slot, BYTES_NONE);
     for (const struct msg_delete_job *job = jobs.items; has_returned && job < jobs.items + jobs.count; job++) {
-        bool is_listed = false;
-        for (uint32_t i = 0; i < report->later_jobs_count; i++)
-            is_listed |= bytes_is_equal(report->later_jobs[i].id, job->job);
-        ck_assert(is_listed || job->ended_index <= first_index || bytes_is_equal(job->job, want->undo.job));
-        met.later_jobs += is_listed;
+        if (job->ended_index <= first_index || bytes_is_equal(job->job, want->undo.job))
+            continue;
+        ck_assert(is_listed(want, job->job));
+        ck_assert(jobs_of(run, &want->result, slot, job->job).items[0].state != DELETE_JOB_DONE);
+        met.later_jobs++;
     }
 }
 
@@ -774,9 +782,12 @@ static void check_job(struct run *run, const struct expected *want, struct bytes
             continue; /* the job can be of the earlier cluster, and too old: see an_old_job_does_not_begin_again */
         ck_assert_msg(got.count == 1, "slot %u lacks a job", slot);
         const struct msg_delete_job *job = &got.items[0];
-        ck_assert(job->blocks == blocks && (job->state == DELETE_JOB_DONE) == was_done);
-        ck_assert(was_done || !(runs || is_cancelled) || (job->state == DELETE_JOB_CANCELLED) == is_cancelled);
+        ck_assert(job->blocks == blocks);
         ck_assert((job->selection.from_uid.len > 0) == (job->state == DELETE_JOB_RUNNING || blocks));
+        if (is_listed(want, id) && job->state == DELETE_JOB_CANCELLED)
+            continue; /* by the undo */
+        ck_assert((job->state == DELETE_JOB_DONE) == was_done);
+        ck_assert(was_done || !(runs || is_cancelled) || (job->state == DELETE_JOB_CANCELLED) == is_cancelled);
     }
 }
 
