@@ -11,15 +11,12 @@
 
 /* ---- what the replica has -------------------------------------------------------------------------- */
 
-/* Sets *ret to whether the slot's rows are unusable: they have an install marker (an install, or the removal of the
- * replica, did not finish), or they are quarantined. */
-static enum err has_unusable_rows(struct store *store, uint32_t slot, struct store_value *value, bool *ret)
+/* Sets *ret to whether the slot has this value. */
+static enum err has_mark(struct store *store, uint32_t slot, enum store_slot_key key, struct store_value *value,
+                         bool *ret)
 {
-    static const enum store_slot_key keys[] = {STORE_SLOT_INSTALLING, STORE_SLOT_QUARANTINE};
     struct bytes bytes;
-    enum err err = ERR_NOT_FOUND;
-    for (size_t i = 0; i < ARRAY_LEN(keys) && err == ERR_NOT_FOUND; i++)
-        err = store_get_slot_value(store, NULL, slot, keys[i], value, &bytes);
+    enum err err = store_get_slot_value(store, NULL, slot, key, value, &bytes);
     *ret = err == OK;
     return err == ERR_NOT_FOUND ? OK : err;
 }
@@ -47,7 +44,7 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
     struct row_current current;
     struct raftlog_state hard = {0};
     uint64_t base, base_term, end;
-    bool is_unusable = false;
+    bool is_installing = false; /* an install, or the removal of the replica, did not finish */
     enum err err = store_get_hard_state(store, slot, &hard);
     if (err == OK || err == ERR_NOT_FOUND)
         err = store_get_applied(store, NULL, slot, &applied);
@@ -56,10 +53,10 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
     if (err == OK)
         err = store_log_bounds(store, slot, &base, &base_term, &end);
     if (err == OK)
-        err = has_unusable_rows(store, slot, value, &is_unusable);
+        err = has_mark(store, slot, STORE_SLOT_INSTALLING, value, &is_installing);
     /* If applied.index is below base, the log no longer has the entries that follow the rows: the replica is
      * unusable. */
-    if (err != OK || is_unusable || applied.index < base)
+    if (err != OK || is_installing || applied.index < base)
         return err;
     replica->applied = (struct raft_pos){.term = applied.term, .index = applied.index};
     replica->committed = replica->last = replica->applied;
@@ -79,13 +76,17 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
 enum err replica_survey(const struct restore_source *source, uint32_t slot, struct replica *ret, struct why *why)
 {
     struct store_value value;
-    bool is_whole = false;
+    bool is_whole = false, is_quarantined = false;
     *ret = (struct replica){.slot = slot};
     store_value_init(&value);
     enum err err = survey(source->store, ret, &value, &is_whole);
+    if (err == OK && is_whole)
+        err = has_mark(source->store, slot, STORE_SLOT_QUARANTINE, &value, &is_quarantined);
     store_value_done(&value);
     if (err != OK)
         return why_set(why, err, "cannot read the state of slot %u: %s", slot, err_sentence(err));
+    if (is_quarantined)
+        return why_set(why, ERR_CORRUPT, "its node has found wrong rows, and has quarantined it");
     ret->source = is_whole ? source : NULL;
     return OK;
 }

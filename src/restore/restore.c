@@ -137,8 +137,17 @@ static enum err ignore_rows(void *restore, struct bytes rows, struct why *why)
     return report_progress(restore, why);
 }
 
-/* Chooses the newest replica of the current slot whose rows match their digest. A damaged replica is skipped with a
- * warning, so that the other slots of its directory can still be used. */
+/* Leaves out a damaged replica. If an older source then decides, the report lists the slot as outdated. */
+static void skip_replica(struct restore *restore, const struct restore_source *source, struct raft_pos last,
+                         const struct why *fault)
+{
+    warn_of_slot(restore, source, "is not used", fault->text);
+    if (pos_is_newer(last, restore->damaged[restore->slot]))
+        restore->damaged[restore->slot] = last;
+}
+
+/* Chooses the newest replica of the current slot whose rows match their digest. A damaged replica is skipped, so that
+ * the other slots of its directory can still be used. */
 static enum err choose_replica(struct restore *restore, struct why *why)
 {
     struct replica found[RESTORE_SOURCES_MAX];
@@ -149,7 +158,7 @@ static enum err choose_replica(struct restore *restore, struct why *why)
         if (source->store == NULL)
             continue;
         if (replica_survey(source, restore->slot, &found[count], &fault) != OK)
-            warn_of_slot(restore, source, "is not used", fault.text);
+            skip_replica(restore, source, found[count].last, &fault);
         else
             count += found[count].source != NULL;
     }
@@ -160,7 +169,7 @@ static enum err choose_replica(struct restore *restore, struct why *why)
         if (err == ERR_INTERRUPTED)
             return why_set(why, err, "%s", fault.text);
         if (err != OK) {
-            warn_of_slot(restore, replica->source, "is not used", fault.text);
+            skip_replica(restore, replica->source, replica->last, &fault);
             continue;
         }
         if (replica->has_lost_log)
@@ -198,8 +207,10 @@ enum err restore_begin(const struct restore_options *options, struct restore **r
         const struct restore_source *source = &options->sources[i];
         err = blame(source, (source->store != NULL ? begin_directory : begin_file)(restore, source, why), why);
     }
-    if (err == OK)
+    if (err == OK) {
         restore->replicas = alloc_array(restore->plan.slot_count, sizeof(*restore->replicas));
+        restore->damaged = alloc_array(restore->plan.slot_count, sizeof(*restore->damaged));
+    }
     for (; err == OK && restore->slot < restore->plan.slot_count; restore->slot++)
         err = choose_replica(restore, why);
     if (err != OK) {
@@ -224,6 +235,7 @@ void restore_free(struct restore *restore)
         snapshot_reader_free(restore->files[i].reader);
     ranges_done(&restore->plan.missing);
     free(restore->replicas);
+    free(restore->damaged);
     free(restore);
 }
 

@@ -23,6 +23,7 @@ struct restore {
     uint32_t files_count;
     bool has_full_backup;
     struct replica *replicas; /* owned; for each slot, the newest usable replica in the data directories */
+    struct raft_pos *damaged; /* owned; for each slot, the last entry of the newest damaged replica; index 0: none */
     enum restore_phase phase;
     uint32_t slot; /* the current slot: the one being read, written or checked */
 };

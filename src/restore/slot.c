@@ -24,7 +24,7 @@ struct slot_fill {
     bool is_decided;
     struct version decided;  /* of the deciding source. known_ms also counts sources that it is not behind */
     bool needs_comparison;   /* a directory has decided, and no file has been compared with it yet */
-    struct version unusable; /* the newest of the slots of files that are damaged, as far as that is known */
+    struct version unusable; /* the newest of the damaged sources of the slot, as far as that is known */
     struct raft_pos highest; /* the highest term and the highest index of all sources */
 };
 
@@ -276,6 +276,7 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
         slot->replica_end = end_of(replica, next_file(slot));
         note_highest(slot, replica->last);
     }
+    slot->unusable.pos = slot->restore->damaged[slot->slot];
     note_skipped_files(slot);
     for (struct file *file; err == OK && ((file = next_file(slot)) != NULL || slot->replica != NULL);)
         if (slot->replica != NULL && (file == NULL || pos_is_newer(slot->replica_end, version_of(file).pos)))

@@ -129,7 +129,6 @@ static bool list_edit(struct msg_catalog *catalog, const struct store_row *row)
 static bool list_message(struct msg_catalog *catalog, struct snapshot_row *row)
 {
     const struct store_row *is = &row->is;
-    catalog->is_complete = true;
     row->listed = catalog_find(catalog, is->channel);
     if (row->listed == NULL || !listed_has_message(row->listed, is->number) ||
         listed_last_edit(row->listed, is->number) != is->message.edit.log_index ||
@@ -151,6 +150,19 @@ static bool list_row(struct msg_catalog *catalog, struct snapshot_row *row)
     if (row->is.family == STORE_DELETED)
         return list_deleted(catalog, &row->is);
     return row->is.family != STORE_DELETE_LOG || row->is.number <= catalog->scope.index;
+}
+
+/* Checks that each channel has all its deleted ranges and edits. No digest covers a differential backup, and without one
+ * of these rows, an older source would supply a deleted message or a replaced text. */
+static enum err check_channels(const struct msg_catalog *catalog, struct why *why)
+{
+    for (const struct listed_channel *channel = catalog->channels; channel != NULL; channel = channel->next)
+        if (ranges_size(&channel->deleted) != channel->row.deleted_count ||
+            channel->edits_count != channel->row.edited_count)
+            return why_set(why, ERR_CORRUPT, "the deletes and edits of channel %u/%.*s in slot %u do not match its row",
+                           channel->name.type, (int)channel->name.id.len, (const char *)channel->name.id.data,
+                           catalog->scope.slot);
+    return OK;
 }
 
 /* The families ascend, except that the messages come last. The keys of a family ascend, so no key comes twice. */
@@ -175,6 +187,12 @@ enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visit
             return err;
         if (!follows(catalog, &row.raw))
             return why_set(why, ERR_CORRUPT, "a row of slot %u is out of order", slot);
+        if (row.is.family == STORE_MESSAGES && !row.is_edit && !catalog->is_complete) {
+            err = check_channels(catalog, why);
+            if (err != OK)
+                return err;
+            catalog->is_complete = true;
+        }
         if (!list_row(catalog, &row))
             return why_set(why, ERR_CORRUPT, "a row of slot %u contradicts the rows before it", slot);
         snapshot_row_count(&row.raw, &catalog->counts);
@@ -196,8 +214,9 @@ enum err msg_catalog_end(const struct msg_catalog *catalog, struct snapshot_coun
     uint32_t slot = catalog->scope.slot;
     if (own->messages != counts.messages || own->channels != counts.channels || own->hash != counts.hash)
         return why_set(why, ERR_CORRUPT, "the rows of slot %u are not those that the node has sent", slot);
-    if (catalog->scope.since != 0)
-        return OK;
+    enum err err = catalog->is_complete ? OK : check_channels(catalog, why);
+    if (err != OK || catalog->scope.since != 0)
+        return err;
     for (const struct listed_channel *channel = catalog->channels; channel != NULL; channel = channel->next)
         if (!message_sum_is_equal(channel->included, channel->existing))
             return why_set(why, ERR_CORRUPT, "the messages of channel %u/%.*s in slot %u do not match its totals",

@@ -196,8 +196,9 @@ START_TEST(sources_of_two_clusters_are_refused)
 }
 END_TEST
 
-/* A row is missing without a wrong checksum. The other slots of the directory are still used. */
-START_TEST(a_damaged_replica_is_left_out)
+/* A row is missing without a wrong checksum, or the replica is quarantined. The other slots of the directory are still
+ * used. */
+static void leave_out_replica(bool is_quarantined, const char *warning)
 {
     begin();
     send_some(2);
@@ -206,18 +207,49 @@ START_TEST(a_damaged_replica_is_left_out)
     sources[0] = past_directory(past);
     struct store *store = memrestore_open(sources[0].disk, "test", 1, SLOTS);
     struct store_batch *batch = store_batch_new(store);
-    store_remove_messages(batch, 0, room, 4, 4);
+    if (is_quarantined)
+        store_put_slot_value(batch, 0, STORE_SLOT_QUARANTINE, bytes_of_string("1"));
+    else
+        store_remove_messages(batch, 0, room, 4, 4);
     ck_assert_ok(store_write(store, batch, true, why));
     store_batch_free(batch);
     store_close(store);
     ck_assert_int_eq(restore(1), OK);
     ck_assert_uint_eq(result.missing_count, 1);
-    ck_assert_str_eq(buf_string(&result.warnings),
-                     "'source 1': slot 0 is not used: the rows of slot 0 do not match its digest\n");
+    ck_assert(has_warning("'source 1': slot 0 is not used: ") && has_warning(warning));
     ck_assert_int_eq(restore(2), OK);
     ck_assert_uint_eq(result.missing_count, 0);
-    ck_assert_uint_eq(result.report.messages, 2);
+    ck_assert(result.report.messages == 2 && result.report.outdated_count == 1);
+    sources[2] = past_directory(past);
+    ck_assert(restore(3) == OK && result.report.messages == 5 && !restore_has_losses(&result.report));
     end();
+}
+
+START_TEST(a_damaged_replica_is_left_out)
+{
+    leave_out_replica(false, "do not match its digest");
+    leave_out_replica(true, "quarantined");
+}
+END_TEST
+
+/* The node has lost a deleted range without a wrong checksum, and then makes a differential backup. */
+START_TEST(a_differential_backup_must_have_all_deleted_ranges)
+{
+    for (int later = 0; later < 2; later++) {
+        begin();
+        send_some(3);
+        sources[0] = past_backup(past, NULL);
+        delete_one(2, "op");
+        send_some(later);
+        struct store_batch *batch = store_batch_new(past->now.store);
+        store_remove_deleted(batch, 0, room, &(uint64_t){2}, 1);
+        ck_assert_ok(store_write(past->now.store, batch, true, why));
+        store_batch_free(batch);
+        sources[1] = past_backup(past, &sources[0]);
+        ck_assert_int_eq(restore(2), OK);
+        ck_assert(has_warning("do not match its row") && result.report.outdated_count == 1);
+        end();
+    }
 }
 END_TEST
 
@@ -476,10 +508,10 @@ Suite *suite_cases(void)
     return UNIT_SUITE("cases", 60, a_flipped_bit_costs_one_slot_and_every_cut_is_found,
                       an_older_source_supplies_what_a_damaged_one_lacks, frames_in_a_payload_are_not_read,
                       a_missing_frame_is_found, sources_of_two_clusters_are_refused, a_damaged_replica_is_left_out,
-                      a_lost_log_takes_back_the_time, the_time_is_that_of_the_oldest_slot,
-                      a_backup_counts_beside_an_old_copy, other_messages_under_the_same_seqs_are_refused,
-                      an_undo_needs_the_delete_log_since_its_source, an_old_job_does_not_begin_again,
-                      a_forgotten_channel_leaves_no_name, a_forgotten_name_keeps_its_last_seq,
-                      a_repeated_slot_leaves_no_bytes, a_differential_backup_does_not_grow_with_older_messages,
-                      a_large_differential_backup_is_complete);
+                      a_differential_backup_must_have_all_deleted_ranges, a_lost_log_takes_back_the_time,
+                      the_time_is_that_of_the_oldest_slot, a_backup_counts_beside_an_old_copy,
+                      other_messages_under_the_same_seqs_are_refused, an_undo_needs_the_delete_log_since_its_source,
+                      an_old_job_does_not_begin_again, a_forgotten_channel_leaves_no_name,
+                      a_forgotten_name_keeps_its_last_seq, a_repeated_slot_leaves_no_bytes,
+                      a_differential_backup_does_not_grow_with_older_messages, a_large_differential_backup_is_complete);
 }
