@@ -20,7 +20,7 @@ proxy-check: all ## test docs/guides/proxy.md, and lethectl and other guides thr
 # Debian installs slixmpp for its own Python, which need not be the first on the PATH.
 .PHONY: prosody-check bench-prosody
 prosody-check: PYTHON := $(or $(wildcard /usr/bin/python3),$(PYTHON))
-prosody-check: all ## test the storage module for Prosody with an XMPP client and three nodes (T=test_a_frozen)
+prosody-check: all ## test the storage module for Prosody with an XMPP client and three nodes (T=test_a_frozen FULL=1)
 	$(Q)$(RUN_SUITE).prosody.run $(T)
 
 bench-prosody: all ## compare that module with Prosody's own storage and its SQL module (ARGS=--messages=10000)

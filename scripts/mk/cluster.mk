@@ -62,7 +62,7 @@ soak-random:
 	$(Q)seed=$(if $(CLUSTER_SEED),$(SEED),$$(($$(od -An -N4 -tu4 /dev/urandom)))); \
 	echo "soak: the random tests begin at seed $$seed; to repeat this stage: make soak-random SEED=$$seed"; \
 	TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" CK_TIMEOUT_MULTIPLIER=10 MAKE="$(MAKE)" scripts/run-tests mutants \
-	    -- "fuzz-live LIVE_SECONDS=60" client-check "clients-check FULL=1" kubernetes-check \
+	    -- "fuzz-live LIVE_SECONDS=60" client-check "clients-check FULL=1" kubernetes-check "prosody-check SEED=$$seed FULL=1" \
 	    "fuzz-api REQUESTS=100000 SEED=$$seed" "ops-check T=test_s3" "$(TSAN) unit T=http" \
 	    --nice "sim SEED=$$seed N=4000" "sim-rocks SEED=$$seed N=200" \
 	    --nice "unit ROUNDS=3" "$(ASAN) scenario" "$(ASAN) sim SEED=$$seed N=400"

@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests api/clients/prosody with Debian's Prosody, an XMPP client, and three nodes with TLS and tokens. Prosody gets the
-options of docs/guides/prosody.md. The arguments select tests by a part of their name; SEED and STEPS vary the random calls."""
+options of docs/guides/prosody.md. The arguments select tests by a part of their name. SEED varies the random calls.
+FULL=1, which `make soak` sets, makes more of them, and adds the tests in SLOW."""
 import asyncio
 import json
 import os
 import pathlib
 import re
+import shutil
 import sys
 import time
 
@@ -17,6 +19,8 @@ from .user import ROOM, User, complete
 
 ANN, BOB = f"ann@{HOST}", f"bob@{HOST}"
 SQLITE = 'sql = { driver = "SQLite3", database = ":memory:" }\n'
+IS_FULL = os.environ.get("FULL") == "1"
+SLOW = {"test_the_erasure_in_other_archives_can_be_turned_off", "test_an_erasure_under_a_legal_hold_finishes_after_it"}
 
 
 def erasure_files(prosody, pattern):
@@ -40,6 +44,16 @@ def delete_ann(prosody):
     prosody.ctl("shell", "user", "delete", ANN)
 
 
+def write_archive(prosody, host, archive, contact, ages):
+    """In the format of the internal storage. archive: STORE/OWNER. ages: in seconds. Returns the folder of the host."""
+    folder = prosody.data / host.replace(".", "%2e")
+    (folder / archive).parent.mkdir(parents=True, exist_ok=True)
+    (folder / f"{archive}.list").write_text("".join(
+        f'item({{ name = "message", attr = {{}}, key = "{age}", when = {int(time.time()) - age}, with = "{contact}" }});\n'
+        for age in ages))
+    return folder
+
+
 def converse(ann, bob, secret, rounds):
     """Ann's texts begin with the secret."""
     for number in rounds:
@@ -54,7 +68,8 @@ def conversation(secret, kind, rounds):
 
 def test_results_equal_those_of_the_sql_module(site):
     prosody, seed = site.prosody(SQLITE), os.environ.get("SEED", "1")
-    check("no difference" in prosody.ctl("mod_compare", seed, os.environ.get("STEPS", "500")), "the comparison has not run")
+    steps = "2000" if IS_FULL else "100"
+    check("no difference" in prosody.ctl("mod_compare", seed, steps, timeout=900), "the comparison has not run")
     return f"Prosody {prosody.version}"
 
 
@@ -99,7 +114,7 @@ def test_deleting_an_account_erases_the_person_through_a_kill(site):
         live_through_a_day(prosody, "PLANTED", at_noon=victim.kill)
         check(site.files_with("PLANTED", prosody), "the search finds nothing before the erasure")
         delete_ann(prosody)
-        wait_for_log(prosody, "is not complete")
+        wait_for_log(prosody, f"Erasure of {ANN} is not complete")
         for name in ("ann/archive", "cy/offline"):
             wait_for_count(site, prosody, f"{HOST}/{name}", 0)
         wait_until(lambda: not readable_texts(prosody, "PLANTED"), PATIENCE, "her texts are gone while a node is down")
@@ -165,10 +180,12 @@ def test_an_existing_server_moves_its_archives(site):
             bob.join()
             ann.join()
             converse(ann, bob, "MOVED", range(3))
+            ann.send(ROOM, "MOVED-last")  # the room saves this one with its state
             before = bob.archive(), bob.archive(room=ROOM)
         prosody.configure(site.options(prosody) + options)
         output = prosody.ctl("mod_storage_lethe", "import", source)
-        check(f"{HOST}, archive: 12 messages copied" in output and f"{ROOMS}, muc_log: 6 messages copied" in output, output)
+        check(f"{HOST}, archive: 12 messages copied" in output and f"{ROOMS}, muc_log: 7 messages copied" in output, output)
+        old_copies = re.findall(r"old copies: (.*)", output)
         with prosody, User(prosody, "bob") as bob:
             equal((bob.archive(), bob.archive(room=ROOM)), before, "the ids and texts")
             bob.send(ANN, "new")
@@ -177,6 +194,27 @@ def test_an_existing_server_moves_its_archives(site):
             wait_until(lambda: not readable_texts(prosody, "MOVED"), PATIENCE, "her imported messages are erased")
             output = prosody.ctl("mod_storage_lethe", "import", source)
             equal(re.findall(r"(\d+) messages copied", output), ["0", "0"], "what a second import copies")
+            with User(prosody, "cy") as cy:
+                cy.join(history=1)
+                equal(cy.received, ["kept-room-2"], "the last message of the room")
+        if source == "internal":
+            for folder in old_copies:
+                shutil.rmtree(folder)
+            equal(prosody.files_with("MOVED"), [], "Prosody's files with her texts")
+
+
+def test_an_import_says_what_it_has_left_out_or_put_late(site):
+    prosody = site.prosody()
+    config = prosody.folder / "prosody.cfg.lua"
+    config.write_text(config.read_text() + 'storage = "internal"\n')  # in the section of the rooms
+    check("'internal' has no messages" in prosody.ctl("mod_storage_lethe", "import", "internal"), "an empty source is not reported")
+    write_archive(prosody, HOST, "archive/ann", BOB, ages=[3600])
+    write_archive(prosody, ROOMS, "muc_log/team", "message<groupchat", ages=[3600])
+    site.cluster.node(1).insist("POST", site.channel_path(prosody, f"{HOST}/ann/archive") + "/messages",
+                                body={"payload": "newer", "from_uid": ANN, "client_msg_no": "1"})
+    output = prosody.ctl("mod_storage_lethe", "import", "internal")
+    check(f"{ROOMS}: not moved" in output and "1 come after newer messages" in output, output)
+    equal(re.findall(r"old copies: (.*)", output), [f"{prosody.data}/{HOST}/archive"], "the folders that may be removed")
 
 
 def test_messages_expire_unless_they_are_held(site):
@@ -184,11 +222,7 @@ def test_messages_expire_unless_they_are_held(site):
     stores = ((HOST, "mam", "archive/ann", BOB), (HOST, "mam", "archive/bob", ANN),
               (ROOMS, "muc_mam", "muc_log/team", "message<groupchat"))
     for host, module, archive, contact in stores:
-        folder = prosody.data / host.replace(".", "%2e")
-        (folder / archive).parent.mkdir(parents=True, exist_ok=True)
-        (folder / f"{archive}.list").write_text("".join(
-            f'item({{ name = "message", attr = {{}}, key = "{age}", when = {int(time.time()) - age}, with = "{contact}" }});\n'
-            for age in (3 * year, 2 * year, year // 2)))
+        folder = write_archive(prosody, host, archive, contact, ages=(3 * year, 2 * year, year // 2))
         (folder / "cron.dat").write_text(f'return {{ ["{module}/remove_expired_messages"] = 1 }}')  # the task is due
     prosody.ctl("mod_storage_lethe", "import", "internal")
     with site.hold(prosody, f"{HOST}/ann/archive"), prosody:
@@ -254,12 +288,30 @@ def test_chat_continues_with_a_wrong_token_until_it_is_replaced(site):
     prosody = site.prosody()
     (prosody.folder / "lethe.token").write_text("revoked")
     with prosody, User(prosody, "ann") as ann, User(prosody, "bob") as bob:
+        ann.join()
+        ann.send(ROOM, "UNARCHIVED")
         ann.send(BOB, "not archived")
         check("(unauthorized)" in prosody.log(), "the log does not say why")
         (prosody.folder / "lethe.token").write_text(site.token)
         ann.send(BOB, "archived")
         equal((bob.texts(), bob.received), (["archived"], ["not archived", "archived"]), "the archive, and the messages")
+    equal(prosody.files_with("UNARCHIVED"), [], "the copies of a room's message, which no erasure would reach")
+
+
+def test_an_account_that_is_deleted_during_a_misconfiguration_is_erased_later(site):
+    prosody = site.prosody()
+    for name, mistake in (("ann", 'lethe_token_file = "missing"'), ("bob", 'lethe_servers = { "db1:5001" }')):
+        site.cluster.node(1).insist("POST", site.channel_path(prosody, f"{HOST}/cy/archive") + "/messages",
+                                    body={"payload": "hello", "from_uid": f"{name}@{HOST}", "client_msg_no": "1"})
+        prosody.configure(site.options(prosody) + mistake)
+        with prosody:
+            prosody.ctl("deluser", f"{name}@{HOST}")
+    equal(len(erasure_files(prosody, "*.pending")), 4, "the number of pending files")
+    prosody.configure(site.options(prosody))
+    with prosody:
+        wait_for_count(site, prosody, f"{HOST}/cy/archive", 0)
 
 
 if __name__ == "__main__":
-    sys.exit(Runner(sys.argv[1:]).run_all(tests_in(globals()), new_site).finish())
+    TESTS = {name: test for name, test in tests_in(globals()).items() if IS_FULL or sys.argv[1:] or name not in SLOW}
+    sys.exit(Runner(sys.argv[1:]).run_all(TESTS, new_site).finish())

@@ -80,6 +80,10 @@ class Prosody:
     def log(self):
         return (self.folder / "log").read_text(errors="replace") if os.path.exists(self.folder / "log") else ""
 
+    def files_with(self, text):
+        """The files of the data folder that have the text."""
+        return [path for path in self.data.rglob("*") if path.is_file() and text.encode() in path.read_bytes()]
+
     def __enter__(self):
         def is_listening():
             check(process.poll() is None, f"Prosody has exited:\n{(self.folder / 'output').read_text()[-2000:]}")

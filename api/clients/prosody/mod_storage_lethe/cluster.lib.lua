@@ -5,7 +5,7 @@
 -- Then it suspends the session that made it, and the server continues. A caller that cannot be suspended, such as
 -- prosodyctl or a timer, blocks until the request ends.
 --
--- A request that fails raises a *problem*: { code, detail, status }. The code is one of Lethe, or "unavailable".
+-- A request that fails raises a *problem*: { code, detail, status }. The code is one of Lethe, or of this module.
 local async = require "util.async"
 local cjson = require "cjson.safe" -- decodes a page many times faster than util.json
 local json = require "util.json" -- encodes large integers exactly
@@ -122,14 +122,10 @@ function Cluster.new(settings, is_background)
     for _, server in ipairs(settings.servers) do
         self.idle[server] = {}
     end
-    local _, err = self:read_token()
-    if err then
-        error(err, 0)
-    end
     return self
 end
 
--- Returns whether the token has changed, or nil and a text.
+-- Returns whether the token has changed.
 function Cluster:read_token()
     local path = self.settings.token_file
     if not path then
@@ -137,16 +133,26 @@ function Cluster:read_token()
     end
     local file, err = io.open(path)
     if not file then
-        return nil, "lethe_token_file: " .. err
+        Cluster.fail("bad-option", "lethe_token_file: " .. err)
     end
     local token = (file:read("a") or ""):match("^%s*(%g+)%s*$")
     file:close()
     if not token then
-        return nil, ("lethe_token_file: %s must have one token and nothing else"):format(path)
+        Cluster.fail("bad-option", ("lethe_token_file: %s must have one token and nothing else"):format(path))
     end
     local has_changed = token ~= self.token
     self.token = token
     return has_changed
+end
+
+-- Raises a problem if the options allow no request.
+function Cluster:prepare()
+    if self.settings.mistake then
+        Cluster.fail("bad-option", self.settings.mistake)
+    end
+    if not self.token then
+        self:read_token()
+    end
 end
 
 -- Lets the server do other work. Call it between the steps of a long task.
@@ -215,6 +221,7 @@ end
 
 -- body: a table or nil. Returns the decoded reply, whose numbers are floats, and its text.
 function Cluster:call(method, path, body)
+    self:prepare()
     local request = { method = method, path = path, body = body and json.encode(body) }
     local reply = self:insist(request)
     if reply.status == 401 and self:read_token() then -- the token was rotated

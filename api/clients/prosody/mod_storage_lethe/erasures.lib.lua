@@ -77,10 +77,12 @@ function Erasures:save(name, pending)
     write_file(self:path(name, ".pending"), json.encode(pending))
 end
 
-function Erasures:log_once(level, name, text)
+-- jid: nil if the file cannot be read.
+function Erasures:log_once(level, name, jid, text)
     if self.last_logged[name] ~= text then
         self.last_logged[name] = text
-        module:log(level, "Erasure %s is not complete: %s", self:path(name, ".pending"), text)
+        module:log(level, "Erasure of %s is not complete: %s. Its file is %s", jid or "an account", text,
+            self:path(name, ".pending"))
     end
 end
 
@@ -97,7 +99,7 @@ function Erasures:start_job(name, pending)
 end
 
 function Erasures:retry_later(name, pending, why)
-    module:log("error", "%s is NOT fully erased, and there is no certificate: the job %s %s. The erasure is repeated " ..
+    module:log("error", "Erasure of %s is NOT complete, and there is no certificate: the job %s %s. It is repeated " ..
         "every hour, and when Prosody starts. To give up, remove %s", pending.jid, pending.job, why,
         self:path(name, ".pending"))
     pending.job, pending.salt, pending.retry_at = nil, random_digits(32), os.time() + NEW_JOB_AFTER
@@ -116,8 +118,7 @@ function Erasures:save_certificate(name, pending)
     module:log("info", "Erasure of %s: saved the certificate %s", pending.jid, self:path(name, ".json"))
 end
 
-function Erasures:advance(name, is_first_pass)
-    local pending = read_pending(self:path(name, ".pending"))
+function Erasures:advance(name, pending, is_first_pass)
     if not pending.job then
         if is_first_pass or os.time() >= (pending.retry_at or 0) then
             self:start_job(name, pending)
@@ -146,10 +147,15 @@ function Erasures:advance_all(is_first_pass)
         end
     end
     for _, name in ipairs(names) do
-        local ok, problem = Cluster.try(self.advance, self, name, is_first_pass)
+        local jid
+        local ok, problem = Cluster.try(function()
+            local pending = read_pending(self:path(name, ".pending"))
+            jid = pending.jid
+            self:advance(name, pending, is_first_pass)
+        end)
         if not ok then
             local waits_for_purge = problem.status == 409
-            self:log_once(waits_for_purge and "info" or "error", name, tostring(problem))
+            self:log_once(waits_for_purge and "info" or "error", name, jid, tostring(problem))
         end
     end
 end
@@ -187,14 +193,15 @@ function Erasures:begin(username)
         jobs[name] = { jid = jid, deleted_at = os.time(), selector = selector, salt = random_digits(32) }
         local ok, problem = Cluster.try(self.save, self, name, jobs[name])
         if not ok then
-            module:log("error", "%s is NOT erased; use 'lethectl erase': %s", jid, tostring(problem))
+            module:log("error", "Erasure of %s has NOT begun; use 'lethectl erase': %s", jid, tostring(problem))
             return nil, problem.code
         end
     end
+    module:log("info", "Erasure of %s has begun: %s", jid, self:path(stem, "-*"))
     for name, pending in pairs(jobs) do
         local ok, problem = Cluster.try(self.start_job, self, name, pending)
         if not ok then
-            self:log_once("error", name, tostring(problem))
+            self:log_once("error", name, jid, tostring(problem))
         end
     end
     return true

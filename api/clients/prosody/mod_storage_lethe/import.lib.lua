@@ -6,6 +6,7 @@
 -- new, and brings back nothing that was deleted.
 local base64 = require "util.encodings".base64.encode
 local configmanager = require "core.configmanager"
+local datamanager = require "util.datamanager"
 local hmac_sha256 = require "util.hashes".hmac_sha256
 local jid = require "util.jid"
 local now = require "util.time".now
@@ -76,6 +77,7 @@ function Import:open_host(host, from)
         self:note_accounts(host)
     end
     if not next(stores) then
+        print(("%s: not moved, because its option 'storage' assigns no store to Lethe"):format(host))
         return nil
     end
     local source = storagemanager.load_driver(host, from)
@@ -108,12 +110,15 @@ end
 
 function Import:send(host, channel, messages)
     local counts = self.counts
-    for _, result in ipairs(host.cluster:call("POST", channel.path .. "/messages:batch", { messages = messages }).results) do
+    for at, result in ipairs(host.cluster:call("POST", channel.path .. "/messages:batch", { messages = messages }).results) do
         local was_erased = result.deleted or result.code == "seq_skipped"
         if result.duplicate or was_erased then
             counts.known = counts.known + 1
         elseif result.status == 201 then
             counts.stored = counts.stored + 1
+            if result.timestamp > messages[at].timestamp then
+                counts.late = counts.late + 1
+            end
         else
             Cluster.fail(tostring(result.code), ("%s: %s"):format(channel.id, result.detail))
         end
@@ -157,7 +162,7 @@ function Import:copy_archive(host, source, store, owner)
     end
 end
 
-function Import:copy_store(host, store)
+function Import:copy_store(host, store, from)
     local source, err = host.source:open(store, "archive")
     if not source or not source.users then
         Cluster.fail("bad-source", ("cannot list the archives of the store %s: %s"):format(store, err or "not supported"))
@@ -166,13 +171,21 @@ function Import:copy_store(host, store)
     for owner in source:users() do
         owners[owner] = true
     end
-    self.counts = { stored = 0, known = 0, anonymous = 0 }
+    self.counts = { stored = 0, known = 0, anonymous = 0, late = 0 }
     for _, owner in ipairs(sorted_keys(owners)) do
         self:copy_archive(host, source, store, owner ~= "" and owner or nil)
     end
     local counts = self.counts
-    if counts.stored + counts.known > 0 then
-        print(("%s, %s: %d messages copied, %d copied or erased before"):format(host.name, store, counts.stored, counts.known))
+    if counts.stored + counts.known == 0 then
+        return
+    end
+    self.has_found_messages = true
+    print(("%s, %s: %d messages copied, %d copied or erased before"):format(host.name, store, counts.stored, counts.known))
+    if from == "internal" then
+        print("    old copies: " .. datamanager.getpath("owner", host.name, store):match("^(.*)/"))
+    end
+    if counts.late > 0 then
+        print(("    %d come after newer messages, which Prosody stored in Lethe before this import"):format(counts.late))
     end
     if counts.anonymous > 0 then
         print(("    %d have a nickname whose JID is unknown; deleting an account will not erase them"):format(counts.anonymous))
@@ -191,8 +204,11 @@ function Import:run(from)
     end
     for _, host in ipairs(hosts) do
         for _, store in ipairs(host.stores) do
-            self:copy_store(host, store)
+            self:copy_store(host, store, from)
         end
+    end
+    if not self.has_found_messages then
+        print(("The storage module '%s' has no messages. Does another one have them?"):format(from))
     end
 end
 

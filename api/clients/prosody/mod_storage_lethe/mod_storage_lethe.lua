@@ -25,13 +25,33 @@ clusters[settings.identity] = clusters[settings.identity] or Cluster.new(setting
 local cluster = clusters[settings.identity]
 local indexes = Indexes.new(cluster)
 
--- A room keeps its last messages in memory, shows them to those who join, and saves one when Prosody stops. Neither
--- an erasure nor a moderator reaches these copies. Without them, the room reads its history from the archive.
-local function keep_no_copy(event)
-    for id in event.stanza:childtags("stanza-id", "urn:xmpp:sid:0") do
-        if id.attr.by == event.room.jid then
-            event.room._history = nil
-            return true
+-- A room keeps its last messages in memory, shows them to those who join, and saves one with its state. Neither an
+-- erasure nor a moderator reaches these copies, so no room may have any. It then reads its history from the archive.
+local function keep_no_copy()
+    return true
+end
+
+-- Removes the copies that rooms have made before this module was loaded.
+local function remove_old_copies()
+    local muc = prosody.hosts[module.host].modules.muc
+    if not muc then
+        return
+    end
+    for room in muc.live_rooms() do
+        room._history = nil
+    end
+    local states, rooms = module:open_store("state"), {}
+    for room in states:users() do
+        rooms[#rooms + 1] = room
+    end
+    for _, room in ipairs(rooms) do
+        local state = states:get(room)
+        if state and state._last_message then
+            state._last_message, state._last_message_at = nil, nil
+            local ok, err = states:set(room, state)
+            if not ok then
+                module:log("error", "Could not remove the last message from the state of the room %s: %s", room, err)
+            end
         end
     end
 end
@@ -44,6 +64,7 @@ function driver.open(_, store, kind)
     end
     if store == "muc_log" then
         module:hook("muc-add-history", keep_no_copy, -0.5) -- after mod_muc_mam (0), before the room (-1)
+        module:add_timer(0, remove_old_copies) -- when the host has all its modules
     end
     return Archive.new(store, cluster, names, indexes, settings.item_limit)
 end
@@ -56,5 +77,9 @@ end
 module:provides("storage", driver)
 
 if prosody.process_type == "prosody" then
+    local is_ready, problem = Cluster.try(cluster.prepare, cluster)
+    if not is_ready then
+        module:log("error", "Nothing is archived until you correct this: %s", tostring(problem))
+    end
     erasures:continue_in_background()
 end

@@ -4,12 +4,13 @@ local url = require "socket.url"
 
 local MAX_PREFIX_BYTES = 60 -- the rest of a channel id has up to 194 of its 255 bytes
 
+-- Returns nil if the address is not valid.
 local function read_server(address)
     local parts = type(address) == "string" and url.parse(address) or {}
     local has_scheme = parts.scheme == "http" or parts.scheme == "https"
     local has_path = parts.path ~= nil and parts.path ~= "/"
     if not has_scheme or not parts.host or not tonumber(parts.port) or has_path then
-        error(("lethe_servers: '%s' must look like https://db1.example.org:5001"):format(address), 0)
+        return nil
     end
     return {
         address = address,
@@ -22,7 +23,8 @@ end
 
 local Settings = {}
 
--- context: the module API of the host. Raises an error if an option is wrong.
+-- context: the module API of the host. If the module fails to load, Prosody runs without it, and deletes accounts without
+-- a trace. So this raises an error only if the channels are unknown. Another wrong option is described in `mistake`.
 function Settings.read(context)
     local addresses = context:get_option_array("lethe_servers", { "http://127.0.0.1:5001" })
     local settings = {
@@ -34,10 +36,15 @@ function Settings.read(context)
         item_limit = context:get_option_number("storage_archive_item_limit"),
     }
     if #addresses == 0 then
-        error("lethe_servers must have at least one address", 0)
+        settings.mistake = "lethe_servers must have at least one address"
     end
-    for at, address in ipairs(addresses) do
-        settings.servers[at] = read_server(address)
+    for _, address in ipairs(addresses) do
+        local server = read_server(address)
+        if server then
+            table.insert(settings.servers, server)
+        else
+            settings.mistake = ("lethe_servers: '%s' must look like https://db1.example.org:5001"):format(address)
+        end
     end
 
     local channel_type, prefix = context:get_option_string("lethe_channels", "7/xmpp/"):match("^(%d%d?%d?)/(.+)$")
@@ -47,7 +54,7 @@ function Settings.read(context)
     end
     settings.channel_type, settings.prefix = tonumber(channel_type), prefix
 
-    settings.identity = table.concat({ settings.token_file or "", settings.ca_file or "", table.unpack(addresses) }, "\n")
+    settings.identity = ("%s\n%s\n%s"):format(settings.token_file, settings.ca_file, addresses)
     return settings
 end
 
