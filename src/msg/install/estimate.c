@@ -72,7 +72,7 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
     if (!ret->delta_possible)
         return OK;
     uint64_t first, below, count = 0, bytes = 0;
-    err = source_find_suffix(estimate->source, view_rows(view), estimate->base, &first, &below, why);
+    err = source_find_suffix(estimate->source, view_rows(view), estimate->base, MSG_SEQ_MAX, &first, &below, why);
     if (err == OK && first != 0)
         err = measure_suffix(estimate, first, &count, &bytes, why);
     if (err != OK)

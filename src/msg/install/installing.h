@@ -110,9 +110,10 @@ MUST_USE enum err source_add_messages(struct chunk_writer *writer, struct why *w
 MUST_USE enum err source_add_records(struct chunk_writer *writer, struct why *why);
 MUST_USE enum err source_add_changes(struct chunk_writer *writer, struct why *why);
 MUST_USE enum err source_add_changed_users(struct chunk_writer *writer, struct why *why);
-/* Finds the seq of the first message stored after log index `base`, and of the last one stored up to it; 0: none. */
+/* Finds the seq of the first message stored after log index `base`, and of the last one stored up to it; 0: none.
+ * last_seq: the channel's last seq if the caller knows it, which saves the costliest read; otherwise MSG_SEQ_MAX. */
 MUST_USE enum err source_find_suffix(struct msg_source *source, struct channel_rows rows, uint64_t base,
-                                     uint64_t *ret_first, uint64_t *ret_below, struct why *why);
+                                     uint64_t last_seq, uint64_t *ret_first, uint64_t *ret_below, struct why *why);
 enum err source_fault(const struct msg_source *source, enum err err, const char *what, struct why *why);
 
 /* ---- sink --------------------------------------------------------------------------------------- */

@@ -70,12 +70,12 @@ static enum err probe(struct msg_source *source, struct channel_rows rows, uint6
     return err == OK || err == ERR_NOT_FOUND ? OK : source_fault(source, err, "messages", why);
 }
 
-enum err source_find_suffix(struct msg_source *source, struct channel_rows rows, uint64_t base, uint64_t *ret_first,
-                            uint64_t *ret_below, struct why *why)
+enum err source_find_suffix(struct msg_source *source, struct channel_rows rows, uint64_t base, uint64_t last_seq,
+                            uint64_t *ret_first, uint64_t *ret_below, struct why *why)
 {
     uint64_t seq, high = 0, low = 0, below = 0, step = 1;
     bool above = false;
-    enum err err = probe(source, rows, base, MSG_SEQ_MAX, &high, &above, why);
+    enum err err = probe(source, rows, base, last_seq, &high, &above, why);
     if (err != OK)
         return err;
     if (!above) {
@@ -187,8 +187,8 @@ static enum err load_changes(struct msg_source *source, struct channel channel, 
     changes->is_cut = false;
     changes->window_after = 0;
     changes->has_deleted_ranges = row->deleted_count > 0;
-    enum err err =
-        source_find_suffix(source, rows_of(source, channel, row), source->base, &changes->first, &changes->below, why);
+    enum err err = source_find_suffix(source, rows_of(source, channel, row), source->base, MSG_SEQ_MAX, &changes->first,
+                                      &changes->below, why);
     if (err == OK && row->log_index > source->base)
         err = load_window(source, rows_of(source, channel, row), 0, why);
     if (err != OK)

@@ -160,7 +160,7 @@ static enum err note_channel(struct msg_snapshot *snapshot, struct channel_rows 
     uint64_t first = 0, below;
     enum err err = OK;
     if (last_index > snapshot->since)
-        err = source_find_suffix(snapshot->source, rows, snapshot->since, &first, &below, why);
+        err = source_find_suffix(snapshot->source, rows, snapshot->since, rows.row->last_seq, &first, &below, why);
     if (err != OK || (first == 0 && rows.row->deleted_count == 0 && rows.row->edited_count == 0))
         return err;
     struct changed_channel *channel = *snapshot->last_changed = arena_alloc(&snapshot->arena, sizeof(*channel));
