@@ -4,11 +4,14 @@
 With SHOTS=FOLDER, screenshots are saved there. docs/images/team-chat.png is one of them."""
 import concurrent.futures
 import contextlib
+import http.client
 import json
 import os
 import secrets
+import sqlite3
 import sys
 import tempfile
+import time
 import types
 
 from ..cluster.lib import (BUILD, LETHED, ROOT, Daemon, Runner, Skip, ask, background, check, equal, free_port, retry, run,
@@ -190,6 +193,27 @@ def test_a_removed_member_gets_nothing_from_a_waiting_sync(_operator, ann, eve):
         waiting.result().expect(403)
 
 
+def test_a_removed_member_cannot_finish_a_request(_operator, ann, eve):
+    """Eve sends the headers while she is a member, and the bodies afterwards."""
+    room = ann.create_room(eve)
+    eve.send(room, "hello")
+    body = json.dumps({"payload": {"text": "late"}, "client_msg_no": "1", "expected_version": 1, "seqs": [1]}).encode()
+    requests = [("POST", messages_of(room)), ("PUT", messages_of(room) + "/1"),
+                ("POST", f"/v1/channels/2/{room}/deletes"), ("PUT", "/api/objects/" + new_object(room))]
+    with contextlib.ExitStack() as stack:
+        connections = []
+        for method, path in requests:
+            connection = stack.enter_context(contextlib.closing(http.client.HTTPConnection("127.0.0.1", eve.port, timeout=60)))
+            connection.request(method, path, headers={**eve.cookie, "Content-Length": len(body)})
+            connections.append(connection)
+        time.sleep(0.5)  # if a request has not arrived by then, it is refused as well
+        ann.ask("PUT", f"/api/rooms/{room}", {"name": "without Eve", "members": []})
+        for connection in connections:
+            connection.send(body)
+        equal([connection.getresponse().status for connection in connections], [403] * len(requests))
+    equal(ann.texts(room), ["hello"])
+
+
 def test_sessions(_operator, ann, eve):
     room = eve.create_room()
     for cookie in ("", "session=", f"session={ann.id}", eve.cookie["Cookie"] + "0"):
@@ -238,10 +262,9 @@ def test_the_page():
         demo.enter_context(running("demo.py", data, port, "--lethed", LETHED))
         browser, bob = Browser(stack, 1000, 620), User(port, "Bob")
         browser.go(types.SimpleNamespace(address=f"localhost:{port}"), "/")
-        soon(browser, "the form", "return !document.querySelector('#sign-in').hidden")
+        see_the_form(browser)
         look(browser, "sign-in")
-        browser.type("[name=user]", "Ann")
-        browser.type("[name=password]", "lethe" + ENTER)
+        sign_in(browser)
         scroll_through_a_room(browser, bob)
         talk(browser, bob, folder)
         meet_a_legal_hold(browser, port + 1)
@@ -268,9 +291,22 @@ def test_the_page():
         ask(port + 1, "POST", "/v1/messages:delete", {"from_uid": bob.id, "erase": True}, expect=202)
         lacks(browser, "The migration ran")
         soon(browser, "Bob's reaction is gone", "return document.querySelectorAll('#message-4 .reactions button').length === 1")
-        browser.click("#sign-out")
-        soon(browser, "the form", "return !document.querySelector('#sign-in').hidden")
+
+        with contextlib.closing(sqlite3.connect(os.path.join(data, "team.db"))) as database, database:
+            database.execute("DELETE FROM users WHERE id = ?", (bob.id,))  # as in the sqlite3 shell, without foreign keys
+        bob.ask("GET", messages_of(room), expect=401)
+
+        cookie = {"Cookie": "session=" + browser.call("GET", "/cookie/session")["value"]}
+        demo.close()
+        browser.click("#sign-out")  # while offline
+        see_the_form(browser)
         lacks(browser, "Thursday")
+        demo.enter_context(running("demo.py", data, port, "--lethed", LETHED))
+        browser.call("POST", "/refresh", {})
+        see_the_form(browser)
+        ask(port, "GET", "/api/team", headers=cookie, expect=401)
+        sign_in(browser)
+        shows(browser, "#inbox", "Launch")
         equal([text for text in browser.complaints() if "Failed to load resource" not in text], [], "errors of the page")
 
 
@@ -281,6 +317,15 @@ def look(browser, name):
         browser.call("POST", "/goog/cdp/execute", {"cmd": "Emulation.setEmulatedMedia", "params": {"features": features}})
         browser.resize(width, 620)
         browser.shot(f"chat-{name}-{scheme}-{width}")
+
+
+def see_the_form(browser):
+    soon(browser, "the form", "return document.querySelector('#sign-in')?.hidden === false")
+
+
+def sign_in(browser):
+    browser.type("[name=user]", "Ann")
+    browser.type("[name=password]", "lethe" + ENTER)
 
 
 def enter(browser, room):

@@ -15,7 +15,7 @@ from lethe import Held, LetheError, OutcomeUnknown, Unavailable
 from lethe.files import channel_of_object
 
 from team import SESSION_SECONDS, new_id
-from web import MAX_BODY, Refusal, Reply, json_reply, require, route
+from web import MAX_BODY, MAX_JSON, Refusal, Reply, json_reply, require, route
 
 # A room has two channels: 2/ROOM and 3/ROOM. Reactions have their own, so that they do not count as unread.
 MESSAGES, REACTIONS = 2, 3
@@ -114,8 +114,12 @@ class Gateway:
         if request.method == "GET" and request.path in self.page:
             return self.page[request.path]
         if (request.method, request.path) == ("POST", "/api/session"):
+            request.receive(MAX_JSON)
             return self.sign_in(request)
         self.identify(request)
+        if request.method in ("POST", "PUT"):
+            request.receive(MAX_BODY if request.path.startswith("/api/objects/") else MAX_JSON)
+            self.identify(request)  # a sender can hold the body back until she has lost a room or her session
         try:
             return route(self.routes, request)
         except LetheError as error:
@@ -175,7 +179,7 @@ class Gateway:
     def upload(self, request, name):
         room_of(request, channel_of_object(name) or "")
         try:
-            self.objects.create(name, request.read())
+            self.objects.create(name, request.body)
         except FileExistsError:
             raise Refusal(409, "exists", "An object has this name.") from None
         return {}

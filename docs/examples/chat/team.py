@@ -74,7 +74,9 @@ class Team:
         self.query("DELETE FROM sessions WHERE hash = ? OR ends_at < ?", session_hash(session), time.time())
 
     def user_of(self, session):
-        rows = self.query("SELECT user FROM sessions WHERE hash = ? AND ends_at > ?", session_hash(session), time.time())
+        """The join ends the sessions of a user whom a program without foreign keys has deleted, such as sqlite3."""
+        rows = self.query("SELECT user FROM sessions JOIN users ON user = id WHERE hash = ? AND ends_at > ?",
+                          session_hash(session), time.time())
         return rows[0]["user"] if rows else None
 
     # Rooms

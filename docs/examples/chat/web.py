@@ -47,24 +47,24 @@ class Request:
         self.method, self.headers, self.stream = handler.command, handler.headers, handler.rfile
         self.path, _, query = handler.path.partition("?")
         self.query = dict(urllib.parse.parse_qsl(query))
+        self.body = b""
 
     def cookie(self, name):
         found = re.search(rf"(?:^|; ){name}=(\w+)", self.headers.get("Cookie", ""))
         return found[1] if found else ""
 
-    def read(self, limit=MAX_BODY):
-        """Returns the body. Call it once."""
+    def receive(self, limit):
+        """Waits for the body, and sets `body`. The sender decides how long that takes."""
         length = self.headers.get("Content-Length", "")
         require(re.fullmatch("[0-9]{1,18}", length), "The request must have a Content-Length.")
         if int(length) > limit:
             raise Refusal(413, "too_large", f"The request must have at most {limit} bytes.")
-        body = self.stream.read(int(length))
-        require(len(body) == int(length), "The request is incomplete.")
-        return body
+        self.body = self.stream.read(int(length))
+        require(len(self.body) == int(length), "The request is incomplete.")
 
     def json(self):
         try:
-            value = json.loads(self.read(MAX_JSON))
+            value = json.loads(self.body)
         except (ValueError, RecursionError):
             value = None
         require(isinstance(value, dict), "The body must be a JSON object.")

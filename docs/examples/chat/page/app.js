@@ -9,6 +9,9 @@ const NEAR = 80;
 const NOTICE_TIME = 8000;
 
 const $ = (id) => document.getElementById(id);
+/** It is set at once, also offline. The gateway learns of it whenever the page loads. */
+const hasSignedOut = "hasSignedOut" in localStorage;
+if (hasSignedOut) await Saved.destroy();
 const chat = new Chat(await Saved.open(), render);
 const openRoom = () => chat.team?.rooms.find((room) => `#${room.id}` === location.hash);
 
@@ -197,18 +200,21 @@ $("cancel-room").onclick = () => $("room-dialog").close();
 $("sign-in").onsubmit = handler(async () => {
   const { user, password } = $("sign-in").elements;
   await signIn(user.value, password.value);
+  localStorage.removeItem("hasSignedOut");
   location.reload();
 });
 
-$("sign-out").onclick = handler(async () => {
-  await Saved.destroy();
-  await signOut();
+$("sign-out").onclick = () => {
+  localStorage.hasSignedOut = "yes";
   location.replace("/");
-});
+};
+
+window.onstorage = () => location.reload(); // the user has signed in or out in another tab
 
 navigator.serviceWorker.register("worker.js").catch((error) => console.warn("the page will not load offline:", error));
 render();
-await chat.run();
+if (hasSignedOut) await signOut().catch(() => {}); // it fails offline, or if the session has ended already
+else await chat.run();
 await Saved.destroy(); // the session has ended, so the device keeps no message
 if (chat.team) location.reload();
 else $("sign-in").hidden = false;
