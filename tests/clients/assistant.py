@@ -13,18 +13,20 @@ import secrets
 import shutil
 import signal
 import sys
+import tempfile
 import threading
 import time
 import types
 
-from ..cluster.lib import (LETHECTL, PATIENCE, ROOT, STEADY, Runner, Skip, TemporaryCluster, ask, background, check, equal, free_port,
-                           retry, run, tests_in, wait_until)
+from ..cluster.lib import (LETHECTL, LETHED, PATIENCE, ROOT, STEADY, Daemon, Runner, Skip, TemporaryCluster, ask, background, check,
+                           equal, free_port, retry, run, tests_in, wait_until)
 from ..cluster.lib.programs import CLIENT_PYTHON as PYTHON
 from ..cluster.lib.search import find, read_files
 from ..ui.run import Browser, shows, soon
 
 EXAMPLE = os.path.join(ROOT, "docs", "examples", "assistant")
 END, FAIL = "[DONE]", "[FAIL]"
+ACCOUNT = "return fetch('account').then((reply) => reply.json()).then((account) => account.id)"
 
 
 class Model(http.server.BaseHTTPRequestHandler):
@@ -94,8 +96,8 @@ def new_site():
 
 class User:
     def __init__(self, site):
-        self.site, self.id = site, secrets.token_hex(16)
-        self.headers = {"Cookie": f"user={self.id}"}
+        self.site, self.headers = site, {"Cookie": f"user={secrets.token_hex(16)}"}
+        self.id = self.ask("GET", "/account").json["id"]
 
     def ask(self, method, path, text="", expect=200, port=None):
         return ask(port or self.site.port, method, path, text.encode(), self.headers, expect)
@@ -308,6 +310,64 @@ def test_answers_that_outlast_the_erasure(site):
     equal(site.found(text), {})
 
 
+def test_a_repeated_erasure_is_the_same_one(site):
+    """The first reply was lost. A new job would report, and certify, that it has erased nothing."""
+    user = User(site)
+    user.ask("POST", "/ask/talk", "one")
+    site.say("1", END)
+    Page(user).shows("one", "1")
+    first = user.ask("DELETE", "/account?key=a").json
+    wait_until(lambda: user.ask("GET", f"/erasure/{first['job_id']}").json["state"] == "erased", PATIENCE, "the erasure")
+    equal(user.ask("DELETE", "/account?key=a").json, first)
+    other = User(site).ask("DELETE", "/account?key=a").json
+    check(other["job_id"] != first["job_id"] and other["salt"] != first["salt"], other)
+
+
+def test_the_id_of_an_account_does_not_open_it(site):
+    """The id is in the export, in the names of channels, and in what a user tells the support."""
+    user = User(site)
+    import_chatgpt(site, user.id, [chatgpt("talk", "Private", 1700000000, "q", [("q", None, "user", "hello")])])
+    equal(len(user.ask("GET", "/titles").json), 1)
+    equal(ask(site.port, "GET", "/titles", headers={"Cookie": f"user={user.id}"}).json, [])
+
+
+def test_other_sites(site):
+    """Without HTTPS, a browser sends no Sec-Fetch-Site."""
+    user = User(site)
+    for origin, status in ("http://blog.example.org", 403), ("null", 403), (f"http://127.0.0.1:{site.port}", 200):
+        ask(site.port, "POST", "/stop/talk", headers=user.headers | {"Origin": origin}, expect=status)
+
+
+def test_messages_that_are_not_turns(site):
+    """An event of a new feature does not switch the branch. It can be all that retention leaves of a conversation."""
+    user = User(site)
+    user.ask("POST", "/ask/talk?key=a", "one")
+    site.say("1", END)
+    Page(user).shows("one", "1")
+    path = f"/v1/channels/2/{user.id}%2Ftalk/messages"
+    site.node.ask("POST", path, {"from_uid": user.id, "client_msg_no": "b", "payload": {"role": "like", "parent": "a"}}, expect=201)
+    equal(Page(user).branch(), ["one", "1"])
+    site.node.ask("DELETE", path + "?start_seq=1&end_seq=3", expect=200)
+    equal([one["title"] for one in user.ask("GET", "/titles").json], ["Untitled"])
+
+
+def test_a_cluster_with_tokens_and_its_own_authority(_site):
+    """As the guide deploys it."""
+    with tempfile.TemporaryDirectory() as folder:
+        tokens, authority, port = os.path.join(folder, "tokens"), os.path.join(folder, "ca.crt"), free_port()
+        run([os.path.join(ROOT, "scripts", "make-certs"), folder, "api", "1"])
+        token = run([LETHED, "token", "--file", tokens, "--name", "assistant", "--roles", "read,write,delete"])[1].strip()
+        flags = ["--http-tls-certificate", f"{folder}/node-1.crt", "--http-tls-key", f"{folder}/node-1.key", "--auth-tokens-file", tokens]
+        with Daemon("--cluster-slot-count=1", *flags, authority=authority) as node, \
+                background([PYTHON, os.path.join(EXAMPLE, "server.py")], PORT=str(port),
+                           LETHE_SERVER=f"https://{node.address}", LETHE_TOKEN=token, LETHE_CACERT=authority):
+            retry(lambda: ask(port, "GET", "/").status == 200, PATIENCE, "the server")
+            user = User(types.SimpleNamespace(port=port))
+            user.ask("POST", "/ask/talk", "hello")
+            equal(len(user.ask("GET", "/titles").json), 1)
+            equal(user.erase()["state"], "erased")
+
+
 def test_requests_that_are_refused(site):
     user = User(site)
     ask(site.port, "GET", "/titles", expect=401)
@@ -337,7 +397,7 @@ def test_in_a_browser(site):
     with contextlib.ExitStack() as stack:
         browser, secret = Browser(stack, 1100, 680), secrets.token_hex(12)
         browser.go(types.SimpleNamespace(address=f"localhost:{site.port}"), "/")
-        owner = browser.call("GET", "/cookie/user")["value"]
+        owner = browser.run(ACCOUNT)
         import_chatgpt(site, owner, [chatgpt(f"c{at}", TITLES[at % len(TITLES)], int(time.time()) - 60 - 6000 * at**2, "q", [("q", None, "user", secret)])
                                      for at in range(25)])
 
@@ -418,7 +478,7 @@ def test_in_a_browser(site):
         click("#done")
 
         soon(browser, "a new page", "return !document.querySelector('#result').open && !document.querySelector('#welcome').hidden")
-        new_owner = browser.call("GET", "/cookie/user")["value"]
+        new_owner = browser.run(ACCOUNT)
         check(new_owner != owner, "a new account")
         import_chatgpt(site, new_owner, [chatgpt(name, name, 1700000000, "q", [("q", None, "user", "hello")]) for name in ("free", "held")])
         site.node.ask("PUT", "/v1/admin/holds/other", {"channel_prefix": f"{new_owner}/held", "reason": "a test"}, expect=200)

@@ -2,6 +2,7 @@
 """The export and the erasure of all that a user has."""
 import contextlib
 import datetime
+import hashlib
 import json
 from collections.abc import Iterator
 
@@ -27,9 +28,15 @@ def export(user: str) -> Iterator[str]:
     yield before + "\n]}\n"
 
 
-def erase(user: str) -> dict:
-    """Starts the erasure, and returns its `job_id` and `salt`. The block refuses the rest of a growing answer."""
-    return lethe.start_delete(user, erase=True, block=True, forget_channels=True, reason="account deleted")
+def erase(user: str, key: str) -> dict:
+    """Starts the erasure, and returns its `job_id` and `salt`. The block refuses the rest of a growing answer.
+
+    The same key gives the same salt, and so the same job. A second job would certify that it has erased nothing.
+    """
+    salt = hashlib.sha256(f"{user}/{key}".encode()).hexdigest()[:32]
+    body = {"from_uid": user, "erase": True, "block": True, "forget_channels": True, "reason": "account deleted"}
+    job = lethe.request("POST", "/v1/messages:delete", body=body | {"salt": salt}, repeatable=True)
+    return {"job_id": job["id"], "salt": salt}
 
 
 def erasure(user: str, job_id: str) -> dict:

@@ -16,11 +16,16 @@ Everything is sent as the user, also the answers. They quote the user, and an er
 """
 import dataclasses
 import os
+import ssl
 from collections.abc import Iterable
 
 from lethe import Client, Message
 
-lethe = Client(os.environ.get("LETHE_SERVER", "localhost:5001"), token=os.environ.get("LETHE_TOKEN"))
+lethe = Client(
+    os.environ.get("LETHE_SERVER", "localhost:5001"),
+    token=os.environ.get("LETHE_TOKEN"),
+    verify=ssl.create_default_context(cafile=os.environ.get("LETHE_CACERT")),
+)
 
 ROOT = ""  # the parent of a first question
 TITLE_CHARACTERS = 80
@@ -53,7 +58,9 @@ class Tree:
                 self.title = title_of(payload["text"])
             if is_turn(payload):
                 self.turns[key] = turn_of(key, parent, payload)
-            self.current = nearest[key] = key if key in self.turns else parent
+            nearest[key] = key if key in self.turns else parent
+            if key in self.turns or payload.get("role") == "choice":
+                self.current = nearest[key]
 
     def find(self, key: str) -> dict:
         if key not in self.turns:
@@ -158,7 +165,7 @@ def recent(user: str, cursor: str | None) -> tuple[list[dict], str | None]:
     entries = [
         {
             "id": one["channel_id"].removeprefix(prefix),
-            "title": title_of(one["first_message"]["payload"]["text"]),
+            "title": title_of(one["first_message"]["payload"].get("text", "")),  # retention may have removed the title
             "time": one["last_timestamp"],
         }
         for one in page["channels"]

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """An assistant whose history is in Lethe. This file has the routes and the login; README.md describes the others."""
+import hashlib
 import json
 import logging
 import mimetypes
@@ -25,18 +26,27 @@ PAGE_FILES = {path.name: path for path in pathlib.Path(__file__).with_name("page
 log = logging.getLogger("assistant")
 
 
-# The login. Replace these two functions: here each browser is an account, and its id is its password.
+# The login. Replace this part: here each browser is an account, and its cookie is its password.
 
 
-def user_of(request: Request) -> str | None:
-    """Returns the id of the user. It must have no "/". It stays in Lethe after an erasure, so let it be random."""
+def secret_of(request: Request) -> str | None:
     found = re.search(r"(?:^|; *)user=([0-9a-f]{32})(?:;|$)", request.header("Cookie"))
     return found[1] if found else None
 
 
+def user_of(request: Request) -> str | None:
+    """Returns the id of the user. It must have no "/". It stays in Lethe after an erasure, so let it be random.
+
+    It is no secret: exports and the audit log have it.
+    """
+    secret = secret_of(request)
+    return secret and hashlib.sha256(secret.encode()).hexdigest()[:32]
+
+
 def login_headers(request: Request, user: str | None) -> dict[str, str]:
     """Renews the login of a user, or begins a new account."""
-    cookie = f"user={user or secrets.token_hex(16)}; HttpOnly; SameSite=Lax; Path=/; Max-Age=31536000"
+    secret = secret_of(request) if user else secrets.token_hex(16)
+    cookie = f"user={secret}; HttpOnly; SameSite=Lax; Path=/; Max-Age=31536000"
     is_https = request.header("X-Forwarded-Proto") == "https"
     return {"Set-Cookie": cookie + "; Secure" if is_https else cookie}
 
@@ -93,7 +103,7 @@ def get_export(request: Request, user: str) -> Reply:
 
 
 def delete_account(request: Request, user: str) -> Reply:
-    return json_reply(accounts.erase(user))
+    return json_reply(accounts.erase(user, key_of(request)))
 
 
 def get_erasure(request: Request, user: str) -> Reply:
@@ -115,7 +125,7 @@ ROUTES: dict[str, Callable[[Request, str], Reply]] = {
     "DELETE conversation": delete_conversation,  # /NAME
     "GET account": get_account,
     "GET export": get_export,
-    "DELETE account": delete_account,
+    "DELETE account": delete_account,  # ?key=
     "GET erasure": get_erasure,  # /JOB
     "POST logout": post_logout,
 }
@@ -128,7 +138,7 @@ def conversation_of(request: Request, user: str) -> Conversation:
 
 
 def key_of(request: Request) -> str:
-    """The page chooses a key for each question, and sends it again if it repeats the request."""
+    """The page chooses a key for each question or erasure, and sends it again if it repeats the request."""
     key = request.query.get("key") or secrets.token_hex(16)
     if not re.fullmatch(r"[0-9A-Za-z]{1,64}", key):
         raise Refused(400, "'key' must have 1 to 64 letters and digits.")
@@ -146,7 +156,7 @@ def serve(request: Request) -> Reply:
         raise Refused(404, "There is no such page.")
     if not user:
         raise Refused(401, "You are not logged in. Reload the page.")
-    if request.method != "GET" and request.header("Sec-Fetch-Site") not in ("", "same-origin"):
+    if request.method != "GET" and request.is_from_another_site():
         raise Refused(403, "The request comes from another site.")
     return route(request, user)
 

@@ -32,6 +32,13 @@ class Request:
     def header(self, name: str) -> str:
         return self.environ.get("HTTP_" + name.upper().replace("-", "_"), "")
 
+    def is_from_another_site(self) -> bool:
+        """Browsers send Sec-Fetch-Site only over HTTPS and to localhost. Other programs send neither header."""
+        if site := self.header("Sec-Fetch-Site"):
+            return site != "same-origin"
+        origin = self.header("Origin")
+        return origin != "" and origin.partition("://")[2] != self.header("Host")
+
     def text(self) -> str:
         """Returns the body, which must not be blank."""
         length = self.environ.get("CONTENT_LENGTH") or "0"

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // "Your data": the export, and the erasure with its progress. The browser keeps the job and its salt until the user
 // has seen the result, so both outlast a reload and a restart of the server.
-import { $, action, call, confirmIn, sleep } from "./common.js";
+import { $, action, call, confirmIn, randomId, sleep } from "./common.js";
 import * as sidebar from "./sidebar.js";
 
-const json = async (method, path) => (await call(method, path)).json();
+const json = async (method, path, query) => (await call(method, path, query)).json();
 const items = (count) => `${count.toLocaleString("en")} ${count === 1 ? "item" : "items"}`;
 const download = (text) => URL.createObjectURL(new Blob([text]));
 
@@ -77,7 +77,10 @@ function forgetErasure(error) {
 
 async function erase() {
   const { id } = await json("GET", "account");
-  localStorage.erasure = JSON.stringify({ account: id, ...(await json("DELETE", "account")) });
+  sessionStorage.erasureKey ??= randomId(); // if the reply is lost, the next attempt finds the same job
+  const job = await json("DELETE", "account", { key: sessionStorage.erasureKey });
+  localStorage.erasure = JSON.stringify({ account: id, ...job });
+  sessionStorage.removeItem("erasureKey");
   await followErasure();
 }
 
