@@ -197,6 +197,8 @@ static void print_losses(const struct restore_report *report)
     for (const struct restore_lost_channel *lost = report->lost; lost != report->lost + report->lost_count; lost++)
         printf("Lost: %" PRIu64 " message%s of channel %u/%.*s in slot %u.\n", lost->count, plural(lost->count),
                lost->channel.type, (int)lost->channel.id.len, (const char *)lost->channel.id.data, lost->slot);
+    if (report->partly_undone.count > 0)
+        print_slots("Lost: the messages for the undo that a damaged source may have in", &report->partly_undone);
 }
 
 /* Prints a text of a client without control characters. */
@@ -211,8 +213,12 @@ static void print_undo(const struct restore_report *report)
     printf("The undo brings back %" PRIu64 " of %" PRIu64 " deleted message%s.\n", report->returned, report->undone,
            plural(report->undone));
     if (report->returned < report->undone)
-        printf("The others are in no source from before the delete, another delete or an edit covers them, or their\n"
-               "senders are blocked.\n");
+        printf("The others are in no intact source from before the delete, another delete or an edit covers them, or\n"
+               "their senders are blocked.\n");
+    if (report->returned > 0)
+        printf(
+            "A later request to delete only these messages found them gone, and left no record. If your application\n"
+            "has sent one, you must repeat it.\n");
     if (report->later_jobs_count > 0)
         printf("These jobs ended after the delete, and have not seen the messages that are back. They get no\n"
                "certificate in the new cluster, and need a new salt. You must repeat them:\n");
@@ -230,14 +236,14 @@ static void print_undo(const struct restore_report *report)
 static enum err on_report(const struct restore_report *report, void *arg, struct why *why)
 {
     const struct arguments *arguments = arg;
+    if (arguments->has_undo)
+        print_undo(report);
     print_losses(report);
     if (restore_has_losses(report) && !arguments->accepts_missing)
         return why_set(
             why, ERR_UNREADY,
             "the sources are incomplete or damaged: add another backup or the directory of a node, or accept "
             "the listed losses with --accept-missing-slots");
-    if (arguments->has_undo)
-        print_undo(report);
     return report->later_jobs_count > 0 ? confirm(arguments, why) : OK;
 }
 

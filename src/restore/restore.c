@@ -26,10 +26,10 @@ enum err blame(const struct restore_source *source, enum err err, struct why *wh
     return err;
 }
 
-void warn_of_slot(const struct restore *restore, const struct restore_source *source, const char *effect,
-                  const char *cause)
+void warn_of_slot(struct restore *restore, const struct restore_source *source, const char *effect, const char *cause)
 {
     struct buf text = BUF_INIT;
+    ranges_add(&restore->warned_slots, restore->slot, restore->slot);
     buf_printf(&text, "'%s': slot %u %s: %s", source->name, restore->slot, effect, cause);
     if (restore->options.on_warning != NULL)
         restore->options.on_warning(buf_string(&text), restore->options.arg);
@@ -234,6 +234,7 @@ void restore_free(struct restore *restore)
     for (uint32_t i = 0; i < restore->files_count; i++)
         snapshot_reader_free(restore->files[i].reader);
     ranges_done(&restore->plan.missing);
+    ranges_done(&restore->warned_slots);
     free(restore->replicas);
     free(restore->damaged);
     free(restore);
@@ -241,12 +242,14 @@ void restore_free(struct restore *restore)
 
 bool restore_has_losses(const struct restore_report *report)
 {
-    return report->empty_slots.count > 0 || report->outdated_count > 0 || report->lost_count > 0;
+    return report->empty_slots.count > 0 || report->outdated_count > 0 || report->lost_count > 0 ||
+           report->partly_undone.count > 0;
 }
 
 void restore_report_done(struct restore_report *report)
 {
     ranges_done(&report->empty_slots);
+    ranges_done(&report->partly_undone);
     arena_done(&report->arena);
 }
 

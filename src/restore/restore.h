@@ -103,7 +103,8 @@ struct restore_report {
     struct restore_outdated_slot *outdated;
     struct restore_lost_channel *lost;
     uint32_t outdated_count, outdated_capacity, lost_count, lost_capacity;
-    uint64_t undone, returned; /* the messages that options.undo had deleted, and those of them that are back */
+    uint64_t undone, returned;   /* the messages that options.undo had deleted, and those of them that are back */
+    struct ranges partly_undone; /* slots in which not all of them are back, and a damaged source may have the others */
     struct restore_later_job *later_jobs;
     uint32_t later_jobs_count, later_jobs_capacity;
     struct msg_spread_result spread;

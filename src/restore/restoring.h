@@ -18,7 +18,8 @@ struct file {
 struct restore {
     struct restore_options options;
     struct restore_plan plan;
-    const char *first_name; /* name of the first source, which determines the plan's cluster */
+    struct ranges warned_slots; /* owned; the slots that are damaged in at least one source */
+    const char *first_name;     /* name of the first source, which determines the plan's cluster */
     struct file files[RESTORE_SOURCES_MAX];
     uint32_t files_count;
     bool has_full_backup;
@@ -51,8 +52,7 @@ MUST_USE enum err report_progress(const struct restore *restore, struct why *why
 /* Adds the name of the source to an error that comes from its data, and returns err. */
 enum err blame(const struct restore_source *source, enum err err, struct why *why);
 /* Reports a warning about the current slot of a source: what follows for the slot, and why. */
-void warn_of_slot(const struct restore *restore, const struct restore_source *source, const char *effect,
-                  const char *cause);
+void warn_of_slot(struct restore *restore, const struct restore_source *source, const char *effect, const char *cause);
 
 /* ---- slot.c ---------------------------------------------------------------------------------------- */
 /* Writes the current slot from its sources, and adds it to the report. *ret_known_ms is the time up to which the slot is

@@ -248,7 +248,7 @@ static struct file *next_file(const struct slot_fill *slot)
  * intact slot says how recent they were. */
 static void note_skipped_files(struct slot_fill *slot)
 {
-    const struct restore *restore = slot->restore;
+    struct restore *restore = slot->restore;
     for (const struct file *file = restore->files; file < restore->files + restore->files_count; file++) {
         if (file->state->slots_done <= slot->slot)
             continue;
@@ -294,6 +294,8 @@ static void report_slot(const struct slot_fill *slot, const struct msg_merge_res
     report->channels += result->channels;
     report->undone += result->undone;
     report->returned += result->returned;
+    if (result->returned < result->undone && ranges_has(&slot->restore->warned_slots, slot->slot))
+        ranges_add(&report->partly_undone, slot->slot, slot->slot);
     if (!slot->is_decided) {
         ranges_add(&report->empty_slots, slot->slot, slot->slot);
     } else if (pos_is_newer(slot->unusable.pos, slot->decided.pos) || slot->unusable.known_ms > known_ms) {
