@@ -142,7 +142,7 @@ def lose_a_volume(site):
 
 
 def restore(site, user):
-    site.as_you("lethectl backup --file backups/$(date +%F).full --manifest lethe.manifest")
+    site.as_you("lethectl backup --file backups/$(date +%FT%H%M%S).full --manifest lethe.manifest")
     send(site)
     delete_oldest(site)
     site.as_you(f"{DIFFERENTIAL}; lethectl send {ROOM} after-the-backup")
