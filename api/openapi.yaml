@@ -1999,7 +1999,7 @@ paths:
         description: >-
           Returns nothing, and records that you have just saved a complete backup, for `last_backup` of `/v1/cluster`. The value
           is the `identity` of the cluster in that backup (409 for another one). Other parameters are ignored.
-          `lethectl backup` sends this by itself.
+          `lethectl backup --file` and `lethectl backup record` send this.
         schema:
           type: string
           maxLength: 16

@@ -68,6 +68,10 @@ class Site:
         finally:
             node.kill()
 
+    def recorded_at(self):
+        """When the last backup ended. The script asks node 1 first, so that node knows it at once."""
+        return self.cluster.node(1).insist("GET", "/v1/cluster", expect=200).json["last_backup"]["ended_at"]
+
     def differentials(self):
         return [name for name in self.files(self.keys) if ".differential" in name]
 
@@ -150,6 +154,31 @@ def test_undo(cluster):
         equal(restored(older, "--alone"), ["mistake", "deleted"])
 
 
+def test_damaged_newest(cluster):
+    """the newest full backup cannot be read, and then the differential one; the others still give what they have"""
+    node, path = cluster.node(1), "/v1/channels/2/damaged/messages"
+
+    def restored(*words):
+        out = site.run("restore", "--identity", site.identity, "latest", *words, "--", "--data-dir", site.restored, "--yes")
+        with site.restored_node() as new:
+            page = new.insist("GET", path + "?start_seq=1", expect=200).json
+        shutil.rmtree(site.restored)
+        return [message["payload"] for message in page["messages"]], "are undone" in out
+    with Site(cluster) as site:
+        for text in ("kept", "deleted"):
+            node.insist("POST", path, {"payload": text, "client_msg_no": text})
+        site.run("backup")
+        site.run("backup")
+        node.insist("DELETE", path + "/2")
+        site.run("differential")
+        newest, (differential,) = site.names()[-1], site.differentials()
+        (site.backups / f"{newest.split('/')[1]}.age").write_bytes(b"damaged")
+        site.restore("latest", error="--without")
+        equal(restored("--without", newest), (["kept"], False))
+        (site.keys / differential).write_bytes(b"damaged")
+        equal(restored("--without", newest, "--without", differential), (["kept", "deleted"], True))
+
+
 def test_remove(cluster):
     """a key must go, and a copy may stay"""
     with Site(cluster) as site:
@@ -172,6 +201,7 @@ def test_failed_sends(cluster):
         site.run("backup")
         site.run("differential")
         names, before, copies = site.names(), files_below(site.keys), files_below(site.backups)
+        recorded_at = site.recorded_at()
         for program, pattern, instead in (("lethectl", "*--server*", 'real "$@"; exit 1'),
                                           ("lethectl", "*--server*", 'real "$@" | head -c -1'),
                                           ("age", "*", 'real "$@" && [ ! -p /dev/stdout ]'),
@@ -184,7 +214,9 @@ def test_failed_sends(cluster):
             for command in ("backup", "differential"):
                 site.run(command, error="cannot send")
         check(site.names() == names and before.items() <= files_below(site.keys).items(), site.files(site.keys))
+        equal(site.recorded_at(), recorded_at, "the time of the last backup")
         site.run("differential")
+        check(site.recorded_at() > recorded_at, "the cluster does not count a backup that was sent")
         check(len(site.differentials()) == 1 and site.differentials()[0] not in before, site.differentials())
 
 

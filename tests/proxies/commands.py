@@ -80,8 +80,8 @@ def use_cluster(ctl, name):
     ctl("check --slot 1 --no-wait")
     for line in ("health", "slots", "replicas", "node list", "node placement", "leader balance --dry-run",
                  "log compact --slot 1 --keep 1000 --yes", "log collect --all", f"backup --file {name}.backup",
-                 f"backup verify {name}.backup", f"backup --since {name}.backup --file {name}.diff", "replicas set 3 --dry-run",
-                 "node drain 2 --dry-run"):
+                 f"backup verify {name}.backup", f"backup --since {name}.backup --file {name}.diff",
+                 f"backup record {name}.diff", "replicas set 3 --dry-run", "node drain 2 --dry-run"):
         ctl(line)
     ctl.soon("leader transfer 2 --to 1")
     for line in ("full-sync 2 9 --yes", "node add 1@127.0.0.1:1 --dry-run", "node replace 9 4@127.0.0.1:1 --dry-run",

@@ -119,8 +119,11 @@ static int read_backup(const char *path, bool checks_rows, json_t **ret)
     return err == OK ? CTL_OK : ctl_fail(CTL_REFUSED, "'%s': %s", path, why.text);
 }
 
-static bool has_indexes(const json_t *manifest)
+static bool is_valid(const json_t *manifest)
 {
+    const char *identity = jtree_get_text(manifest, "identity", "");
+    if (identity[0] == '\0' || identity[strspn(identity, "0123456789abcdef")] != '\0')
+        return false;
     const json_t *indexes = json_object_get(manifest, "log_indexes");
     JTREE_EACH (index, indexes)
         if (!json_is_integer(index) || json_integer_value(index) < 0)
@@ -133,9 +136,15 @@ int manifest_read(const char *path, json_t **ret)
     struct buf text = BUF_INIT;
     bool is_json = file_read(path, MANIFEST_MAX_BYTES, &text, NULL) == OK && text.len > 0 && text.data[0] == '{';
     int code = is_json ? CTL_OK : read_backup(path, false, ret);
-    if (is_json && (jtree_parse(buf_bytes(&text), ret, NULL) != OK || !has_indexes(*ret)))
+    if (is_json && (jtree_parse(buf_bytes(&text), ret, NULL) != OK || !is_valid(*ret)))
         code = ctl_fail(CTL_REFUSED, "'%s' is not the manifest of a backup", path);
     buf_done(&text);
+    return code;
+}
+
+int manifest_read_full(const char *path, json_t **ret)
+{
+    int code = manifest_read(path, ret);
     if (code == CTL_OK && !is_full(*ret))
         return ctl_fail(CTL_REFUSED, "'%s' is differential: --since needs a full backup or its manifest", path);
     return code;

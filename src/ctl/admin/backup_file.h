@@ -14,8 +14,9 @@ const char *backup_kind(const struct snapshot_head *head); /* "full" or "differe
 json_t *manifest_new(const struct snapshot_state *state, json_t *indexes);
 int manifest_show(const struct ctl *ctl, const json_t *manifest);
 int manifest_write(const json_t *manifest, const char *path); /* path may be "-" */
-/* Reads the manifest of a full backup from its own file, or from that backup. The caller owns *ret, also after an error. */
+/* Reads the manifest of a backup from its own file, or from that backup. The caller owns *ret, also after an error. */
 int manifest_read(const char *path, json_t **ret);
+int manifest_read_full(const char *path, json_t **ret); /* the same, but refuses a differential backup */
 uint64_t manifest_index(const json_t *manifest, uint32_t slot);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command `backup`, which writes a snapshot (snapshot/snapshot.h).
+/* The command `backup`, which writes a snapshot (snapshot/snapshot.h), and `backup record`.
  *
  * A snapshot is fetched one slot at a time, from any node that holds the slot. Only whole frames with a correct
  * checksum are written, and the format allows a slot to start over: its new frames replace the incomplete ones. So
@@ -299,24 +299,38 @@ static void connect_to_all(struct download *download, const json_t *nodes)
     flag_list_done(&servers);
 }
 
-/* Tells the cluster that a backup is complete. The backup is good even if that fails. */
-static void report_saved(const struct download *download)
+/* Tells the cluster that a backup with this identity is saved. Prints a failure, and then returns failure_code. */
+static int record_backup(struct client *client, const char *identity, int failure_code)
 {
     char path[64];
-    snprintf(path, sizeof(path), "/v1/admin/snapshot?saved=%s", download->identity);
+    snprintf(path, sizeof(path), "/v1/admin/snapshot?saved=%s", identity);
     const struct client_request request = {.method = CLIENT_GET, .path = path, .accept = "*/*", .may_repeat = true};
     struct client_reply reply;
     struct why why = {0};
     struct buf problem = BUF_INIT;
+    int code = CTL_OK;
     client_reply_init(&reply);
-    if (client_call(download->client, &request, &reply, &why) != OK)
+    if (client_call(client, &request, &reply, &why) != OK)
         buf_append_string(&problem, why.text);
     else if (reply.status >= 300)
         client_print_problem(reply.status, buf_bytes(&reply.body), &problem);
     if (problem.len > 0)
-        ctl_fail(CTL_OK, "the backup is complete, but the cluster has not recorded its time: %s", buf_string(&problem));
+        code = ctl_fail(failure_code, "the backup is complete, but the cluster has not recorded its time: %s",
+                        buf_string(&problem));
     client_reply_done(&reply);
     buf_done(&problem);
+    return code;
+}
+
+/* Only a backup in a file is known to be saved, and it is good even if the cluster does not hear of it. Whatever reads
+ * a pipe can still fail. */
+static void record_if_saved(const struct download *download)
+{
+    const struct ctl_flags *flags = &download->ctl->flags;
+    if (is_regular_file(flags->file))
+        record_backup(download->client, download->identity, CTL_OK);
+    else if (!flags->is_quiet)
+        ctl_fail(CTL_OK, "when this backup is saved, tell the cluster with 'lethectl backup record'");
 }
 
 static int check_flags(const struct ctl_flags *flags)
@@ -344,7 +358,7 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
     download.state = snapshot_reader_state(download.reader);
     int code = write_files(&download);
     if (code == CTL_OK)
-        report_saved(&download);
+        record_if_saved(&download);
     snapshot_reader_free(download.reader);
     json_decref(download.indexes);
     client_free(download.client);
@@ -356,12 +370,22 @@ int ctl_run_backup(struct ctl *ctl)
     json_t *base = NULL, *cluster = NULL;
     int code = check_flags(&ctl->flags);
     if (code == CTL_OK && ctl->flags.since != NULL)
-        code = manifest_read(ctl->flags.since, &base);
+        code = manifest_read_full(ctl->flags.since, &base);
     if (code == CTL_OK)
         code = ctl_get(ctl, "/v1/cluster", &cluster);
     if (code == CTL_OK)
         code = run_download(ctl, base, cluster);
     json_decref(base);
     json_decref(cluster);
+    return code;
+}
+
+int ctl_run_backup_record(struct ctl *ctl)
+{
+    json_t *manifest = NULL;
+    int code = manifest_read(ctl->words[0], &manifest);
+    if (code == CTL_OK)
+        code = record_backup(ctl->client, jtree_get_text(manifest, "identity", ""), CTL_REFUSED);
+    json_decref(manifest);
     return code;
 }

@@ -105,6 +105,7 @@ int ctl_run_node_placement(struct ctl *ctl);
 int ctl_run_upgrade_finalize(struct ctl *ctl);
 int ctl_run_leader_balance(struct ctl *ctl);
 int ctl_run_backup(struct ctl *ctl);
+int ctl_run_backup_record(struct ctl *ctl);
 int ctl_run_backup_verify(struct ctl *ctl);
 int ctl_run_alarm_list(struct ctl *ctl);
 int ctl_run_alarm_clear(struct ctl *ctl);

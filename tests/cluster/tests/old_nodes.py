@@ -67,6 +67,8 @@ def last_backup_is_known(context, cluster):
     first, second, _ = cluster.nodes
     expect("backup    never" in ctl(second, "status")[1], "the restored cluster counts a backup of the old one")
     expect(ctl(first, "backup", "--file", "/dev/full")[0] != 0, "a backup to a full disk succeeds")
+    expect("backup record" in ctl(first, "backup", "--file", "/dev/null")[1], "a backup to a device counts as saved")
+    expect(ctl(first, "backup", "record", os.path.join(context.directory, "before"))[0] == 1, "an old backup is recorded")
     first.ask("GET", "/v1/admin/snapshot?saved=0123456789abcdef", expect=409)
     expect(status(first)["last_backup"] is None, "a backup counts that has failed, or is of another cluster")
     path = back_up(context, [first])
