@@ -970,14 +970,16 @@ static void run_seed(uint64_t seed)
 
 START_TEST(restores_match_the_model)
 {
+    enum { SEEDS = 30 };
     const char *only = getenv("SEED");
     if (only != NULL)
         run_seed(strtoull(only, NULL, 10));
-    for (uint64_t seed = 1; only == NULL && seed <= unit_rounds(30); seed++)
+    for (uint64_t seed = 1; only == NULL && seed <= unit_rounds(SEEDS); seed++)
         run_seed(seed);
     bool has_met_all = met.complete > 0 && met.lossy > 0 && met.outdated > 0 && met.returned > 0 &&
                        met.kept_deleted > 0 && met.recalled > 0 && met.refused > 0 && met.later_jobs > 0;
-    ck_assert_msg(only != NULL || has_met_all, "the histories leave out a case");
+    bool is_full_run = only == NULL && unit_rounds(SEEDS) >= SEEDS; /* a shorter one may miss a rare case */
+    ck_assert_msg(!is_full_run || has_met_all, "the histories leave out a case");
 }
 END_TEST
 
