@@ -83,8 +83,10 @@ enum err replica_survey(const struct restore_source *source, uint32_t slot, stru
     if (err == OK && is_whole)
         err = has_mark(source->store, slot, STORE_SLOT_QUARANTINE, &value, &is_quarantined);
     store_value_done(&value);
-    if (err != OK)
+    if (err != OK) {
+        ret->last = (struct raft_pos){.term = UINT64_MAX, .index = UINT64_MAX};
         return why_set(why, err, "cannot read the state of slot %u: %s", slot, err_sentence(err));
+    }
     if (is_quarantined)
         return why_set(why, ERR_CORRUPT, "its node has found wrong rows, and has quarantined it");
     ret->source = is_whole ? source : NULL;
