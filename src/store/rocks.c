@@ -617,7 +617,8 @@ static enum err rocks_compact(struct engine *engine, enum store_family family, s
     if (err != OK)
         return err;
     family_keys(family, &start, &end);
-    err = rocks_compact_keys(rocks, bytes_of(start.data, start.len), bytes_of(end.data, end.len), why);
+    err =
+        rocks_compact_keys(rocks, bytes_of(start.data, start.len), bytes_of(end.data, end.len), ROCKS_REWRITE_OLD, why);
     if (rocks_background_errors(rocks) > before)
         return why_set(why, ERR_DISK_FAILED, "compaction of '%s' failed", engine_family_names[family]);
     return err;

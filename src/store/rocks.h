@@ -96,9 +96,16 @@ bool rocks_may_flush(struct rocks *rocks);
 uint64_t rocks_flush_bytes(struct rocks *rocks); /* returns the most bytes that a flush would write now */
 /* Flushes and waits, but only if the reserve stays free. Errors: ERR_DISK_FULL, and as rocks_flush */
 MUST_USE enum err rocks_flush_if_space(struct rocks *rocks, struct why *why);
+/* Which tables of the last level a compaction rewrites at its end. These are values of RocksDB's
+ * bottommost_level_compaction. */
+enum rocks_rewrite {
+    ROCKS_REWRITE_ALL = 2,
+    ROCKS_REWRITE_OLD = 3 /* not those that any compaction has created since this one began */
+};
 /* Rewrites all tables with keys in [start, end) into the last level. Thread: one at a time.
  * Errors: ERR_DISK_FULL  the compaction was aborted, because the free space fell to the reserve */
-MUST_USE enum err rocks_compact_keys(struct rocks *rocks, struct bytes start, struct bytes end, struct why *why);
+MUST_USE enum err rocks_compact_keys(struct rocks *rocks, struct bytes start, struct bytes end,
+                                     enum rocks_rewrite rewrite, struct why *why);
 
 /* rocks_levels.c. Chooses the sizes of levels and tables. */
 void rocks_levels_init(struct rocks *rocks);

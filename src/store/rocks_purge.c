@@ -166,11 +166,15 @@ static enum err compact_with_anchor(struct rocks *rocks, const struct store_purg
 {
     bool is_before = anchor.len > 0 && bytes_compare(anchor, range->start) < 0;
     bool is_after = bytes_compare(anchor, range->end) > 0;
-    return rocks_compact_keys(rocks, is_before ? anchor : range->start, is_after ? anchor : range->end, why);
+    return rocks_compact_keys(rocks, is_before ? anchor : range->start, is_after ? anchor : range->end,
+                              ROCKS_REWRITE_ALL, why);
 }
 
 /* Moves all rows and deletes of the range through all levels. Rows only move down, so each delete meets its row,
- * whatever other compactions do meanwhile, and the last level drops both.
+ * whatever other compactions do meanwhile. Then rewrites the range in the last level, which drops both.
+ *
+ * That includes the tables that have just arrived there, because their age says nothing about their contents. An automatic
+ * compaction keeps rows for the snapshots that existed when it began, and RocksDB moves some tables down unchanged.
  *
  * RocksDB by itself stops at the lowest level that has a key of the range when it begins. An automatic compaction can
  * then move a row below that level, where its delete never arrives. So the range is widened to include an anchor. If
@@ -216,7 +220,7 @@ static enum err rewrite_others(struct rocks *rocks, const struct store_purge_ran
         if (is_found) {
             size_t len;
             const char *first = rocksdb_livefiles_smallestkey(files, next, &len);
-            err = rocks_compact_keys(rocks, bytes_of(first, len), bytes_of(first, len), why);
+            err = rocks_compact_keys(rocks, bytes_of(first, len), bytes_of(first, len), ROCKS_REWRITE_OLD, why);
             last = number;
         }
         rocksdb_livefiles_destroy(files);

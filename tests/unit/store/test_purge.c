@@ -1,76 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* store_purge: no file of the database has removed messages any more. Payloads are random, so that tables do not
- * compress them. */
+/* store_purge: no file of the database has removed messages any more. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/rng.h"
-#include "fixture.h"
+#include "planted.h"
 #include "store/internal.h"
 #include "store/jobs.h"
 #include "store/rocks.h"
 #include "sys/file.h"
-
-enum { MESSAGES = 300, PAYLOAD_BYTES = 24 };
-
-struct planted {
-    uint32_t slot;
-    uint8_t payloads[MESSAGES][PAYLOAD_BYTES];
-};
-
-static void plant(struct fixture *f, struct planted *planted, uint32_t slot)
-{
-    struct rng rng = rng_of(slot);
-    char text[64];
-    planted->slot = slot;
-    for (uint64_t seq = 1; seq <= MESSAGES; seq++) {
-        uint8_t *payload = planted->payloads[seq - 1];
-        for (int i = 0; i < PAYLOAD_BYTES; i++)
-            payload[i] = (uint8_t)rng_next(&rng);
-        struct row_message row = message_of(seq, text);
-        row.body.payload = bytes_of(payload, PAYLOAD_BYTES);
-        store_put_message(f->batch, slot, channel_of(2, "a"), seq, &row);
-    }
-    fixture_write(f, true);
-}
-
-static void remove_all(struct fixture *f, uint32_t slot)
-{
-    /* A few single rows, and a range. */
-    store_remove_messages(f->batch, slot, channel_of(2, "a"), 1, 20);
-    store_remove_messages(f->batch, slot, channel_of(2, "a"), 21, MESSAGES);
-    fixture_write(f, true);
-}
-
-/* Counts the payloads that are in a file of the database. Looks for one of every `step`. */
-static int count_some_left(const struct fixture *f, const struct planted *planted, int step)
-{
-    char path[700];
-    struct file_names names;
-    bool is_found[MESSAGES] = {false};
-    snprintf(path, sizeof(path), "%s/db", f->dir);
-    assert_ok(file_list(path, &names, NULL));
-    for (size_t i = 0; i < names.count; i++) {
-        struct buf file = BUF_INIT;
-        snprintf(path, sizeof(path), "%s/db/%s", f->dir, names.items[i]);
-        if (file_read(path, 1 << 27, &file, NULL) == OK)
-            for (int m = 0; m < MESSAGES; m += step)
-                is_found[m] |= memmem(file.data, file.len, planted->payloads[m], PAYLOAD_BYTES) != NULL;
-        buf_done(&file);
-    }
-    file_names_done(&names);
-    int count = 0;
-    for (int m = 0; m < MESSAGES; m++)
-        count += is_found[m];
-    return count;
-}
-
-static int count_left(const struct fixture *f, const struct planted *planted)
-{
-    return count_some_left(f, planted, 1);
-}
 
 /* RocksDB removes an old write-ahead log or MANIFEST a moment after the flush has ended, so this waits for that. */
 static const char *purge(struct fixture *f, struct store_purge *purge)
@@ -293,22 +233,6 @@ static uint64_t bytes_of_tables_after(struct fixture *f, uint64_t newest)
     return bytes;
 }
 
-/* Writes about so many KiB of random messages, spread over the keys. */
-static void write_noise(struct fixture *f, struct rng *rng, uint32_t kib)
-{
-    uint64_t payload[128];
-    char text[64], name[16];
-    for (uint32_t i = 0; i < kib; i++) {
-        struct row_message row = message_of(1, text);
-        for (size_t k = 0; k < ARRAY_LEN(payload); k++)
-            payload[k] = rng_next(rng);
-        row.body.payload = bytes_of(payload, sizeof(payload));
-        snprintf(name, sizeof(name), "%08x", (unsigned)rng_next(rng));
-        store_put_message(f->batch, i % 16, channel_of(2, name), 1, &row);
-    }
-    assert_ok(store_write_applied(f->store, f->batch, &f->why));
-}
-
 /* The row of a job has the name of its user only while the job runs. _i: where that version is when the job ends. */
 enum { NAME_IN_MEMORY, NAME_IN_TABLE, NAME_UNDER_TOMBSTONE, NAME_PLACES };
 
@@ -470,6 +394,73 @@ START_TEST(the_key_of_a_removed_row_does_not_stay_in_an_upper_level)
 }
 END_TEST
 
+/* A compaction keeps the rows of the snapshots that existed when it began. Its tables are newer than the purge. */
+START_TEST(a_running_compaction_does_not_keep_rows_for_a_released_snapshot)
+{
+    struct fixture f;
+    struct planted gone;
+    struct rng rng = rng_of(1);
+    struct store_purge of_room = {0};
+    fixture_open(&f, ON_ROCKS);
+    struct rocks *rocks = rocks_of(f.store->engine);
+    plant(&f, &gone, 15);
+    write_noise(&f, &rng, 2);
+    flush_to_level(&f, 6, "256000000");
+    set_option(&f, "target_file_size_base", "1000000");
+    write_noise(&f, &rng, 24 << 10);
+    struct store_snapshot *snapshot = store_snapshot_new(f.store);
+    store_remove_messages(f.batch, 15, channel_of(2, "a"), 1, 1);
+    fixture_write(&f, true);
+    assert_ok(store_flush(f.store, &f.why));
+    store_purge_add_messages(&of_room, 15, channel_of(2, "a"), (struct range){1, 1});
+    ck_assert_str_eq(purge(&f, &of_room), "snapshot");
+
+    set_option(&f, "level0_file_num_compaction_trigger", "1");
+    while (rocks_property(rocks, "rocksdb.num-running-compactions") == 0 && count_tables(&f, 0) > 0)
+        usleep(100);
+    usleep(2000); /* until it has read the list of snapshots */
+    store_snapshot_free(f.store, snapshot);
+    unit_wait_for(strcmp(purge(&f, &of_room), "nothing") == 0);
+    ck_assert_int_eq(count_some_left(&f, &gone, MESSAGES), 0);
+    store_purge_done(&of_room);
+    fixture_done(&f);
+}
+END_TEST
+
+/* RocksDB moves a table that overlaps none of the last level without rewriting it, so its range deletes stay. */
+START_TEST(the_key_of_a_range_delete_is_not_moved_to_the_last_level)
+{
+    struct fixture f;
+    struct planted name;
+    struct rng rng = rng_of(1);
+    struct store_purge of_room = {0};
+    uint64_t payload[128];
+    char text[64];
+    struct row_message row = message_of(1, text);
+    row.body.payload = bytes_of(payload, sizeof(payload));
+    fixture_open(&f, ON_ROCKS);
+    for (int i = 0; i < PAYLOAD_BYTES; i++)
+        name.payloads[0][i] = (uint8_t)(rng_next(&rng) | 1);
+    const struct channel room = {4, bytes_of(name.payloads[0], PAYLOAD_BYTES)};
+    write_noise(&f, &rng, 12 << 10);
+    flush_to_level(&f, 6, "256000000");
+    for (uint64_t seq = 1; seq <= 1500; seq++) { /* a whole table between the last level's keys and the room */
+        for (size_t k = 0; k < ARRAY_LEN(payload); k++)
+            payload[k] = rng_next(&rng);
+        store_put_message(f.batch, 15, channel_of(3, "a"), seq, &row);
+    }
+    store_put_message(f.batch, 15, room, 1, &row);
+    store_remove_messages(f.batch, 15, room, 1, MESSAGES);
+    write_noise(&f, &rng, 10);
+    store_purge_add_messages(&of_room, 15, room, (struct range){1, MESSAGES});
+    atomic_store(&rocks_of(f.store->engine)->bytes_since_purge, 0);
+    unit_wait_for(strcmp(purge(&f, &of_room), "nothing") == 0);
+    ck_assert_int_eq(count_some_left(&f, &name, MESSAGES), 0);
+    store_purge_done(&of_room);
+    fixture_done(&f);
+}
+END_TEST
+
 Suite *suite_purge(void)
 {
     Suite *suite = suite_create("purge");
@@ -486,6 +477,8 @@ Suite *suite_purge(void)
     tcase_add_test(tests, purges_beside_few_writes_rewrite_little);
     tcase_add_test(tests, an_automatic_compaction_does_not_carry_rows_away_from_a_purge);
     tcase_add_test(tests, the_key_of_a_removed_row_does_not_stay_in_an_upper_level);
+    tcase_add_test(tests, the_key_of_a_range_delete_is_not_moved_to_the_last_level);
+    tcase_add_test(tests, a_running_compaction_does_not_keep_rows_for_a_released_snapshot);
     tcase_set_timeout(tests, 120);
     suite_add_tcase(suite, tests);
     return suite;

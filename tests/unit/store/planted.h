@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Messages that a test can find in the files of a store. Payloads are random, so that tables do not compress them. */
+#ifndef TESTS_UNIT_STORE_PLANTED_H
+#define TESTS_UNIT_STORE_PLANTED_H
+
+#include "base/rng.h"
+#include "fixture.h"
+
+enum { MESSAGES = 300, PAYLOAD_BYTES = 24 };
+
+struct planted {
+    uint32_t slot;
+    uint8_t payloads[MESSAGES][PAYLOAD_BYTES];
+};
+
+/* Writes MESSAGES messages to the channel 2/a of the slot. */
+void plant(struct fixture *f, struct planted *planted, uint32_t slot);
+void remove_all(struct fixture *f, uint32_t slot);
+/* Counts the payloads that are in a file of the database. Looks for one of every `step`. */
+int count_some_left(const struct fixture *f, const struct planted *planted, int step);
+int count_left(const struct fixture *f, const struct planted *planted);
+/* Writes about so many KiB of random messages, spread over the keys. */
+void write_noise(struct fixture *f, struct rng *rng, uint32_t kib);
+
+#endif
