@@ -120,6 +120,8 @@ void exchange_forget(struct exchange *ex)
     ex->req.target = arena_copy(&ex->req.arena, ex->req.target);
     if (ex->req.caller.name != NULL)
         ex->req.caller.name = arena_string(&ex->req.arena, bytes_of_string(ex->req.caller.name));
+    if (ex->req.audit_fields != NULL)
+        ex->req.audit_fields = arena_string(&ex->req.arena, bytes_of_string(ex->req.audit_fields));
     arena_done(&before);
 }
 
