@@ -123,7 +123,7 @@ START_TEST(a_snapshot_needs_admin_and_read)
     static const char *const rows[][2] = {{"admin", "admin"}, {"limited", "admin,read@2/"}, {"both", "admin,read"}};
     start(rows, ARRAY_LEN(rows));
     ck_assert_int_eq(ask_as("admin", "GET", "/v1/admin/snapshot?slot=0", NULL), 403);
-    ck_assert_int_eq(ask_as("admin", "GET", "/v1/admin/snapshot?slot=0&slot=0&since=1", NULL), 403);
+    ck_assert_int_eq(ask_as("admin", "GET", "/v1/admin/snapshot?slot=0&since=1", NULL), 403);
     ck_assert_int_eq(ask_as("limited", "GET", "/v1/admin/snapshot?slot=0", NULL), 403);
     ck_assert_int_eq(ask_as("both", "GET", "/v1/admin/snapshot?slot=0", NULL), 503); /* the fake node has no store */
     stop();
