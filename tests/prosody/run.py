@@ -10,12 +10,13 @@ import re
 import shutil
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from ..cluster.lib import PATIENCE, ROOT, Runner, check, equal, run, tests_in, wait_until
 from ..proxies.run import MAKE_CERTS
 from .server import HOST, ROOMS
 from .site import new_site
-from .user import ROOM, User, complete
+from .user import ROOM, Phone, User, complete
 
 ANN, BOB = f"ann@{HOST}", f"bob@{HOST}"
 SQLITE = 'sql = { driver = "SQLite3", database = ":memory:" }\n'
@@ -138,6 +139,77 @@ def test_deleting_an_account_erases_the_person_through_a_kill(site):
     return f"texts and files: {without} without Lethe, {with_lethe} with it"
 
 
+def reload_module(prosody):
+    for host in (HOST, ROOMS):
+        prosody.ctl("shell", "module", "reload", "storage_lethe", host)
+
+
+def outer_messages(xml):
+    return xml.count("<message") - xml.count("<forwarded")
+
+
+def test_queued_messages_of_a_deleted_account_are_not_sent_or_stored(site):
+    with site.prosody() as prosody:
+        bob, cy = Phone(prosody, "bob"), Phone(prosody, "cy")
+        with User(prosody, "ann") as ann, User(prosody, "bob") as desk:
+            ann.join()
+            for to, kind in ((desk.client.boundjid, "carbon"), (BOB, "direct"), (ROOM, "room"), (f"cy@{HOST}", "direct"),
+                             (f"{ROOM}/bob-phone", "whispered"), (f"{ROOM}/cy-phone", "whispered")):
+                ann.send(to, f"QUEUED-{kind}")
+            desk.send(f"cy@{HOST}", "kept")
+        bob.ask(f"<iq type='set' id='mam' to='{ROOM}'><query xmlns='urn:xmpp:mam:2'/></iq>")
+        before = bob.resume()
+        equal(before.count("QUEUED"), 5, "her texts in the queue")
+        delete_ann(prosody)
+        reload_module(prosody)
+        after = bob.resume()
+        equal(after.count("QUEUED"), 0, "her texts in the queue")
+        equal(outer_messages(after), outer_messages(before), "the number of messages, which the client acknowledges")
+        wait_for_certificates(prosody, 2)
+        cy.end()
+        bob.end()
+        prosody.add_accounts("ann")
+        with User(prosody, "ann") as new_ann, User(prosody, "cy") as cy_again:
+            new_ann.join()
+            new_ann.send(ROOM, "AFTER-RELOAD")
+            new_ann.send(f"cy@{HOST}", "new")
+            equal((cy_again.texts(), cy_again.received), (["kept", "new"], ["kept", "new"]), "Cy's archive and messages")
+        equal(site.files_with("QUEUED", prosody), [], "the files with her texts")
+    equal(prosody.files_with("AFTER-RELOAD"), [], "the copies of a room's message")
+
+
+def test_a_message_that_waits_for_a_node_is_not_stored_after_its_author_is_deleted(site):
+    with site.prosody() as prosody, User(prosody, "bob") as bob, ThreadPoolExecutor() as threads:
+        bob.join()
+        ann = Phone(prosody, "ann")
+        for node in site.cluster.nodes:
+            node.pause()
+        try:
+            ann.socket.sendall(f"<message to='{ROOM}' type='groupchat'><body>RETRIED</body></message>".encode())
+            wait_for_log(prosody, "Request failed at")
+            deletion = threads.submit(delete_ann, prosody)
+            wait_for_log(prosody, f"Erasure of {ANN} has begun")
+        finally:
+            for node in site.cluster.nodes:
+                node.resume()
+            ann.socket.close()
+        deletion.result()
+        wait_for_log(prosody, "Could not archive stanza: author-deleted")
+        bob.send(ROOM, "kept")
+        equal([text for text in bob.received if text], ["kept"], "what an occupant has received")
+        wait_for_count(site, prosody, f"{ROOMS}/team/muc_log", 1)
+
+
+def test_an_account_is_erased_even_if_no_pending_file_can_be_written(site):
+    with site.prosody('lethe_erasures_folder = "missing/folder"') as prosody:
+        with User(prosody, "ann") as ann:
+            ann.send(BOB, "hello")
+        delete_ann(prosody)
+        wait_for_log(prosody, "cannot follow it or save its certificate")
+        for name in ("ann", "bob"):
+            wait_for_count(site, prosody, f"{HOST}/{name}/archive", 0)
+
+
 def test_a_frozen_node_does_not_stop_the_server(site):
     async def longest_ping_until(sends):
         longest = 0
@@ -191,7 +263,9 @@ def test_an_existing_server_moves_its_archives(site):
             bob.send(ANN, "new")
             equal(bob.texts(after=list(before[0])[-2]), ["kept-direct-2", "new"], "the messages after an old id")
             delete_ann(prosody)
-            wait_until(lambda: not readable_texts(prosody, "MOVED"), PATIENCE, "her imported messages are erased")
+            for name, count in ((f"{HOST}/bob/archive", 4), (f"{ROOMS}/team/muc_log", 3)):
+                wait_for_count(site, prosody, name, count)
+            equal(readable_texts(prosody, "MOVED"), [], "her imported messages")
             output = prosody.ctl("mod_storage_lethe", "import", source)
             equal(re.findall(r"(\d+) messages copied", output), ["0", "0"], "what a second import copies")
             with User(prosody, "cy") as cy:

@@ -21,7 +21,7 @@ c2s_ports = {{ {port} }}
 c2s_require_encryption = false
 allow_unencrypted_plain_auth = true
 authentication = "internal_plain"
-modules_enabled = {{ "saslauth", "roster", "disco", "ping", "mam", "admin_shell" }}
+modules_enabled = {{ "saslauth", "roster", "disco", "ping", "mam", "carbons", "smacks", "admin_shell" }}
 modules_disabled = {{ "s2s" }}
 {options}
 VirtualHost "{host}"

@@ -1,10 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """A user with an XMPP client, slixmpp. Each method returns when the server has done what it asks."""
 import asyncio
+import base64
+import itertools
 import logging
+import re
+import socket
 import xml.etree.ElementTree as tree
 
-from ..cluster.lib import PATIENCE, Skip
+from ..cluster.lib import PATIENCE, Skip, check
 from .server import HOST, ROOMS
 
 logging.getLogger("slixmpp").setLevel(logging.ERROR)
@@ -14,6 +18,7 @@ except ImportError:
     slixmpp = None
 
 ROOM = f"team@{ROOMS}"
+PINGS = itertools.count()
 LOOP = asyncio.new_event_loop()
 asyncio.set_event_loop(LOOP)
 
@@ -92,3 +97,49 @@ class User:
         except slixmpp.exceptions.IqError:
             return False
         return True
+
+
+class Phone:
+    """A client with stream management (XEP-0198) that acknowledges nothing, so Prosody queues all that it sends to it."""
+
+    def __init__(self, prosody, name):
+        self.port, self.name = prosody.port, name
+        self.log_in()
+        self.say("<iq type='set' id='bind'><bind xmlns='urn:ietf:params:xml:ns:xmpp-bind'/></iq>", until="</iq>")
+        enabled = self.ask("<enable xmlns='urn:xmpp:sm:3' resume='true'/><presence/>"
+                           "<iq type='set' id='carbons'><enable xmlns='urn:xmpp:carbons:2'/></iq>")
+        self.session = re.search(r"<enabled[^>]* id='([^']+)'", enabled)[1]
+        self.ask(f"<presence to='{ROOM}/{name}-phone'><x xmlns='http://jabber.org/protocol/muc'/></presence>")
+
+    def log_in(self):
+        self.socket = socket.create_connection(("127.0.0.1", self.port), PATIENCE)
+        header = f"<stream:stream to='{HOST}' version='1.0' xmlns='jabber:client' xmlns:stream='http://etherx.jabber.org/streams'>"
+        password = base64.b64encode(f"\0{self.name}\0secret".encode()).decode()
+        self.say(header, until="</stream:features>")
+        self.say(f"<auth xmlns='urn:ietf:params:xml:ns:xmpp-sasl' mechanism='PLAIN'>{password}</auth>", until="<success")
+        self.say(header, until="</stream:features>")
+
+    def say(self, xml, until):
+        self.socket.sendall(xml.encode())
+        received = b""
+        while until.encode() not in received:
+            more = self.socket.recv(65536)
+            check(more, f"Prosody has closed the connection after {received}")
+            received += more
+        return received.decode()
+
+    def ask(self, xml):
+        """Returns all that arrives until the server has handled the XML."""
+        mark = f"ping-{next(PINGS)}"
+        return self.say(f"{xml}<iq type='get' id='{mark}'><ping xmlns='urn:xmpp:ping'/></iq>", until=mark)
+
+    def resume(self):
+        """Loses the connection, and returns what Prosody sends again on a new one."""
+        self.socket.close()
+        self.log_in()
+        return self.say(f"<resume xmlns='urn:xmpp:sm:3' h='0' previd='{self.session}'/>", until="<resumed") + self.ask("")
+
+    def end(self):
+        """Prosody then stores the queue as offline messages, as it does when a session times out."""
+        self.say("</stream:stream>", until="</stream:stream>")
+        self.socket.close()

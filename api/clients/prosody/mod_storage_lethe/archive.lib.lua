@@ -6,12 +6,14 @@ local timers = require "util.timer"
 local urlencode = require "util.http".urlencode
 
 local Authors = module:require "authors"
+local Deletions = module:require "deletions"
 local Items = module:require "items"
 
 local MAX_PAGE = 1000
 local SEQS_PER_READ = 200
 local SEQS_PER_DELETE = 10000
 local CLOCK_MARGIN = 60 -- seconds by which Prosody's clock may be ahead of the cluster's
+local IS_NO_FAULT = { ["item-not-found"] = true, ["quota-limit"] = true, ["author-deleted"] = true }
 
 local function milliseconds(seconds)
     return math.max(math.floor(seconds * 1000), 1)
@@ -45,7 +47,7 @@ function Archive:report(method, problem)
     if problem.code == "held" then
         module:log("error", "A legal hold in Lethe has prevented '%s' in the store %s: %s", method,
             self.store, problem.detail)
-    elseif problem.code ~= "item-not-found" and problem.code ~= "quota-limit" then
+    elseif not IS_NO_FAULT[problem.code] then
         module:log("error", "Could not complete '%s' in the store %s: %s", method, self.store, tostring(problem))
     end
 end
@@ -375,9 +377,18 @@ function Archive:in_turn(channel, action)
 end
 
 -- An old item gets its own time as the timestamp, so that it expires in time. Returns the seq.
-function Archive:send(channel, message, when)
+--
+-- If the author is deleted meanwhile, the remaining attempts have no text. They continue, because a slow node may still have
+-- an earlier one: Lethe refuses that when it knows the client_msg_no.
+function Archive:send(channel, message, when, mark)
+    local function current_message()
+        if Deletions.covers(mark) then
+            message.payload = "deleted"
+        end
+        return message
+    end
     local function send()
-        return self.cluster:call("POST", channel.path .. "/messages", message).message_seq
+        return self.cluster:call("POST", channel.path .. "/messages", current_message).message_seq
     end
     message.timestamp = when < os.time() - CLOCK_MARGIN and milliseconds(when) or nil
     local ok, result = self.cluster.try(send)
@@ -388,10 +399,31 @@ function Archive:send(channel, message, when)
     return ok and result or error(result)
 end
 
+-- Like send, but leaves nothing of an author who is deleted before it returns.
+function Archive:send_unless_deleted(channel, message, when, mark)
+    if not Deletions.covers(mark) then
+        local ok, result = self.cluster.try(self.send, self, channel, message, when, mark)
+        if not Deletions.covers(mark) then
+            return ok and result or error(result)
+        end
+        -- An attempt may have arrived after the erasure. A later owner of the name still waits for a turn.
+        self.cluster:call("POST", "/v1/messages:delete", {
+            channel_type = channel.type,
+            channel_id = channel.id,
+            from_uid = message.from_uid,
+            erase = true,
+            operator = "prosody",
+            reason = "account deleted",
+        })
+    end
+    self.cluster.fail("author-deleted", "the account of the author was deleted")
+end
+
 define("append", function(self, channel, key, value, when, with)
     when = when or os.time()
+    local mark = Deletions.mark_of(value)
     local message = {
-        from_uid = self.names.sender(Authors.of(value, Authors.occupant) or module.host),
+        from_uid = mark and mark.sender or self.names.sender(Authors.of(value, Authors.occupant) or module.host),
         client_msg_no = new_id(),
         payload = Items.payload(channel, key, value, when, with),
     }
@@ -403,7 +435,7 @@ define("append", function(self, channel, key, value, when, with)
         if self.caps.quota and self:count(channel) >= self.caps.quota then
             self.cluster.fail("quota-limit", "the archive is full")
         end
-        local seq = self:send(channel, message, when)
+        local seq = self:send_unless_deleted(channel, message, when, mark)
         return key or Items.generated_key(seq, message.client_msg_no)
     end)
 end)

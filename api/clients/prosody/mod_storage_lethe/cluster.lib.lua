@@ -174,6 +174,7 @@ function Cluster:attempt(timer, server, request)
             return nil, err, is_untrusted
         end
     end
+    request.body = request.current_body and json.encode(request.current_body()) or request.body
     local reply, why = connection:exchange(timer, request, self.token)
     if reply and reply.keeps_open and #idle < MAX_IDLE_CONNECTIONS then
         idle[#idle + 1] = connection
@@ -219,10 +220,16 @@ function Cluster:insist(request)
     end
 end
 
--- body: a table or nil. Returns the decoded reply, whose numbers are floats, and its text.
+-- body: a table, nil, or a function that returns the table for each attempt. Returns the decoded reply, whose numbers are
+-- floats, and its text.
 function Cluster:call(method, path, body)
     self:prepare()
-    local request = { method = method, path = path, body = body and json.encode(body) }
+    local request = { method = method, path = path }
+    if type(body) == "function" then
+        request.current_body = body
+    elseif body then
+        request.body = json.encode(body)
+    end
     local reply = self:insist(request)
     if reply.status == 401 and self:read_token() then -- the token was rotated
         reply = self:insist(request)

@@ -9,10 +9,12 @@ local async = require "util.async"
 local hex = require "util.hex"
 local json = require "util.json"
 local lfs = require "lfs"
+local now = require "util.time".now
 local random = require "util.random"
 local urlencode = require "util.http".urlencode
 
 local Cluster = module:require "cluster"
+local Deletions = module:require "deletions"
 
 -- In seconds:
 local POLL_INTERVAL = 2
@@ -86,15 +88,25 @@ function Erasures:log_once(level, name, jid, text)
     end
 end
 
-function Erasures:start_job(name, pending)
+local function record_deletion(pending)
+    if pending.selector.from_uid then
+        Deletions.record(pending.selector.from_uid, pending.deleted_at)
+    end
+end
+
+function Erasures:request_job(pending)
     local request = { salt = pending.salt, erase = true, operator = "prosody", reason = "account deleted" }
     for member, value in pairs(pending.selector) do
         request[member] = value
     end
     if os.time() > pending.deleted_at + CLOCK_MARGIN then -- someone else may have this JID by now
-        request.before = ("%d"):format((pending.deleted_at + CLOCK_MARGIN) * 1000)
+        request.before = ("%d"):format(math.floor(pending.deleted_at + CLOCK_MARGIN) * 1000)
     end
-    pending.job = self.cluster:call("POST", "/v1/messages:delete", request).id
+    return self.cluster:call("POST", "/v1/messages:delete", request).id
+end
+
+function Erasures:start_job(name, pending)
+    pending.job = self:request_job(pending)
     self:save(name, pending)
 end
 
@@ -151,6 +163,7 @@ function Erasures:advance_all(is_first_pass)
         local ok, problem = Cluster.try(function()
             local pending = read_pending(self:path(name, ".pending"))
             jid = pending.jid
+            record_deletion(pending) -- another process may have deleted the account
             self:advance(name, pending, is_first_pass)
         end)
         if not ok then
@@ -174,6 +187,18 @@ function Erasures:continue_in_background()
     end)
 end
 
+-- Without a file, a job is requested only once, and no certificate is saved.
+function Erasures:start_without_file(pending, why)
+    local ok, result = Cluster.try(self.request_job, self, pending)
+    if ok then
+        module:log("error", "Erasure of %s runs as the job %s, but Prosody cannot follow it or save its certificate: %s",
+            pending.jid, result, tostring(why))
+    else
+        module:log("error", "Erasure of %s has NOT begun; use 'lethectl erase': %s; %s", pending.jid, tostring(why),
+            tostring(result))
+    end
+end
+
 -- Returns true when the erasure is recorded, even if Lethe cannot be reached now. Otherwise returns nil and a code.
 function Erasures:begin(username)
     local jid, channel_type = username .. "@" .. module.host, self.settings.channel_type
@@ -187,22 +212,30 @@ function Erasures:begin(username)
     lfs.mkdir(self.folder)
 
     -- The files stay after the erasure, so their names do not have that of the person.
-    local stem, jobs = os.date("!%Y%m%dT%H%M%SZ-") .. random_digits(8), {}
+    local stem, jobs, file_problems = os.date("!%Y%m%dT%H%M%SZ-") .. random_digits(8), {}, {}
     for part, selector in pairs(selectors) do
         local name = stem .. "-" .. part
-        jobs[name] = { jid = jid, deleted_at = os.time(), selector = selector, salt = random_digits(32) }
+        jobs[name] = { jid = jid, deleted_at = now(), selector = selector, salt = random_digits(32) }
+        record_deletion(jobs[name])
         local ok, problem = Cluster.try(self.save, self, name, jobs[name])
-        if not ok then
-            module:log("error", "Erasure of %s has NOT begun; use 'lethectl erase': %s", jid, tostring(problem))
-            return nil, problem.code
+        file_problems[name] = not ok and problem or nil
+    end
+    local is_recorded = next(file_problems) == nil
+    if is_recorded then
+        module:log("info", "Erasure of %s has begun: %s", jid, self:path(stem, "-*"))
+    end
+    for name, pending in pairs(jobs) do
+        if file_problems[name] then
+            self:start_without_file(pending, file_problems[name])
+        else
+            local ok, problem = Cluster.try(self.start_job, self, name, pending)
+            if not ok then
+                self:log_once("error", name, jid, tostring(problem))
+            end
         end
     end
-    module:log("info", "Erasure of %s has begun: %s", jid, self:path(stem, "-*"))
-    for name, pending in pairs(jobs) do
-        local ok, problem = Cluster.try(self.start_job, self, name, pending)
-        if not ok then
-            self:log_once("error", name, jid, tostring(problem))
-        end
+    if not is_recorded then
+        return nil, "file-error"
     end
     return true
 end

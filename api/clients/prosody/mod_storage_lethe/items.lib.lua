@@ -11,6 +11,8 @@ local json = require "util.json"
 local st = require "util.stanza"
 local xml = require "util.xml"
 
+local Deletions = module:require "deletions"
+
 local Items = {}
 
 function Items.payload(channel, key, value, when, with)
@@ -33,7 +35,7 @@ function Items.seq_in(key)
     return digits and #digits <= 15 and tonumber(digits) or nil
 end
 
--- Returns { seq, version, key, when, with, payload }, or nil if another program has sent the message.
+-- Returns { seq, version, sender, key, when, with, payload }, or nil if another program has sent the message.
 function Items.from_message(message)
     local payload = message.payload
     if type(payload) ~= "table" or type(payload.time_us) ~= "number" or type(payload.with) ~= "string" then
@@ -43,6 +45,7 @@ function Items.from_message(message)
     return {
         seq = seq,
         version = math.tointeger(message.version or 1),
+        sender = message.from_uid,
         key = type(payload.key) == "string" and payload.key or Items.generated_key(seq, message.client_msg_no),
         when = math.tointeger(when) or when,
         with = payload.with,
@@ -53,7 +56,11 @@ end
 -- Returns the value of an item, or nil and a text.
 function Items.value(item)
     if type(item.payload.xml) == "string" then
-        return xml.parse(item.payload.xml)
+        local stanza, err = xml.parse(item.payload.xml)
+        if stanza then
+            Deletions.mark(stanza, item.sender, item.when)
+        end
+        return stanza, err
     elseif type(item.payload.json) == "string" then
         return json.decode(item.payload.json)
     end

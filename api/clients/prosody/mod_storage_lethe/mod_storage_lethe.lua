@@ -11,6 +11,7 @@ end
 
 local Archive = module:require "archive"
 local Cluster = module:require "cluster"
+local Deletions = module:require "deletions"
 local Erasures = module:require "erasures"
 local Indexes = module:require "indexes"
 local Names = module:require "names"
@@ -56,6 +57,25 @@ local function remove_old_copies()
     end
 end
 
+local has_rooms = false
+
+local function prevent_copies_in_rooms()
+    has_rooms = true
+    module:hook("muc-add-history", keep_no_copy, -0.5) -- after mod_muc_mam (0), before the room (-1)
+    module:add_timer(0, remove_old_copies) -- when the host has all its modules
+end
+
+-- A reload removes the hook, and mod_muc_mam does not open its store again.
+function module.save()
+    return { has_rooms = has_rooms }
+end
+
+function module.restore(saved)
+    if saved.has_rooms then
+        prevent_copies_in_rooms()
+    end
+end
+
 local driver = {}
 
 function driver.open(_, store, kind)
@@ -63,8 +83,7 @@ function driver.open(_, store, kind)
         return nil, "unsupported-store"
     end
     if store == "muc_log" then
-        module:hook("muc-add-history", keep_no_copy, -0.5) -- after mod_muc_mam (0), before the room (-1)
-        module:add_timer(0, remove_old_copies) -- when the host has all its modules
+        prevent_copies_in_rooms()
     end
     return Archive.new(store, cluster, names, indexes, settings.item_limit)
 end
@@ -81,5 +100,6 @@ if prosody.process_type == "prosody" then
     if not is_ready then
         module:log("error", "Nothing is archived until you correct this: %s", tostring(problem))
     end
+    Deletions.filter_sessions()
     erasures:continue_in_background()
 end
