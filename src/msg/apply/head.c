@@ -194,6 +194,12 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
     return OK;
 }
 
+void heads_publish(struct msg *msg)
+{
+    lock_heads(msg);
+    unlock_heads(msg);
+}
+
 static void copy_row(const struct row_channel *row, struct buf *space, struct row_channel *ret)
 {
     buf_clear(space);

@@ -88,6 +88,7 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
     msg->touched_count = 0;
     msg->batch_no++;
     dedup_forget_fresh(msg);
+    heads_publish(msg);
     enum err err = store_write_applied(msg->store, msg->batch, why);
     expiry_publish(msg);
     return err;

@@ -210,6 +210,9 @@ bool head_is_changed(const struct msg *msg, const struct head *head);
 void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_t index);
 /* Evicts heads until the cache is within its limit. May write the open batch. Call it only between entries. */
 MUST_USE enum err heads_trim(struct msg *msg, struct why *why);
+/* Orders all changes of heads so far before each later head_copy. Call it before the open batch is written, so that this
+ * order does not depend on the synchronization inside RocksDB. */
+void heads_publish(struct msg *msg);
 void head_forget(struct msg *msg, struct head *head);
 void heads_forget(struct msg *msg, uint32_t slot); /* removes the heads of one slot */
 uint64_t head_first_seq(const struct head *head);
