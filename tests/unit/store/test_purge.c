@@ -196,7 +196,7 @@ START_TEST(writes_during_a_purge_do_not_keep_it_open)
 }
 END_TEST
 
-/* The keys of a table are also in the MANIFEST. Fails with LETHE_MUTANT=purge_keeps_manifest. */
+/* The keys of a table are also in the MANIFEST. */
 START_TEST(names_in_keys_are_in_no_file)
 {
     struct fixture f;
