@@ -99,7 +99,8 @@ class Proxy:
                 reply = self.ask(*request, **options)
                 if reply.status in (200, 201):
                     return reply.json
-                check(reply.status in (502, 503, 504), reply)
+                is_from_proxy = reply.status == 500 and reply.body.startswith(b"<html>")  # seen when a node is killed
+                check(reply.status in (502, 503, 504) or is_from_proxy, reply)
             self.repeated += 1
             time.sleep(0.1)
         raise Failure(f"{request[:2]} failed {TRIES} times")
