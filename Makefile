@@ -32,7 +32,7 @@ MUTATED := $(sort $(shell sed -n 's/^in //p' $(MUTANT_FILES)))
 COMPILED_AGAIN := $(MUTATED) $(shell grep -rlE --include='*.c' 'FAILPOINT|failpoint_start' src cmd)
 else ifneq ($(filter address%,$(SANITIZE)),)
 PLAIN := $(patsubst %$(SUFFIX),%,$(BUILD))
-COMPILED_AGAIN := src/% cmd/% tests/unit/msg/main.c
+COMPILED_AGAIN := src/% cmd/% tests/bench/% tests/unit/msg/main.c
 endif
 object_of = $(if $(filter $(COMPILED_AGAIN),$(1)),$(BUILD)$(if $(filter $(MUTATED),$(1)),/mutated),$(PLAIN))/$(1:.c=.o)
 objects_of = $(foreach source,$(1),$(call object_of,$(source)))
@@ -61,7 +61,7 @@ say = @printf '%-6s %s\n'
 endif
 
 # ---- modules: each links only the modules in its NEED_ line --------------------------------------
-MODULES := base text sys raft wire raftlog store msg snapshot certificate net node http client ctl bench config restore
+MODULES := base text sys raft wire raftlog store msg snapshot certificate net node http client ctl config restore load
 NEED_base :=
 NEED_text := base
 NEED_sys := base
@@ -78,9 +78,11 @@ NEED_http := snapshot text node certificate net msg store raftlog raft wire sys 
 NEED_client := text sys base
 # ctl uses only the code of msg and store that checks the rows of a backup, and so does not load RocksDB.
 NEED_ctl := snapshot msg store wire raft certificate client text sys base
-NEED_bench := client text sys base
 NEED_config := text sys base
 NEED_restore := snapshot msg store raftlog wire raft sys base
+NEED_load := client text sys base
+# A module is a folder of src, except for the load generator.
+FOLDER_load := tests/bench/load
 
 # Libraries, by their names for pkg-config.
 PACKAGES_base := zlib libxxhash
@@ -91,7 +93,7 @@ PACKAGES_certificate := libcrypto
 PACKAGES_net := libevent_core libevent_pthreads libevent_openssl libssl libcrypto
 PACKAGES_http := libmicrohttpd gnutls
 PACKAGES_client := libcurl
-PACKAGES_bench := libevent_core libevent_extra libssl libcrypto
+PACKAGES_load := libevent_core libevent_extra libssl libcrypto
 PACKAGES_config := yaml-0.1
 # Tests compare our JSON with jansson.
 PACKAGES_tests := check jansson
@@ -99,7 +101,7 @@ PACKAGES_tests := check jansson
 PROGRAMS := lethed lethectl lethe-bench
 NEED_lethed := config restore http $(NEED_http)
 NEED_lethectl := ctl $(NEED_ctl)
-NEED_lethe-bench := bench $(NEED_bench)
+NEED_lethe-bench := load $(NEED_load)
 # Sanitizers have allocators of their own.
 JEMALLOC ?= $(if $(SANITIZE),0,$(shell $(PKG_CONFIG) --exists jemalloc && echo 1))
 PACKAGES_lethed = $(if $(filter 1,$(JEMALLOC)),jemalloc)
@@ -168,7 +170,7 @@ all: $(PROGRAMS:%=$(BUILD)/bin/%) ## build the programs, in $(BUILD)/bin
 	@echo "built $^; to start a node: make run"
 
 # ---- compile, archive, link -------------------------------------------------------------------
-sources = $(wildcard src/$(1)/*.c src/$(1)/*/*.c src/$(1)/*/*/*.c)
+sources = $(wildcard $(addprefix $(or $(FOLDER_$(1)),src/$(1))/,*.c */*.c */*/*.c))
 define module_rules
 $(BUILD)/lib/$(1).a: $$(call objects_of,$$(call sources,$(1)))
 	$$(archive)
@@ -190,12 +192,14 @@ $(BUILD)/mutated/%.o: $(BUILD)/mutated/%.c
 	$(say) CC $<
 	$(Q)$(CC) $(CFLAGS_ALL) -iquote $(*D) -include tests/mutants/mutant.h -Wno-misleading-indentation -c -o $@ $<
 
-INCLUDE_tests = -iquote tests/lib -iquote tests/sim -iquote . $(TEST_PACKAGE_FLAGS)
+INCLUDE_tests = -iquote tests/lib/c -iquote tests/sim -iquote tests/bench -iquote . $(TEST_PACKAGE_FLAGS)
 # Unit tests take longer to compile than to run.
 QUICK := -O0 -U_FORTIFY_SOURCE
 
+MAIN_lethe-bench := tests/bench/lethe_bench.c
+main_sources = $(or $(MAIN_$(1)),$(wildcard cmd/$(1)/*.c))
 define program_rules
-$(BUILD)/bin/$(1): $$(call objects_of,$$(wildcard cmd/$(1)/*.c)) $$(call archives,$$(NEED_$(1)))
+$(BUILD)/bin/$(1): $$(call objects_of,$$(call main_sources,$(1))) $$(call archives,$$(NEED_$(1)))
 	$$(call link,$(1) $$(NEED_$(1)))
 endef
 $(foreach program,$(PROGRAMS),$(eval $(call program_rules,$(program))))
@@ -205,7 +209,7 @@ SLOWEST_FIRST := node http store msg net
 UNIT_MODULES := $(SLOWEST_FIRST) $(filter-out $(SLOWEST_FIRST),$(notdir $(patsubst %/,%,$(wildcard tests/unit/*/))))
 # Shared by all tests. The linker takes from it what a program uses.
 TEST_LIB := $(BUILD)/lib/tests.a
-$(TEST_LIB): $(call objects_of,$(wildcard tests/lib/*.c))
+$(TEST_LIB): $(call objects_of,$(wildcard tests/lib/c/*.c))
 	$(archive)
 
 $(BUILD)/unit/%: private LINK_FLAGS += -Wl,--wrap=_mark_point,--wrap=_tcase_add_test,--wrap=clock_gettime
@@ -227,7 +231,7 @@ unit unit-threads: export TMPDIR := $(FAST_TMP)
 unit: $(if $(T),$(BUILD)/unit/$(firstword $(subst /, ,$(T))),$(UNIT_MODULES:%=$(BUILD)/unit/%)) ## run the unit tests (T=module, module/suite or module/test)
 	$(Q)$(if $(T),$(EMULATOR) $^,EMULATOR="$(EMULATOR)" scripts/run-programs $$((2 * $(JOBS))) $^)
 
-# $(RUN_SUITE).api.run runs the Python module tests/api/run.py.
+# $(RUN_SUITE).system.api.run runs the Python module tests/system/api/run.py.
 RUN_SUITE = BUILD=$(BUILD) $(PYTHON) -m tests
 
 # Further targets, by subject.

@@ -6,7 +6,7 @@
 # While LetheNodeDown fires, other alerts that this node would cause are suppressed. If one Prometheus watches several
 # clusters, give the targets of each cluster a different label `cluster`.
 # runbook_url is the alert's section of docs/reference/alerts.md, which the Debian package installs.
-# Tests: tests/prometheus, run by `make alerts-check`.
+# Tests: tests/system/prometheus, run by `make alerts-check`.
 groups:
   - name: lethe_availability
     rules:

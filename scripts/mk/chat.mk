@@ -13,4 +13,4 @@ chat-client:
 	$(Q)esbuild api/clients/typescript/src/index.ts --bundle --format=esm --log-level=warning --outfile=$(BUILD)/chat/lethe.js
 
 chat-check: $(BUILD)/bin/lethed $(if $(shell command -v esbuild),chat-client) ## attack the gateway of the example team chat, and use its page in Chromium (T=name)
-	$(Q)$(RUN_SUITE).clients.chat $(T)
+	$(Q)$(RUN_SUITE).system.clients.chat $(T)

@@ -2,7 +2,7 @@
 # Cluster tests: running nodes with failures; checkers verify the whole history.
 #
 #   make cluster                      the tests of CI, about five minutes
-#   make cluster ONLY=kill_any SEED=7 one test; `tests/cluster/run.py --list` shows all
+#   make cluster ONLY=kill_any SEED=7 one test; `python3 -m tests.cluster.run --list` shows all
 #   make soak                         all cluster tests, longer, with a mixed run of 25 minutes; then more random unit
 #                                     tests and simulated runs, and all mutants
 #   make soak HOURS=8                 half of the time the mixed run, then the others
@@ -10,18 +10,18 @@
 ONLY ?=
 CLUSTER_SEED = $(if $(filter command% environment%,$(origin SEED)),--seed $(SEED))
 SOAK_FOR = $(if $(HOURS),$(shell awk 'BEGIN { print int($(HOURS) * 3600) }'),$(if $(filter command%,$(origin SECONDS)),$(SECONDS),0))
-CLUSTER_RUN = BUILD=$(BUILD) $(PYTHON) tests/cluster/run.py $(CLUSTER_SEED) $(if $(ONLY),--only $(ONLY))
+CLUSTER_RUN = $(RUN_SUITE).cluster.run $(CLUSTER_SEED) $(if $(ONLY),--only $(ONLY))
 
 # Edits rows in the store of a stopped node; only for tests.
-$(BUILD)/tools/edit-rows: $(PLAIN)/tests/tools/edit_rows.o $(call archives,store $(NEED_store))
+$(BUILD)/tools/edit-rows: $(PLAIN)/tests/lib/tools/edit_rows.o $(call archives,store $(NEED_store))
 	$(call link,store $(NEED_store))
 
 # Adds an entry of a newer format to the log of a stopped node.
-$(BUILD)/tools/newer: $(PLAIN)/tests/tools/newer.o $(call archives,store $(NEED_store) wire)
+$(BUILD)/tools/newer: $(PLAIN)/tests/lib/tools/newer.o $(call archives,store $(NEED_store) wire)
 	$(call link,store $(NEED_store))
 
 # Preloaded into lethed: makes the n-th call of a function fail, or changes the clock.
-$(BUILD)/tools/preload.so: tests/tools/preload.c
+$(BUILD)/tools/preload.so: tests/lib/tools/preload.c
 	@mkdir -p $(@D)
 	$(say) CC $@
 	$(Q)$(CC) -std=gnu11 -D_GNU_SOURCE -O2 -U_FORTIFY_SOURCE -fno-builtin -Wall -Wextra $(filter -Werror,$(WARN)) \
@@ -34,7 +34,7 @@ failpoints: all ## build lethed with failpoints (LETHE_FAIL=list) and mutants (L
 	$(Q)$(MAKE) --no-print-directory FAILPOINTS=1 BUILD=$(BUILD)-failpoints $(BUILD)-failpoints/bin/lethed
 
 cluster-checkers: ## test the checkers of the cluster tests
-	$(Q)$(PYTHON) tests/cluster/test_checkers.py
+	$(Q)$(RUN_SUITE).cluster.test_checkers
 
 # Tests that run at the same time. Sanitized nodes need more CPU time.
 CLUSTER_JOBS ?= $(if $(SANITIZE),2,4)
@@ -62,7 +62,7 @@ soak-random:
 	$(Q)seed=$(if $(CLUSTER_SEED),$(SEED),$$(($$(od -An -N4 -tu4 /dev/urandom)))); \
 	echo "soak: the random tests begin at seed $$seed; to repeat this stage: make soak-random SEED=$$seed"; \
 	TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" CK_TIMEOUT_MULTIPLIER=10 MAKE="$(MAKE)" scripts/run-tests mutants \
-	    -- "fuzz-live LIVE_SECONDS=60" client-check "clients-check FULL=1" kubernetes-check "prosody-check SEED=$$seed FULL=1" \
+	    -- "fuzz-live LIVE_SECONDS=60" generated-check "clients-check FULL=1" kubernetes-check "prosody-check SEED=$$seed FULL=1" \
 	    "fuzz-api REQUESTS=100000 SEED=$$seed" "ops-check T=test_s3" "$(TSAN) unit T=http" \
 	    --nice "sim SEED=$$seed N=4000" "sim-rocks SEED=$$seed N=200" \
 	    --nice "unit ROUNDS=3" "$(ASAN) scenario" "$(ASAN) sim SEED=$$seed N=400"

@@ -11,13 +11,13 @@ $(BUILD)/tools/slow-reads.so: tests/bench/slow_reads.c
 
 .PHONY: bench-aged bench-compare bench-limits bench-quick
 bench-aged: all ## compare requests in a channel after a million deletes with those in a new channel
-	$(Q)BUILD=$(BUILD) $(PYTHON) scripts/bench/aged.py $(ARGS)
+	$(Q)$(RUN_SUITE).bench.aged $(ARGS)
 
 bench-limits: all $(BUILD)/tools/slow-reads.so ## measure overload, failover, slow reads and other limits (ARGS=slow-reads)
-	$(Q)BUILD=$(BUILD) $(PYTHON) scripts/bench/limits.py $(ARGS)
+	$(Q)$(RUN_SUITE).bench.limits $(ARGS)
 
 bench-compare: all $(BUILD)/bin/peer-bench ## compare Lethe with etcd, NATS, Redis, RabbitMQ and PostgreSQL (ARGS=--chat, --erasures); writes docs/benchmarks.md
-	$(Q)BUILD=$(BUILD) $(PYTHON) scripts/bench/compare.py $(ARGS)
+	$(Q)$(RUN_SUITE).bench.compare $(ARGS)
 
 bench-quick: all ## measure Lethe for two minutes, and compare with the stored results
-	$(Q)$(PYTHON) scripts/bench/compare.py --quick $(ARGS)
+	$(Q)$(RUN_SUITE).bench.compare --quick $(ARGS)

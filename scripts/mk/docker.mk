@@ -13,10 +13,10 @@ docker: ## build the container image (BASE= TAG=)
 	    --build-arg REVISION=$(REVISION) -t $(TAG) .
 
 docker-check: $(BUILD)/bin/lethe-bench kubernetes-check ## test the container image, conf/compose and conf/kubernetes; skipped without a container engine
-	$(Q)$(RUN_SUITE).docker.run
+	$(Q)$(RUN_SUITE).system.docker.run
 
 kubernetes-check: ## decode conf/kubernetes with the types of Kubernetes; skipped without Go
-	$(Q)$(RUN_SUITE).kubernetes.run
+	$(Q)$(RUN_SUITE).system.kubernetes.run
 
 ops-check: all $(BUILD)/next/bin/lethed ## test scripts/ops and lethectl with three local nodes (T=word)
-	$(Q)$(RUN_SUITE).ops.run $(T)
+	$(Q)$(RUN_SUITE).system.ops.run $(T)

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # The data that each release has written, and that all later ones must read; see tests/formats/README.md.
 
-$(BUILD)/tools/kinds: $(PLAIN)/tests/tools/kinds.o $(call archives,store $(NEED_store) wire)
+$(BUILD)/tools/kinds: $(PLAIN)/tests/lib/tools/kinds.o $(call archives,store $(NEED_store) wire)
 	$(call link,store $(NEED_store))
 
 .PHONY: formats-check formats-sample

@@ -22,9 +22,9 @@ FUZZ_SOURCES := $(FUZZ_HELPERS) $(wildcard $(patsubst %,src/%/*.c,base text wire
                 $(addprefix src/http/,messages/batch.c messages/etag.c messages/message_input.c messages/payload.c \
                                       request/cursor.c request/json_fields.c request/path.c request/position.c request/query.c request/reply.c request/tokens.c) \
                 $(filter-out src/node/real/%,$(wildcard src/msg/*.c src/msg/*/*.c src/raft/*.c src/node/*.c src/node/*/*.c)) \
-                $(wildcard tests/lib/mem*.c tests/lib/world*.c)
+                $(wildcard tests/lib/c/mem*.c tests/lib/c/world*.c)
 FUZZ_CFLAGS = -std=gnu11 -g -O1 -fno-omit-frame-pointer $(WARN) -D_GNU_SOURCE -DLETHE_VERSION='"$(VERSION)"' $(TEST_FLAGS) \
-              -Isrc -I. -iquote tests/lib $(PACKAGE_FLAGS) -MMD -MP -fno-sanitize-recover=all
+              -Isrc -I. -iquote tests/lib/c $(PACKAGE_FLAGS) -MMD -MP -fno-sanitize-recover=all
 FUZZ_LIBS = -Wl,--as-needed $(call libs,base sys store snapshot config certificate http tests)
 FUZZ_OBJECTS := $(FUZZ_SOURCES:%.c=$(BUILD)/fuzz/clang/%.o)
 

@@ -64,7 +64,7 @@ uninstall: $(BUILD)/install/lethe.yaml ## remove installed files, but not data a
 	if [ -d $(dir $(INSTALL_CONFIG)) ]; then rmdir --ignore-fail-on-non-empty $(dir $(INSTALL_CONFIG)); fi
 
 install-check: man ## test install and uninstall in an empty folder
-	$(Q)BUILD=$(BUILD) MAKE="$(MAKE)" tests/package/install.sh
+	$(Q)BUILD=$(BUILD) MAKE="$(MAKE)" tests/system/package/install.sh
 
 # ---- the same source with another version and a higher feature level, for testing upgrades; only files
 # that depend on them are compiled again ----
@@ -72,7 +72,7 @@ NEXT_VERSION ?= $(VERSION)+next
 NEXT_FEATURE_LEVEL ?= $(shell expr $$(sed -n 's/.*WIRE_FEATURE_LEVEL = \([0-9]*\).*/\1/p' src/wire/level.h) + 1)
 NEXT_FILES := $(shell grep -lE 'LETHE_(VERSION|FEATURE_LEVEL)' src/*/*.c src/*/*/*.c cmd/*/*.c)
 next_needs = $(foreach file,$(NEXT_FILES),$(if $(filter $(firstword $(subst /, ,$(patsubst src/%,%,$(file)))),$(NEED_$(1))),$(file))) \
-             $(wildcard cmd/$(1)/*.c)
+             $(call main_sources,$(1))
 NEXT_PROGRAMS := $(PROGRAMS:%=$(BUILD)/next/bin/%)
 
 $(BUILD)/next/%.o: %.c VERSION
@@ -122,10 +122,10 @@ deb-check: deb-next ## test the Debian package and the guides for operators in c
 # The two parts of deb-check, with the packages that exist.
 .PHONY: deb-service-check deb-guides-check
 deb-service-check:
-	$(Q)$(RUN_SUITE).package.run
+	$(Q)$(RUN_SUITE).system.package.run
 
 deb-guides-check:
-	$(Q)$(RUN_SUITE).package.guides
+	$(Q)$(RUN_SUITE).system.package.guides
 
 # ---- a release: the package and the image are built from the archive, so they contain nothing that is not committed ----
 RELEASE = $(BUILD)/release

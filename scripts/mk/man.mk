@@ -20,4 +20,4 @@ COMPLETIONS := bash-completion/completions/lethectl zsh/site-functions/_lethectl
 man: $(MAN_PAGES) ## generate the manual pages, in $(BUILD)/man
 
 man-check: all $(MAN_PAGES) ## test the manual pages, the shell completion and the syntax of flags
-	$(Q)BUILD=$(BUILD) tests/ops/man.sh
+	$(Q)BUILD=$(BUILD) tests/system/ops/man.sh

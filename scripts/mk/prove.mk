@@ -14,4 +14,4 @@ coverage: ## list lines of raft, wire and msg that their tests do not reach
 	$(Q)$(PYTHON) scripts/coverage $(BUILD)-coverage $(COVERED_MODULES)
 
 valgrind: $(BUILD)/bin/lethed ## run lethed with a few requests under valgrind
-	$(Q)$(RUN_SUITE).valgrind.run
+	$(Q)$(RUN_SUITE).system.valgrind.run

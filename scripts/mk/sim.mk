@@ -11,7 +11,7 @@ SIM_NODE := node_sim node_witness node_clients node_checks node_expect \
 sim_objs = $(patsubst %,$(PLAIN)/tests/sim/%.o,$(1))
 SIM_CORE_LIBS := $(call archives,raft base)
 SIM_NODE_LIBS := $(TEST_LIB) $(call archives,restore snapshot text node $(NEED_node))
-SCENARIOS := $(sort $(wildcard tests/scenario/*.txt))
+SCENARIOS := $(sort $(wildcard tests/sim/scenarios/*/*.txt))
 
 $(BUILD)/sim/scenario: $(call sim_objs,run $(SIM_SHARED) $(SIM_CORE) $(SIM_NODE) founding_backend) $(SIM_NODE_LIBS)
 	$(call link,snapshot node $(NEED_node))
@@ -20,8 +20,8 @@ $(BUILD)/sim/sim-core: $(call sim_objs,sim_core $(SIM_SHARED) $(SIM_CORE)) $(SIM
 	$(call link,base)
 
 .PHONY: scenario sim sim-core
-scenario: $(BUILD)/sim/scenario ## run the scenarios of tests/scenario (T=name, UPDATE=1)
-	$(Q)$< $(if $(UPDATE),--rewrite) $(if $(T),$(or $(wildcard $(T)),tests/scenario/$(T).txt),$(SCENARIOS))
+scenario: $(BUILD)/sim/scenario ## run the scenarios of tests/sim/scenarios (T=name or folder, UPDATE=1)
+	$(Q)$< $(if $(UPDATE),--rewrite) $(if $(T),$(or $(wildcard $(T) tests/sim/scenarios/*/$(T).txt tests/sim/scenarios/$(T)/*.txt),$(T)),$(SCENARIOS))
 
 sim-core: $(BUILD)/sim/sim-core
 	$(Q)$< --seed $(SEED) --count $(N) --out $(BUILD)/found

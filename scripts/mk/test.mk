@@ -5,7 +5,7 @@
 ASAN := SANITIZE=address,undefined BUILD=$(BUILD)-address-undefined
 TSAN := SANITIZE=thread BUILD=$(BUILD)-thread
 # RocksDB is not instrumented: what it does inside is not ours to judge.
-TSAN_OPTIONS_OURS := halt_on_error=1 suppressions=$(CURDIR)/tests/lib/tsan.supp
+TSAN_OPTIONS_OURS := halt_on_error=1 suppressions=$(CURDIR)/tests/lib/c/tsan.supp
 THREADED_MODULES := sys net
 # Suites with several threads in other modules. `make soak` runs all of http, which repeats `server` over TLS.
 THREADED_SUITES := store/threads msg/threads node/real \

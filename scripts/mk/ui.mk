@@ -2,4 +2,4 @@
 
 .PHONY: ui-check
 ui-check: $(BUILD)/bin/lethed ## test the status page in headless Chromium (T=word, SHOTS=folder for screenshots)
-	$(Q)$(RUN_SUITE).ui.run $(T)
+	$(Q)$(RUN_SUITE).system.ui.run $(T)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The node's environment (its *world*): the functions that a node calls for clocks, random numbers, disk threads,
  * and connections to other nodes. The daemon implements them with threads and sockets (node/real/). Tests and
- * simulators use one thread and a seed (tests/lib/world.h), so that a run can be repeated.
+ * simulators use one thread and a seed (tests/lib/c/world.h), so that a run can be repeated.
  *
  * No function may be NULL. "Thread" is the thread from which the node calls the function. */
 #ifndef NODE_WORLD_H

@@ -1,11 +1,10 @@
-#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Runs the cluster tests: starts lethed processes, causes faults, and checks the history of all requests.
 
-  run.py --list                       list the names and titles of all tests
-  run.py --ci                         run the tests that CI runs, each for a short time, with seed 1
-  run.py                              run all tests, each for its SECONDS or --seconds
-  run.py --only kill_any --seed 7     run one test; separate several names with commas
+  python3 -m tests.cluster.run --list                       list the names and titles of all tests
+  python3 -m tests.cluster.run --ci                         run the tests that CI runs, each for a short time, with seed 1
+  python3 -m tests.cluster.run                              run all tests, each for its SECONDS or --seconds
+  python3 -m tests.cluster.run --only kill_any --seed 7     run one test; separate several names with commas
 
 Prints one line per test. Skipped tests count as failed if LETHE_NO_SKIP=1 is set. Exits with 1 if a test failed.
 """
@@ -20,14 +19,14 @@ import sys
 import tempfile
 import time
 
-import tests
-from lib import BUILD, LETHED, Runner, Skip
-from lib.context import Context, name_of
+from . import cases
+from tests.lib import BUILD, LETHED, Runner, Skip
+from tests.lib.context import Context, name_of
 
 
 def find_tests():
-    names = sorted(module.name for module in pkgutil.iter_modules(tests.__path__))
-    return [importlib.import_module("tests." + name) for name in names]
+    names = sorted(module.name for module in pkgutil.iter_modules(cases.__path__))
+    return [importlib.import_module(f"{cases.__name__}.{name}") for name in names]
 
 
 def list_all(found):
@@ -114,7 +113,7 @@ def run_beside(runner, tests_chosen, options):
         while left or running:
             while left and len(running) < options.jobs:
                 output = tempfile.TemporaryFile("w+", errors="replace")
-                words = [sys.executable, os.path.abspath(__file__), "--only", name_of(left.pop()), *common]
+                words = [sys.executable, "-m", __spec__.name, "--only", name_of(left.pop()), *common]
                 running[subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=output,
                                          stderr=subprocess.STDOUT)] = output
             time.sleep(0.05)

@@ -10,8 +10,8 @@ import time
 import types
 import unittest
 
-from lib import Failure, Runner, checkers, counters, dump, ledger, model, tail, watch
-from lib.proxy import Pipe
+from tests.lib import Failure, Runner, checkers, counters, dump, ledger, model, tail, watch
+from tests.lib.proxy import Pipe
 
 SLOT = 1
 ROOM = (2, "room")

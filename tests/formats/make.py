@@ -15,8 +15,8 @@ import tempfile
 import time
 from urllib.parse import urlencode
 
-from ..cluster.lib import BUILD, PATIENCE, ROOT, check, equal, retry, run, wait_job, wait_until
-from ..cluster.lib.history import slot_of
+from tests.lib import BUILD, PATIENCE, ROOT, check, equal, retry, run, wait_job, wait_until
+from tests.lib.history import slot_of
 from .run import samples, read_all
 from .sample import BEGIN, HERE, SLOTS, Feed, answer, cluster_of, kinds, lethectl, read, restore, with_clock
 

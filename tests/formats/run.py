@@ -12,7 +12,7 @@ import tarfile
 import tempfile
 import time
 
-from ..cluster.lib import LETHECTL, LETHED, PATIENCE, Runner, check, equal, retry, run, tests_in
+from tests.lib import LETHECTL, LETHED, PATIENCE, Runner, check, equal, retry, run, tests_in
 from .sample import BEGIN, HERE, answer, cluster_of, kinds, lethectl, read, restore, with_clock
 
 # Rows that only a fault or an unfinished install leaves.

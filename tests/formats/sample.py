@@ -4,10 +4,10 @@ import contextlib
 import os
 import re
 
-from ..cluster.lib import LETHECTL, LETHED, PATIENCE, ROOT, Cluster, Failure, check, run, wait_until
-from ..cluster.lib.daemon import FOR_FAULTS
-from ..cluster.lib.feed import Copy
-from ..cluster.lib.preload import Preload
+from tests.lib import LETHECTL, LETHED, PATIENCE, ROOT, Cluster, Failure, check, run, wait_until
+from tests.lib.daemon import FOR_FAULTS
+from tests.lib.feed import Copy
+from tests.lib.preload import Preload
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 SLOTS = 2

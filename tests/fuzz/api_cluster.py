@@ -9,8 +9,8 @@ import os
 import re
 import time
 
-from ..api.lib import path_of
-from ..cluster.lib import (LETHED, NEXT, PATIENCE, Failure, Node, TemporaryCluster, check, free_port, retry, run, spans,
+from tests.system.api.lib import path_of
+from tests.lib import (LETHED, NEXT, PATIENCE, Failure, Node, TemporaryCluster, check, free_port, retry, run, spans,
                            wait_job)
 
 TYPE, PREFIX, SLOTS = 2, "room-", 4

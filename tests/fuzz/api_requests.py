@@ -8,8 +8,8 @@ import re
 import shlex
 import urllib.parse
 
-from ..api.lib import crc32c
-from ..cluster.lib import Failure
+from tests.system.api.lib import crc32c
+from tests.lib import Failure
 from .live_lib import mutate
 
 JSON, NDJSON = "application/json", "application/x-ndjson"

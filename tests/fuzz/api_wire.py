@@ -6,7 +6,7 @@ import select
 import socket
 import time
 
-from ..cluster.lib import PATIENCE, Reply, check
+from tests.lib import PATIENCE, Reply, check
 
 STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})[^\r\n]*\r\n")
 

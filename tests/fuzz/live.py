@@ -13,7 +13,7 @@ import argparse
 import random
 import sys
 
-from ..cluster.lib import Runner
+from tests.lib import Runner
 from . import live_link, live_peer
 
 FUZZERS = {"peer": live_peer, "link": live_link}

@@ -20,8 +20,8 @@ import re
 import sys
 import time
 
-from ..api.contract import Contract
-from ..cluster.lib import NO_REPLY, PATIENCE, Failure, Runner, check, equal, happens
+from tests.system.api.contract import Contract
+from tests.lib import NO_REPLY, PATIENCE, Failure, Runner, check, equal, happens
 from .api_cluster import MARKED, NOBODY, Tenancy
 from .api_requests import Generator, forged, operations_of
 from .api_wire import Exchange, split_reply

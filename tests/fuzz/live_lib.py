@@ -4,7 +4,7 @@ import socket
 import struct
 import time
 
-from ..cluster.lib import check
+from tests.lib import check
 
 GROWTH_MAX_BYTES = 256 << 20
 

@@ -15,7 +15,7 @@ import threading
 import time
 import zlib
 
-from ..cluster.lib import NO_REPLY, PATIENCE, Cluster, Failure, check, equal, free_port, wait_until
+from tests.lib import NO_REPLY, PATIENCE, Cluster, Failure, check, equal, free_port, wait_until
 from .live_lib import Tester
 from .live_peer import DIGESTS, HEARTBEATS, HELLO, INSTALL, PACKETS, PING, REQUEST, RESPONSE, bodies, crc32c, frame
 

@@ -6,7 +6,7 @@ import glob
 import os
 import struct
 
-from ..cluster.lib import ROOT, Daemon, check, free_port
+from tests.lib import ROOT, Daemon, check, free_port
 from .live_lib import Tester, mutate
 
 HELLO, PACKETS, HEARTBEATS, REQUEST, RESPONSE, INSTALL, DIGESTS, PING = 1, 3, 4, 5, 6, 7, 8, 9

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The simulator of whole nodes (on=node): a world (tests/lib/world.h) with clients, a model of
+/* The simulator of whole nodes (on=node): a world (tests/lib/c/world.h) with clients, a model of
  * the expected state (witness), damaged disks, and an observer that checks the invariants. */
 #ifndef SIM_NODE_SIM_H
 #define SIM_NODE_SIM_H

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "bench/histogram.h"
+#include "load/histogram.h"
 #include "peer.h"
 
 enum { TARGETS_MAX = 16, CLIENTS_MAX = 10000 };

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "bench/chat.h"
+#include "load/chat.h"
 #include "peer.h"
 #include "sys/file.h"
 #include "text/jwrite.h"

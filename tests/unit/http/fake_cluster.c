@@ -45,7 +45,7 @@ struct node_copies node_get_copies(struct node *node)
     return (struct node_copies){.wanted = 1, .up = 1};
 }
 
-/* The fake node knows of no backup. tests/unit/node and tests/api test the real functions. */
+/* The fake node knows of no backup. tests/unit/node and tests/system/api test the real functions. */
 uint64_t node_record_backup(struct node *node)
 {
     (void)node;

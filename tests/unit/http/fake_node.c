@@ -1446,7 +1446,7 @@ void fake_node_read_elsewhere(struct node *node, node_id id)
     mutex_unlock(&node->lock);
 }
 
-/* This node has no store. tests/api and the cluster test `restore` take snapshots. */
+/* This node has no store. tests/system/api and the cluster test `restore` take snapshots. */
 enum err node_open_snapshot(struct node *node, struct snapshot_head *head, struct msg_snapshot **ret, struct why *why)
 {
     (void)node;

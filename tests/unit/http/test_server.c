@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The server over a socket, with a simulated node: errors of the cluster, waiting, stopping, and
- * requests that try to mislead the parser. (tests/api uses a real daemon.) */
+ * requests that try to mislead the parser. (tests/system/api uses a real daemon.) */
 #include <microhttpd.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -258,7 +258,7 @@ static void trio_start(struct trio *trio, int i)
     trio->nodes[i] = start_with(&options);
 }
 
-/* Reserves the port against other tests until this process ends, like free_port in tests/cluster/lib/programs.py. */
+/* Reserves the port against other tests until this process ends, like free_port in tests/lib/programs.py. */
 static bool claim_port(int port)
 {
     struct sockaddr_un name = {.sun_family = AF_UNIX};

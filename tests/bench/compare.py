@@ -1,0 +1,507 @@
+# SPDX-License-Identifier: Apache-2.0
+"""bench-compare: compares Lethe with other systems for similar work on this machine.
+
+    python3 -m tests.bench.compare [--install] [--only lethe,etcd,...] [--rounds N] [--seconds N] [--output FILE]
+    python3 -m tests.bench.compare --chat [--millions 1,4] [--rounds N] [--busy] [--only lethe] [--output FILE]
+    python3 -m tests.bench.compare --erasures [--gb 2,9] [--blocked N] [--count N] [--stores DIR] [--busy] [--only lethe] [--output FILE]
+    python3 -m tests.bench.compare --quick      measure only Lethe for two minutes, and compare with the stored results
+
+Starts three nodes of a system on loopback, with data in a temporary folder, runs the same load against it, and
+continues with the next system. The results are medians of --rounds (default: 3). The other systems are Debian
+packages; --install installs missing ones, otherwise they are skipped. Writes docs/benchmarks.md and
+docs/benchmarks.json. Nothing else should run on the machine.
+
+--chat compares Lethe with PostgreSQL instead, with the workload of `lethe-bench chat`: on one node and on three, at the
+sizes of --millions. It counts CPU time and bytes, which hardly change if other programs run; say so with --busy.
+
+--erasures erases messages and users beside steady sends on one node, and a message in PostgreSQL. It counts the bytes
+written. Each comparison keeps the stored results of the others.
+"""
+import argparse
+import contextlib
+import json
+import os
+import shutil
+import socket
+import statistics
+import subprocess
+import sys
+import tempfile
+
+from . import chat
+from . import erasures
+from tests import lib
+from .nodes import Nodes, latency, machine, resident_mib, stat_of
+
+PACKAGES = {"etcd": "etcd-server", "nats": "nats-server", "redis": "redis-server", "rabbitmq": "rabbitmq-server"}
+
+
+def free_ports(count):
+    first = lib.free_port(count)
+    return list(range(first, first + count))
+
+
+class Cluster(contextlib.ExitStack):
+    """Three processes of a system, from start() to the end of a `with` block."""
+    name = protocol = durability = settings = ""
+
+    def __init__(self, seconds):
+        super().__init__()
+        self.seconds, self.pids = seconds, []
+        self.folder = self.enter_context(tempfile.TemporaryDirectory(prefix=f"bench-{self.name}-"))
+
+    def spawn(self, words, **environment):
+        log = os.path.join(self.folder, f"log{len(self.pids)}")
+        self.pids.append(self.enter_context(lib.background(words, log, self.folder, **environment)).pid)
+
+    def wait(self, condition, timeout=60):
+        lib.retry(condition, timeout, f"{self.name} is ready")
+
+    def memory_mib(self):
+        """Resident memory of the largest node, with the other processes of its group."""
+        totals = dict.fromkeys(self.pids, 0)
+        for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
+            with contextlib.suppress(OSError):  # it has exited
+                owner = pid if pid in totals else int(stat_of(pid)[2])
+                if owner in totals:
+                    totals[owner] += resident_mib(pid)
+        return max(totals.values())
+
+    def peer_bench(self, ports, **flags):
+        flags.setdefault("seconds", self.seconds)
+        words = [os.path.join(lib.BIN, "peer-bench"), self.protocol, ",".join(map(str, ports))]
+        for _ in range(3):  # try again if the peer hangs, and print a note
+            done = subprocess.run(words + [f"{k}={v}" for k, v in flags.items()], capture_output=True, text=True, check=False,
+                                  timeout=900)
+            if done.returncode == 0:
+                break
+            print(f"note: {self.name} {flags}: {done.stderr.strip()}", flush=True)
+        if done.returncode != 0:
+            raise SystemExit(f"bench-compare: {' '.join(words)} {flags}: {done.stderr}")
+        got = json.loads(done.stdout)
+        if got["refused"] * 100 > got["operations"]:
+            print(f"note: {self.name} refused {got['refused']} of {got['operations']} {flags}", flush=True)
+        return {"per_second": got["per_second"], "p50_ms": got["p50_ms"], "p99_ms": got["p99_ms"]}
+
+
+class Lethe(Cluster):
+    name = "lethe"
+    durability = "a majority has synced the write to disk"
+    settings = "defaults, with 256 MiB for caches; 64 channels; clients ask any node"
+
+    def start(self):
+        self.nodes = self.enter_context(Nodes())
+        self.pids = self.nodes.pids()
+
+    def run(self, *flags, unit="requests_per_s", count=None):
+        got = self.nodes.load(*flags, *(["-n", count] if count else ["-d", f"{self.seconds}s", "--warmup", "1s"]))
+        return {"per_second": got[unit], **latency(got)}
+
+    def measure(self):
+        messages = "messages_per_s"
+        yield "put-1", self.run("single", "-c", "1")
+        yield "put-64", self.run("single", "-c", "64")
+        yield "put-256", self.run("single", "-c", "256")
+        yield "put-1k-256", self.run("single", "-c", "256", "-s", "1024")
+        yield "bulk", self.run("batch", "-c", "16", "-b", "100", unit=messages)
+        yield "bulk-ndjson", self.run("ndjson", "-c", "16", "-b", "100", unit=messages)
+        yield "point", self.run("point", "-c", "64", "--preload", "1000")
+        yield "point-local", self.run("point", "-c", "64", "--preload", "1000", "--consistency", "local")
+        yield "page", self.run("page", "-c", "64", "--preload", "1000", "--limit", "100")
+        # 20 deletes took less time than a flush of the database, which may run meanwhile.
+        yield "delete-10k", self.run("delete", "-c", "1", "--channels", "20", "--preload", "50000", "--delete-size", "10000",
+                                     count=100)
+
+
+class Etcd(Cluster):
+    name = protocol = "etcd"
+    durability = "a majority has synced the write to disk"
+    settings = "defaults, with a quota of 8 GiB; JSON gateway; clients ask any node"
+
+    def start(self):
+        ports = free_ports(6)
+        self.ports, peers = ports[:3], ports[3:]
+        cluster = ",".join(f"n{i}=http://127.0.0.1:{port}" for i, port in enumerate(peers))
+        for i in range(3):
+            self.spawn(["etcd", "--name", f"n{i}", "--data-dir", f"{self.folder}/{i}", "--initial-cluster", cluster,
+                        "--listen-client-urls", f"http://127.0.0.1:{self.ports[i]}",
+                        "--advertise-client-urls", f"http://127.0.0.1:{self.ports[i]}",
+                        "--listen-peer-urls", f"http://127.0.0.1:{peers[i]}",
+                        "--initial-advertise-peer-urls", f"http://127.0.0.1:{peers[i]}",
+                        "--quota-backend-bytes", str(8 << 30), "--logger", "zap", "--log-level", "error"])
+        for port in self.ports:
+            self.wait(lambda p=port: lib.ask(p, "GET", "/health", expect=200).json["health"] == "true")
+
+    def measure(self):
+        bench = lambda **flags: self.peer_bench(self.ports, **flags)  # noqa: E731
+        yield "put-1", bench(clients=1)
+        yield "put-64", bench(clients=64, first=10000000)
+        yield "put-256", bench(clients=256, first=20000000)
+        yield "put-1k-256", bench(clients=256, size=1024, first=30000000)
+        self.peer_bench(self.ports, clients=64, count=64000, first=50000000)
+        bench(clients=64, count=64000)
+        yield "point", bench(op="point", clients=64, keys=60000)
+        yield "point-local", bench(op="point", clients=64, keys=60000, serializable=1)
+        yield "page", bench(op="page", clients=64, keys=60000, page=100)
+        yield "delete-10k", bench(op="delete", clients=1, first=50000000, page=10000, count=6)
+
+
+class Nats(Cluster):
+    name = protocol = "nats"
+    durability = "a majority has the write in memory; JetStream syncs to disk every 2 minutes"
+    settings = "one stream in files, three replicas, no limits; clients ask any node"
+
+    def start(self):
+        ports = free_ports(6)
+        self.ports, routes = ports[:3], ports[3:]
+        for i in range(3):
+            path = f"{self.folder}/{i}.conf"
+            with open(path, "w", encoding="ascii") as file:
+                file.write(f'server_name: n{i}\nlisten: "127.0.0.1:{self.ports[i]}"\n'
+                           f'jetstream {{ store_dir: "{self.folder}/{i}" }}\n'
+                           f'cluster {{ name: bench, listen: "127.0.0.1:{routes[i]}", routes: ['
+                           + ", ".join(f'"nats://127.0.0.1:{port}"' for port in routes) + "] }\n")
+            self.spawn(["nats-server", "-c", path])
+        self.wait(self.make_stream, 90)
+
+    def make_stream(self):
+        """Creates a stream with three replicas for bench.*"""
+        with socket.create_connection(("127.0.0.1", self.ports[0]), 5) as link:
+            link.settimeout(10)
+            stream = json.dumps({"name": "BENCH", "subjects": ["bench.*"], "num_replicas": 3, "storage": "file",
+                                 "retention": "limits", "max_msgs": -1, "max_bytes": -1})
+            link.sendall(b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\nSUB made 1\r\n'
+                         + f"PUB $JS.API.STREAM.CREATE.BENCH made {len(stream)}\r\n{stream}\r\n".encode())
+            text = b""
+            while b"\r\nMSG" not in text and b"\r\nHMSG" not in text or not text.endswith(b"}\r\n"):
+                piece = link.recv(65536)
+                if not piece:
+                    return False
+                text += piece
+                if b" 503" in text:
+                    return False
+            return b'"did_create":true' in text or b"already in use" in text
+
+    def measure(self):
+        bench = lambda **flags: self.peer_bench(self.ports, **flags)  # noqa: E731
+        yield "put-1", bench(clients=1)
+        yield "put-64", bench(clients=64)
+        yield "put-256", bench(clients=256)
+        yield "put-1k-256", bench(clients=256, size=1024)
+        yield "bulk", bench(clients=16, window=100)
+
+
+class Redis(Cluster):
+    name = protocol = "redis"
+    durability = "synced to disk on one node, and in the memory of two replicas (WAIT 2); no consensus, no automatic failover"
+    settings = "streams; appendfsync always, no snapshots, no rewrites; clients ask the primary"
+
+    def start(self):
+        self.ports = free_ports(3)
+        for i in range(3):
+            os.mkdir(f"{self.folder}/{i}")
+            words = ["redis-server", "--port", str(self.ports[i]), "--bind", "127.0.0.1", "--dir", f"{self.folder}/{i}",
+                     "--appendonly", "yes", "--appendfsync", "always", "--save", "", "--daemonize", "no",
+                     "--auto-aof-rewrite-percentage", "0"]
+            self.spawn(words + (["--replicaof", "127.0.0.1", str(self.ports[0])] if i else []))
+        self.wait(lambda: b"connected_slaves:2" in self.info())
+        # WAIT is slow until both replicas have finished their first full copy.
+        self.wait(lambda: self.peer_bench(self.ports[:1], clients=1, count=50)["p50_ms"] < 100)
+
+    def info(self):
+        with socket.create_connection(("127.0.0.1", self.ports[0]), 5) as link:
+            link.sendall(b"INFO replication\r\n")
+            return link.recv(4096)
+
+    def measure(self):
+        bench = lambda **flags: self.peer_bench(self.ports[:1], **flags)  # noqa: E731
+        yield "put-1", bench(clients=1)
+        yield "put-64", bench(clients=64)
+        yield "put-256", bench(clients=256)
+        yield "put-1k-256", bench(clients=256, size=1024)
+        yield "point-local", bench(op="point", clients=64)
+        yield "page-local", bench(op="page", clients=64, page=100)
+
+
+class Rabbitmq(Cluster):
+    name = "rabbitmq"
+    protocol = "amqp"
+    durability = "a majority has synced the write to disk (quorum queues with publisher confirms)"
+    settings = "up to 16 quorum queues, persistent messages, no plugins; clients ask any node"
+
+    def start(self):
+        ports = free_ports(6)
+        self.ports, dist = ports[:3], ports[3:]
+        host = "localhost"
+        self.common = {"HOME": self.folder, "RABBITMQ_ENABLED_PLUGINS_FILE": f"{self.folder}/plugins",
+                       "RABBITMQ_CONF_ENV_FILE": f"{self.folder}/none.conf"}
+        with open(f"{self.folder}/plugins", "w", encoding="ascii") as file:
+            file.write("[].\n")
+        with open(f"{self.folder}/.erlang.cookie", "w", encoding="ascii") as file:
+            file.write("bench" * 4)
+        os.chmod(f"{self.folder}/.erlang.cookie", 0o400)
+        self.names = [f"bench{i}@{host}" for i in range(3)]
+        program = "/usr/lib/rabbitmq/bin/rabbitmq-server"
+        for i in range(3):
+            home = f"{self.folder}/{i}"
+            os.mkdir(home)
+            self.spawn([program], **self.common, RABBITMQ_NODENAME=self.names[i], RABBITMQ_NODE_PORT=str(self.ports[i]),
+                       RABBITMQ_DIST_PORT=str(dist[i]), RABBITMQ_MNESIA_BASE=home, RABBITMQ_LOG_BASE=home,
+                       RABBITMQ_PID_FILE=f"{home}/pid", RABBITMQ_CONFIG_FILE=f"{home}/rabbitmq")
+        for i in range(3):
+            self.wait(lambda n=i: self.control(n, "await_startup"), 120)
+        for i in (1, 2):
+            for words in (("stop_app",), ("join_cluster", self.names[0]), ("start_app",)):
+                self.control(i, *words)
+
+    def control(self, i, *words):
+        return lib.run(["/usr/lib/rabbitmq/bin/rabbitmqctl", "-n", self.names[i], *words], 90, **self.common)
+
+    def measure(self):
+        bench = lambda **flags: self.peer_bench(self.ports, **flags)  # noqa: E731
+        yield "put-1", bench(clients=1)
+        yield "put-64", bench(clients=64)
+        yield "put-256", bench(clients=256)
+        yield "put-1k-256", bench(clients=256, size=1024)
+        yield "bulk", bench(clients=16, window=100)
+
+
+SYSTEMS = (Lethe, Etcd, Rabbitmq, Nats, Redis)
+ROWS = (
+    ("put-1", "one message of 128 B per request, 1 client"), ("put-64", "the same, 64 clients"),
+    ("put-256", "the same, 256 clients"), ("put-1k-256", "1 KiB, 256 clients"),
+    ("bulk", "bulk writes, in messages/s: batches of 100 (JSON), 16 clients; others: 100 messages in progress on 16 connections"),
+    ("bulk-ndjson", "the same, NDJSON"),
+    ("point", "read of one message, linearizable, 64 clients"),
+    ("point-local", "read of one message from the local replica"), ("page", "read of 100 messages, linearizable, 64 clients"),
+    ("page-local", "read of 100 messages from the local replica"),
+    ("delete-10k", "delete of 10,000 messages, 1 client, in deletes/s"),
+)
+
+
+def version_of(words, pick=0):
+    try:
+        text = subprocess.run(words, capture_output=True, text=True, check=False, timeout=30)
+        return (text.stdout + text.stderr).strip().splitlines()[pick].strip()
+    except (OSError, IndexError):
+        return "?"
+
+
+def versions():
+    dpkg = lambda p: version_of(["dpkg-query", "-W", "-f", "${Version}", p])  # noqa: E731
+    found = {"lethe": version_of([lib.LETHED, "--version"])}
+    found.update({name: f"Debian {package} {dpkg(package)}" for name, package in PACKAGES.items()})
+    return found
+
+
+def stolen():
+    """(stolen jiffies, all jiffies) of all CPUs since the start"""
+    with open("/proc/stat", encoding="ascii") as file:
+        times = [int(word) for word in file.readline().split()[1:9]]
+    return times[7], sum(times)
+
+
+def stolen_percent(before, after):
+    return 100 * (after[0] - before[0]) / max(1, after[1] - before[1])
+
+
+def medians(runs):
+    result = {}
+    for system, rows in runs.items():
+        result[system] = {row: {key: statistics.median(one[key] for one in values) for key in values[0]}
+                          for row, values in rows.items()}
+    return result
+
+
+def cell(value, best):
+    if value is None:
+        return "–"
+    text = f"{value['per_second']:,.0f} ({value['p50_ms']:.1f}/{value['p99_ms']:.1f})"
+    return f"**{text}**" if best else text
+
+
+def summary_lines(report):
+    """The range of Lethe's rates over all rounds, and the rows in which another system is faster."""
+    got = report["medians"]
+    own = got.get("lethe", {})
+    lines = ["", "Rate of Lethe in its slowest and fastest round:", "", "| workload | slowest | fastest |", "|---|---|---|"]
+    for row, title in ROWS:
+        if row in own:
+            rounds = [one["per_second"] for one in report["runs"]["lethe"][row]]
+            lines.append(f"| {title} | {min(rounds):,.0f} | {max(rounds):,.0f} |")
+    ahead = [f"{name} in \"{title}\" ({got[name][row]['per_second'] / own[row]['per_second']:.1f} times)"
+             for row, title in ROWS for name in got if name != "lethe" and row in own and row in got[name]
+             and got[name][row]["per_second"] > own[row]["per_second"]]
+    return lines + ["", ("Faster than Lethe: " + "; ".join(ahead) if ahead else "No other system is faster than Lethe in any row") + "."]
+
+
+def rates_lines(report):
+    got = report["medians"]
+    names = [system.name for system in SYSTEMS if system.name in got]
+    lines = ["## Few channels, compared with etcd, RabbitMQ, NATS and Redis", "",
+             "This comparison runs three nodes of a system and the load generator on one machine, one",
+             f"system at a time. The results are medians of {report['rounds']} rounds of {report['seconds']} s: operations per second, and latencies",
+             "(p50/p99) in ms. The best result of each row is bold. Do not compare rates of different machines; compare ratios.", "",
+             f"Machine: {report['machine']}. Command: `{report['command']}`. CPU time used by other virtual machines, per round:"
+             f" {', '.join(f'{percent:.0f} %' for percent in report['steal_percent'])}.", "", "| system | version | settings | a successful reply means |", "|---|---|---|---|"]
+    for system in SYSTEMS:
+        if system.name in got:
+            lines.append(f"| {system.name} | {report['versions'][system.name]} | {report['settings'][system.name]} | {system.durability} |")
+    lines += ["", "| workload | " + " | ".join(names) + " |", "|---" * (len(names) + 1) + "|"]
+    for row, title in ROWS:
+        values = [got[name].get(row) for name in names]
+        if not any(values):
+            continue
+        best = max(v["per_second"] for v in values if v)
+        lines.append(f"| {title} | " + " | ".join(cell(v, v and v["per_second"] == best) for v in values) + " |")
+    lines += ["", "Rate of Lethe relative to the other systems:", "", "| workload | " + " | ".join(n for n in names if n != "lethe") + " |",
+              "|---" * len(names) + "|"]
+    for row, title in ROWS:
+        own = got.get("lethe", {}).get(row)
+        others = [got[name].get(row) for name in names if name != "lethe"]
+        if own and any(others):
+            lines.append(f"| {title} | " + " | ".join(f"{own['per_second'] / v['per_second']:.2f} x" if v else "–" for v in others) + " |")
+    lines += summary_lines(report)
+    lines += ["", "Memory of the largest node at the end: "
+              + ", ".join(f"{name} {report['memory_mib'][name]:.0f} MiB" for name in names) + ".", "",
+              "Differences: NATS replies before data is synced to disk. Redis has no consensus, and its replicas need not have the",
+              "data on disk. The other systems are accessed with their own protocols (etcd with its JSON gateway), and Lethe with",
+              "HTTP and JSON. The load generators are `tests/bench/peers` and `lethe-bench`. In bulk writes, the other systems get",
+              "single messages, 100 in progress per connection, and Lethe gets batches.", ""]
+    return lines
+
+
+def save(path, results):
+    """Writes the page and its JSON file, with the stored results that these do not replace."""
+    stored, report = os.path.splitext(path)[0] + ".json", {}
+    with contextlib.suppress(FileNotFoundError), open(stored, encoding="utf8") as file:
+        report = json.load(file)
+    report.update(results)
+    os.makedirs(os.path.dirname(os.path.abspath(path)), exist_ok=True)
+    with open(stored, "w", encoding="utf8") as file:
+        json.dump(report, file, indent=1, sort_keys=True)
+    lines = ["# Benchmarks", "", "`make bench-compare` generates this page: its first part with `ARGS=--chat`, and its second with `ARGS=--erasures`.", ""]
+    lines += chat.page_lines(report["chat"]) if "chat" in report else []
+    lines += erasures.page_lines(report["erasures"]) if "erasures" in report else []
+    lines += rates_lines(report) if "medians" in report else []
+    with open(path, "w", encoding="utf8") as file:
+        file.write("\n".join(lines))
+    print(f"wrote {path}")
+
+
+def conditions(options, flags):
+    """What a report of a comparison with PostgreSQL says about its run. Ends the program if PostgreSQL is missing."""
+    programs = [lib.LETHED]
+    if "postgresql" in options.only.split(","):
+        if chat.postgresql_folder() is None:
+            raise SystemExit("bench-compare: PostgreSQL is not installed (see --install)")
+        programs.append(os.path.join(chat.postgresql_folder(), "postgres"))
+    return {"is_quiet": not options.busy, "versions": ", ".join(version_of([program, "--version"]) for program in programs),
+            "command": f"python3 -m tests.bench.compare {flags}" + " --busy" * options.busy}
+
+
+def compare_chat(options):
+    report = conditions(options, f"--chat --millions {options.millions} --rounds {options.rounds}")
+    sizes = sorted(round(float(word) * 1e6) for word in options.millions.split(","))
+    report.update(chat.measure(options.only.split(","), sizes, options.rounds))
+    for run in report["runs"]:
+        print("\n".join(chat.table(run, report["is_quiet"])))
+    save(options.output, {"chat": report})
+    return 0
+
+
+def compare_erasures(options):
+    report = conditions(options, f"--erasures --gb {options.gb} --blocked {options.blocked} --count {options.count}")
+    sizes = sorted(map(float, options.gb.split(",")))
+    with tempfile.TemporaryDirectory(prefix="bench-erasures-") as folder:
+        report.update(erasures.measure(options.only.split(","), sizes, options.blocked, options.count, options.stores or folder))
+    print("\n".join(erasures.table(report["runs"])))
+    save(options.output, {"erasures": report})
+    return 0
+
+
+def quick(seconds):
+    """Measures Lethe once, and compares the ratios to its row put-64 with the stored ones. This shows changes of single
+    rows on any machine, but not a change of all rows together."""
+    try:
+        with open(os.path.join(lib.ROOT, "docs", "benchmarks.json"), encoding="utf8") as file:
+            stored = json.load(file)["medians"]["lethe"]
+    except (OSError, ValueError, KeyError):
+        stored = {}
+    got = {}
+    print(machine())
+    print(f"{'work':12} {'per second':>11} {'p50 ms':>8} {'p99 ms':>8} {'of put-64':>10} {'stored':>8} {'change':>7}")
+    with Lethe(seconds) as cluster:
+        cluster.start()
+        for row, figures in cluster.measure():
+            got[row] = figures
+            print(f"{row:12} {figures['per_second']:>11,.0f} {figures['p50_ms']:>8.2f} {figures['p99_ms']:>8.2f}", end="")
+            if "put-64" in got:
+                ratio = figures["per_second"] / got["put-64"]["per_second"]
+                print(f" {ratio:>10.2f}", end="")
+                if row in stored:
+                    before = stored[row]["per_second"] / stored["put-64"]["per_second"]
+                    print(f" {before:>8.2f} {100 * (ratio / before - 1):>+6.0f}%", end="")
+            print(flush=True)
+    return 0
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--install", action="store_true", help="install the Debian packages of the other systems")
+    parser.add_argument("--only", default=",".join(s.name for s in (*SYSTEMS, chat.Postgresql)))
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=int, default=8)
+    parser.add_argument("--output", default=os.path.join(lib.ROOT, "docs", "benchmarks.md"))
+    parser.add_argument("--quick", action="store_true", help="measure only Lethe, and compare with the stored results")
+    parser.add_argument("--chat", action="store_true", help="compare the costs of a chat with PostgreSQL")
+    parser.add_argument("--millions", default="1,4", help="--chat: numbers of messages (default: 1,4)")
+    parser.add_argument("--erasures", action="store_true", help="measure the costs of erasures beside sends")
+    parser.add_argument("--gb", default="2,9", help="--erasures: sizes of the store (default: 2,9)")
+    parser.add_argument("--blocked", type=int, default=10000, help="--erasures: blocked users of a last run (default: 10000); 0: no such run")
+    parser.add_argument("--count", type=int, default=12, choices=range(1, 100), metavar="N", help="--erasures: of each kind (default: 12)")
+    parser.add_argument("--stores", help="--erasures: keep the filled stores in this folder below $TMPDIR, and use them again")
+    parser.add_argument("--busy", action="store_true", help="--chat, --erasures: other programs run on the machine")
+    options = parser.parse_args()
+    if options.quick:
+        return quick(options.seconds)
+    wanted = options.only.split(",")
+    if options.install and wanted != ["lethe"]:
+        subprocess.run([os.path.join(lib.ROOT, "scripts", "install-deps"), "bench"], check=True)
+    if options.chat:
+        return compare_chat(options)
+    if options.erasures:
+        return compare_erasures(options)
+    systems = []
+    for system in SYSTEMS:
+        program = {"rabbitmq": "/usr/lib/rabbitmq/bin/rabbitmq-server", "lethe": lib.LETHED, "etcd": "etcd",
+                   "nats": "nats-server", "redis": "redis-server"}[system.name]
+        if system.name not in wanted:
+            continue
+        if shutil.which(program) is None:
+            print(f"SKIP {system.name}: {program} is not installed (see --install)", flush=True)
+            continue
+        systems.append(system)
+    runs, memory, steal = {s.name: {} for s in systems}, {}, []
+    for number in range(options.rounds):
+        before = stolen()
+        for system in systems:
+            with system(options.seconds) as cluster:
+                cluster.start()
+                for row, figures in cluster.measure():
+                    runs[system.name].setdefault(row, []).append(figures)
+                    print(f"round {number + 1}  {system.name:9} {row:12} {figures['per_second']:>11,.0f}/s  "
+                          f"p50 {figures['p50_ms']:.2f} ms  p99 {figures['p99_ms']:.2f} ms", flush=True)
+                memory[system.name] = cluster.memory_mib()
+        steal.append(stolen_percent(before, stolen()))
+        print(f"round {number + 1}  the host used {steal[-1]:.0f} % of the CPU time for other machines", flush=True)
+    report = {"machine": machine(), "command": f"python3 -m tests.bench.compare --rounds {options.rounds} --seconds {options.seconds}"
+              + (f" --only {options.only}" if len(systems) < len(SYSTEMS) else ""), "versions": versions(), "rounds": options.rounds, "seconds": options.seconds,
+              "settings": {system.name: system.settings for system in systems}, "runs": runs, "medians": medians(runs), "memory_mib": memory,
+              "steal_percent": steal}
+    save(options.output, report)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

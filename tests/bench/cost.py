@@ -1,0 +1,120 @@
+# SPDX-License-Identifier: Apache-2.0
+"""bench-cost: measures the CPU time and disk writes per operation, for one build or for two in turn.
+
+    python3 -m tests.bench.cost [--against DIR] [--rounds N] [--work put-64,bulk,...] [--option --x=y ...] [--json FILE]
+
+For each kind of work, a new cluster of three nodes on loopback performs a fixed number of operations after a
+warm-up of half as many. The results are medians of the rounds, per operation, summed over all nodes: microseconds of CPU
+time (in total, and by thread from /proc/PID/task/*/schedstat), voluntary context switches (w_x: of a kind of
+thread) and involuntary ones, bytes written to disk, and the rate. CPU time hardly depends on other load, so
+builds can be compared on a busy machine. --against is the bin folder of the other build. --option is passed
+to lethed.
+"""
+import argparse
+import json
+import os
+import statistics
+import sys
+
+from tests import lib
+from .nodes import Nodes, latency, machine
+
+BULK = ["-c", "16", "-b", "100"]
+READ = ["-c", "64", "--preload", "1000"]
+WORK = {  # name: operations, flags of lethe-bench
+    "put-1": (3000, ["single", "-c", "1"]),
+    "put-64": (60000, ["single", "-c", "64"]),
+    "put-256": (100000, ["single", "-c", "256"]),
+    "put-64-spread": (60000, ["single", "-c", "64", "--channels", "100000", "--prefix", "spread"]),
+    "put-1k-256": (50000, ["single", "-c", "256", "-s", "1024"]),
+    "bulk": (6000, ["batch", *BULK]),
+    "bulk-ndjson": (6000, ["ndjson", *BULK]),
+    "point": (100000, ["point", *READ]),
+    "point-local": (100000, ["point", *READ, "--consistency", "local"]),
+    "page": (30000, ["page", *READ, "--limit", "100"]),
+}
+THREADS = {"disk": ("lethe-disk",), "loop": ("lethe-loop",), "http": ("http-",), "high": ("rocksdb:high",),
+           "low": ("rocksdb:low",)}
+WAITS = {"w_disk": "disk", "w_loop": "loop", "w_http": "http"}
+FIGURES = ["all", *THREADS, *WAITS, "waits", "pushed", "disk_kb", "per_s", "p50_ms", "p99_ms"]
+
+
+def used(pids):
+    """Totals over all threads of the processes: {metric: number}; times in microseconds."""
+    total = dict.fromkeys(["all", *THREADS, *WAITS, "waits", "pushed"], 0.0)
+    for pid in pids:
+        for task in os.listdir(f"/proc/{pid}/task"):
+            path = f"/proc/{pid}/task/{task}"
+            with open(f"{path}/comm", encoding="ascii") as file:
+                name = file.read().strip()
+            with open(f"{path}/schedstat", encoding="ascii") as file:
+                time_us = int(file.read().split()[0]) / 1000
+            total["all"] += time_us
+            for figure, starts in THREADS.items():
+                total[figure] += time_us if name.startswith(starts) else 0
+            with open(f"{path}/status", encoding="ascii") as file:
+                status = dict(line.rstrip().split(":", 1) for line in file)
+            waits = int(status["voluntary_ctxt_switches"])
+            total["waits"] += waits
+            for figure, thread in WAITS.items():
+                total[figure] += waits if name.startswith(THREADS[thread]) else 0
+            total["pushed"] += int(status["nonvoluntary_ctxt_switches"])
+    return total
+
+
+def measure(folder, name, options):
+    count, flags = WORK[name]
+    os.sync()  # what earlier runs wrote must not be counted
+    with Nodes(*options, program=os.path.join(folder, "lethed")) as cluster:
+        pids = cluster.pids()
+        has_preload = "--preload" in flags
+        cluster.load(*flags, "-n", count // 2)  # the first message of a client in a channel costs more
+        if has_preload:  # read what the first call stored: its own preload would be counted
+            flags = [*flags[:flags.index("--preload")], *flags[flags.index("--preload") + 2:]]
+            cluster.load("single", "-c", 64, "--prefix", "cost", "-n", 64000)
+            flags += ["--prefix", "cost", "--preload", "0"]
+            cluster.load(*flags, "-n", count // 10)
+        before = dict(used(pids), disk_kb=cluster.written_kib())
+        got = cluster.load(*flags, "-n", count)
+        after = dict(used(pids), disk_kb=cluster.written_kib())
+    figures = {figure: (after[figure] - before[figure]) / count for figure in after}
+    return {**figures, "per_s": got["requests_per_s"], **latency(got)}
+
+
+def show(name, which, figures):
+    cells = "".join(f"{figures[f]:>10,.0f}" if f == "per_s" else f"{figures[f]:>8.2f}" for f in FIGURES)
+    print(f"{name:12} {which:7}{cells}", flush=True)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--against", help="bin folder of the other build")
+    parser.add_argument("--rounds", type=int, default=1)
+    parser.add_argument("--work", default="put-64,put-256,bulk")
+    parser.add_argument("--option", action="append", default=[], help="flag for lethed; may be repeated")
+    parser.add_argument("--json", help="write all results to this file")
+    options = parser.parse_args()
+    builds = ([("before", options.against)] if options.against else []) + [("now", lib.BIN)]
+    print(machine())
+    print(f"{'work':12} {'build':7}" + "".join(f"{f:>10}" if f == "per_s" else f"{f:>8}" for f in FIGURES))
+    every = {}
+    for name in options.work.split(","):
+        runs = {which: [] for which, _ in builds}
+        for _ in range(options.rounds):
+            for which, folder in builds:
+                runs[which].append(measure(folder, name, options.option))
+        every[name] = runs
+        middle = {which: {f: statistics.median(run[f] for run in taken) for f in FIGURES} for which, taken in runs.items()}
+        for which, _ in builds:
+            show(name, which, middle[which])
+        if options.against:
+            ratio = {f: 100 * (middle["now"][f] / middle["before"][f] - 1) if middle["before"][f] else 0 for f in FIGURES}
+            print(f"{'':12} {'change':7}" + "".join(f"{ratio[f]:>+{9 if f == 'per_s' else 7}.0f}%" for f in FIGURES), flush=True)
+    if options.json:
+        with open(options.json, "w", encoding="utf8") as file:
+            json.dump(every, file, indent=1)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

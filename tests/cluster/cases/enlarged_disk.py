@@ -1,0 +1,53 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A disk fills until sends get 507, and gets more space, twice. Compactions were off meanwhile, so the first one is much
+larger than usual. It must not begin before it fits. The test needs 2 GiB of memory."""
+import os
+import time
+
+from tests.lib import faults
+from tests.lib.checks import NO_REPLY
+from tests.lib.context import PATIENCE, expect, wait_until
+
+TITLE = "compactions resume only when the first one fits on the disk"
+CI_SECONDS = 0
+SECONDS = 60
+MIB = 1 << 20
+
+
+def send_until_full(node):
+    payload = os.urandom(MIB)
+    for number in range(1000):
+        expect(node.is_running(), "the node has ended")
+        status, _, _ = node.get(f"/v1/channels/2/c{number % 8}/messages", 30, "POST", payload,
+                                {"Content-Type": "application/octet-stream"})
+        if status == 507:
+            return
+        time.sleep(0.02)  # the node looks at its disk once a second
+    expect(False, "the disk does not fill")
+
+
+def wait_for_compactions(cluster, node):
+    """They have a low priority, so on a busy machine they need long to fill the disk."""
+    def have_ended():
+        expect(node.is_running(), "the node has ended")
+        running = cluster.metric(node, "rocksdb_running_compactions")
+        expect(cluster.metric(node, "rocksdb_background_errors") == 0, "a compaction has failed")
+        return running == 0
+    wait_until(have_ended, 5 * PATIENCE, "the compactions end", pause=0.5, ignore=NO_REPLY)
+
+
+def run(context):
+    cluster, node = context.single(slot_count=1, settings={"storage": {"soft_free_bytes": "128MiB"}})
+    disk = faults.SmallDisk(context, node.data_dir, 2000)
+    disk.fill(800 * MIB)
+    node.start().wait_ready()
+    for free in (520, 600):
+        send_until_full(node)
+        time.sleep(4)
+        wait_for_compactions(cluster, node)
+        os.truncate(disk.balloon, os.path.getsize(disk.balloon) + disk.free_bytes() - free * MIB)
+        time.sleep(2)
+    time.sleep(15)  # for a compaction to begin
+    wait_for_compactions(cluster, node)
+    tables = cluster.metric(node, "rocksdb_live_sst_bytes")
+    expect(tables > disk.free_bytes(), f"a compaction of all {tables:.0f} bytes fits, so nothing was tested")

@@ -1,0 +1,105 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Nodes with the default options, each in a control group of 256 MiB, get the largest requests of many clients."""
+import concurrent.futures
+import contextlib
+import json
+import os
+import socket
+import time
+
+from tests.lib import JSON, NO_REPLY, PATIENCE, Skip, check, wait_until
+
+TITLE = "the largest requests get no node with 256 MiB killed"
+CI_SECONDS = 0
+SECONDS = 120
+LIMIT = 256 << 20
+CLIENTS = 64
+ROOMS = [f"/v1/channels/2/room-{number}" for number in range(CLIENTS)]
+
+
+def write(path, value):
+    with open(path, "w", encoding="ascii") as file:
+        file.write(str(value))
+
+
+def make_group(context, name):
+    """A group below that of this process with cgroup v1. With v2, a group that has processes has no limited children."""
+    with open("/proc/self/cgroup", encoding="ascii") as file:
+        groups = dict(line.strip().split(":", 2)[1:] for line in file)
+    if "memory" in groups:
+        parent, limits = "/sys/fs/cgroup/memory" + groups["memory"], {"memory.limit_in_bytes": LIMIT, "memory.swappiness": 0}
+    else:
+        parent, limits = "/sys/fs/cgroup" + os.path.dirname(groups.get("", "/")), {"memory.max": LIMIT, "memory.swap.max": 0}
+    path = f"{parent}/lethe-test-{os.getpid()}-{name}"
+    try:
+        os.mkdir(path)
+        context.undo.append(lambda: os.rmdir(path))
+        for file, value in limits.items():
+            write(f"{path}/{file}", value)
+    except OSError as fault:
+        raise Skip(f"cannot make a control group, which needs root: {fault}") from None
+    return path
+
+
+def private_mib(node):
+    with open(f"/proc/{node.process.pid}/status", encoding="ascii") as file:
+        return int(dict(line.split(":", 1) for line in file).get("RssAnon", "0").split()[0]) >> 10
+
+
+def crowd(context, nodes, name, method, target_of, body=None, headers=None):
+    """All clients repeat a request for a part of the test's time, and until one of them has succeeded."""
+    end, done, peaks = time.monotonic() + context.seconds / 8, [], [0]
+
+    def goes_on():
+        return all(node.is_running() for node in nodes) and time.monotonic() < end + (0 if done else PATIENCE)
+
+    def client(number):
+        while goes_on():
+            status = None
+            with contextlib.suppress(*NO_REPLY):
+                status = nodes[number % len(nodes)].get(target_of(number), PATIENCE, method, body, headers)[0]
+            check(status in (None, 200, 201, 503, 504), f"{name}: status {status}")
+            if status in (200, 201):
+                done.append(number)
+            else:
+                time.sleep(context.random.uniform(0.1, 0.5))
+    with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
+        clients = [pool.submit(client, number) for number in range(CLIENTS)]
+        while concurrent.futures.wait(clients, 0.05).not_done:
+            peaks += [private_mib(node) for node in nodes if node.is_running()]
+        for one in clients:
+            one.result()
+    for node in nodes:
+        check(node.is_running(), f"{name}: node {node.id} ended with {node.process.returncode}")
+    check(done, f"{name}: no request succeeded")
+    context.note(f"{name}: {len(done)} done, {max(peaks)} MiB")
+
+
+def run(context):
+    cluster = context.cluster(3, slot_count=64, settings={"storage": {"memory_bytes": 0}, "http": {"request_timeout": "60s"}})
+    for node in cluster.nodes:
+        node.start(["sh", "-c", 'echo $$ > "$0" && exec "$@"', make_group(context, node.id) + "/cgroup.procs"])
+    for node in cluster.nodes:
+        node.wait_ready()
+    nodes, text = cluster.nodes, os.urandom(500000).hex()
+    place = {"channel_type": 2, "channel_id": "room-0"}
+
+    def post(among, name, target_of, value):
+        crowd(context, among, name, "POST", target_of, json.dumps(value).encode(), JSON)
+    post(nodes, "sends", lambda n: ROOMS[n] + "/messages", {"payload": text})
+    post(nodes, "batches", lambda n: ROOMS[n] + "/messages:batch", {"messages": [{"payload": text}] * 8})
+    nodes[2].pause()  # the others keep entries for it, and then it gets all of them at once
+    post(nodes[:2], "batches for all slots", lambda _: "/v1/messages:batch",
+         {"messages": [{**place, "channel_id": f"room-{n % CLIENTS}", "payload": text[n * 900:][:8000]} for n in range(1000)]})
+    nodes[2].resume()
+    nodes[0].insist("POST", ROOMS[0] + "/messages:batch", {"messages": [{"payload": text}] * 8})
+    crowd(context, nodes[:1], "pages", "GET", lambda _: ROOMS[0] + "/messages?limit=1000")
+    post(nodes[:1], "syncs", lambda _: "/v1/channels:sync",
+         {"newest": 100, "channels": [{**place, "channel_id": f"room-{n}"} for n in range(1000)]})
+    with contextlib.ExitStack() as stack:
+        for _ in range(4 * CLIENTS):  # exports that are not read
+            unread = stack.enter_context(socket.create_connection(("127.0.0.1", nodes[0].port)))
+            unread.sendall(f"GET {ROOMS[0]}/messages:export HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
+        crowd(context, nodes, "exports", "GET", lambda _: ROOMS[0] + "/messages:export?end_seq=4")
+    wait_until(lambda: not all(node.is_running() for node in nodes) or not cluster.unsettled(), 2 * PATIENCE, "the replicas are equal")
+    check(all(node.is_running() for node in nodes), "a node ended while it caught up")

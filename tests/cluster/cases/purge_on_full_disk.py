@@ -1,0 +1,67 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A delete on a nearly full disk starts a purge whose new tables do not fit. The node says so, and continues to serve reads
+and deletes, also after a kill that left an unfinished table on the last free bytes. When
+there is space again, it purges without a further request."""
+import json
+import os
+
+from tests.lib import faults
+from tests.lib.checks import NO_REPLY, PATIENCE, happens
+from tests.lib.context import expect, wait_until
+from tests.lib.members import ask
+
+TITLE = "a purge or compaction takes only the space that there is"
+CI_SECONDS = 15
+SECONDS = 15
+MIB = 1 << 20
+STORAGE = {"memory_bytes": "32MiB", "soft_free_bytes": "128MiB", "hard_free_bytes": "64MiB", "ballast_bytes": 0}
+MESSAGES = "/v1/channels/2/big/messages"
+
+
+def delete(node, seq):
+    return ask(node, "DELETE", f"{MESSAGES}?start_seq={seq}&end_seq={seq}&erase=1", expect_status=200)[1]["delete_id"]
+
+
+def wait_for(node, gone, **wanted):
+    def is_so():
+        expect(node.is_running(), "the node has ended")
+        replica = json.loads(node.get(f"/v1/deletes/{gone}")[2]).get("replicas", [{}])[0]
+        return all(replica.get(name) == value for name, value in wanted.items())
+    wait_until(is_so, 120, f"delete {gone} has {wanted}", pause=0.2)
+
+
+def compaction_fails(node):
+    job = "/v1/jobs/" + ask(node, "POST", "/v1/admin/compactions", {"family": "messages"}, 202)[1]["id"]
+    wait_until(lambda: ask(node, "GET", job)[1]["state"] not in ("queued", "running"), 60, "the compaction ends")
+    state = ask(node, "GET", job)[1]
+    expect(state["state"] == "failed" and "free space" in json.dumps(state), f"the compaction: {state}")
+
+
+def purge_waits(node, disk):
+    for _ in range(120):
+        status, _, _ = node.get(MESSAGES, 30, "POST", os.urandom(MIB // 2), {"Content-Type": "application/octet-stream"})
+        expect(status == 201, f"a send gives {status}")
+    disk.fill(48 * MIB)
+    gone = delete(node, 1)
+    wait_for(node, gone, blocked_by=["disk"])
+    compaction_fails(node)
+    delete(node, 2)
+    expect(node.get(MESSAGES + "/3")[0] == 200, "a message cannot be read")
+    node.kill()
+    with open(os.path.join(node.data_dir, "db/999999.sst"), "wb") as file:
+        os.posix_fallocate(file.fileno(), 0, disk.free_bytes())
+    node.start().wait_ready(60, path="/livez")
+    wait_for(node, gone, blocked_by=["disk"])
+    disk.empty()
+    wait_for(node, gone, state="purged")
+
+
+def run(context):
+    _, node = context.single(settings={"storage": STORAGE})
+    disk = faults.SmallDisk(context, node.data_dir, 500)
+    node.start().wait_ready()
+    try:
+        purge_waits(node, disk)
+    except NO_REPLY:  # a node that ends closes its connections first
+        expect(not happens(lambda: not node.is_running(), PATIENCE), "the node has ended")
+        raise

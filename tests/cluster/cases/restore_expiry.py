@@ -1,0 +1,42 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Rules change after a backup, and messages expire while the cluster is gone. The restored node has the rules of the
+differential in every slot, and its first read shows no message that is due."""
+import time
+
+from tests.lib import equal, retry, wait_until
+from tests.lib.members import ask
+from tests.lib.rescue import back_up, back_up_since, restore
+
+TITLE = "a restore has the newest rules, and deletes what is due before the first read"
+CI_SECONDS = 3
+SECONDS = 3
+CHANNELS = 20
+
+
+def run(context):
+    node = context.single(slot_count=4)[1].start().wait_ready(60)
+    ask(node, "PUT", "/v1/retention/lifted", {"channel_type": 2, "max_messages": 2}, 200)
+    sent = ask(node, "POST", "/v1/messages:batch", {"messages": [
+        {"channel_type": 2, "channel_id": f"c{i}", "payload": "x"} | ttl for i in range(CHANNELS) for ttl in ({}, {"ttl": "3s"})]}, 200)[1]
+    equal(sent["failed"], 0)
+    backup = back_up(context, [node])
+    ask(node, "PUT", "/v1/retention/added", {"channel_type": 3, "max_messages": 1}, 200)
+    ask(node, "PUT", "/v1/retention/lifted", {"channel_type": 2, "max_messages": 100}, 200)
+    rules = ask(node, "GET", "/v1/retention", None, 200)[1]
+    differential = back_up_since(context, [node], backup)
+    node.stop()
+
+    node = restore(context, "restored", [backup, differential], 4)
+    due = max(one["timestamp"] for one in sent["results"]) / 1000 + 3.5
+    wait_until(lambda: time.time() > due, 60, "the ttl has ended")
+    node.start()
+    for i in range(CHANNELS):
+        page = retry(lambda i=i: node.ask("GET", f"/v1/channels/2/c{i}/messages", expect=200).json, 60, "a read")
+        equal([one["message_seq"] for one in page["messages"]], [1])
+    equal(ask(node, "GET", "/v1/retention", None, 200)[1], rules)
+    ask(node, "POST", "/v1/messages:batch", {"messages": [
+        {"channel_type": kind, "channel_id": f"c{i}", "payload": "x"} for kind in (2, 3) for i in range(CHANNELS)] * 3}, 200)
+    wait_until(lambda: ask(node, "POST", "/v1/messages:count", {"channel_type": 3}, 200)[1]["messages"] == CHANNELS, 60,
+               "the added rule applies")
+    equal(ask(node, "POST", "/v1/messages:count", {"channel_type": 2}, 200)[1]["messages"], 4 * CHANNELS)
+    node.stop()

@@ -1,0 +1,90 @@
+# SPDX-License-Identifier: Apache-2.0
+"""One node has a wrong wall clock: all the time, from its start, or for a moment. No message is
+deleted because of it, and timestamps are right."""
+import time
+import uuid
+
+from tests.lib.context import PATIENCE, expect, wait_until
+from tests.lib.members import ask
+from tests.lib.preload import Preload
+from tests.lib.rescue import served
+
+TITLE = "one wrong wall clock: deletes by age, timestamps, the brake"
+CI_SECONDS = 1
+SECONDS = 1
+DAY = 86400
+
+
+def send(node, channel):
+    """Sends a message, and returns how far its timestamp is from the real time of the request, in seconds."""
+    begun = time.time()
+    sent = served(node, "POST", f"/v1/channels/2/{channel}/messages", {"payload": "x", "client_msg_no": uuid.uuid4().hex})
+    stamp = sent["timestamp"] / 1000
+    return stamp - min(max(stamp, begun), time.time())
+
+
+def count(node, channel):
+    return len(served(node, "GET", f"/v1/channels/2/{channel}/messages?limit=100")["messages"])
+
+
+def alarms(node):
+    return {alarm["kind"]: alarm["active"] for alarm in node.alarms()}
+
+
+def wait_for_alarm(node, kind, active):
+    """active: True, False, or None if the alarm must end."""
+    wait_until(lambda: alarms(node).get(kind) is active, PATIENCE, f"alarm {kind} of node {node.id}: {active}", pause=0.1)
+
+
+def one_of_three(context):
+    """A node that is 31 days ahead receives a delete of what is older than 30 days. A leader that is 60 days behind
+    stores a message in a channel that keeps 30 days."""
+    cluster = context.cluster(3)
+    preloads = [Preload(node) for node in cluster.nodes]
+    for node, preload in zip(cluster.nodes, preloads):
+        node.start(wrapper=preload.wrapper)
+    for node in cluster.nodes:
+        node.wait_ready()
+    for _ in range(5):
+        send(cluster.nodes[0], "a")
+    for node, preload in zip(cluster.nodes, preloads):
+        preload.clock(31 * DAY)
+        ask(node, "POST", "/v1/channels/2/a/deletes", {"before": "-30d"})
+        wait_for_alarm(node, "clock_wrong", True)
+        ask(node, "POST", "/v1/channels/2/a/deletes", {"before": "-30d"})
+        expect(count(node, "a") == 5, f"node {node.id} deleted messages of this minute")
+        preload.clock(-60 * DAY)
+        served(node, "PUT", f"/v1/channels/2/b{node.id}/retention", {"max_age": "30d"})
+        error = send(node, f"b{node.id}")
+        expect(abs(error) < 10, f"node {node.id} stamps a message with a time that is {error} s wrong")
+        preload.clock(0)
+    time.sleep(12)  # a pass of retention
+    for node in cluster.nodes:
+        expect(count(node, f"b{node.id}") == 1, "a young message was deleted")
+        wait_for_alarm(node, "clock_wrong", None)
+
+
+def single(context):
+    """A single node starts with a clock that is 31 days ahead. Nothing expires until the operator clears the alarm."""
+    _, node = context.single()
+    preload = Preload(node)
+    node.start(wrapper=preload.wrapper).wait_ready()
+    served(node, "PUT", "/v1/channels/2/a/retention", {"max_age": "30d"})
+    send(node, "a")
+    node.kill()
+    preload.clock(31 * DAY)
+    node.start(wrapper=preload.wrapper).wait_ready()
+    wait_for_alarm(node, "clock_jumped", True)
+    expect(send(node, "a") > 30 * DAY, "new messages follow the clock")
+    status = node.ask("POST", "/v1/channels/2/a/deletes", {"before": "-30d"}).status
+    expect(status == 503, f"a delete by age returned {status}")
+    time.sleep(2)
+    expect(count(node, "a") == 2, "a message has expired after the jump")
+    served(node, "POST", f"/v1/alarms/{node.id}-clock_jumped:clear", {})
+    wait_until(lambda: count(node, "a") == 1, PATIENCE, "the old message expires")
+    expect(not alarms(node), "an alarm stays")
+
+
+def run(context):
+    one_of_three(context)
+    single(context)

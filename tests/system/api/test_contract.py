@@ -1,0 +1,51 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Compares the replies of all other tests with the contract, api/openapi.yaml."""
+from tests.lib import Failure, check
+from .contract import Contract, concrete
+from .lib import Client
+
+
+def contract_of(daemon):
+    return Contract(Client(daemon, record=False).get("/openapi.json", expect=200).json)
+
+
+def test_replies(daemon):
+    contract, faults = contract_of(daemon), []
+    for reply in Client.replies:
+        try:
+            contract.check_reply(reply)
+        except (Failure, KeyError, ValueError) as fault:
+            faults.append(f"{fault!r}: {reply!r}"[:600])
+    check(len(Client.replies) > 300 or not faults, len(Client.replies))
+    if faults:
+        raise Failure("\n  ".join([f"{len(faults)} of {len(Client.replies)} replies"] + faults[:20]))
+
+
+def test_every_route_was_tested(daemon):
+    contract = contract_of(daemon)
+    asked = set()
+    for reply in Client.replies:
+        name, operations = contract.find(reply.target)
+        method = reply.method.lower()
+        if name and method in operations and (reply.status < 400 or reply.status in (501, 409, 503)):
+            asked.add((method, name))
+    missing = [(method, name) for _, name, operations in contract.paths for method in operations
+               if (method, name) not in asked]
+    # Transfers of leadership and full copies need a second node.
+    missing = [row for row in missing if not any(word in row[1] for word in ("transfer-leader", "full-sync"))]
+    check(not missing, "never answered well:", missing)
+
+
+def test_examples_are_accepted(daemon):
+    """The example of each request body is accepted."""
+    contract, client = contract_of(daemon), Client(daemon)
+    client.fill((7, "example"), 300)
+    for name, operations in contract.document["paths"].items():
+        for method, operation in operations.items():
+            content = operation.get("requestBody", {}).get("content", {})
+            example = content.get("application/json", {}).get("example")
+            if example is None or "transfer-leader" in name or "full-sync" in name or "admin/nodes" in name:
+                continue
+            target = concrete(name, channel_type=7, channel_id="example", slot=7)
+            reply = client.ask(method.upper(), target, example)
+            check(reply.status in (200, 201, 202), reply)

@@ -1,0 +1,353 @@
+# SPDX-License-Identifier: Apache-2.0
+"""All forms of deletes, their replies and their results."""
+import json
+import os
+import pathlib
+import re
+import subprocess
+import time
+
+from tests.lib import LETHE_BENCH, Daemon, Failure, check, equal, spans, wait_until
+from .lib import Client, path_of, seqs
+
+
+def filled(client, name, count=20):
+    channel = (2, name)
+    client.fill(channel, count)
+    return channel, path_of(channel)
+
+
+def test_range(daemon):
+    client = Client(daemon)
+    channel, path = filled(client, "delete-range")
+    answer = client.delete(f"{path}/messages?start_seq=5&end_seq=9&reason=why&operator=me",
+                           expect=200).json
+    equal({k: answer[k] for k in ("start_seq", "end_seq", "deleted_count", "already_deleted",
+                                  "first_seq", "last_seq", "ranges", "dry_run")},
+          {"start_seq": 5, "end_seq": 9, "deleted_count": 5, "already_deleted": 0, "first_seq": 1,
+           "last_seq": 20, "ranges": spans([5, 9]), "dry_run": False})
+    equal(answer["delete_id"], f"{answer['slot']}-{answer['log_index']}")
+    equal(answer["replicas"], {"applied": [1], "pending": []})
+    # Repeated and overlapping deletes are harmless.
+    again = client.delete(f"{path}/messages?start_seq=5&end_seq=9", expect=200).json
+    equal((again["deleted_count"], again["already_deleted"]), (0, 5))
+    wider = client.delete(f"{path}/messages?start_seq=4&end_seq=12", expect=200).json
+    equal((wider["deleted_count"], wider["already_deleted"]), (4, 5))
+    equal(seqs(client.page(channel)), [1, 2, 3] + list(range(13, 21)))
+
+
+def test_forms(daemon):
+    client = Client(daemon)
+    for form, left in [({"start_seq": 1, "end_seq": 3}, range(4, 21)),
+                       ({"ranges": spans([1, 2], [19, 20])}, range(3, 19)),
+                       ({"ranges": spans([5, 6], [1, 2], [2, 5])}, range(7, 21)),
+                       ({"seqs": [7, 9, 7]}, [n for n in range(1, 21) if n not in (7, 9)]),
+                       ({"start_seq": 1, "end_seq": 18}, [19, 20]), ({"keep": 2}, [19, 20]), ({"keep": 0}, []),
+                       ({"before": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 3600))}, []),
+                       ({"before": int(time.time() * 1000) + 100000}, [])]:
+        channel, path = filled(client, f"delete-form-{form}")
+        answer = client.post(f"{path}/deletes", form, expect=200).json
+        equal(seqs(client.page(channel)), list(left), form)
+        equal(answer["deleted_count"], 20 - len(left), form)
+        equal(answer["last_seq"], 20, form)
+        equal(client.send(channel)["message_seq"], 21, form)
+    channel, path = filled(client, "delete-form-ranges")
+    answer = client.post(f"{path}/deletes", {"ranges": spans([9, 9], [3, 4])}, expect=200).json
+    equal((answer["start_seq"], answer["end_seq"], answer["ranges"]), (3, 9, spans([3, 4], [9, 9])))
+
+
+def test_many_ranges(daemon):
+    client = Client(daemon)
+    channel, path = filled(client, "delete-many", 5000)
+    answer = client.post(f"{path}/deletes", {"seqs": list(range(1, 5000, 2)), "reason": "many"}, expect=200).json
+    equal((answer["deleted_count"], answer["start_seq"], answer["end_seq"], len(answer["ranges"])),
+          (2500, 1, 4999, 2500))
+    records = client.get(f"{path}/deletes", expect=200).json["deletes"]
+    equal([record["delete_id"] for record in records], answer["delete_ids"])
+    equal((len(records), answer["delete_id"]), (3, answer["delete_ids"][-1]))
+    equal(sum((record["ranges"] for record in records), []), answer["ranges"])
+    equal({record["reason"] for record in records}, {"many"})
+    all_of_it = client.delete(path, expect=200).json
+    equal((all_of_it["deleted_count"], all_of_it["already_deleted"], all_of_it["ranges"]),
+          (2500, 2500, spans([1, 5000])))
+    equal(client.page(channel)["messages"], [])
+
+
+def test_a_repeated_delete_leaves_no_record(daemon):
+    client = Client(daemon)
+    _, path = filled(client, "delete-repeated", 2100)
+    odd = list(range(1, 2100, 2))
+    first = client.post(f"{path}/deletes", {"seqs": odd}, expect=200).json
+    again = client.post(f"{path}/deletes", {"seqs": odd}, expect=200).json
+    equal((again["delete_id"], again["deleted_count"], again["already_deleted"]), (None, 0, len(odd)))
+    more = client.post(f"{path}/deletes", {"seqs": odd + [2100]}, expect=200).json  # its first part changes nothing
+    equal((more["deleted_count"], more["already_deleted"], len(more["delete_ids"])), (1, len(odd), 1))
+    equal([one["delete_id"] for one in client.get(f"{path}/deletes?all=true", expect=200).json["deletes"]],
+          first["delete_ids"] + more["delete_ids"])
+
+
+def test_a_delete_without_a_read_answers_as_its_dry_run(daemon):
+    """Only the dry run reads the channel first. The state machine answers the other request."""
+    client = Client(daemon)
+    _, path = filled(client, "delete-unread")
+    client.post(f"{path}/deletes", {"seqs": [1, 2, 3, 7]}, expect=200)
+    for at, form, status in [(path, {"seqs": [7, 1, 2]}, 200), (path, {"seqs": [4, 21]}, 422),
+                             ("/v1/channels/2/delete-unread-absent", {"seqs": [1]}, 422)]:
+        dry, real = (client.post(f"{at}/deletes", {**form, "dry_run": one}, expect=status) for one in (True, False))
+        equal(*({**one.json, "dry_run": None, "request_id": None} for one in (dry, real)), form)
+
+
+def test_a_refused_erase_writes_no_name(daemon):
+    """The channel may have been forgotten, and the request a late retry."""
+    client = Client(daemon)
+    client.post("/v1/channels/2/erased-long-ago/deletes", {"seqs": [1], "erase": True}, expect=422)
+    filled(client, "written-afterwards")
+    logs = b"".join(path.read_bytes() for path in pathlib.Path(daemon.data_dir, "log").glob("*.log"))
+    equal([b"erased-long-ago" in logs, b"written-afterwards" in logs], [False, True])
+
+
+def test_no_record_displaces_a_requested_delete(_daemon):
+    with Daemon("--delete-log-max-records", "2", "--cluster-slot-count", "1") as daemon:
+        client = Client(daemon)
+        (_, quiet), (_, busy) = filled(client, "quiet"), filled(client, "busy")
+        erased = client.delete(f"{quiet}/messages/1?erase=true", expect=200).json
+        for seq in range(1, 6):
+            client.delete(f"{busy}/messages/{seq}", expect=200)
+            client.ask("PUT", f"{busy}/messages/{seq + 10}", {"payload": "new", "expected_version": 1}, expect=200)
+        client.post("/v1/admin/delete-log:collect", {}, expect=200)
+        everything, requested = (client.get(f"/v1/deletes?slot=0&all={which}", expect=200).json for which in ("true", "false"))
+        check(everything["floor"] > erased["log_index"], "the limit has not moved the floor")
+        equal((len(everything["deletes"]), len(requested["deletes"]), requested["floor"]), (7, 6, 0))
+        client.get(f"/v1/deletes/{erased['delete_id']}/certificate?wait=10s", expect=200)
+
+
+def test_nothing_to_delete(daemon):
+    client = Client(daemon)
+    channel, path = filled(client, "delete-nothing")
+    before = client.get(path, expect=200)
+    for form in [{"keep": 20}, {"keep": 100}, {"before": "2020-01-01T00:00:00Z"},
+                 {"start_seq": 1, "end_seq": 5, "dry_run": True}]:
+        answer = client.post(f"{path}/deletes", form, expect=200).json
+        equal((answer["delete_id"], answer["log_index"]), (None, None), form)
+        equal(answer["deleted_count"], 5 if "dry_run" in form else 0, form)
+    empty = client.post("/v1/channels/2/delete-empty/deletes", {"start_seq": 1, "end_seq": 5,
+                                                                 "clamp": True}, expect=200).json
+    equal((empty["delete_id"], empty["deleted_count"]), (None, 0))
+    empty = client.delete("/v1/channels/2/delete-empty", expect=200).json
+    equal((empty["delete_id"], empty["deleted_count"]), (None, 0))
+    after = client.get(path, expect=200)
+    equal(after.headers["etag"], before.headers["etag"], "the channel has changed")
+    equal(client.get(f"{path}/deletes", expect=200).json["deletes"], [], "deletes that deleted nothing")
+    equal(len(client.page(channel)["messages"]), 20)
+
+
+def test_clamp(daemon):
+    client = Client(daemon)
+    channel, path = filled(client, "delete-clamp", 10)
+    for form in [{"start_seq": 5, "end_seq": 11}, {"start_seq": 1, "end_seq": 11}, {"ranges": spans([1, 2], [9, 12])},
+                 {"seqs": [3, 11]}]:
+        answer = client.post(f"{path}/deletes", form, expect=422).json
+        equal((answer["code"]), "end_beyond_last", form)
+        check(answer["last_seq"] > 0 and "set 'clamp'" in answer["detail"] and
+              f"above the last seq, which is {answer['last_seq']}" in answer["detail"],
+              f"{form}: {answer}")
+        client.post(f"{path}/deletes", {**form, "clamp": True, "dry_run": True}, expect=200)
+    client.delete(f"{path}/messages?start_seq=9&end_seq=11", expect=422)
+    client.post("/v1/channels/2/delete-empty/deletes", {"start_seq": 1, "end_seq": 1}, expect=422)
+    equal(len(client.page(channel)["messages"]), 10)
+    answer = client.delete(f"{path}/messages?start_seq=9&end_seq=99&clamp=1", expect=200).json
+    equal((answer["start_seq"], answer["end_seq"], answer["deleted_count"]), (9, 10, 2))
+
+
+def test_dry_run_returns_the_same(daemon):
+    client = Client(daemon)
+    channel, path = filled(client, "delete-dry")
+    client.delete(f"{path}/messages?start_seq=3&end_seq=4", expect=200)
+    form = {"ranges": spans([1, 5], [8, 9])}
+    dry = client.post(f"{path}/deletes", {**form, "dry_run": True}, expect=200).json
+    equal(len(client.page(channel)["messages"]), 18)
+    wet = client.post(f"{path}/deletes", form, expect=200).json
+    for name in ("start_seq", "end_seq", "ranges", "deleted_count", "already_deleted", "last_seq"):
+        equal(dry[name], wet[name], name)
+
+
+def test_whole_channel(daemon):
+    client = Client(daemon)
+    channel, path = filled(client, "delete-channel")
+    answer = client.delete(path, expect=200).json
+    equal((answer["deleted_count"], answer["first_seq"], answer["last_seq"]), (20, 0, 20))
+    state = client.get(path, expect=200).json
+    equal((state["message_count"], state["deleted_count"], state["last_seq"], state["first_seq"]),
+          (0, 20, 20, 0))
+    equal(client.send(channel)["message_seq"], 21)
+
+
+def test_limits(daemon):
+    client = Client(daemon)
+    channel, path = filled(client, "delete-limits", 1000)
+    many = spans(*([n, n] for n in range(1, 515, 2)))
+    client.post(f"{path}/deletes", {"ranges": spans([1, 1]) * 10001}, expect=413)
+    client.post(f"{path}/deletes", {"seqs": [1] * 10001}, expect=413)
+    equal(len(client.page(channel, "limit=1000&start_seq=1")["messages"]), 1000)
+    equal(client.post(f"{path}/deletes", {"ranges": many}, expect=200).json["deleted_count"], 257)
+    odd = list(range(601, 1000, 2))
+    equal(client.post(f"{path}/deletes", {"seqs": odd}, expect=200).json["deleted_count"], 200)
+
+
+def test_status(daemon):
+    client = Client(daemon)
+    _, path = filled(client, "delete-status")
+    answer = client.delete(f"{path}/messages?start_seq=1&end_seq=2", expect=200).json
+    for query in ["?wait_for=applied", "?wait_for=applied&wait=10s", ""]:
+        status = client.get(f"/v1/deletes/{answer['delete_id']}{query}", expect=200).json
+        equal(status["replicas"], [{"node": 1, "state": "applied", "blocked_by": []}])
+        equal((status["applied_everywhere"], status["purged_everywhere"]), (True, False))
+        equal(status["ranges"], spans([1, 2]))
+    status = client.get(f"/v1/deletes/{answer['delete_id']}?wait_for=purged&wait=100ms", expect=200).json
+    equal(status["purged_everywhere"], False)  # erasure.deadline is 24h
+    client.get(f"/v1/deletes/{answer['delete_id']}?wait_for=never", expect=400)
+    client.get(f"/v1/deletes/{answer['delete_id']}?wait=1s", expect=400)
+    client.get(f"/v1/deletes/{answer['delete_id']}?wait_for=applied&wait=46s", expect=400)
+    client.get(f"/v1/deletes/{answer['slot']}-999999", expect=404)
+    client.get("/v1/deletes/99-1", expect=404)
+    for bad in ["x", "1", "1-", "-1", "1-x", "1-2-3", "01-1"]:
+        client.get(f"/v1/deletes/{bad}", expect=400)
+
+
+def found_in_files(folder, texts):
+    """Returns those of the texts that are in some file below the folder."""
+    for _ in range(20):
+        try:
+            files = [os.path.join(path, name) for path, _, names in os.walk(folder) for name in names]
+            return {text for file in files for text in found_in_file(file, texts)}
+        except FileNotFoundError:  # the daemon removed it; its rows may be in a new file
+            pass
+    raise AssertionError(f"files below {folder} do not stay")
+
+
+def found_in_file(name, texts):
+    with open(name, "rb") as file:
+        data = file.read()
+    return {text for text in texts if text.encode() in data}
+
+
+def test_erase(_daemon):
+    """After an immediate purge no file of the node has the messages, in each form of a delete."""
+    with Daemon("--storage-ballast-bytes", "0") as daemon:
+        client = Client(daemon)
+        folder = daemon.data_dir
+        forms = {"range": lambda path: client.delete(f"{path}/messages?start_seq=1&end_seq=3&erase=1", expect=200),
+                 "body": lambda path: client.post(f"{path}/deletes", {"start_seq": 1, "end_seq": 3, "erase": True}, expect=200),
+                 "channel": lambda path: client.delete(f"{path}?erase=true", expect=200)}
+        for name, delete in forms.items():
+            path = f"/v1/channels/2/erase-{name}"
+            secrets = [os.urandom(12).hex() for _ in range(3)]
+            for secret in secrets:
+                client.post(f"{path}/messages", {"payload": secret}, expect=201)
+            equal(found_in_files(folder, secrets), set(secrets))
+            answer = delete(path).json
+            status = client.get(f"/v1/deletes/{answer['delete_id']}?wait_for=purged&wait=45s", expect=200).json
+            equal((status["applied_everywhere"], status["purged_everywhere"]), (True, True), status)
+            check(status["purged_at"] >= answer["deleted_at"], status)
+            equal(found_in_files(folder, secrets), set(), name)
+
+
+def test_beside_each_other(_daemon):
+    """On a single node, rows that change while a delete is checked do not look damaged."""
+    with Daemon() as daemon:
+        for number in range(4):
+            done = subprocess.run([LETHE_BENCH, "delete", "--delete-size", "20", "-c", "32", "--channels", "4", "--preload", "5000",
+                                   "--prefix", f"beside-{number}-", "-t", daemon.address, "--json", "-q"],
+                                  capture_output=True, text=True, check=False, timeout=60)
+            equal(json.loads(done.stdout)["refused"], 0, done.stderr)
+
+
+def test_if_match(daemon):
+    client = Client(daemon)
+    channel, path = filled(client, "delete-if-match")
+    tag = client.get(path, expect=200).headers["etag"]
+    client.send(channel)
+    client.delete(path, {"If-Match": tag}, expect=412)
+    client.post(f"{path}/deletes", {"keep": 1}, {"If-Match": tag}, expect=412)
+    tag = client.get(path, expect=200).headers["etag"]
+    client.post(f"{path}/deletes", {"keep": 1}, {"If-Match": tag}, expect=200)
+    client.post(f"{path}/deletes", {"keep": 0}, {"If-Match": tag}, expect=412)
+    equal(len(client.page(channel)["messages"]), 1)
+
+
+def test_repeated_by_its_ranges(daemon):
+    """A delete that is repeated by the ranges of its dry run never takes newer messages."""
+    client = Client(daemon)
+    for number, form in enumerate(({"keep": 0}, {"keep": 5}, {"before": "-0s"}, {"start_seq": 1, "end_seq": 99, "clamp": True})):
+        channel, path = filled(client, f"delete-again-{number}")
+        time.sleep(0.05)  # the messages are older than "-0s" by at least a millisecond
+        ranges = client.post(f"{path}/deletes", {**form, "dry_run": True}, expect=200).json["ranges"]
+        for _ in range(2):
+            client.send(channel)
+            client.post(f"{path}/deletes", {"ranges": ranges}, expect=200)
+        equal(seqs(client.page(channel))[-2:], [21, 22], form)
+
+
+def test_log(daemon):
+    client = Client(daemon)
+    channel, path = filled(client, "delete-log")
+    ids = [client.post(f"{path}/deletes", {"seqs": [n, n + 2], "reason": f"r,\"{n}", "operator": "=me"},
+                       expect=200).json["delete_id"] for n in (1, 5, 9)]
+    log = client.get(f"{path}/deletes", expect=200).json
+    equal([r["delete_id"] for r in log["deletes"]], ids)
+    equal(log["deletes"][1]["ranges"], spans([5, 5], [7, 7]))
+    equal((log["deletes"][1]["operator"], log["deletes"][1]["reason"]), ("=me", 'r,"5'))
+    equal((log["more"], log["floor"]), (False, 0))
+    slot, index = ids[0].split("-")
+    later = client.get(f"/v1/deletes?slot={slot}&since_index={index}&channel_type=2&"
+                       f"channel_id=delete-log", expect=200).json
+    equal([r["delete_id"] for r in later["deletes"]], ids[1:])
+    page = client.get(f"{path}/deletes?limit=2", expect=200).json
+    equal([r["delete_id"] for r in page["deletes"]], ids[:2])
+    rest = client.get(f"{path}/deletes?limit=2&cursor={page['next_cursor']}", expect=200).json
+    equal([r["delete_id"] for r in rest["deletes"]], ids[2:])
+    client.get(f"/v1/deletes?cursor={page['next_cursor']}", expect=400)
+    text = client.get(f"{path}/deletes", {"Accept": "text/csv"}, expect=200).body.decode()
+    rows = text.split("\r\n")
+    equal((len(rows), rows[0].split(",")[0]), (5, "delete_id"))
+    check('"\'=me","r,""1"' in rows[1], rows[1])
+    by_reason = client.get(f"{path}/deletes?reason=r,%221", expect=200).json
+    equal([r["delete_id"] for r in by_reason["deletes"]], ids[:1])
+    everywhere = client.get("/v1/deletes?limit=10000", expect=200).json
+    check(set(ids) <= {r["delete_id"] for r in everywhere["deletes"]})
+    equal(everywhere["floor"], None)
+    for bad in ["since_index=1", "slot=64", "slot=x", "channel_prefix=x", "channel_id=x",
+                f"slot={(int(slot) + 1) % 64}&channel_type=2&channel_id=delete-log", "limit=0"]:
+        client.get(f"/v1/deletes?{bad}", expect=400)
+    equal(len(client.page(channel)["messages"]), 14)
+
+
+def test_metrics_of_unpurged_deletes(_daemon):
+    """The metrics say what is still in the files. A restart only forgets the size, until those deletes are purged."""
+    def expect(**wanted):
+        def shown():
+            text = Client(daemon).get("/metrics", expect=200).body.decode()
+            found = re.findall(r"^lethe_erasure_pending_(\w+) (\d+)$", text, re.M)
+            equal({name: int(value) for name, value in found}, wanted)
+            return text
+        text = wait_until(shown, 60, "the metrics of the deletes", pause=0.1, ignore=Failure)
+        return int(re.search(r"^lethe_erasure_oldest_pending_timestamp_seconds (\d+)$", text, re.M)[1])
+    with Daemon() as daemon:
+        client = Client(daemon)
+        equal(expect(deletes=0, messages=0, bytes=0), 0)
+        for name in ("unpurged-a", "unpurged-b"):
+            client.post(f"/v1/channels/2/{name}/messages:batch", {"messages": [{"payload": "abcdef"}] * 5}, expect=200)
+        client.delete("/v1/channels/2/unpurged-a/messages?start_seq=2&end_seq=3", expect=200)
+        client.delete("/v1/channels/2/unpurged-a/messages?start_seq=1&end_seq=3", expect=200)
+        client.delete("/v1/channels/2/unpurged-b/messages?start_seq=5&end_seq=5", expect=200)
+        oldest = expect(deletes=3, messages=4, bytes=24)
+        check(abs(time.time() - oldest) < 60, oldest)
+        daemon.restart()
+        client = Client(daemon)
+        equal(expect(deletes=3, messages=4), oldest)
+        client.delete("/v1/channels/2/unpurged-a/messages?start_seq=4&end_seq=4", expect=200)
+        expect(deletes=4, messages=5)
+        for name in ("unpurged-a", "unpurged-b"):
+            gone = client.delete(f"/v1/channels/2/{name}?erase=1", expect=200).json["delete_id"]
+            client.get(f"/v1/deletes/{gone}?wait_for=purged&wait=40s", expect=200)
+        equal(expect(deletes=0, messages=0, bytes=0), 0)

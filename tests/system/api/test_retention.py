@@ -1,0 +1,156 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Retention: limits of channels, rules, and the ttl of a message."""
+import concurrent.futures
+
+from tests.lib import JSON, Daemon, Failure, check, equal, wait_until
+from .lib import Client, lethectl, path_of, seqs
+from .test_access import Guarded, make_token
+
+
+def until(action, wanted, seconds=120):
+    wait_until(lambda: equal(action(), wanted) is None, seconds, "the effect of the limit", pause=0.2, ignore=Failure)
+
+
+def test_dry_run_of_limits(daemon):
+    client, channel = Client(daemon), (6, "tried")
+    path = path_of(channel) + "/retention"
+    for name in "tried", "tried-too", "untried-too":
+        for _ in range(3):
+            client.send((6, name), timestamp=1500000000000)
+    client.send(channel)
+    reply = client.ask("PUT", path, {"max_age": "6m", "dry_run": True}, expect=200).json
+    equal((reply["dry_run"], reply["messages"], reply["max_age"]), (True, 3, "6m"))
+    equal(client.ask("PUT", "/v1/channels/6/untried/retention", {"max_age": "6m", "dry_run": True}, expect=200).json["messages"], 0)
+    limit = "lethectl retention limit 6/tried --max-age 6m"
+    equal(lethectl(daemon, limit + " --dry-run")[:2], (0, "would delete 3 messages now\n"))
+    check(lethectl(daemon, limit + " </dev/null")[0] != 0, "it did not ask")
+    equal(client.get(path, expect=200).json["max_age"], None)
+    equal(lethectl(daemon, limit + " --yes")[0], 0)
+    equal(client.get(path, expect=200).json["max_age"], "6m")
+
+
+def test_set_get_delete(daemon):
+    client, channel = Client(daemon), (6, "limits")
+    path = path_of(channel) + "/retention"
+    none = {"channel_type": 6, "channel_id": "limits", "max_age": None, "max_messages": None, "max_bytes": None}
+    equal(client.get(path, expect=200).json, none)
+    for body, age in [({"max_age": "30d", "max_messages": 100000, "max_bytes": 1073741824}, "30d"),
+                      ({"max_age": "48h0m0s"}, "2d"), ({"max_age": "1500ms"}, "1500ms"), ({"max_age": "90s"}, "90s"),
+                      ({"max_messages": 5}, None), ({"max_age": None, "max_messages": 6, "max_bytes": None}, None), ({"max_bytes": 2 ** 63 - 1}, None)]:
+        wanted = {**none, **{k: v for k, v in body.items() if k in none}, "max_age": age}
+        equal(client.ask("PUT", path, body, expect=200).json, wanted)
+        equal(client.get(path, expect=200).json, wanted)
+    for body in [{}, {"max_age": None, "max_messages": None, "max_bytes": None}, {"max_age": 30}, {"max_age": "soon"}, {"max_age": "90"}, {"max_messages": 5, "more": 1}, {"max_age": "0s"}, {"max_age": "-1d"},
+                 {"max_messages": 0}, {"max_messages": -1}, {"max_messages": "5"}, {"max_bytes": 1.5}, [], 7]:
+        client.ask("PUT", path, body if isinstance(body, (dict, list)) else str(body), JSON, expect=400)
+    equal(client.get(path, expect=200).json, wanted)
+    equal(client.delete(path, expect=200).json, none)
+    equal(client.get(path, expect=200).json, none)
+    equal(client.delete(path, expect=200).json, none)
+    client.post(path, {}, expect=405)
+
+
+def test_old_messages_are_deleted(daemon):
+    """Retention writes deletes to the log, and deletes only the oldest messages."""
+    client = Client(daemon)
+    by_count, by_bytes, free = (6, "count"), (6, "bytes"), (6, "free")
+    for channel in (by_count, by_bytes, free):
+        client.fill(channel, 30)
+    client.ask("PUT", path_of(by_count) + "/retention", {"max_messages": 10}, expect=200)
+    client.ask("PUT", path_of(by_bytes) + "/retention", {"max_bytes": 20}, expect=200)
+    until(lambda: seqs(client.page(by_count)), list(range(21, 31)))
+    until(lambda: seqs(client.page(by_bytes)), list(range(21, 31)))  # two digits each
+    deletes = client.get(path_of(by_count) + "/deletes?all=true", expect=200).json["deletes"]
+    equal([(d["operator"], d["reason"], d["start_seq"], d["end_seq"]) for d in deletes],
+          [("retention", "max_messages", 1, 20)])
+    equal(client.get(path_of(by_bytes) + "/deletes?all=true", expect=200).json["deletes"][0]["reason"], "max_bytes")
+    for query, is_listed in ("", False), ("operator=retention", True), ("reason=max_bytes", True), ("operator=retention&all=0", False):
+        listed = client.get(f"/v1/deletes?limit=1000&{query}".rstrip("&"), expect=200).json["deletes"]
+        equal(by_bytes[1] in [one["channel_id"] for one in listed], is_listed, query)
+    equal(len(seqs(client.page(free))), 30)
+    client.delete(path_of(by_count) + "/retention", expect=200)
+
+
+def test_a_message_has_a_ttl(daemon):
+    client, channel = Client(daemon), (6, "ttl")
+    path = path_of(channel) + "/messages"
+    for ttl in (0, -1, 1.5, "0s", "1500ms", "soon", "", 2 ** 32, True, None, [1]):
+        check("'ttl'" in client.post(path, {"payload": "x", "ttl": ttl}, expect=400).json["detail"], ttl)
+    client.post(path + "?ttl=0", "x", {"Content-Type": "application/octet-stream"}, expect=400)
+    for more in ({"ttl": "7d"}, {"ttl": 1}, {}, {"ttl": 2 ** 32 - 1}):
+        client.send(channel, **more)
+    client.post(path + "?ttl=1s", "x", {"Content-Type": "application/octet-stream"}, expect=201)
+    client.post("/message/send", {"channel_type": 6, "channel_id": "ttl", "from_uid": "u", "payload": "eA==", "expire": 1}, expect=200)
+    until(lambda: seqs(client.page(channel)), [1, 3, 4])
+    equal([one.get("expires_at", one["timestamp"]) - one["timestamp"] for one in client.page(channel)["messages"]],
+          [7 * 86400000, 0, (2 ** 32 - 1) * 1000])
+    equal({(d["operator"], d["reason"]) for d in client.get(path_of(channel) + "/deletes?all=true", expect=200).json["deletes"]},
+          {("retention", "ttl")})
+
+
+def test_rules(_daemon):
+    with Daemon("--cluster-slot-count", "4") as daemon:
+        client = Client(daemon)
+
+        def put(name, expect=200, **body):
+            return Client(daemon).ask("PUT", "/v1/retention/" + name, body, expect=expect).json
+
+        def counts():
+            return {one["channel_id"]: one["message_count"] for one in client.get("/v1/channels", expect=200).json["channels"]}
+        for name in ("a-1", "a-2", "b-1", "idle"):
+            client.fill((2, name), 5)
+        client.fill((3, "a-3"), 5)
+        client.delete(path_of((2, "a-1")) + "/messages?start_seq=2&end_seq=2", expect=200)
+        for body, word in [({"all": True}, "at least one"), ({"max_age": "1d"}, '"all"'), ({"all": True, "max_idle": "0s"}, "max_idle"),
+                           ({"all": True, "channel_type": 2, "max_age": "1d"}, '"all"'), ({"channel_prefix": "", "max_age": "1d"}, "prefix"),
+                           ({"channel_type": 2, "channel_prefix": None, "max_age": "1d"}, "prefix"), ({"all": True, "max_bytes": 0}, "max_bytes")]:
+            check(word in put("bad", 400, **body)["detail"], body)
+        put("-bad", 400, all=True, max_age="1d")
+        found = put("a", channel_type=2, channel_prefix="a-", max_messages=2, dry_run=True)
+        equal((found["messages"], found["channels"]), (5, 2))
+        equal(client.get("/v1/retention", expect=200).json, {"rules": []})
+
+        rule = put("a", channel_type=2, channel_prefix="a-", max_messages=2)
+        equal(rule, {"name": "a", "channel_type": 2, "channel_prefix": "a-", "max_age": None, "max_messages": 2, "max_bytes": None, "max_idle": None})
+        equal(client.get("/v1/retention", expect=200).json["rules"], [rule])
+        with concurrent.futures.ThreadPoolExecutor(4) as threads:  # none of them is lost
+            list(threads.map(lambda n: put(f"all-{n}", all=True, max_messages=4 + n, max_age="30d"), range(4)))
+        equal(len(client.get("/v1/retention", expect=200).json["rules"]), 5)
+        put("idle", channel_prefix="idle", max_idle="1ms")
+        client.ask("PUT", path_of((2, "a-2")) + "/retention", {"max_messages": 1}, expect=200)
+        client.fill((2, "a-new"), 5)
+        until(counts, {"a-1": 2, "a-2": 1, "a-3": 4, "a-new": 2, "b-1": 4, "idle": 0})
+        equal(client.delete("/v1/retention/a", expect=200).json, rule)
+        client.delete("/v1/retention/a", expect=404)
+
+        code, out, _ = lethectl(daemon, "lethectl retention set b --channel-prefix b- --max-messages 1 --dry-run")
+        equal((code, out), (0, "would delete 3 messages in 1 channel now\n"))
+        check(lethectl(daemon, "lethectl retention set b --channel-prefix b- --max-messages 1 </dev/null")[0] != 0, "it asks")
+        check("b" not in [one["name"] for one in client.get("/v1/retention", expect=200).json["rules"]])
+        equal(lethectl(daemon, "lethectl retention set b --channel-prefix b- --max-age 9d </dev/null")[0], 0)
+        check("9d" in lethectl(daemon, "lethectl retention list")[1], "the list")
+        equal(lethectl(daemon, "lethectl retention remove b --yes")[:2], (0, "removed\n"))
+
+
+def test_tokens_and_rules(_daemon):
+    it = Guarded("--cluster-slot-count", "2")
+    other = make_token("other", "delete", it.file)
+    with it:
+        rooms = {"channel_type": 2, "channel_prefix": "room-1", "max_age": "30d"}
+        it.ask(None, "PUT", "/v1/retention/wide", {"all": True, "max_age": "90d"}, expect=200, token=other)
+        it.ask("app", "PUT", "/v1/retention/mine", rooms, expect=403)
+        for wider in ({"channel_prefix": "r"}, {"channel_type": 3}, {"channel_prefix": "r", "dry_run": True}):
+            it.ask("part", "PUT", "/v1/retention/mine", rooms | wider, expect=403)
+        it.ask("part", "PUT", "/v1/retention/wide", rooms, expect=403)
+        equal(it.ask("part", "GET", "/v1/retention", expect=200).json["rules"], [])
+        it.ask("part", "DELETE", "/v1/retention/wide", expect=404)
+        # The operator's rule for the channels of a limited token binds that token.
+        it.ask(None, "PUT", "/v1/retention/imposed", rooms, expect=200, token=other)
+        it.ask("part", "PUT", "/v1/retention/imposed", rooms | {"max_age": "3650d"}, expect=403)
+        it.ask("part", "DELETE", "/v1/retention/imposed", expect=403)
+        it.ask(None, "DELETE", "/v1/retention/imposed", expect=200, token=other)
+        for number in range(17):
+            it.ask("part", "PUT", f"/v1/retention/mine-{number}", rooms, expect=200 if number < 16 else 409)
+        it.ask("part", "DELETE", "/v1/retention/mine-0", expect=200)
+        lists = [it.ask(token, "GET", "/v1/retention", expect=200).json["rules"] for token in ("part", "app")]
+        equal([len(rules) for rules in lists], [15, 16])

@@ -1,0 +1,426 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The example team chat: attacks on its gateway by a member of one room, and its page in a browser.
+
+With SHOTS=FOLDER, screenshots are saved there. docs/images/team-chat.png is one of them."""
+import concurrent.futures
+import contextlib
+import http.client
+import json
+import os
+import secrets
+import sqlite3
+import sys
+import tempfile
+import time
+import types
+
+from tests.lib import (BUILD, LETHED, ROOT, Daemon, Runner, Skip, ask, background, check, equal, free_port, retry, run,
+                           tests_in)
+from tests.lib.programs import CLIENT_PYTHON
+from tests.lib.search import find, read_files
+from tests.system.ui.run import SHOTS, Browser, shows, soon
+from .packages import need
+
+EXAMPLE = os.path.join(ROOT, "docs", "examples", "chat")
+BUNDLE = os.path.join(BUILD, "chat", "lethe.js")
+ROLES = ",".join(f"{role}@{channel_type}/room-" for role in ("read", "write", "delete") for channel_type in (2, 3))
+ADD_USERS = "import sys, team\nfor name in sys.argv[2:]: team.Team(sys.argv[1]).add_user(name, 'lethe')"
+ENTER = "\ue007"
+SAVED = """return caches.keys().then(async (names) => {
+    const responses = await Promise.all(names.map(async (name) => (await caches.open(name)).matchAll()));
+    return (await Promise.all(responses.flat().map((response) => response.text()))).join();
+})"""
+
+
+class User:
+    """Talks to the gateway with a session."""
+
+    def __init__(self, port, name):
+        self.port = port
+        reply = ask(port, "POST", "/api/session", {"name": name, "password": "lethe"}, expect=200)
+        self.cookie = {"Cookie": reply.headers["Set-Cookie"].split(";")[0]}
+        team = self.ask("GET", "/api/team").json
+        self.id, self.rooms = team["me"], {room["name"]: room["id"] for room in team["rooms"]}
+
+    def ask(self, method, path, body=None, expect=200, headers=None):
+        return ask(self.port, method, path, body, {**self.cookie, **(headers or {})}, expect)
+
+    def create_room(self, *members):
+        return self.ask("POST", "/api/rooms", {"name": "a room", "members": [one.id for one in members]}).json["id"]
+
+    def send(self, room, text, **members):
+        body = {"payload": {"text": text}, "client_msg_no": secrets.token_hex(8), **members}
+        return self.ask("POST", messages_of(room), body).json["message_seq"]
+
+    def texts(self, room):
+        return [one["payload"]["text"] for one in self.ask("GET", messages_of(room)).json["messages"]]
+
+
+def messages_of(room, channel_type=2):
+    return f"/v1/channels/{channel_type}/{room}/messages"
+
+
+def sync_of(*rooms, **members):
+    return {"newest": 10, "channels": [{"channel_type": 2, "channel_id": room, **members} for room in rooms]}
+
+
+def new_object(room):
+    return f"2/{room}/sealed-{secrets.token_hex(16)}"
+
+
+def need_example():
+    if run([CLIENT_PYTHON, "-c", ""], may_fail=True)[0] or not os.path.exists(BUNDLE):
+        raise Skip("no httpx or no esbuild: scripts/install-deps chat")
+
+
+@contextlib.contextmanager
+def running(program, folder, port, *flags, **environment):
+    words = [CLIENT_PYTHON, os.path.join(EXAMPLE, program), "--data", folder, "--client", BUNDLE, "--port", str(port), *flags]
+    with tempfile.NamedTemporaryFile("r") as log:
+        with background(words, log.name, **environment):
+            retry(lambda: ask(port, "GET", "/").status == 200, 60, program)
+            yield
+        output = log.read()
+        check("Traceback" not in output, output)
+
+
+@contextlib.contextmanager
+def gateway():
+    """Yields the node with an operator's token, Ann, and Eve, who attacks."""
+    need_example()
+    with tempfile.TemporaryDirectory() as folder:
+        tokens, port = os.path.join(folder, "tokens"), free_port()
+        token, operator = (run([LETHED, "token", "--file", tokens, "--name", name, "--roles", roles])[1].strip()
+                           for name, roles in (("chat", ROLES), ("operator", "admin,read,delete")))
+        run([CLIENT_PYTHON, "-c", ADD_USERS, os.path.join(folder, "team.db"), "Ann", "Eve"], cwd=EXAMPLE)
+        with Daemon("--cluster-slot-count=1", "--auth-tokens-file", tokens) as node, \
+                running("server.py", folder, port, LETHE_SERVER=node.address, LETHE_TOKEN=token):
+            def as_operator(method, path, body=None):
+                return node.ask(method, path, body, {"Authorization": f"Bearer {operator}"}, expect=200).json
+            yield as_operator, User(port, "Ann"), User(port, "Eve")
+
+
+def test_another_room_is_closed(_operator, ann, eve):
+    shared, private, secret = ann.create_room(eve), ann.create_room(), secrets.token_hex(8)
+    name = new_object(private)
+    ann.ask("PUT", f"/api/objects/{name}", secret)
+    for room, text in ((private, secret), (private, secret), (shared, "hello")):
+        ann.send(room, text)
+    message = {"payload": {"text": "x"}, "client_msg_no": "1", "expected_version": 1}
+    file = {"object": name, "key": "0" * 64, "size": 1, "name": "x"}
+    cursor = ann.ask("GET", messages_of(private) + "?limit=1&order=desc").json["next_cursor"]
+    twice = json.dumps(sync_of(shared)).replace("}]", f', "channel_id": "{private}"}}]')
+    attacks = [
+        (403, "GET", messages_of(private)), (403, "GET", messages_of(private, 3)), (403, "GET", messages_of(shared, 4)),
+        (403, "GET", messages_of("room-unknown")), (403, "GET", messages_of(shared, "02")),
+        (403, "POST", messages_of(private), message), (403, "PUT", messages_of(private) + "/1", message),
+        (403, "POST", f"/v1/channels/2/{private}/deletes", {"seqs": [1]}),
+        (403, "POST", "/v1/channels:sync", sync_of(private)), (403, "POST", "/v1/channels:sync", sync_of(shared, private)),
+        (403, "POST", "/v1/channels:sync", twice), (403, "POST", "/v1/channels:sync", sync_of(f"{shared}/../{private}")),
+        (400, "GET", f"{messages_of(shared)}?cursor={cursor}"),
+        (404, "GET", messages_of(f"{shared}/../{private}")), (404, "GET", messages_of(f"{shared}%2f..%2f{private}")),
+        (403, "GET", f"/api/objects/{name}"), (403, "PUT", f"/api/objects/{new_object(private)}", "x"),
+        (403, "GET", f"/api/objects/2/{shared}/../../{name}"), (403, "GET", "/api/objects/../team.db"),
+        (400, "POST", messages_of(shared), {**message, "payload": {"text": "", "file": file}}),
+        (403, "PUT", f"/api/rooms/{private}", {"name": "x", "members": [eve.id]}),
+        (403, "PUT", f"/api/rooms/{private}/read", {"seq": 1}), (404, "GET", "/../gateway.py"),
+    ]
+    for status, *request in attacks:
+        check(secret.encode() not in eve.ask(*request, expect=status).body, request)
+    check(private.encode() not in eve.ask("GET", "/api/team").body, "the list of rooms")
+    equal(ann.texts(private), [secret, secret])
+
+
+def test_other_routes_of_lethe_do_not_exist(_operator, ann, eve):
+    room = ann.create_room(eve)
+    ann.send(room, "hello")
+    channel = f"/v1/channels/2/{room}"
+    for request in (("GET", "/v1/channels"), ("GET", channel), ("DELETE", channel), ("GET", channel + "/deletes"),
+                    ("DELETE", channel + "/messages?start_seq=1&end_seq=1"), ("DELETE", channel + "/messages/1"),
+                    ("GET", channel + "/messages:tail"), ("POST", channel + "/messages:batch", {}),
+                    ("PUT", channel + "/retention", {"max_age": "1s"}), ("GET", "/v1/changes"), ("GET", "/v1/deletes"),
+                    ("POST", "/v1/messages:delete", {"from_uid": ann.id}), ("POST", "/v1/messages:export", {})):
+        eve.ask(*request, expect=404)
+
+
+def test_a_member_acts_only_as_herself(operator, ann, eve):
+    room = ann.create_room(eve)
+    path, deletes = messages_of(room), f"/v1/channels/2/{room}/deletes"
+    ann.send(room, "from Ann", client_msg_no="same")
+    for _ in range(2):  # a retry is stored once, and Ann's key is not Eve's
+        equal(eve.send(room, "from Eve", client_msg_no="same", from_uid=ann.id, timestamp=1, ttl="1s",
+                       payload={"text": "from Eve", "html": "<b>"}), 2)
+    stored = operator("GET", path + "/2")
+    equal((stored["from_uid"], stored["payload"]), (eve.id, {"text": "from Eve"}))
+    check(stored["timestamp"] > 1 and "expires_at" not in stored, stored)
+
+    eve.ask("PUT", path + "/1", {"payload": {"text": "forged"}, "expected_version": 1}, expect=403)
+    ann.ask("PUT", path + "/2", {"payload": {"text": "forged"}, "expected_version": 1}, expect=403)
+    eve.ask("POST", deletes, {"seqs": [1]}, expect=403)
+    for body in ({"seqs": [2, 1]}, {"start_seq": 1, "end_seq": 2}, {"keep": 0}, {"seqs": [[2, 1]]}, {"seqs": [True]}):
+        eve.ask("POST", deletes, body, expect=400)
+    eve.ask("PUT", f"/api/rooms/{room}", {"name": "mine", "members": []}, expect=403)
+    name = "/api/objects/" + new_object(room)
+    ann.ask("PUT", name, "Ann's")
+    eve.ask("PUT", name, "Eve's", expect=409)
+    equal(eve.ask("GET", name).body, b"Ann's")
+
+    eve.ask("POST", deletes, {"seqs": [2], "ranges": [{"start_seq": 1, "end_seq": 1}], "operator": ann.id, "reason": "forged"})
+    equal(ann.texts(room), ["from Ann"])
+    equal([(one["operator"], one["reason"]) for one in operator("GET", deletes)["deletes"]], [("chat", "")])
+
+
+def test_a_moderator_stays_hidden(operator, ann, eve):
+    room = ann.create_room(eve)
+    seq, deletes = eve.send(room, "spam"), f"/v1/channels/2/{room}/deletes"
+    position = eve.ask("POST", "/v1/channels:sync", sync_of(room)).json["channels"][0]["position"]
+    ann.ask("POST", deletes, {"seqs": [seq]})
+    equal([(one["operator"], one["reason"]) for one in operator("GET", deletes)["deletes"]], [("chat", f"moderation by {ann.id}")])
+    sync = eve.ask("POST", "/v1/channels:sync", sync_of(room, position=position))
+    equal(sync.json["channels"][0]["deleted"], [{"start_seq": seq, "end_seq": seq}])
+    for reply in (sync, eve.ask("GET", messages_of(room)), eve.ask("POST", deletes, {"seqs": [seq]}, expect=410)):
+        check(b"moderation" not in reply.body and ann.id.encode() not in reply.body, reply)
+
+
+def test_a_removed_member_gets_nothing_from_a_waiting_sync(_operator, ann, eve):
+    room = ann.create_room(eve)
+    position = eve.ask("POST", "/v1/channels:sync", sync_of(room)).json["channels"][0]["position"]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        waiting = pool.submit(eve.ask, "POST", "/v1/channels:sync?wait=45s", sync_of(room, position=position), None)
+        concurrent.futures.wait([waiting], 0.5)  # if the sync has not arrived by then, it is refused as well
+        ann.ask("PUT", f"/api/rooms/{room}", {"name": "without Eve", "members": []})
+        ann.send(room, "Eve has left")
+        waiting.result().expect(403)
+
+
+def test_a_removed_member_cannot_finish_a_request(_operator, ann, eve):
+    """Eve sends the headers while she is a member, and the bodies afterwards."""
+    room = ann.create_room(eve)
+    eve.send(room, "hello")
+    body = json.dumps({"payload": {"text": "late"}, "client_msg_no": "1", "expected_version": 1, "seqs": [1]}).encode()
+    requests = [("POST", messages_of(room)), ("PUT", messages_of(room) + "/1"),
+                ("POST", f"/v1/channels/2/{room}/deletes"), ("PUT", "/api/objects/" + new_object(room))]
+    with contextlib.ExitStack() as stack:
+        connections = []
+        for method, path in requests:
+            connection = stack.enter_context(contextlib.closing(http.client.HTTPConnection("127.0.0.1", eve.port, timeout=60)))
+            connection.request(method, path, headers={**eve.cookie, "Content-Length": len(body)})
+            connections.append(connection)
+        time.sleep(0.5)  # if a request has not arrived by then, it is refused as well
+        ann.ask("PUT", f"/api/rooms/{room}", {"name": "without Eve", "members": []})
+        for connection in connections:
+            connection.send(body)
+        equal([connection.getresponse().status for connection in connections], [403] * len(requests))
+    equal(ann.texts(room), ["hello"])
+
+
+def test_sessions(_operator, ann, eve):
+    room = eve.create_room()
+    for cookie in ("", "session=", f"session={ann.id}", eve.cookie["Cookie"] + "0"):
+        eve.ask("GET", messages_of(room), headers={"Cookie": cookie}, expect=401)
+    for name in ("Ann", "' OR ''='"):
+        eve.ask("POST", "/api/session", {"name": name, "password": "wrong"}, expect=403)
+    for origin in ("http://127.0.0.1:1", "https://example.org", "null"):
+        eve.ask("POST", "/api/rooms", {"name": "x", "members": []}, headers={"Origin": origin}, expect=403)
+    other = User(eve.port, "Eve")
+    other.ask("DELETE", "/api/session")
+    other.ask("GET", messages_of(room), expect=401)
+
+
+def test_malformed_requests(_operator, _ann, eve):
+    room = eve.create_room()
+    eve.send(room, "hello")
+    file = {"object": new_object(room), "key": "0" * 64, "size": 1, "name": "x"}
+    valid = [("POST", messages_of(room), {"client_msg_no": "1", "payload": {"text": "x", "file": file}}),
+             ("POST", messages_of(room, 3), {"client_msg_no": "1", "payload": {"seq": 1, "emoji": "\U0001f44d"}}),
+             ("PUT", messages_of(room) + "/1", {"expected_version": 1, "payload": {"text": "x"}}),
+             ("POST", "/v1/channels:sync", sync_of(room, position="x", read_seq=0)),
+             ("POST", "/api/rooms", {"name": "x", "members": [eve.id]})]
+
+    def damaged(value):
+        """Yields the value with each of its parts replaced."""
+        yield from (None, -1, [[]], "\ud800")
+        if isinstance(value, dict):
+            yield from ({**value, name: other} for name in value for other in damaged(value[name]))
+        elif isinstance(value, list):
+            yield from ([other] for other in damaged(value[0]))
+    for method, path, body in valid:
+        for text in (*map(json.dumps, damaged(body)), "{", "[" * 5000):
+            eve.ask(method, path, text, expect=400)
+        eve.ask(method, path, body)
+    eve.ask("POST", messages_of(room), {"client_msg_no": "2", "payload": {"text": "x" * 4001}}, expect=400)
+    eve.ask("PUT", "/api/objects/" + new_object(room), b"", headers={"Content-Length": str(2 ** 30)}, expect=413)
+
+
+def test_the_page():
+    """Ann uses the page of `make chat`, and Bob its gateway."""
+    need_example()
+    need("chromium", "chromedriver")
+    with contextlib.ExitStack() as stack:
+        folder, port = stack.enter_context(tempfile.TemporaryDirectory()), free_port(2)
+        data, demo = os.path.join(folder, "data"), stack.enter_context(contextlib.ExitStack())
+        demo.enter_context(running("demo.py", data, port, "--lethed", LETHED))
+        browser, bob = Browser(stack, 1000, 620), User(port, "Bob")
+        browser.go(types.SimpleNamespace(address=f"localhost:{port}"), "/")
+        see_the_form(browser)
+        look(browser, "sign-in")
+        sign_in(browser)
+        scroll_through_a_room(browser, bob)
+        talk(browser, bob, folder)
+        meet_a_legal_hold(browser, port + 1)
+        join_and_lose_rooms(browser, bob)
+
+        room, doomed = bob.rooms["Launch"], secrets.token_hex(8)
+        seq = bob.send(room, doomed)
+        enter(browser, room)
+        shows(browser, "#messages", doomed)
+        soon(browser, "the service worker", "return navigator.serviceWorker.ready.then(() => true)")
+        retry(lambda: doomed in browser.run(SAVED), 60, "the message is saved")
+        demo.close()
+        browser.call("POST", "/refresh", {})
+        shows(browser, "#app", "You are offline", doomed, "General")
+        browser.type("#text", "written offline" + ENTER)
+        shows(browser, "#notice", "cannot be reached")
+        look(browser, "offline")
+
+        demo.enter_context(running("demo.py", data, port, "--lethed", LETHED))
+        bob.ask("POST", f"/v1/channels/2/{room}/deletes", {"seqs": [seq]})
+        browser.type("#text", ENTER)
+        shows(browser, "#messages", "written offline")
+        lacks(browser, doomed)
+        ask(port + 1, "POST", "/v1/messages:delete", {"from_uid": bob.id, "erase": True}, expect=202)
+        lacks(browser, "The migration ran")
+        soon(browser, "Bob's reaction is gone", "return document.querySelectorAll('#message-4 .reactions button').length === 1")
+
+        with contextlib.closing(sqlite3.connect(os.path.join(data, "team.db"))) as database, database:
+            database.execute("DELETE FROM users WHERE id = ?", (bob.id,))  # as in the sqlite3 shell, without foreign keys
+        bob.ask("GET", messages_of(room), expect=401)
+
+        cookie = {"Cookie": "session=" + browser.call("GET", "/cookie/session")["value"]}
+        demo.close()
+        browser.click("#sign-out")  # while offline
+        see_the_form(browser)
+        lacks(browser, "Thursday")
+        demo.enter_context(running("demo.py", data, port, "--lethed", LETHED))
+        browser.call("POST", "/refresh", {})
+        see_the_form(browser)
+        ask(port, "GET", "/api/team", headers=cookie, expect=401)
+        sign_in(browser)
+        shows(browser, "#inbox", "Launch")
+        equal([text for text in browser.complaints() if "Failed to load resource" not in text], [], "errors of the page")
+
+
+def look(browser, name):
+    """Saves screenshots: wide and narrow, light and dark."""
+    for scheme, width in (("dark", 390), ("light", 390), ("dark", 1000), ("light", 1000)) if SHOTS else ():
+        features = [{"name": "prefers-color-scheme", "value": scheme}]
+        browser.call("POST", "/goog/cdp/execute", {"cmd": "Emulation.setEmulatedMedia", "params": {"features": features}})
+        browser.resize(width, 620)
+        browser.shot(f"chat-{name}-{scheme}-{width}")
+
+
+def see_the_form(browser):
+    soon(browser, "the form", "return document.querySelector('#sign-in')?.hidden === false")
+
+
+def sign_in(browser):
+    browser.type("[name=user]", "Ann")
+    browser.type("[name=password]", "lethe" + ENTER)
+
+
+def enter(browser, room):
+    browser.click(f"[href='#{room}']")
+    soon(browser, "the room", "return document.querySelector('[aria-current]')?.hash === arguments[0]", f"#{room}")
+
+
+def press(browser, seq, button):
+    soon(browser, "the last send has ended", "return !document.querySelector('#send').disabled")
+    browser.click(f"#message-{seq} p")
+    browser.click(f"#message-{seq} .toolbar {button}")
+
+
+def lacks(browser, text):
+    retry(lambda: text not in browser.text("body") + browser.run(SAVED), 60, f"neither the page nor its cache has '{text}'")
+
+
+def scroll_through_a_room(browser, bob):
+    room = bob.rooms["General"]
+    shows(browser, f"[href='#{room}']", "Dara: Lunch", "99+")
+    look(browser, "inbox")
+    for number, seq in enumerate([2] + [121] * 60):  # the first one is not among the newest reactions
+        bob.ask("POST", messages_of(room, 3), {"client_msg_no": str(number), "payload": {"seq": seq, "emoji": "\U0001f440"}})
+    enter(browser, room)
+    soon(browser, "the room is read", "return !document.querySelector('[aria-current] .unread')")
+    equal(browser.run("return document.querySelectorAll('article').length"), 50, "messages at first")
+    soon(browser, "all messages", "document.querySelector('#messages').scrollTop = 0; return !!document.querySelector('#message-1')")
+    shows(browser, "#message-2 .reactions", "1")
+    bob.ask("POST", f"/v1/channels/2/{room}/deletes", {"seqs": [1]})
+    lacks(browser, "note 1:")
+    bob.send(room, "The build is green again.")
+    shows(browser, "[aria-current] .unread", "1")  # Ann has not scrolled down to it
+
+
+def talk(browser, bob, folder):
+    room, content = bob.rooms["Launch"], secrets.token_hex(20_000)
+    enter(browser, room)
+    with open(os.path.join(folder, "launch-plan.pdf"), "w", encoding="ascii") as file:
+        file.write(content)
+    browser.type("#file", file.name)
+    browser.type("#text", "Here is the plan for Tuesday." + ENTER)
+    shows(browser, "#message-5", "Tuesday", "launch-plan.pdf", "40 KB")
+    press(browser, 5, "[data-action=edit]")
+    browser.run("document.querySelector('#text').value = ''")
+    browser.type("#text", "Here is the plan for Thursday." + ENTER)
+    shows(browser, "#message-5", "Thursday. (edited)", "launch-plan.pdf")
+    press(browser, 4, "[value='\U0001f44d']")
+    shows(browser, "#message-4 .reactions", "\U0001f44d 2")
+    look(browser, "room")
+    browser.click("#message-4 .reactions button")
+    shows(browser, "#message-4 .reactions", "\U0001f44d 1")
+
+    downloads = os.path.join(folder, "downloads")
+    browser.call("POST", "/goog/cdp/execute",
+                 {"cmd": "Browser.setDownloadBehavior", "params": {"behavior": "allow", "downloadPath": downloads}})
+    browser.click("#message-5 .file")
+    wanted = {os.path.join(downloads, "launch-plan.pdf"): content.encode()}
+    retry(lambda: read_files(downloads) == wanted, 60, "the download")
+    objects = read_files(os.path.join(folder, "data", "objects"))
+    equal((len(objects), find(objects, {"content": [content[:32].encode()]})), (1, {}), "objects, and readable ones")
+
+    markup = "<img src=x onerror=alert(1)>"
+    seq = bob.send(room, markup)
+    shows(browser, f"#message-{seq}", markup)
+    browser.run("window.confirm = () => true")
+    press(browser, seq, "[data-action=delete]")  # Ann owns the room
+    lacks(browser, markup)
+
+
+def meet_a_legal_hold(browser, node_port):
+    ask(node_port, "PUT", "/v1/admin/holds/case-7", {"channel_prefix": "room-", "reason": "lawsuit"}, expect=200)
+    press(browser, 5, "[data-action=delete]")
+    shows(browser, "#notice", "under a legal hold")
+    shows(browser, "#message-5", "Thursday")
+    look(browser, "held")
+    ask(node_port, "DELETE", "/v1/admin/holds/case-7?reason=settled", expect=200)
+
+
+def join_and_lose_rooms(browser, bob):
+    browser.click("#new-room")
+    browser.type("[name=room]", "Party")
+    browser.click(f"[name=member][value={bob.id}]")
+    look(browser, "new-room")
+    browser.click("#room-form .primary")
+    shows(browser, "#room", "Ann, Bob", "the beginning of Party")
+
+    ann, secret = User(bob.port, "Ann"), secrets.token_hex(8)
+    room = bob.create_room(ann)
+    bob.send(room, secret)
+    bob.send(ann.rooms["Party"], "See the other room.")
+    shows(browser, "#inbox", secret)
+    bob.ask("PUT", f"/api/rooms/{room}", {"name": "without Ann", "members": []})
+    bob.send(room, "Ann has left.")
+    lacks(browser, secret)
+
+
+if __name__ == "__main__":
+    sys.exit(Runner(sys.argv[1:]).run_all(tests_in(globals()), gateway).finish())

@@ -1,0 +1,467 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The tests that each client passes in each place. `call` is a Driver."""
+import concurrent.futures
+import contextlib
+import json
+import os
+import time
+import urllib.parse
+import zlib
+
+from tests.lib import LETHECTL, LETHED, check, equal, retry, run
+from .drivers import (IS_FULL, ProcessDriver, altered, cut, dropped, instead, intact, lost, problem, proxied, refusal,
+                      with_headers)
+
+ROUNDS = [1, 2, 3, 4, 5, 6] if IS_FULL else [1, 2]  # of kills_and_pauses, and the payloads that it leaves
+SLOTS = 8  # the message ids of slots 4 to 7 are above 2^53
+
+
+def payloads(messages):
+    return [one["payload"] for one in messages]
+
+
+def test_ids_have_64_bits(nodes, call):
+    name = next(name for n in range(100) if zlib.crc32((name := f"ids-{call.name}-{n}").encode()) % SLOTS >= 4)
+    sent = [one["message_id"] for one in call.fill(f"2/{name}", 3)]
+    stored = [
+        one["message_id"] for one in nodes.node(1).insist("GET", f"/v1/channels/2/{name}/messages").json["messages"]
+    ]
+    check(any(int(float(one)) != int(one) for one in stored), "a double holds these ids", stored)
+    equal((sent, [one["message_id"] for one in call("history", f"2/{name}")]), (stored, stored))
+
+
+def test_payloads_pages_and_names(_nodes, call):
+    room = f"2/{call.name}/../a b%\u00e9?"
+    for payload in ("a\u2028b", "$bytes", {"a": [None]}, None):
+        call("send", room, payload, from_uid="ann", ttl=3600)
+    equal(payloads(call("history", room)), ["a\u2028b", [0, 255], {"a": [None]}, None])
+    call.fill(room, 600)
+    equal(payloads(call("history", room, after_seq=4)), list(range(1, 601)))
+    equal(payloads(call("history", room, newest_first=True, limit=550)), list(range(600, 50, -1)))
+    equal([one["channel"] for one in call("channels", f"2/{call.name}/", recent=True)], [room])
+    equal(call("channels", f"2/{call.name}/", include_first_message=True)[0]["first_message"], call("history", room)[0])
+    equal(call("clear", room, keep=2)["deleted_count"], 602)
+
+
+def test_errors(_nodes, call):
+    room = f"2/errors-{call.name}"
+    for name in ("2/.", "2/..", "2/", "/", "256/a"):
+        equal(call.error("clear", name), ["Invalid", "bad_channel"], name)
+    equal(call.error("send", room, "a", from_uid=""), ["Invalid", "bad_parameter"])
+    equal(call.error("erase", ""), ["Invalid", "bad_parameter"])
+    equal(call.error("sync", "$cache", [room], wait=None), ["Invalid", "bad_parameter"])
+    equal(call.error("send", room, "a", from_uid="ann", unless_empty=True), ["Conflict", "channel_empty"])
+    reply = call.ask(
+        "batch", room, [{"payload": "a", "from_uid": "ann"}, {"payload": "secret", "from_uid": "ann", "ttl": 0}]
+    )
+    check(reply["error"][0] == "Invalid" and "secret" not in reply["text"], reply)
+    equal(call("history", room), [])
+
+
+def test_copies_follow_edits_deletes_and_erasure(_nodes, call):
+    room, user = f"3/{call.name}", f"user-{call.name}"
+
+    def copies():
+        call("sync", "$cache", [room], newest=2)
+        call("feed", call.name, "$store", prefix=room)
+        copy = call.last["cache"][room]
+        return payloads(copy["messages"]), copy["unread"], sorted(payloads(call.last["rows"]))
+
+    seqs = [one["message_seq"] for one in call.fill(room, 5, user)]
+    equal(copies(), ([4, 5], 5, [1, 2, 3, 4, 5]))
+    position = call.last["cache"][room]["position"]
+    call("mark_read", "$cache", room, seqs[0])
+    equal(copies()[1], 4)
+    call("edit", room, seqs[3], 40, expected_version=1)
+    call("delete", room, seqs[4])
+    equal(copies(), ([3, 40], 3, [1, 2, 3, 40]))
+    equal([one["event"] for one in call("tail", room, position=position, take=2)], ["delete", "edit"])
+    check(json.loads(call("erase", user, forget_channels=True)["certificate"])["job"]["forget_channels"])
+    equal(copies(), ([], 0, []))
+
+
+def test_lost_replies(nodes, call):
+    room, user = f"2/lost-{call.name}", f"lost-{call.name}"
+
+    def lost_before_a_send(forward):
+        forward()
+        nodes.node(1).insist(
+            "POST", f"/v1/channels/{room}/messages", {"payload": "later", "from_uid": user, "client_msg_no": "1"}
+        )
+        return 504, b"", {}
+
+    with proxied(nodes, call) as faults:
+        faults += [dropped, cut, intact, lost, intact, lost, intact, lost]
+        check(call("send", room, 0, from_uid=user)["duplicate"])
+        call.fill(room, 2, user)
+        equal(call("edit", room, 1, 10, expected_version=1)["version"], 2)
+        equal(call("delete", room, 2)["already_deleted"], 1)
+        equal(payloads(call("history", room)), [10, 2])
+        faults += [intact, lost_before_a_send]  # the first request of clear only counts
+        call("clear", room)
+        equal(payloads(call("history", room)), ["later"])
+        faults += [lost, intact, cut]
+        check(json.loads(call("erase", user)["certificate"]))
+        equal(call("history", room), [])
+
+
+def test_an_error_says_whether_the_write_was_applied(nodes, call):
+    room = f"2/outcome-{call.name}"
+
+    def kind_after(*given):
+        faults.extend(given)
+        return call.ask("send", room, "a", from_uid="ann").get("error", ["no error"])[0]
+
+    with proxied(nodes, call) as faults:
+        final = refusal(503, "busy", retry_after=3600)  # later than retry_for
+        equal(kind_after(refusal(503, "no_leader"), instead(429), final), "Unavailable")
+        equal(kind_after(refusal(507, "disk_full")), "Unavailable")
+        for of_a_proxy in (instead(503), instead(524), problem(503, {"code": "upstream"})):
+            equal(kind_after(of_a_proxy, final), "OutcomeUnknown")
+        equal(kind_after(problem(403, {"title": "Forbidden"})), "Denied")
+        equal(kind_after(instead(301, Location=f"/v1/channels/{room}/messages"), final), "Unavailable")
+        equal(kind_after(instead(504), final), "OutcomeUnknown")
+        equal(kind_after(lambda _: (200, b"{}", {"Content-Type": "application/json"}), final), "OutcomeUnknown")
+        equal(kind_after(refusal(401, "unauthorized")), "Denied")
+        equal(kind_after(instead(504), refusal(401, "unauthorized")), "OutcomeUnknown")
+        equal(kind_after(instead(504), refusal(412, "seq_mismatch")), "Conflict")
+        equal(kind_after(cut, instead(507)), "OutcomeUnknown")
+        faults.append(instead(503, Retry_After=1))
+        begun = time.monotonic()
+        check(call("send", room, "a", from_uid="ann", client_msg_no=call.last["retry_key"])["duplicate"])
+        check(time.monotonic() - begun >= 0.99, "no pause for Retry-After")
+        equal(payloads(call("history", room)), ["a"])
+
+
+def test_errors_inside_a_200_and_replies_of_strangers(nodes, call):
+    rooms = [f"2/inside-{call.name}-{n}" for n in (1, 2)]
+
+    def first_has(status, code):
+        def change(reply):
+            reply["channels"][0] = {
+                "channel_type": 2,
+                "channel_id": rooms[0][2:],
+                "status": status,
+                "code": code,
+                "detail": "",
+            }
+
+        return altered(change)
+
+    def counts():
+        return [len(call.last["cache"][room]["messages"]) for room in rooms]
+
+    for room in rooms:
+        call.fill(room, 1)
+    call("feed", call.name, "$store", prefix=rooms[0])
+    with proxied(nodes, call) as faults:
+        faults.append(first_has(403, "forbidden"))
+        equal((call.error("sync", "$cache", rooms), counts()), (["Denied", "forbidden"], [0, 1]))
+        faults += [instead(200), first_has(503, "no_leader")]  # the first is the login page of a network
+        equal((call("sync", "$cache", rooms, wait=60), counts()), (rooms[:1], [1, 1]))
+        faults.append(instead(404))  # only Lethe can say that the store must be cleared
+        equal(call.error("feed", call.name, "$store", prefix=rooms[0]), ["NotFound", "http_error"])
+        equal(payloads(call.last["rows"]), [1])
+
+
+def test_history_selects_as_http_does(nodes, call):
+    room = f"2/select-{call.name}"
+    call.fill(room, 150)
+    for options in ({}, {"before_seq": 81}, {"after_seq": 0}, {"after_seq": 9, "before_seq": 140}, {"since": 10**12}):
+        for limit in (5, 120):
+            query = urllib.parse.urlencode({**options, "limit": limit})
+            page = nodes.node(1).insist("GET", f"/v1/channels/{room}/messages?{query}").json
+            equal(payloads(call("history", room, limit=limit, **options)), payloads(page["messages"]), query)
+    requests = []
+    with proxied(nodes, call, requests):
+        equal(payloads(call("history", room, newest_first=True, take=3)), [150, 149, 148])
+    equal([target.rpartition("limit=")[2] for _, target, _ in requests], ["16"], "a caller that stops has read little")
+    for options in ({}, {"limit": 120}, {"limit": 120, "newest_first": True}):
+        seq = call("history", room, **options)[60]["message_seq"]
+        position = call.last["position"]
+        call("delete", room, seq)
+        equal(call("tail", room, position=position, take=1)[0]["ranges"], [{"start_seq": seq, "end_seq": seq}])
+
+
+def test_payloads_keep_their_digits_or_are_refused(nodes, call):
+    source, target = f"2/digits-{call.name}", f"2/digits-again-{call.name}"
+    texts = [
+        '{"id":1234567890123456789,"__proto__":[-9007199254740993,0.1,"12345678901234567890"]}',
+        "[1e99999,0.10000000000000000001,1e-999,%s]" % ("7" * 5000),
+        "18446744073709551615",
+        '{"text":"\U0001f600 \\\\\\" 1e999"}',
+    ]
+    for at, text in enumerate(texts):
+        body = '{"payload":%s,"payload_encoding":"json","client_msg_no":"%d"}' % (text, at)
+        nodes.node(1).insist("POST", f"/v1/channels/{source}/messages", body.encode())
+    call("sync", "$cache", [source])
+    call("send_again", source, target)
+    stored = nodes.node(1).insist("GET", f"/v1/channels/{target}/messages").body.decode()
+    equal([stored.count(f'"payload":{text},') for text in texts], [2] * len(texts), stored[:600])
+    for payload, reason in (("$half", "half of a character"), ("$nan", "finite"), ("$set", "et")):
+        equal(call.error("send", target, payload, from_uid="ann"), ["Invalid", "bad_json"])
+        check(reason in call.last["text"] and "secret" not in call.last["text"], call.last["text"])
+
+
+def test_a_send_that_stores_nothing_fails(nodes, call):
+    room = f"2/nothing-{call.name}"
+    call("send", room, "a", from_uid="ann", client_msg_no="key")
+    call("delete", room, 1)
+    equal(call.error("send", room, "b", from_uid="ann", client_msg_no="key"), ["AlreadyDeleted", "already_deleted"])
+    messages = [{"payload": "b", "from_uid": "ann", "client_msg_no": "key"}, {"payload": "c", "from_uid": "ann"}]
+    equal(call.error("batch", room, messages), ["AlreadyDeleted", "already_deleted"])
+    equal(call.error("message", room, 1), ["NotFound", "seq_deleted"])
+    messages = [{"channel": room, "payload": "d", "from_uid": "ann", "ttl": ttl} for ttl in (3600, 0)]
+    equal(call.error("send_many", messages), ["Incomplete", "bad_parameter"])
+    equal([one["status"] for one in call.last["problem"]["results"]], [201, 400])
+    with proxied(nodes, call) as faults:
+        faults.append(altered(lambda reply: reply["results"][0].update(status=503, code="no_leader", detail="")))
+        check(call("send_many", [{"channel": room, "payload": "e", "from_uid": "ann"}])[0]["duplicate"])
+    equal(payloads(call("history", room)), ["c", "d", "e"])
+
+
+def test_deletes_and_their_proof(nodes, call):
+    room = f"2/proof-{call.name}"
+    time_of_first = call.fill(room, 10)[0]["timestamp"]
+    etag = call("channel", room)["etag"]
+    equal(call("delete_range", room, 2, 4, dry_run=True)["deleted_count"], 3)
+    delete_id = call("delete_range", room, 9, 99, clamp=True, erase=True, if_match=etag)["delete_id"]
+    equal(call.error("clear", room, if_match=etag)[0], "Conflict")
+    equal(payloads(call("history", room)), list(range(1, 9)))
+    check(call("delete_status", delete_id, wait_for="purged", wait=120)["purged_everywhere"])
+    path = os.path.join(nodes.directory, f"certificate-{call.name}")
+    with open(path, "w", encoding="utf-8") as file:
+        file.write(call("certificate", delete_id, wait=120))
+    verdict = run([LETHECTL, "certificate", "verify", path], may_fail=True)[1]  # it has no keys to compare with
+    check("A majority of the replicas has signed this" in verdict, verdict)
+    with proxied(nodes, call) as faults:
+        faults += [intact, lost, instead(507)]
+        equal(call.error("clear", room, keep=6)[0], "OutcomeUnknown")
+        equal(call.last["problem"]["ranges"], [{"start_seq": 1, "end_seq": 2}])
+    equal(call("delete_before", room, time_of_first + 3600000)["deleted_count"], 6)
+
+
+def test_erasure_by_selector(_nodes, call):
+    user, inside, outside = f"selected-{call.name}", f"7/{call.name}-in", f"7/{call.name}-out"
+    call.fill(outside, 1, user)
+    for _ in range(2):  # the second erasure is a new one
+        call.fill(inside, 2, user)
+        call("erase", user, prefix=inside)
+        equal([one["channel"] for one in call("export", {"$users": [user, "other"]})], [outside])
+    for users in (None, {"$users": []}, [user, "other"], {"channel": outside}, {user: 1}, True):
+        for method in ("erase", "start_delete", "export", "count"):
+            equal(call.error(method, users, prefix=outside), ["Invalid", "bad_parameter"], (method, users))
+    for users, options in ((user, {"before": None}), ("$anyone", {}), ("$anyone", {"all": "false"})):
+        equal(call.error("count", users, **options), ["Invalid", "bad_parameter"], options)
+    equal(call.error("clear", outside, keep=None), ["Invalid", "bad_parameter"])
+    equal(call("count", "$anyone", channel=outside)["messages"], 1)
+
+
+def test_a_condition_survives_a_proxy(nodes, call):
+    room = f"2/etag-{call.name}"
+    call.fill(room, 1)
+    etag = call("channel", room)["etag"]
+    with proxied(nodes, call) as faults:
+        faults += [with_headers(ETag=f"W/{etag}"), intact]  # as nginx with gzip; then without the header
+        equal(call("channel", room)["etag"], etag)
+        equal(call.error("clear", room, if_match=call("channel", room)["etag"]), ["Invalid", "bad_parameter"])
+
+
+def test_an_erasure_that_has_not_finished_fails(nodes, call):
+    user = f"unfinished-{call.name}"
+    pending = refusal(409, "conflict")
+    with proxied(nodes, call) as faults:
+        faults += [intact, pending, altered(lambda job: job.update(state="cancelled"))]
+        equal(call.error("erase", user), ["Incomplete", "cancelled"])
+        faults += [intact, pending]
+        equal(call.error("erase", user, wait=0), ["OutcomeUnknown", "conflict"])
+        check(call("job_certificate", call.last["job_id"], wait=120))
+
+
+def test_a_legal_hold(_nodes, call):
+    name = f"held-{call.name}"
+    room = f"10/{name}"
+    call.fill(room, 3, name)
+    call.fill(f"11/{name}", 1, name)
+    call("request", "PUT", f"/v1/admin/holds/{name}", body={"channel_type": 10, "channel_id": name, "reason": "a case"})
+    equal(call.error("delete", room, 1), ["Held", "held"])
+    equal(call.error("clear", room), ["Held", "held"])
+    equal(call.error("edit", room, 1, "a", expected_version=1), ["Held", "held"])
+    equal((call.error("erase", name), call.last["problem"]["held_messages"]), (["Held", "held"], 3))
+    equal(call("count", name)["messages"], 3)
+    call("request", "DELETE", f"/v1/admin/holds/{name}", query={"reason": "closed"}, repeatable=True)
+    call("erase", name)
+    equal(call("count", name)["messages"], 0)
+
+
+def export_of_several_requests(nodes, call):
+    room = f"2/export-{call.name}"
+    for at in range(6):
+        body = {"payload": str(at) * 1000000, "client_msg_no": str(at)}
+        nodes.node(1).insist("POST", f"/v1/channels/{room}/messages", body)
+    equal([one["payload"][0] for one in call("export", "$anyone", channel=room)], list("012345"))
+    call("clear", room)
+
+
+def test_request_repeats_only_what_is_safe(nodes, call):
+    path = f"/v1/channels/2/request-{call.name}/messages"
+    with proxied(nodes, call) as faults:
+        faults += [refusal(503, "no_leader"), lost]
+        equal(call.error("request", "POST", path, body={"payload": "a"})[0], "OutcomeUnknown")
+        faults += [lost, intact, lost]
+        call("request", "POST", path, body={"payload": "b", "client_msg_no": "1"}, repeatable=True)
+        equal(payloads(call("request", "GET", path, query={"limit": 5})["messages"]), ["a", "b"])
+    check("lethe_" in call("request", "GET", "/metrics"))
+
+
+def test_inbox_and_scrolling_are_one_copy(_nodes, call):
+    room, other = f"3/scroll-{call.name}", f"3/inbox-{call.name}"
+
+    def after_sync():
+        call("sync", "$cache", [room, other], newest=1)
+        return payloads(call.last["cache"][room]["messages"])
+
+    call.fill(room, 60)
+    equal(after_sync(), [60])
+    equal(payloads(call("load_older", "$cache", room, limit=9)), list(range(51, 60)))
+    call("mark_read", "$cache", room, 10)
+    check(call.last["cache"][room]["unread_is_lower_bound"])
+    after_sync()
+    equal([call.last["cache"][room][name] for name in ("unread", "unread_is_lower_bound")], [50, False])
+
+    call("delete", room, [52, 57])
+    call("edit", room, 53, 530, expected_version=1)
+    call.fill(room, 3)
+    call.fill(other, 3)
+    equal(after_sync(), [51, 530, 54, 55, 56, 58, 59, 60, 1, 2, 3])
+    equal(payloads(call.last["cache"][other]["messages"]), [3])
+    equal(len(call("load_older", "$cache", room, limit=500)), 50)
+    check(not call.last["cache"][room]["has_older"])
+
+    call("trim", "$cache", room, 2)
+    call("delete_range", room, 60, 63)
+    equal(call("watch", "$cache", [room], heartbeat=0.05, take=2), [[room], []])
+    equal(payloads(call.last["cache"][room]["messages"]), [58, 59])
+    call("load_older", "$cache", room, limit=1)
+    call.fill(room, 1001)  # too many to catch up with
+    equal(after_sync(), [1000, 1001])
+
+
+def test_an_unread_count_that_is_a_lower_bound(nodes, call):
+    """The server stops counting after 1,000 deleted ranges."""
+    room = f"3/sieve-{call.name}"
+
+    def count_after_sync():
+        changed = call("sync", "$cache", [room], newest=1)
+        return changed, *(call.last["cache"][room][name] for name in ("unread", "unread_is_lower_bound"))
+
+    for _ in range(5):
+        nodes.node(1).insist("POST", f"/v1/channels/{room}/messages:batch", {"messages": [{"payload": ""}] * 1000})
+    call("delete", room, [*range(2, 5000, 2), 4999])
+    call("mark_read", "$cache", room, 2500)
+    equal(count_after_sync(), ([room], 1001, True))
+    equal(count_after_sync(), ([], 1001, True))
+    call("mark_read", "$cache", room, 4000)
+    equal(count_after_sync(), ([room], 500, False))
+    call("delete", room, 4997)
+    call("mark_read", "$cache", room, 4996)  # the copy cannot know that the next message is deleted
+    check(call.last["cache"][room]["unread_is_lower_bound"])
+    equal(count_after_sync(), ([room], 1, False))
+
+
+def test_a_tail_resumes_at_each_event(_nodes, call):
+    room = f"3/resume-{call.name}"
+
+    def next_event(position):
+        (event,) = call("tail", room, position=position, heartbeat=0.05, take=1)
+        seq = event["ranges"][0]["start_seq"] if "ranges" in event else event.get("message", {}).get("message_seq")
+        return event["position"], (event["event"], seq)
+
+    call.fill(room, 3)
+    position, event = next_event(None)
+    equal(event, ("heartbeat", None))
+    call("delete", room, 1)
+    call("edit", room, 2, "x", expected_version=1)
+    call.fill(room, 4)
+    for wanted in (("delete", 1), ("edit", 2), ("message", 4), ("message", 5)):
+        position, event = next_event(position)
+        equal(event, wanted)
+    call("delete", room, 4)
+    call("edit", room, 5, "x", expected_version=1)
+    events = call("tail", room, position=position, take=5)
+    check({"start_seq": 4, "end_seq": 4} in events[0]["ranges"], events)
+    rest = [(one["event"], one["message"]["message_seq"]) for one in events[1:]]
+    equal(rest, [("edit", 2), ("edit", 5), ("message", 6), ("message", 7)])
+    equal(next_event(events[-1]["position"])[1], ("heartbeat", None))
+
+
+def many_open_rooms(nodes, call):
+    """With a connection for each tail or each tab, a browser would have none left for the sends."""
+    call.connect(nodes.node(1).address, timeout=15, retry_for=0)
+    try:
+        for as_tabs in (False, True):
+            tails = call("send_to_open_rooms", [f"8/{call.name}-{as_tabs}-{n}" for n in range(8)], as_tabs=as_tabs)
+            equal([payloads(event["message"] for event in tail) for tail in tails], [["first", "second"]] * 8)
+    finally:
+        call.connect(nodes.servers())
+
+
+def kills_and_pauses(nodes, drivers):
+    """Nodes are killed, and then paused, one in each round. Meanwhile the clients write, keep copies and follow a tail."""
+
+    def work(call, number):
+        room = f"4/{call.name}"
+        kept, gone = (one["message_seq"] for one in call("batch", room, [{"payload": 0, "from_uid": "ann"}] * 2))
+        call("edit", room, kept, number, expected_version=1)
+        call("delete", room, gone)
+        call("send", f"5/{call.name}", number, from_uid="ann")
+        equal(copies_of(call), (ROUNDS[:number],) * 2, call.name)
+
+    with concurrent.futures.ThreadPoolExecutor(2 * len(drivers)) as pool, contextlib.ExitStack() as stack:
+        tails = []
+        for call in drivers:
+            follower = ProcessDriver(stack, "plain" if call.is_python else "node")
+            follower.connect(nodes.servers())
+            tails.append(pool.submit(follower, "tail", f"5/{call.name}", after_seq=0, heartbeat=2, take=len(ROUNDS)))
+        for number, node in zip(ROUNDS, nodes.nodes * 2):
+            is_kill = number <= len(ROUNDS) // 2
+            (node.kill if is_kill else node.pause)()
+            try:
+                list(pool.map(work, drivers, [number] * len(drivers)))
+            finally:
+                (node.start if is_kill else node.resume)()
+            node.wait_ready()
+        for call, tail in zip(drivers, tails):
+            equal(payloads(event["message"] for event in tail.result()), ROUNDS, call.name)
+            equal(payloads(call("history", f"4/{call.name}")), ROUNDS, call.name)
+
+
+def copies_of(call):
+    call("sync", "$cache", [f"4/{call.name}"])
+    call("feed", call.name, "$store", prefix=f"4/{call.name}")
+    return payloads(call.last["cache"][f"4/{call.name}"]["messages"]), sorted(payloads(call.last["rows"]))
+
+
+def restore(nodes, drivers):
+    """The restored cluster lacks a message that the copies have. It is one node, at the address of node 1."""
+    backup, data, node = (
+        os.path.join(nodes.directory, "backup"),
+        os.path.join(nodes.directory, "restored"),
+        nodes.node(1),
+    )
+    retry(lambda: run([LETHECTL, "backup", "--file", backup, "--server", nodes.servers()]), 60, "a backup")
+    for call in drivers:
+        call("sync", "$cache", [f"5/{call.name}"])
+        call("send", f"4/{call.name}", 7, from_uid="ann")
+        equal(copies_of(call), (ROUNDS + [7],) * 2, call.name)
+    nodes.close()
+    run([LETHED, "restore", "--from", backup, "--data-dir", data, "--yes"])
+    node.settings["node"]["data_dir"] = data
+    del node.settings["cluster"]["members"][1:]
+    node.write_config()
+    node.start().wait_ready()
+    for call in drivers:
+        call.connect(node.address)
+        events = call("tail", f"5/{call.name}", position=call.last["cache"][f"5/{call.name}"]["position"], take=2)
+        equal([one["event"] for one in events], ["reset", "message"], call.name)
+        equal(copies_of(call), (ROUNDS,) * 2, call.name)

@@ -1,0 +1,518 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests the container image and the cluster of conf/compose: build, start, kill, disconnect, restart and upgrade.
+After each step all nodes must have the same messages and digests. Then it runs the tests of pods.py.
+
+  python3 -m tests.system.docker.run [--remove-image] [--base NAME] [--project NAME] [--image NAME] [--only compose|pods]
+
+scripts/base-image creates the base image (default: lethe-base:trixie) if it is missing. COMPOSE is the compose
+command. Without a container engine the tests are skipped. After a failure the remaining tests are not run.
+"""
+import argparse
+import json
+import os
+import re
+import shutil
+import signal
+import sys
+import tempfile
+import time
+import urllib.parse
+
+from tests.lib import ROOT, Skip, ask, check, free_port, retry
+from . import pods
+from .engine import command, docker, run_in_turn
+from .load import NODES, PATIENCE, Load, check_replaced, check_waiting, id_of, wait_refusal
+
+COMPOSE_FILE = os.path.join(ROOT, "conf", "compose", "docker-compose.yaml")
+SLOTS = 64
+IMAGE_MAX_BYTES = 280 * 1000 * 1000
+CHANNELS = [f"room/{n}" for n in range(12)]
+
+
+def find_compose():
+    """Returns the compose command: COMPOSE, `docker compose` or docker-compose."""
+    named = [os.environ["COMPOSE"].split()] if os.environ.get("COMPOSE") else []
+    for words in named or (["docker", "compose"], ["docker-compose"]):
+        if shutil.which(words[0]) and command(words + ["version"], 30, may_fail=True)[0] == 0:
+            return words
+    raise Skip(f"no {' '.join(named[0])}" if named else "no docker-compose, nor docker with compose")
+
+
+class Set:
+    """The cluster of conf/compose with its own project name, and requests to its nodes."""
+
+    def __init__(self, options):
+        self.project, self.compose_words = options.project, find_compose()
+        self.image, self.base = options.image, options.base
+        first = free_port(len(NODES) + 2)
+        self.ports = dict(zip(NODES, range(first, first + len(NODES))))
+        self.environment = dict(LETHE_IMAGE=self.image, LETHE_BASE=self.base, DOCKER_BUILDKIT="0", COMPOSE_DOCKER_CLI_BUILD="0")
+        self.prometheus_port, self.grafana_port = first + len(NODES), first + len(NODES) + 1
+        self.environment.update(PROMETHEUS_PORT=str(self.prometheus_port), GRAFANA_PORT=str(self.grafana_port))
+        self.environment.update({f"LETHE_PORT{n}": str(port) for n, port in self.ports.items()})
+        self.sent = {channel: [] for channel in CHANNELS}  # (seq, payload) as acknowledged
+        self.deleted = {channel: set() for channel in CHANNELS}
+
+    def compose(self, *words, seconds=120, may_fail=False):
+        return command([*self.compose_words, "-f", COMPOSE_FILE, "-p", self.project, *words], seconds, may_fail,
+                       **self.environment)[1]
+
+    def follow_readme(self, heading, **environment):
+        """Runs the commands of this item of README.md."""
+        folder = os.path.dirname(COMPOSE_FILE)
+        with open(os.path.join(folder, "README.md"), encoding="utf-8") as file:
+            item = file.read().partition(f"- **{heading}.**")[2].partition("\n- **")[0]
+        lines = re.findall("^      (.*)", item, re.M)
+        check(lines, f"README.md has no commands for '{heading}'")
+        script = "\n".join([f'cd "{folder}"', *lines]).replace("docker-compose", " ".join(self.compose_words))
+        command(["sh", "-ec", script], 900, COMPOSE_PROJECT_NAME=self.project, **self.environment, **environment)
+
+    def remove_volume(self, node):
+        docker("rm", "-f", self.container(node))
+        docker("volume", "rm", f"{self.project}_data{node}")
+
+    def copy_volume(self, source, target):
+        """The node of a volume must not run."""
+        docker("run", "--rm", "-u", "0", "-v", f"{self.project}_{source}:/from", "-v", f"{self.project}_{target}:/to",
+               "--entrypoint", "sh", self.image, "-c", "rm -rf /to/* && cp -a /from/. /to")
+
+    def bench_flags(self):
+        return ["--target", ",".join(f"127.0.0.1:{port}" for port in self.ports.values())]
+
+    def container(self, node):
+        # By labels, because Compose v2 does not list stopped containers.
+        found = docker("ps", "-aq", "--filter", f"label=com.docker.compose.project={self.project}",
+                       "--filter", f"label=com.docker.compose.service=node{node}").split()
+        check(len(found) == 1, f"node {node} has the containers {found}")
+        return found[0]
+
+    def inspect(self, node, form):
+        return docker("inspect", "--format", form, self.container(node))
+
+    def health(self, node):
+        return self.inspect(node, "{{.State.Health.Status}}")
+
+    def call(self, node, method, path, body=None, seconds=15):
+        """(status, parsed JSON or text)"""
+        reply = ask(self.ports[node], method, path, body, {"Accept": "application/json"}, timeout=seconds)
+        return reply.status, reply.json if "json" in reply.type else reply.body.decode()
+
+    def is_ready(self, node):
+        status, body = self.call(node, "GET", "/readyz", seconds=3)
+        check(status == 200, f"node {node} is not ready: {body}")
+        return True
+
+    def wait_ready(self, nodes, seconds=PATIENCE):
+        for node in nodes:
+            retry(lambda: self.is_ready(node), seconds, f"node {node} is ready")
+
+    def path(self, channel, rest=""):
+        return f"/v1/channels/2/{urllib.parse.quote(channel, safe='')}{rest}"
+
+    def send(self, node, channel, number):
+        """Sends a message, and repeats it with the same client_msg_no after 503 and 504."""
+        payload = f"{channel} {number} through {node}"
+        body = {"payload": payload, "from_uid": "tester",
+                "client_msg_no": f"no-{number}"}
+
+        def once():
+            status, reply = self.call(node, "POST", self.path(channel, "/messages"), body)
+            check(status in (200, 201), f"send through node {node}: {status} {reply}")
+            return reply["message_seq"]
+
+        seq = retry(once, 30, f"a send through node {node}")
+        self.sent[channel].append((seq, payload))
+
+    def send_round(self, nodes, start, count):
+        for number in range(start, start + count):
+            for channel in CHANNELS:
+                self.send(nodes[number % len(nodes)], channel, number)
+
+    def delete(self, node, channel, start, end):
+        status, reply = self.call(node, "DELETE", self.path(
+            channel, f"/messages?start_seq={start}&end_seq={end}&reason=test"))
+        check(status == 200, f"delete through node {node}: {status} {reply}")
+        self.deleted[channel].update(range(start, end + 1))
+
+    def messages(self, node, channel, consistency):
+        status, reply = self.call(
+            node, "GET", self.path(channel, f"/messages?start_seq=1&limit=1000&"
+                                            f"consistency={consistency}"))
+        check(status == 200, f"{consistency} read at node {node}: {status} {reply}")
+        check(reply["read"]["served_by"] == id_of(self, node),
+              f"node {node} did not serve itself: {reply['read']}")
+        return [(m["message_seq"], m["payload"]) for m in reply["messages"]]
+
+    def expected(self, channel):
+        return sorted(m for m in self.sent[channel] if m[0] not in self.deleted[channel])
+
+    def check_view(self, node, consistency):
+        for channel in CHANNELS:
+            found, wanted = self.messages(node, channel, consistency), self.expected(channel)
+            check(found == wanted, f"node {node}, {consistency}, {channel}: {len(found)} messages, "
+                                   f"{len(wanted)} acknowledged and not deleted; first difference: "
+                                   f"{next((p for p in zip(found, wanted) if p[0] != p[1]), None)}")
+        return True
+
+    def digests(self, node):
+        """applied index and digest of each slot on this node"""
+        found = []
+        for slot in range(SLOTS):
+            status, reply = self.call(node, "GET", f"/v1/slots/{slot}/local")
+            check(status == 200, f"slot {slot} at node {node}: {status} {reply}")
+            found.append((reply["applied_index"], reply["digest"]))
+        return found
+
+    def are_equal(self):
+        views = {node: self.digests(node) for node in NODES}
+        for slot in range(SLOTS):
+            state = {node: views[node][slot] for node in NODES}
+            check(len(set(state.values())) == 1, f"slot {slot} differs: {state}")
+        return True
+
+    def check_equal(self, seconds=45):
+        """Checks that every node has exactly the acknowledged messages, and that all digests are equal."""
+        for node in NODES:
+            retry(lambda: self.check_view(node, "local"), seconds, f"node {node}'s local reads show all messages")
+        retry(self.are_equal, seconds, "all slots are equal on all nodes")
+
+    def peers_network(self):
+        names = docker("network", "ls", "--format", "{{.Name}}", "--filter",
+                       f"label=com.docker.compose.project={self.project}").split()
+        found = [name for name in names if name.endswith("peers")]
+        check(len(found) == 1, f"which of {names} is the peers' network?")
+        return found[0]
+
+    def down(self):
+        docker("rm", "-f", "-v", f"{self.project}-alone", may_fail=True)
+        docker("volume", "rm", "-f", f"{self.project}_old")
+        self.compose("--profile", "watch", "down", "--volumes", "--remove-orphans", "--timeout", "3", may_fail=True)
+
+    def logs(self):
+        return self.compose("logs", "--no-color", "--tail", "25", may_fail=True)
+
+
+# ---- tests; each continues with the state of the previous one ------------------------------------
+
+def image_builds(one):
+    """the image builds from a clean context, and is small"""
+    version = open(os.path.join(ROOT, "VERSION"), encoding="utf-8").read().strip()
+    before = docker("images", "-q", "--no-trunc", one.image)
+    command(["docker", "build", "-q", "--force-rm", "--build-arg", f"BASE={one.base}", "--build-arg",
+         f"VERSION={version}", "-t", one.image, ROOT], 900, **one.environment)
+    if before and before != docker("images", "-q", "--no-trunc", one.image):
+        docker("rmi", before, may_fail=True)  # from the last run
+    size = int(docker("image", "inspect", "--format", "{{.Size}}", one.image))
+    check(size < IMAGE_MAX_BYTES, f"the image has {size} bytes")
+    return f"{size // 1000000} MB"
+
+
+def image_is_sane(one):
+    """not root, stopped with SIGTERM, a health check without a shell, no compiler, data owned by its user"""
+    config = json.loads(docker("image", "inspect", "--format", "{{json .Config}}", one.image))
+    check(config["User"].split(":")[0] not in ("", "0", "root"), f"user {config['User']}")
+    check(config["StopSignal"] == "SIGTERM", f"stop signal {config['StopSignal']}")
+    check(config["Healthcheck"]["Test"][0] == "CMD", f"health check {config['Healthcheck']}")
+    check(config["Entrypoint"] == ["lethed"], f"entry point {config['Entrypoint']}")
+    check(set(config["ExposedPorts"]) == {"5001/tcp", "11110/tcp"}, f"{config['ExposedPorts']}")
+    for program in ("gcc", "make"):
+        code = command(["docker", "run", "--rm", "--entrypoint", "which", one.image, program], 60,
+                   may_fail=True)[0]
+        check(code == 1, f"{program} is in the image")
+    docker("run", "--rm", "--entrypoint", "ls", one.image, "/etc/ssl/certs/ca-certificates.crt")  # for HTTPS without --cacert
+    owner = docker("run", "--rm", "--entrypoint", "stat", one.image, "-c", "%u:%g:%a",
+                   "/var/lib/lethe")
+    check(owner == "10001:10001:750", f"the data directory is {owner}")
+
+
+def refuses_to_be_open(one):
+    """a single container refuses non-loopback addresses without authentication"""
+    code, text = command(["docker", "run", "--rm", "-e", "LETHE_HTTP_LISTEN=0.0.0.0:5001", one.image],
+                     60, may_fail=True)
+    check(code != 0 and "allow_insecure" in text, f"exited with {code}: {text}")
+
+
+def runs_read_only(one):
+    """runs with a read-only root file system and without capabilities"""
+    name = f"{one.project}-alone"
+    docker("run", "-d", "--name", name, "--read-only", "--tmpfs", "/tmp", "--cap-drop", "ALL", "--security-opt",
+           "no-new-privileges", one.image)
+    retry(lambda: docker(
+        "inspect", "--format", "{{.State.Health.Status}}", name) == "healthy", 90, "it is healthy")
+    check("seq 1," in docker("exec", name, "lethectl", "send", "2/room", "hello"), "it does not accept a message")
+    changed = docker("diff", name)
+    check(changed == "", f"it changed its root file system: {changed}")
+    docker("stop", "-t", "20", name)
+    code = docker("inspect", "--format", "{{.State.ExitCode}}", name)
+    check(code == "0", f"it exited with {code}: {docker('logs', name)}")
+    docker("rm", "-v", name)
+
+
+def starts_in_any_order(one):
+    """started as 3, 1, 2: the cluster is created only when all three nodes are connected"""
+    one.compose("up", "-d", "--no-build", "node3")
+    retry(lambda: one.call(3, "GET", "/livez", seconds=3)[0] == 200, 30, "node 3 is alive")
+    status, reply = one.call(3, "GET", "/readyz")
+    check(status == 503, f"node 3 is ready without a majority: {status} {reply}")
+    status, reply = one.call(3, "POST", one.path("room/0", "/messages"), {"payload": "hi"})
+    check(status == 503, f"node 3 accepted a message without a majority: {status} {reply}")
+    retry(lambda: one.health(3) == "healthy", 90, "node 3 is healthy")
+    one.compose("up", "-d", "--no-build", "node1")
+    retry(lambda: one.call(1, "GET", "/livez", seconds=3)[0] == 200, 30, "node 1 is alive")
+    time.sleep(5)
+    for node in (3, 1):  # two empty nodes of three do not create a cluster
+        status, reply = one.call(node, "GET", "/readyz")
+        check(status == 503, f"node {node} serves before all founders have met: {status} {reply}")
+    one.compose("up", "-d", "--no-build", "node2")
+    one.wait_ready(NODES)
+
+
+def all_become_healthy(one):
+    """all containers are healthy, and only loopback ports are published"""
+    for node in NODES:
+        retry(lambda n=node: one.health(n) == "healthy", 90, f"node {node} is healthy")
+        published = json.loads(one.inspect(node, "{{json .NetworkSettings.Ports}}"))
+        check(not published.get("11110/tcp"), f"the peers' port is published: {published}")
+        check({p["HostIp"] for p in published["5001/tcp"]} == {"127.0.0.1"}, f"{published}")
+
+
+def any_node_answers(one):
+    """writes and linearizable reads through each node"""
+    one.send_round(NODES, 0, 30)
+    for node in NODES:
+        one.check_view(node, "linearizable")
+    one.check_equal()
+    return f"{sum(len(s) for s in one.sent.values())} messages"
+
+
+def deletes_reach_all(one):
+    """messages deleted through any node are deleted on all nodes"""
+    for number, channel in enumerate(CHANNELS):
+        start = 1 + number
+        one.delete(NODES[number % 3], channel, start, start + 4)
+    one.check_equal()
+    status, reply = one.call(2, "GET", one.path(CHANNELS[0], "/messages/3"))
+    check(status == 410, f"a deleted message reads as {status} {reply}")
+
+
+def survives_a_kill(one):
+    """docker kill: the others continue, and the node catches up after its return, also with deletes"""
+    docker("kill", one.container(2))
+    one.send_round((1, 3), 30, 8)
+    one.delete(3, CHANNELS[1], 20, 33)
+    check(one.health(1) == "healthy" and one.inspect(2, "{{.State.Running}}") == "false",
+          "node 1 is not healthy, or node 2 runs")
+    docker("start", one.container(2))
+    one.wait_ready(NODES)
+    one.check_equal()
+
+
+def comes_back_by_itself(one):
+    """kill -9: the restart policy restarts the container"""
+    before = one.inspect(3, "{{.State.Pid}}")
+    os.kill(int(before), signal.SIGKILL)
+    one.send_round((1, 2), 38, 4)
+    retry(lambda: one.inspect(3, "{{.State.Pid}}") not in (before, "0"), 30, "node 3 runs again")
+    one.wait_ready(NODES)
+    one.check_equal()
+
+
+def survives_a_partition(one):
+    """disconnected from the others, a node refuses writes and reads; then it catches up"""
+    network, container = one.peers_network(), one.container(1)
+    docker("network", "disconnect", network, container)
+    one.send_round((2, 3), 42, 8)
+    one.delete(2, CHANNELS[2], 30, 45)
+
+    def cut_off():
+        return one.call(1, "GET", "/readyz", seconds=3)[0] == 503
+
+    retry(cut_off, 30, "node 1 knows that it is alone")
+    status, reply = one.call(1, "POST", one.path(CHANNELS[0], "/messages"), {"payload": "hi"})
+    check(status == 503, f"a minority accepted a message: {status} {reply}")
+    status, reply = one.call(1, "GET", one.path(CHANNELS[2], "/messages"))
+    check(status == 503, f"a minority served a linearizable read: {status} {reply}")
+    status, reply = one.call(1, "GET", one.path(CHANNELS[2], "/messages?consistency=local"))
+    check(status == 503, f"a node that has missed a delete served a local read: {status} {reply}")
+    check(one.health(1) == "healthy", "/livez must not depend on a majority")
+    docker("network", "connect", "--alias", "peer1", network, container)
+    one.wait_ready(NODES)
+    one.check_equal()
+
+
+def restarts_as_a_whole(one):
+    """compose stop stops all nodes in time, and start restores all data"""
+    started = time.monotonic()
+    one.compose("stop")
+    spent = time.monotonic() - started
+    for node in NODES:
+        code = one.inspect(node, "{{.State.ExitCode}}")
+        check(code == "0", f"node {node} exited with {code}")
+    check(spent < 20, f"stopping took {spent:.0f} s")
+    one.compose("start")
+    one.wait_ready(NODES)
+    one.check_equal()
+    one.send_round(NODES, 50, 2)
+    one.check_equal()
+    return f"stopped in {spent:.1f} s"
+
+
+def lethectl_works_inside(one):
+    """lethectl in a container reaches all nodes"""
+    text = one.compose("exec", "-T", "node1", "lethectl", "status")
+    check("3: 3 ready" in text, text)
+
+
+def saves_and_restores(one):
+    """the commands of README.md restore a full backup, without what a differential one knows as deleted"""
+    with tempfile.TemporaryDirectory() as first, tempfile.TemporaryDirectory() as later:
+        one.follow_readme("Backups", SAVED=first)
+        one.delete(1, CHANNELS[3], 20, 22)
+        one.follow_readme("Backups", SAVED=later)
+        shutil.copy(os.path.join(later, "differential"), first)
+        one.follow_readme("Restore", SAVED=first)
+    one.wait_ready(NODES)
+    one.check_equal()
+
+
+def saves_over_tls(one):
+    """from another container, over TLS, into the root of a volume; a server that the client does not trust leaves no file"""
+    name = f"{one.project}-alone"
+    with tempfile.TemporaryDirectory() as folder:
+        os.chmod(folder, 0o777)
+        command(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "1", "-subj", "/CN=localhost", "-addext",
+                 "subjectAltName=DNS:localhost", "-keyout", f"{folder}/key.pem", "-out", f"{folder}/cert.pem"])
+        os.chmod(f"{folder}/key.pem", 0o644)
+        docker("run", "-d", "--name", name, "-v", f"{folder}:/shared:ro", "-e", "LETHE_HTTP_TLS_CERTIFICATE=/shared/cert.pem",
+               "-e", "LETHE_HTTP_TLS_KEY=/shared/key.pem", one.image)
+        client = ["docker", "run", "--rm", "--network", f"container:{name}", "-v", f"{folder}:/shared", "-e",
+                  "LETHE_SERVER=https://localhost:5001", "--entrypoint", "lethectl", one.image]
+        trusting = [*client, "--cacert", "/shared/cert.pem"]
+        for _ in range(8):  # many records of TLS
+            retry(lambda: command([*trusting, "send", "2/room", os.urandom(50000).hex()]), 90, "it accepts a message")
+        code, text = command([*client, "backup", "--file", "/shared/backup"], may_fail=True)
+        check(code != 0 and "certificate" in text and len(os.listdir(folder)) == 2, f"{code} {text} {os.listdir(folder)}")
+        command([*trusting, "backup", "--file", "/shared/backup"])
+        docker("rm", "-f", "-v", name)
+        docker("run", "--rm", "-v", f"{folder}:/shared:ro", one.image, "restore", "--from", "/shared/backup", "--data-dir",
+               "/var/lib/lethe", "--yes", seconds=120)
+
+
+def replaces_a_lost_volume(one):
+    """under load: after a lost volume, `up -d` is all that is needed"""
+    with Load(one) as work:
+        old_id, others = id_of(one, 2), [one.container(node) for node in (1, 3)]
+        docker("kill", one.container(2))
+        one.copy_volume("data2", "old")
+        one.remove_volume(2)
+        work.wait_for_writes()
+        one.follow_readme("A lost volume")
+        one.wait_ready([2])
+        check_replaced(one, 2, old_id)
+        check([one.container(node) for node in (1, 3)] == others, "the other nodes were recreated")
+    one.check_equal()
+    return work.note
+
+
+def refuses_an_old_volume(one):
+    """under load: the lost volume returns, with messages that were deleted since, and serves none of them"""
+    with Load(one) as work:
+        old_id = id_of(one, 2)
+        one.delete(1, CHANNELS[4], 15, 25)
+        docker("kill", one.container(2))
+        one.copy_volume("old", "data2")
+        docker("start", one.container(2))
+        wait_refusal(one, 2, "removed")
+        status, reply = one.call(2, "GET", one.path(CHANNELS[4], "/messages?after_seq=0&consistency=local"))
+        check(status == 503, f"the old volume is read: {status} {reply}")
+        work.wait_for_writes()
+        one.remove_volume(2)
+        one.follow_readme("A lost volume")
+        one.wait_ready([2])
+        check_replaced(one, 2, old_id)
+    one.check_equal()
+    return work.note
+
+
+def waits_after_two_lost_volumes(one):
+    """under load: the nodes wait and say why; the commands of README.md bring the cluster back"""
+    with Load(one) as work:
+        work.pause()
+        one.remove_volume(2)
+        one.remove_volume(3)
+        work.resume()
+        one.follow_readme("A lost volume")
+        check_waiting(one)
+        one.follow_readme("Two lost volumes")
+        one.wait_ready(NODES)
+    one.send_round(NODES, 60, 3)
+    one.check_equal()
+    return work.note
+
+
+def survives_new_containers(one):
+    """an upgrade under load that waits only for /readyz: new containers with the old volumes, one by one"""
+    with Load(one) as work:
+        before = {one.container(node) for node in NODES}
+        one.follow_readme("Upgrade")
+        one.wait_ready(NODES)
+        check(not before & {one.container(node) for node in NODES}, "a container was not replaced")
+    one.check_equal()
+    return work.note
+
+
+def ask_prometheus(one, path):
+    return ask(one.prometheus_port, "GET", "/api/v1/" + path, expect=200).json["data"]
+
+
+def is_watched(one):
+    """the profile `watch`: Prometheus scrapes three nodes and loads the alerts; Grafana, if its image exists"""
+    one.compose("--profile", "watch", "up", "-d", "--build", "prometheus", seconds=900)
+
+    def all_up():
+        found = ask_prometheus(one, "query?query=" + urllib.parse.quote('up{job="lethe"}==1'))["result"]
+        check(len(found) == 3, f"up: {found}")
+        return True
+
+    retry(all_up, 60, "Prometheus has scraped three nodes")
+    leaders = ask_prometheus(one, "query?query=" + urllib.parse.quote("sum(lethe_slots_led)"))["result"]
+    check(leaders and leaders[0]["value"][1] == str(SLOTS), f"slots that are led: {leaders}")
+    rules = [rule["name"] for group in ask_prometheus(one, "rules")["groups"] for rule in group["rules"]]
+    check("LetheNoLeader" in rules and "LetheQuorumAtRisk" in rules, f"rules: {rules}")
+    note = f"{len(rules)} rules"
+    grafana = os.environ.get("GRAFANA_IMAGE", "grafana/grafana:9.5.21")
+    if not docker("images", "-q", grafana):
+        return f"{note}; Grafana not tried: no image {grafana}"
+    one.compose("--profile", "watch", "up", "-d", "--no-build", "grafana")
+    retry(lambda: ask(one.grafana_port, "GET", "/api/dashboards/uid/lethe", expect=200).json, 60, "Grafana has the dashboard")
+    return f"{note}; Grafana has the dashboard"
+
+
+TESTS = [image_is_sane, runs_read_only, refuses_to_be_open, starts_in_any_order, all_become_healthy,
+         any_node_answers, deletes_reach_all, survives_a_kill, comes_back_by_itself,
+         survives_a_partition, restarts_as_a_whole, survives_new_containers, lethectl_works_inside, saves_over_tls,
+         is_watched, replaces_a_lost_volume, refuses_an_old_volume, waits_after_two_lost_volumes, saves_and_restores]
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("--base", default=os.environ.get("BASE", "lethe-base:trixie"))
+    parser.add_argument("--project", default="lethe-docker-test")
+    parser.add_argument("--remove-image", action="store_true",
+                        help="as a rule it stays: its layers make the next run fast")
+    parser.add_argument("--image", help="test this image instead of building one")
+    parser.add_argument("--only", choices=("compose", "pods"))
+    options = parser.parse_args()
+    first = [] if options.image else [image_builds]
+    options.image = options.image or "lethe:" + options.project.removeprefix("lethe-")
+    tests = first + (TESTS if options.only != "pods" else [])
+    code = run_in_turn(tests, options, Set) if tests else 0
+    if code == 0 and options.only != "compose":
+        code = run_in_turn(pods.TESTS, options, lambda _: pods.Pods(options.project + "-pods", options.image))
+    if options.remove_image and shutil.which("docker"):
+        docker("rmi", options.image, may_fail=True)
+    return code
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,153 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The machines of the guides for operators, as containers with systemd and sshd, and a reader who types their commands."""
+import concurrent.futures
+import contextlib
+import os
+import re
+import select
+import shutil
+import subprocess
+import tempfile
+import time
+
+from tests.lib import BUILD, ROOT, Failure, check, retry
+from tests.system.docker.engine import command, docker
+from .run import RIGHTS, SYSTEMD_IMAGE, find_package, need_systemd
+
+IMAGE = "lethe-guides:latest"
+YOURS = "workstation"
+YOU = "alice"
+# Has what the guides assume, and nothing more. The dependencies of the package are downloaded, but not installed.
+DOCKERFILE = f"""FROM {SYSTEMD_IMAGE}
+RUN apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -y install --no-install-recommends openssh-server \
+    && useradd --create-home --shell /bin/bash {YOU} \
+    && su {YOU} -c 'ssh-keygen -q -t ed25519 -N "" -f ~/.ssh/id_ed25519' \
+    && install -D -m 600 ~{YOU}/.ssh/id_ed25519.pub ~/.ssh/authorized_keys \
+    && echo "*.example.org $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >/etc/ssh/ssh_known_hosts \
+    && rm -f /etc/apt/apt.conf.d/docker-clean
+COPY *.deb /srv/
+RUN apt-get -q update && apt-get -q -y install --download-only /srv/*.deb
+"""
+QUESTION = re.compile(r"\[y/n\] $", re.I)
+SECONDS = 600
+
+
+def blocks_of(page, language):
+    with open(os.path.join(ROOT, "docs", "guides", page), encoding="utf-8") as file:
+        return re.findall(rf"^```{language}\n(.*?)^```", file.read(), re.M | re.S)
+
+
+def in_terminal(words):
+    """Runs a program at a terminal, and answers its questions with yes. Returns (exit code, output)."""
+    master, slave = os.openpty()
+    output, deadline = "", time.monotonic() + SECONDS
+    with subprocess.Popen(words, stdin=slave, stdout=slave, stderr=slave) as process, open(master, "r+b", 0) as terminal:
+        os.close(slave)
+        with contextlib.suppress(OSError):  # EIO at the end of the program
+            while select.select([terminal], [], [], max(0, deadline - time.monotonic()))[0]:
+                output += terminal.read(65536).decode(errors="replace")
+                if QUESTION.search(output[-20:]):
+                    terminal.write(b"y\n")
+            process.kill()
+            output += f"\nno end after {SECONDS} s"
+    return process.returncode, output.replace("\r\n", "\n")
+
+
+class Machines:
+    """Your machine and the nodes. /var/lib/lethe of a node is a volume of its own."""
+
+    def __init__(self, options):
+        need_systemd(options.base)
+        self.project, self.nodes = options.project, []
+        with open(os.path.join(ROOT, "VERSION"), encoding="utf-8") as file:
+            self.version = file.read().strip()
+        self.sent = 0
+        self.messages = []  # acknowledged, and not deleted
+        with tempfile.TemporaryDirectory() as folder:
+            shutil.copy(os.path.join(BUILD, "deb", find_package(self.version)), folder)
+            with open(os.path.join(folder, "Dockerfile"), "w", encoding="utf-8") as file:
+                file.write(DOCKERFILE)
+            command(["docker", "build", "-q", "-t", IMAGE, folder], SECONDS, DOCKER_BUILDKIT="0")
+
+    def start(self, *hosts):
+        if YOURS in hosts:
+            docker("network", "create", self.project)
+        self.nodes += [host for host in hosts if host != YOURS]
+        for host in hosts:
+            docker("run", "-d", "--name", f"{self.project}-{host}", "--label", f"lethe.project={self.project}", *RIGHTS,
+                   "--hostname", host, "--network", self.project, "--network-alias", f"{host}.example.org",
+                   "-v", "/var/lib/lethe", IMAGE)
+        for host in hosts:
+            retry(lambda: self.sh(host, "systemctl is-active ssh"), 120, f"{host} has started")
+            self.empty_volume(host)
+            self.put_package(host, self.version)
+
+    def down(self):
+        for container in docker("ps", "-aq", "--filter", f"label=lethe.project={self.project}").split():
+            docker("rm", "-f", "-v", container)
+        docker("network", "rm", self.project, may_fail=True)
+
+    def logs(self):
+        return "\n".join(f"--- {node}\n{self.sh(node, 'journalctl --no-pager -o cat -n 15 -u lethed', may_fail=True)}"
+                         for node in self.nodes)
+
+    def sh(self, host, script, may_fail=False):
+        """Runs commands of the test, as root."""
+        return docker("exec", f"{self.project}-{host}", "sh", "-ec", script, seconds=SECONDS, may_fail=may_fail)
+
+    def as_you(self, script, may_fail=False):
+        """Runs commands of the test on your machine, in the folder of the installation."""
+        return docker("exec", "-u", YOU, f"{self.project}-{YOURS}", "sh", "-ec", f"cd ~/orders; . ./lethe.env; {script}",
+                      seconds=SECONDS, may_fail=may_fail)
+
+    def put_package(self, host, version):
+        self.sh(host, "rm -f /srv/*.deb")
+        docker("cp", os.path.join(BUILD, "deb", find_package(version)), f"{self.project}-{host}:/srv")
+
+    def empty_volume(self, host):
+        """Makes the volume like a new ext4 file system."""
+        self.sh(host, "cd /var/lib/lethe; find . -mindepth 1 -delete; mkdir -m 700 lost+found; chown 0:0 .; chmod 755 .")
+
+    def places_of(self, block, user):
+        """Returns the hosts and the user that the first line of a block names. `user` chooses from "root or lethe"."""
+        place = re.match(r"# on (.+?)(?:, as (root|root or lethe))?\n", block)
+        check(place, f"this block does not say where it runs:\n{block}")
+        named = {"your machine": [YOURS], "each node": self.nodes}
+        hosts = [host for name in re.split(" and (?:on )?", place[1]) for host in named.get(name, [name])]
+        return hosts, {None: YOU, "root": "root", "root or lethe": user}[place[2]]
+
+    def type_in(self, host, user, block):
+        """Runs a block unchanged. The shell of a user keeps its folder and its environment until the guide ends."""
+        state = f"/run/lock/shell-{user}"
+        script = (f"if [ -e {state} ]; then . {state}; else cd {'~' if user == YOU else '/srv'}; fi\n"
+                  f"set -e\n{self.stop_at_failure(block)}"
+                  f'{{ export -p; echo "cd $PWD"; }} >{state}')
+        code, output = in_terminal(["docker", "exec", "-it", "-u", user, f"{self.project}-{host}", "bash", "-lc", script])
+        if code != 0 or re.search(r"^(lethe\w+: )?warning|unencrypted", output, re.I | re.M):
+            raise Failure(f"{user}@{host}: exit code {code}, or a warning:\n{block}output:\n{output[-3000:]}")
+        return output
+
+    @staticmethod
+    def stop_at_failure(block):
+        """`set -e` ignores a failure before &&, so a line with && is followed by a check."""
+        return re.sub(r"(?m)^.* && .*\n", lambda line: line[0] + "[ $? = 0 ]\n", block)
+
+    @contextlib.contextmanager
+    def guide(self, page, user="root"):
+        """Yields a function that runs the next block of a guide, and returns its output. Runs the other blocks at the end."""
+        blocks = blocks_of(page, "sh")
+        for host in [YOURS, *self.nodes]:
+            self.sh(host, "rm -f /run/lock/shell-*")
+
+        def step():
+            block = blocks.pop(0)
+            hosts, who = self.places_of(block, user)
+            with concurrent.futures.ThreadPoolExecutor(len(hosts) if block.count("apt-get") else 1) as pool:
+                return "".join(pool.map(lambda host: self.type_in(host, who, block), hosts))
+        yield step
+        while blocks:
+            step()
+
+    def follow(self, page, user="root"):
+        with self.guide(page, user):
+            pass

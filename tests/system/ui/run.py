@@ -1,0 +1,484 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests the status page in a browser (headless Chromium, controlled over WebDriver) with three nodes.
+
+The arguments select tests by a part of their name. With SHOTS=FOLDER, screenshots are saved there. Without the browser
+the tests are skipped."""
+import base64
+import contextlib
+import glob
+import json
+import os
+import shutil
+import sys
+import tempfile
+import urllib.parse
+
+from tests.lib import STEADY, Runner, Skip, TemporaryCluster, ask, background, check, free_port, retry, wait_until
+
+SHOTS = os.environ.get("SHOTS", "")
+
+
+class Browser:
+    """A WebDriver session, until the stack ends. text returns what a reader sees."""
+
+    def __init__(self, stack, width=1280, height=900, dark=False):
+        self.port, folder = free_port(), stack.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True))
+        stack.enter_context(background(["chromedriver", f"--port={self.port}"]))
+        flags = ["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
+                 "--no-first-run", "--disable-background-networking", "--hide-scrollbars",
+                 f"--user-data-dir={folder}", f"--window-size={width},{height}"]
+        if dark:
+            flags.append("--force-dark-mode")
+        retry(lambda: self.ask("GET", "/status")["ready"], 60, "chromedriver")
+        made = self.ask("POST", "/session", {"capabilities": {"alwaysMatch": {
+            "browserName": "chrome", "goog:loggingPrefs": {"browser": "ALL"},
+            "goog:chromeOptions": {"binary": shutil.which("chromium"), "args": flags}}}})
+        self.session = f"/session/{made['sessionId']}"
+        stack.callback(self.call, "DELETE", "")
+        self.resize(width, height)
+        if dark:
+            self.call("POST", "/goog/cdp/execute", {
+                "cmd": "Emulation.setEmulatedMedia",
+                "params": {"features": [{"name": "prefers-color-scheme", "value": "dark"}]}})
+
+    def ask(self, method, path, body=None):
+        reply = ask(self.port, method, path, body, timeout=60)
+        check(reply.status == 200, f"WebDriver {path}:", reply.body[:400])
+        return reply.json["value"]
+
+    def call(self, method, path, body=None):
+        return self.ask(method, self.session + path, body)
+
+    def go(self, node, path):
+        self.call("POST", "/url", {"url": f"http://{node.address}{path}"})
+
+    def run(self, script, *args):
+        return self.call("POST", "/execute/sync", {"script": script, "args": list(args)})
+
+    def text(self, selector):
+        return self.run("const n = document.querySelector(arguments[0]); return n ? n.innerText : ''", selector)
+
+    def act(self, selector, action, body):
+        """The page may replace the element between the two calls. Then nothing was done."""
+        def done():
+            found, = self.call("POST", "/element", {"using": "css selector", "value": selector}).values()
+            reply = ask(self.port, "POST", f"{self.session}/element/{found}/{action}", body, timeout=60)
+            return b"stale element reference" not in reply.body and reply.expect(200)
+        wait_until(done, 60, f"{action} at {selector}")
+
+    def click(self, selector):
+        self.act(selector, "click", {})
+
+    def type(self, selector, text):
+        self.act(selector, "value", {"text": text})
+
+    def keys(self, text):
+        actions = []
+        for key in text:
+            actions += [{"type": "keyDown", "value": key}, {"type": "keyUp", "value": key}]
+        self.call("POST", "/actions", {"actions": [{"type": "key", "id": "keys", "actions": actions}]})
+
+    def resize(self, width, height):
+        self.call("POST", "/goog/cdp/execute", {
+            "cmd": "Emulation.setDeviceMetricsOverride",
+            "params": {"width": width, "height": height, "deviceScaleFactor": 1,
+                       "mobile": width < 600}})
+
+    def set_zone(self, name):
+        self.call("POST", "/goog/cdp/execute",
+                  {"cmd": "Emulation.setTimezoneOverride", "params": {"timezoneId": name}})
+
+    def complaints(self):
+        """Errors that the browser reported: of scripts, of the content policy, of loading."""
+        return [entry["message"] for entry in self.call("POST", "/se/log", {"type": "browser"})
+                if entry["level"] == "SEVERE"]
+
+    def shot(self, name):
+        if SHOTS:
+            os.makedirs(SHOTS, exist_ok=True)
+            with open(os.path.join(SHOTS, name + ".png"), "wb") as file:
+                file.write(base64.b64decode(self.call("GET", "/screenshot")))
+
+
+@contextlib.contextmanager
+def nodes_and_browser():
+    for program in ("chromium", "chromedriver"):
+        if shutil.which(program) is None:
+            raise Skip(f"no {program}: scripts/install-deps ui")
+    with TemporaryCluster(*STEADY) as nodes, contextlib.ExitStack() as stack:
+        for name, number in (("room-1", 300), ("room-2", 40), ("a/b c\u00e9", 5)):
+            call(nodes, "POST", f"/v1/channels/2/{urllib.parse.quote(name, safe='')}/messages:batch", {"messages": [
+                {"payload": f"hello {i} <b>&amp;</b>", "from_uid": "ann"}
+                for i in range(1, number + 1)]})
+        call(nodes, "POST", "/v1/channels/2/room-1/deletes",
+             {"start_seq": 100, "end_seq": 200, "reason": "gdpr-4711", "operator": "alice"})
+        call(nodes, "POST", "/v1/channels/2/room-2/deletes", {"seqs": [7, 9], "operator": "bob"})
+        yield nodes, Browser(stack)
+
+
+def call(nodes, method, path, body=None):
+    """A request to node 1 that must succeed."""
+    reply = nodes.node(1).ask(method, path, body, timeout=20)
+    check(reply.status < 300, reply)
+    return reply.json
+
+
+def soon(browser, what, script, *args):
+    """Waits until the script returns a true value."""
+    return retry(lambda: browser.run(script, *args), 60, what)
+
+
+def shows(browser, selector, *texts):
+    """Waits until the element has all these texts at once."""
+    def has_all():
+        shown = browser.text(selector)
+        check(all(text in shown for text in texts), shown)
+        return True
+    retry(has_all, 60, f"{selector} shows {texts}")
+
+
+def kill_third(nodes):
+    """Waits for other leaders, because a command that is sent to the killed node gets 504."""
+    nodes.node(3).kill()
+    retry(lambda: all(s["leader"] in (1, 2) for s in call(nodes, "GET", "/v1/slots")["slots"]), 60, "other leaders")
+
+
+HAS = "return document.querySelector(arguments[0]).innerText.includes(arguments[1])"
+
+
+def test_overview(nodes, browser):
+    """Nodes, metrics and small charts appear without a reload."""
+    browser.go(nodes.node(1), "/")
+    soon(browser, "healthy", HAS, "#health", "healthy")
+    soon(browser, "three nodes up", "return document.querySelectorAll('#nodes .card.ok').length === 3")
+    shows(browser, "#facts", "64 of 64", "3 of 3")
+    shows(browser, "#facts", "3 of 3\ncopies up in every slot", "never\nbacked up")
+    identity = nodes.node(2).ask("GET", "/v1/cluster").json["identity"]
+    nodes.node(2).ask("GET", f"/v1/admin/snapshot?saved={identity}", expect=204)
+    soon(browser, "the age of the backup", HAS, "#facts", "since the last backup")
+    shows(browser, "#totals", "242\nmessages", "KiB\nsize", " UTC\noldest unpurged delete")
+    check(browser.text(".brand").strip() == "Lethe", browser.text(".brand"))
+    shows(browser, "#replicas", "All replicas are up to date")
+    soon(browser, "free disk space, errors and durations", """
+        const facts = document.querySelector('#service').innerText;
+        return ['free disk space of', 'errors in', 'for 99 % of them'].every((text) => facts.includes(text))""")
+    soon(browser, "charts", "return document.querySelectorAll('svg.spark').length === 6")
+    browser.shot("overview")
+
+
+def test_slots(nodes, browser):
+    """The grid shows every slot. Enter on a slot shows all of its replicas, at any node."""
+    browser.go(nodes.node(1), "/ui/#slots")
+    soon(browser, "64 tiles", "return document.querySelectorAll('.tile.ok').length === 64")
+    browser.run("document.querySelector('.tile').focus()")
+    browser.keys("\ue014\ue014\ue007")  # right, right, Enter
+    soon(browser, "slot 2", HAS, "#slot-detail", "Slot 2")
+    soon(browser, "three replicas", "return document.querySelectorAll('#slot-detail tbody tr').length === 3")
+    check(browser.run("return document.activeElement.dataset.key") == "slot-2", "the selection is lost")
+    browser.shot("slots")
+
+
+def test_addresses(nodes, browser):
+    """What is shown has an address that can be opened elsewhere."""
+    for address, place, text in (("slots/5", "#slot-detail", "Slot 5"), ("nodes/2", "#node", "Node 2"),
+                                 ("channels/2/a%2Fb%20c%C3%A9", "#channel", "a/b c\u00e9"),
+                                 ("channels/2/room-1/from/95", "#channel", "#95"), ("%zz", "#view-overview", "Nodes"),
+                                 ("channels/..%2Fadmin/config", "#channel", "cannot show"),
+                                 ("channels/2/%2E%2E", "#channel", "cannot show")):
+        browser.call("POST", "/url", {"url": "about:blank"})
+        browser.go(nodes.node(2), "/#" + address)
+        soon(browser, address, HAS, place, text)
+
+
+def test_times(nodes, browser):
+    """Times are in UTC, wherever the browser is."""
+    browser.go(nodes.node(1), "/")
+    for zone in ("Pacific/Kiritimati", "Pacific/Pago_Pago"):  # UTC+14, UTC-11
+        browser.set_zone(zone)
+        shown = browser.run("return [time(Date.UTC(2026, 0, 31, 2)), time(Date.UTC(2026, 0, 31, 23))]")
+        check(shown == ["2026-01-31 02:00:00", "2026-01-31 23:00:00"], f"{zone}: {shown}")
+    browser.set_zone("")
+
+
+def test_gaps(nodes, browser):
+    """Seqs that a restore skipped are not called deleted."""
+    browser.go(nodes.node(1), "/")
+    shown = browser.run("""
+        const message = (seq) => ({message_seq: seq, timestamp: 1, payload: "x", payload_encoding: "utf8"});
+        const page = {messages: [message(2), message(1000003)], deleted: [{start_seq: 3, end_seq: 4}],
+                      last_seq: 1000005};
+        return pageItems(page, true).map((item) => item.className + " " + item.innerText.split("\\n")[0])""")
+    check(shown[1:3] == ["hole deleted #3 to #4 are deleted", "hole skipped #5 to #1000002 are skipped"] and
+          shown[4:] == ["hole skipped #1000004 to #1000005 are skipped"], str(shown))
+
+
+def test_strip(nodes, browser):
+    """A million skipped seqs hide neither the messages nor the deletes of a channel."""
+    browser.go(nodes.node(1), "/")
+    shown = browser.run("""
+        const info = {last_seq: 1000120, deleted_count: 3, skipped: [{start_seq: 101, end_seq: 1000100}]};
+        const page = {messages: [{message_seq: 1000101}, {message_seq: 1000120}]};
+        const ranges = [{start_seq: 50, end_seq: 50}, {start_seq: 1000119, end_seq: 1000120}];
+        return [...strip(info, ranges, page).children].map((part) =>
+          [part.getAttribute("class"), ...["x", "width"].map((name) => Math.round(part.getAttribute(name)))])""")
+    check(shown == [["skipped", 800, 40], ["gone", 392, 8], ["gone", 984, 16], ["window", 840, 160]], str(shown))
+
+
+def test_growth(nodes, browser):
+    """While a slot lacks replicas, no part of the page calls it healthy."""
+    browser.go(nodes.node(1), "/")
+    # In one script, so that no reply of the node replaces the state meanwhile.
+    health, replicas, facts, tiles, silent = soon(browser, "healthy", """
+        const text = (id) => document.getElementById(id).innerText;
+        if (!text("health").includes("healthy") || !text("facts").includes("192 of 192")) return null;
+        state.cluster.slots.degraded = 2;
+        for (const slot of state.slots.slice(0, 2)) {
+          slot.degraded = true;
+          slot.replicas = slot.replicas.slice(0, 1);
+        }
+        drawHealth(); drawOverview(); drawSlots();
+        const shown = [...["health", "replicas", "facts"].map(text), document.querySelectorAll(".tile.warn").length];
+        state.cluster.slots.degraded = 0;
+        for (const slot of state.slots) slot.degraded = false;
+        state.slots[5].replicas[1].state = "down";  // its node is up, or being drained
+        drawOverview();
+        return [...shown, text("replicas")];""")
+    check(health == "2 slots degraded" and "2 slots with a missing replica: 0, 1" in replicas and
+          "188 of 192" in facts, health, replicas, facts)
+    check(tiles == 2, f"{tiles} tiles show it")
+    check("does not answer the leaders of 1 slot" in silent, silent)
+
+
+def test_rules(nodes, browser):
+    """The channels view lists the retention rules."""
+    call(nodes, "PUT", "/v1/retention/support", {"channel_prefix": "support-", "max_idle": "90d"})
+    browser.go(nodes.node(1), "/ui/#channels")
+    soon(browser, "the rule", HAS, "#rules", "90d")
+    call(nodes, "DELETE", "/v1/retention/support")
+
+
+def test_holds(nodes, browser):
+    """The channels view lists the legal holds, and a channel says that it is held."""
+    call(nodes, "PUT", "/v1/admin/holds/case-7", {"channel_id": "evidence", "reason": "<b>Smith</b> against Acme"})
+    browser.go(nodes.node(1), "/ui/#channels/2/evidence")
+    soon(browser, "the hold", HAS, "#holds", "<b>Smith</b> against Acme")
+    soon(browser, "the hold of the channel", HAS, "#channel", "Legal hold case-7")
+    call(nodes, "DELETE", "/v1/admin/holds/case-7?reason=settled")
+
+
+STEPS_DONE = "return [...document.querySelectorAll(arguments[0] + ' .steps')].map((s) => s.querySelectorAll('.done').length)"
+
+
+def has_steps(browser, place, *wanted):
+    """Waits until the first rows have these numbers of finished steps."""
+    wait_until(lambda: browser.run(STEPS_DONE, place)[:len(wanted)] == list(wanted), 60, f"steps {wanted} in {place}")
+
+
+def downloaded(browser, place):
+    """Clicks the first button for a certificate, and returns the content of the saved file."""
+    with tempfile.TemporaryDirectory() as folder:
+        browser.call("POST", "/goog/cdp/execute",
+                     {"cmd": "Browser.setDownloadBehavior", "params": {"behavior": "allow", "downloadPath": folder}})
+        browser.click(place + " button")
+        path, = retry(lambda: glob.glob(folder + "/certificate-*.json"), 60, "the download")
+        with open(path, "rb") as file:
+            return json.load(file)
+
+
+def test_deletes(nodes, browser):
+    """A delete goes from applied over purged to confirmed without a reload, and names what it waits for."""
+    call(nodes, "PUT", "/v1/consumers/search", {"channel_type": 2, "channel_prefix": "room-"})
+    erased = call(nodes, "POST", "/v1/channels/2/room-2/deletes", {"seqs": [1], "erase": True})["delete_id"]
+    browser.go(nodes.node(1), "/ui/#deletes")
+    has_steps(browser, "#deletes", 2)
+    shows(browser, "#deletes", "1 message, seq 1", "consumer search", "nodes 1, 2, 3 (")
+    shows(browser, "#consumers", "pending for")
+    check(erased in json.dumps(downloaded(browser, "#deletes")), "the certificate of another delete")
+    call(nodes, "DELETE", "/v1/consumers/search")
+    has_steps(browser, "#deletes", 3)
+    kill_third(nodes)
+    call(nodes, "POST", "/v1/channels/2/room-1/deletes", {"start_seq": 1, "end_seq": 10, "operator": "eve"})
+    shows(browser, "#deletes tbody tr", "eve", "node 3 (node down)")
+    check(browser.text("#deletes tbody tr .next") == "applied" and "Download" not in browser.text("#deletes tbody tr"))
+    shows(browser, "#deletes-note", "still have 111 deleted messages")
+    browser.shot("deletes")
+    soon(browser, "the health label shows it", HAS, "#health", "1 node down")
+    browser.run("location.hash = '#slots'")
+    soon(browser, "the tiles show it", "return document.querySelectorAll('.tile.warn').length > 60")
+    browser.shot("slots-one-down")
+    browser.run("location.hash = '#overview'")
+    soon(browser, "the overview counts what is down", HAS, "#replicas", "Node 3 is down: its 64 replicas")
+    shows(browser, "#facts", "2 of 3", "128 of 192", "copies up in the weakest slot")
+    browser.run("location.hash = '#deletes'")
+    nodes.node(3).start().wait_ready()
+    wait_until(lambda: browser.text("#deletes tbody tr .next") == "purged", 60, "applied on all nodes")
+
+
+def test_channels(nodes, browser):
+    """Search, open a channel, turn pages. Deleted ranges are shown, and text from users is not interpreted
+    as markup."""
+    browser.go(nodes.node(1), "/ui/#channels")
+    soon(browser, "three channels", "return document.querySelectorAll('#channel-list li').length === 3")
+    browser.type("#prefix", "room-1")
+    browser.click("#channel-find button")
+    soon(browser, "one channel", "return document.querySelectorAll('#channel-list li').length === 1")
+    browser.click("#channel-list a")
+    soon(browser, "the newest page", HAS, "#channel", "#300")
+    check("hello 300 <b>&amp;</b>" in browser.text("#channel"), "the text is not shown unchanged")
+    check(browser.run("return document.querySelectorAll('#channel pre b').length") == 0, "markup was interpreted")
+    browser.type("#channel input", "95\n")
+    soon(browser, "the deleted range", HAS, "#channel", "#100 to #200 are deleted")
+    check(browser.run("return document.querySelectorAll('svg.strip .gone').length") >= 1, "no deleted range")
+    browser.shot("channel")
+    browser.click("[data-key='go-Newer']")
+    soon(browser, "the next page", HAS, "#channel", "#216")
+
+
+def test_audit(nodes, browser):
+    """Deletes by operator."""
+    browser.go(nodes.node(2), "/ui/#audit")
+    soon(browser, "all deletes", HAS, "#audit", "gdpr-4711")
+    browser.type("#audit-operator", "bob")
+    browser.click("#audit-find button")
+    soon(browser, "only the deletes of bob", "return document.querySelectorAll('#audit tbody tr').length === 1")
+    browser.shot("audit")
+
+
+def test_user_job(nodes, browser):
+    """A job that deletes a user's messages names the node it waits for. Its deletes are one row, without the user's name."""
+    for number in range(5):
+        call(nodes, "POST", f"/v1/channels/2/team-{number}/messages", {"payload": "hi", "from_uid": "zoe-smith"})
+    kill_third(nodes)
+    job = call(nodes, "POST", "/v1/messages:delete", {"from_uid": "zoe-smith", "reason": "forget", "operator": "carol"})["id"]
+    browser.go(nodes.node(1), "/ui/#jobs")
+    shows(browser, "#jobs", "5 messages deleted; waits for node 3 (node down)")
+    shows(browser, "#jobs", job, "running")
+    check("zoe" not in browser.run("return document.documentElement.innerHTML"), "the name is shown")
+    browser.shot("jobs")
+    nodes.node(3).start().wait_ready()
+    soon(browser, "its end", HAS, "#jobs", "done")
+    wait_until(lambda: browser.text("#jobs .done") == "applied", 60, "the first step")
+    browser.run("document.querySelector('#audit-operator').value = 'carol'; location.hash = '#audit'")
+    soon(browser, "one row", "return document.querySelectorAll('#audit tbody tr').length === 1")
+    row = browser.text("#audit tbody tr")
+    check("5 channels" in row and "5 deletes" in row and job in row and "team-" not in row, row)
+    browser.click("#audit summary")
+    soon(browser, "the channels", HAS, "#audit tbody tr", "2/team-4 1")
+    check("zoe" not in browser.run("return document.documentElement.innerHTML"), "the name is shown")
+    browser.shot("audit-job")
+    browser.run("document.querySelector('#audit-operator').value = ''")
+
+
+def test_edit(nodes, browser):
+    """An edited message has its version, and is not marked as deleted."""
+    call(nodes, "POST", "/v1/channels/2/notes/messages", {"payload": "wrong"})
+    call(nodes, "PUT", "/v1/channels/2/notes/messages/1", {"payload": "corrected", "expected_version": 1})
+    browser.go(nodes.node(1), "/ui/#channels/2/notes")
+    shows(browser, "#channel", "corrected", "version 2")
+    check(browser.run("return document.querySelectorAll('svg.strip .gone').length") == 0, "the edit is marked as deleted")
+
+
+def test_theme_and_jobs(nodes, browser):
+    """Both themes, using only the keyboard. Every view opens."""
+    browser.go(nodes.node(1), "/ui/")
+    soon(browser, "healthy", HAS, "#health", "healthy")
+    before = browser.run("return getComputedStyle(document.body).backgroundColor")
+    browser.run("document.querySelector('#theme').focus()")
+    browser.keys("\ue007")
+    after = browser.run("return getComputedStyle(document.body).backgroundColor")
+    check(before != after, f"{before} stays")
+    browser.shot("overview-other-theme")
+    for view in ("overview", "slots", "deletes", "channels", "audit", "jobs"):
+        browser.run("location.hash = arguments[0]", "#" + view)
+        soon(browser, view, "return !document.querySelector('#view-' + arguments[0]).hidden", view)
+
+
+def test_silence(_, browser):
+    """None of the tests has caused a script error or a violation of the content policy."""
+    loud = [text for text in browser.complaints() if "503" not in text and "501" not in text]
+    check(not loud, loud)
+
+
+def test_picture(_, browser):
+    """Chat data with a delete in each state. Its screenshot is docs/images/status-page.png."""
+    with TemporaryCluster(*STEADY) as nodes:
+        def delete(channel, reason, operator, **what):
+            call(nodes, "POST", f"/v1/channels/2/{channel}/messages:batch", {"messages": [{"payload": "See you at 10"}] * 400})
+            return call(nodes, "POST", f"/v1/channels/2/{channel}/deletes", {"reason": reason, "operator": operator, **what})
+        call(nodes, "PUT", "/v1/consumers/search-index", {"channel_type": 2, "channel_prefix": "support-"})
+        delete("dm-ann-ravi", "account closed", "privacy-team", start_seq=1, end_seq=312, erase=True)
+        delete("team-backend", "leaked API key", "maria", seqs=[217], erase=True)
+        delete("support-4711", "GDPR request", "privacy-team", start_seq=100, end_seq=200, erase=True)
+        delete("town-square", "spam", "moderator", start_seq=340, end_seq=358)
+        delete("support-5120", "card number", "jonas", seqs=[12, 14])
+        browser.resize(1100, 650)
+        browser.go(nodes.node(1), "/ui/#deletes")
+        has_steps(browser, "#deletes", 1, 1, 2, 3, 3)
+        shows(browser, "#consumers", "search-index")
+        browser.shot("status-page")
+
+
+def test_phone(nodes, _):
+    """On a phone, in dark mode, the page is not wider than the screen."""
+    with contextlib.ExitStack() as stack:
+        browser = Browser(stack, 390, 844, dark=True)
+        for view in ("overview", "slots", "deletes", "channels"):
+            browser.go(nodes.node(1), "/ui/#" + view)
+            soon(browser, "healthy", HAS, "#health", "healthy")
+            if view == "deletes":
+                shows(browser, "#deletes", "applied")
+            wide = browser.run("return document.documentElement.scrollWidth")
+            check(wide <= 390, f"{view} is {wide} wide")
+            browser.shot("phone-" + view)
+        check(browser.run("return matchMedia('(prefers-color-scheme: dark)').matches"), "dark mode is off")
+
+
+def test_unreachable(nodes, browser):
+    """When the node stops, the page reports it, and connects again later."""
+    browser.go(nodes.node(3), "/ui/")
+    soon(browser, "healthy", HAS, "#health", "healthy")
+    nodes.node(3).kill()
+    soon(browser, "the page reports the node as unreachable", HAS, "#health", "unreachable")
+    shows(browser, "#banner", "Node 3 does not respond", "The figures below are from")
+    soon(browser, "old figures look old", "return getComputedStyle(document.querySelector('main')).opacity < 1")
+    nodes.node(3).start().wait_ready()
+    soon(browser, "the page reports the node as healthy", HAS, "#health", "healthy")
+    soon(browser, "no banner", "return document.querySelector('#banner').hidden")
+
+
+def test_proxy(nodes, browser):
+    """Behind a proxy, the charts have the metrics of one node. A node that cannot be asked is named."""
+    browser.go(nodes.node(1), "/ui/")
+    shows(browser, "#sampled", "of node 1")
+    sampled = browser.run("""
+        const count = state.samples.length, next = (ms) => ({ ...state.samples.at(-1), at: state.samples.at(-1).at + ms });
+        remember(next(POLL_MS), "2");
+        const soon = [state.sampled, state.samples.length - count];
+        remember(next(SAMPLED_SILENT_MS + 1), "2");
+        return [...soon, state.sampled, state.samples.length]""")
+    check(sampled == ["1", 0, "2", 1], sampled)
+    kill_third(nodes)
+    shows(browser, "#alarms", "Node 3 is left out")
+    nodes.node(3).start().wait_ready()
+
+
+def test_no_leader(nodes, browser):
+    """With one node of three, the page says that no slot has a leader, and shows what the node has."""
+    browser.go(nodes.node(1), "/")
+    nodes.node(2).kill()
+    nodes.node(3).kill()
+    soon(browser, "no leaders", HAS, "#facts", "0 of 64")
+    soon(browser, "the slots are counted", HAS, "#replicas", "64 slots without a leader")
+    shows(browser, "#facts", "0 of 192")
+    browser.shot("no-leader")
+    browser.run("location.hash = '#channels/2/room-1'")
+    soon(browser, "the reason why no messages are shown", HAS, "#banner", "leader")
+
+
+TESTS = (test_overview, test_slots, test_addresses, test_times, test_gaps, test_strip, test_growth, test_channels, test_audit,
+         test_deletes, test_rules, test_holds, test_user_job, test_edit, test_theme_and_jobs, test_silence, test_phone,
+         test_unreachable, test_proxy, test_no_leader) + ((test_picture,) if SHOTS else ())
+
+
+if __name__ == "__main__":
+    sys.exit(Runner(sys.argv[1:]).run_all({test.__name__: test for test in TESTS}, nodes_and_browser).finish())
