@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# First steps.
+# First steps: the demo, a node, and the examples.
 .PHONY: demo run
 
 demo: ## install what is missing, build, and show Lethe on three nodes with real data
@@ -19,3 +19,20 @@ $(BUILD)/emulated/%: $(BUILD)/bin/%
 
 run: all ## start a node on loopback, with its data in $(BUILD)/data
 	$(Q)exec $(BUILD)/bin/lethed --data-dir $(BUILD)/data
+
+# The example team chat, docs/examples/chat.
+.PHONY: chat chat-client
+
+chat: ## install what is missing, build, and run the example team chat with its own node (PORT=8100)
+	$(Q)scripts/install-deps build chat
+	$(Q)$(MAKE) --no-print-directory -j $(JOBS) all chat-client
+	$(Q)exec scripts/client-python docs/examples/chat/demo.py --data $(BUILD)/chat/data --client $(BUILD)/chat/lethe.js \
+	    --lethed $(BUILD)/bin/lethed $(PORT:%=--port %)
+
+# The TypeScript client, as one file for the browser.
+chat-client:
+	$(Q)esbuild api/clients/typescript/src/index.ts --bundle --format=esm --log-level=warning --outfile=$(BUILD)/chat/lethe.js
+
+.PHONY: assistant
+assistant: all ## run the example assistant on localhost:8000, with a node unless one runs
+	$(Q)BUILD=$(BUILD) scripts/with-node scripts/client-python docs/examples/assistant/server.py

@@ -17,7 +17,7 @@ export PATH := $(PATH):/usr/sbin:/sbin:$(SERVERS)/usr/bin:$(SERVERS)/usr/sbin
 
 check test: export WERROR ?= 1
 
-.PHONY: check test unit-threads help
+.PHONY: check test unit-threads
 check: ## two minutes: lint, unit, scenario, a short simulation
 	$(Q)MAKE="$(MAKE)" scripts/run-tests lint "unit -j$(JOBS)" "scenario" "sim N=50"
 
@@ -50,6 +50,15 @@ unit-threads: threaded-programs
 	    T=$$suite TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" $(BUILD)/unit/$${suite%/*} || exit 1; \
 	done
 
-help: ## every target in one line
-	@sed -n 's/^\([a-z][a-z-]*\):.*## \(.*\)/  \1\t\2/p' Makefile scripts/mk/*.mk | sort | expand -t 20
-	@sed -n '3,/^$$/s/^#//p' Makefile
+COVERED_MODULES := raft wire msg
+.PHONY: coverage
+coverage: ## list lines of raft, wire and msg that their tests do not reach
+	$(Q)$(MAKE) --no-print-directory CFLAGS=--coverage BUILD=$(BUILD)-coverage \
+	    $(COVERED_MODULES:%=$(BUILD)-coverage/unit/%) $(BUILD)-coverage/sim/scenario \
+	    $(BUILD)-coverage/sim/sim-core $(BUILD)-coverage/sim/sim-node
+	$(Q)find $(BUILD)-coverage -name '*.gcda' -delete
+	$(Q)set -e; for module in $(COVERED_MODULES); do CK_DEFAULT_TIMEOUT=300 $(BUILD)-coverage/unit/$$module; done
+	$(Q)$(BUILD)-coverage/sim/scenario $(SCENARIOS)
+	$(Q)$(BUILD)-coverage/sim/sim-core --seed $(SEED) --count $(N) --out $(BUILD)/found
+	$(Q)$(BUILD)-coverage/sim/sim-node --seed $(SEED) --count $(N) --out $(BUILD)/found
+	$(Q)$(PYTHON) scripts/coverage $(BUILD)-coverage $(COVERED_MODULES)

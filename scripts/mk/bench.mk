@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Comparison with other systems, and the load generator for those.
+# Benchmarks. peer-bench is the load generator for the other systems of a comparison.
 PEER_BENCH_OBJECTS := $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/bench/peers/*.c))
 $(BUILD)/bin/peer-bench: $(PEER_BENCH_OBJECTS) $(call archives,bench $(NEED_bench))
 	$(call link,bench $(NEED_bench))
@@ -21,3 +21,16 @@ bench-compare: all $(BUILD)/bin/peer-bench ## compare Lethe with etcd, NATS, Red
 
 bench-quick: all ## measure Lethe for two minutes, and compare with the stored results
 	$(Q)$(RUN_SUITE).bench.compare --quick $(ARGS)
+
+.PHONY: bench-prosody
+bench-prosody: all ## compare the storage module for Prosody with its own storage and its SQL module (ARGS=--messages=10000)
+	$(Q)$(RUN_SUITE).bench.prosody $(ARGS)
+
+# Benchmark of the Raft core: entries/s with three replicas, idle groups, and memory per group.
+RAFT_BENCH_LIBS := $(call archives,raft base)
+$(BUILD)/bin/bench-raft: $(BUILD)/tests/bench/raft.o $(BUILD)/tests/unit/raft/group.o $(RAFT_BENCH_LIBS)
+	$(call link,base)
+
+.PHONY: bench-raft
+bench-raft: $(BUILD)/bin/bench-raft ## measure the Raft core: entries/s, and cost of idle groups
+	$(Q)$<

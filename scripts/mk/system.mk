@@ -1,0 +1,55 @@
+# SPDX-License-Identifier: Apache-2.0
+# The suites of tests/system. Those for the package and the image are in install.mk and docker.mk.
+
+.PHONY: api-check generated-check clients-check proxy-check
+api-check: all ## test the HTTP API of a running lethed against api/openapi.yaml (T=name)
+	$(Q)$(RUN_SUITE).system.api.run $(T)
+
+generated-check: $(BUILD)/bin/lethed ## generate Go clients from api/openapi.yaml, and use one; skipped without Go
+	$(Q)$(RUN_SUITE).system.clients.generated
+
+clients-check: $(BUILD)/bin/lethed ## test the Python and the TypeScript client with three nodes (T=name FULL=1)
+	$(Q)FULL=$(FULL) $(RUN_SUITE).system.clients.run $(T)
+
+.PHONY: files-check
+files-check: all ## test the sealed files of both clients (T=name)
+	$(Q)$(RUN_SUITE).system.clients.files $(T)
+
+proxy-check: all ## test docs/guides/proxy.md, and lethectl and other guides through its proxy (T=test_frozen)
+	$(Q)$(RUN_SUITE).system.proxy.run $(T)
+
+# Debian installs slixmpp for its own Python, which need not be the first on the PATH.
+.PHONY: prosody-check
+prosody-check: PYTHON := $(or $(wildcard /usr/bin/python3),$(PYTHON))
+prosody-check: all ## test the storage module for Prosody with an XMPP client and three nodes (T=test_a_frozen FULL=1)
+	$(Q)$(RUN_SUITE).system.prosody.run $(T)
+
+.PHONY: assistant-check
+assistant-check: all ## test the example assistant, over HTTP and in headless Chromium (T=name)
+	$(Q)$(RUN_SUITE).system.clients.assistant $(T)
+
+.PHONY: chat-check
+chat-check: $(BUILD)/bin/lethed $(if $(shell command -v esbuild),chat-client) ## attack the gateway of the example team chat, and use its page in Chromium (T=name)
+	$(Q)$(RUN_SUITE).system.clients.chat $(T)
+
+.PHONY: ui-check
+ui-check: $(BUILD)/bin/lethed ## test the status page in headless Chromium (T=word, SHOTS=folder for screenshots)
+	$(Q)$(RUN_SUITE).system.ui.run $(T)
+
+# Tests of the Prometheus rules (with promtool) and of the Grafana dashboard.
+.PHONY: alerts-check
+alerts-check: $(BUILD)/bin/lethed ## test the alert rules and the dashboard, also with a live cluster
+	$(Q)$(RUN_SUITE).system.prometheus.run $(T)
+
+# The documentation: tests of its commands, and the pages that are generated.
+.PHONY: guide-check
+guide-check: all ## run the commands of README.md and docs, and compare their output (T= pages)
+	$(Q)$(RUN_SUITE).system.guides.run $(T)
+
+.PHONY: reference
+reference: $(BUILD)/bin/lethed $(BUILD)/bin/lethectl ## regenerate conf/lethe.yaml, and the pages for options, lethectl and metrics
+	$(Q)BUILD=$(BUILD) $(PYTHON) scripts/make-reference
+
+.PHONY: valgrind
+valgrind: $(BUILD)/bin/lethed ## run lethed with a few requests under valgrind
+	$(Q)$(RUN_SUITE).system.valgrind.run
