@@ -17,7 +17,9 @@ from lethe import Client, LetheError, mark_read
 class Cache:
     def __init__(self, path):
         self.db = sqlite3.connect(path, isolation_level=None)
-        self.db.executescript("PRAGMA secure_delete = ON; CREATE TABLE IF NOT EXISTS copies (channel PRIMARY KEY, copy)")
+        self.db.executescript(
+            "PRAGMA secure_delete = ON; CREATE TABLE IF NOT EXISTS copies (channel PRIMARY KEY, copy)"
+        )
 
     def channels(self):
         return [channel for channel, in self.db.execute("SELECT channel FROM copies ORDER BY channel")]

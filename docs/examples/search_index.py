@@ -43,7 +43,9 @@ class Index:
         """Commits, and leaves no deleted text in the file. That rewrites everything, which suits a small index."""
         self.remove("expires_at <= ?", time.time() * 1000)
         if self.must_scrub:
-            self.db.execute("INSERT INTO words (words) VALUES ('rebuild')")  # FTS5 keeps deleted words, even after 'optimize'
+            self.db.execute(
+                "INSERT INTO words (words) VALUES ('rebuild')"
+            )  # FTS5 keeps deleted words, even after 'optimize'
             self.db.commit()
             self.db.execute("VACUUM")  # even with secure_delete, pages can keep old copies of rows that were moved
         self.db.commit()
@@ -55,8 +57,10 @@ class Index:
     def put(self, one):
         text = one["payload"].get("text", "") if isinstance(one["payload"], dict) else one["payload"]
         self.drop(one["channel"], one["message_seq"], one["message_seq"])
-        self.db.execute("INSERT INTO messages VALUES (NULL, ?, ?, ?, ?, ?, ?)", (
-            one["channel"], one["message_seq"], one["slot"], one["channel_number"], str(text), one.get("expires_at")))
+        self.db.execute(
+            "INSERT INTO messages VALUES (NULL, ?, ?, ?, ?, ?, ?)",
+            (one["channel"], one["message_seq"], one["slot"], one["channel_number"], str(text), one.get("expires_at")),
+        )
 
     def drop(self, channel, start_seq, end_seq):
         self.remove("channel = ? AND seq BETWEEN ? AND ?", channel, start_seq, end_seq)
@@ -80,8 +84,10 @@ def main(path=None, command=None, *words):
     if command == "search":
         sys.stdout.reconfigure(errors="backslashreplace")  # the terminal may lack some characters
         for channel, seq, text in index.db.execute(
-                "SELECT channel, seq, snippet(words, 0, '[', ']', '...', 12) FROM words JOIN messages ON id = words.rowid "
-                "WHERE words MATCH ? ORDER BY rank LIMIT 20", ('"' + " ".join(words).replace('"', '""') + '"',)):
+            "SELECT channel, seq, snippet(words, 0, '[', ']', '...', 12) FROM words JOIN messages ON id = words.rowid "
+            "WHERE words MATCH ? ORDER BY rank LIMIT 20",
+            ('"' + " ".join(words).replace('"', '""') + '"',),
+        ):
             print(f"{channel} {seq}:", *text.split())
         return
     lethe = Client(os.environ.get("LETHE_SERVER", "localhost:5001"), token=os.environ.get("LETHE_TOKEN"))

@@ -16,6 +16,7 @@ import statistics
 import time
 
 from tests import lib
+
 from .nodes import machine
 
 LIVE, STEP, REPEATS = 1000, 90, 20
@@ -32,10 +33,12 @@ class Channel:
 
     def in_parallel(self, lists):
         """Sends each list of requests on a connection of its own."""
+
         def send(requests):
             with self.node.connect(120) as link:
                 for method, path, body in requests:
                     link.ask(method, self.path + path, body, expect=200)
+
         with concurrent.futures.ThreadPoolExecutor(len(lists)) as pool:
             list(pool.map(send, lists))
 
@@ -44,8 +47,14 @@ class Channel:
         self.in_parallel([[("POST", "/messages:batch", body)] * (count // 1000)])
 
     def delete(self, lists):
-        self.in_parallel([(("POST", "/deletes", {"ranges": [{"start_seq": a, "end_seq": b} for a, b in ranges]})
-                           for ranges in lists)])
+        self.in_parallel(
+            [
+                (
+                    ("POST", "/deletes", {"ranges": [{"start_seq": a, "end_seq": b} for a, b in ranges]})
+                    for ranges in lists
+                )
+            ]
+        )
 
     def sync(self, **reader):
         item = {"channel_type": 2, "channel_id": self.name, **reader}
@@ -77,8 +86,15 @@ def age(case, old, new, count):
         old.delete([(seq, seq) for seq in range(first, first + 1000, 2)] for first in range(1, 2 * count, 1000))
     else:
         old.delete([[(1, 1)]])
-        old.in_parallel([[("PUT", f"/messages/{LIVE - n}", {"payload": f"text {version}", "expected_version": version})
-                          for version in range(1, count // 500 + 1)] for n in range(50)])
+        old.in_parallel(
+            [
+                [
+                    ("PUT", f"/messages/{LIVE - n}", {"payload": f"text {version}", "expected_version": version})
+                    for version in range(1, count // 500 + 1)
+                ]
+                for n in range(50)
+            ]
+        )
 
 
 REQUESTS = {
@@ -114,9 +130,13 @@ def measure(case, count, rounds):
             for _ in range(REPEATS):
                 request(channel)
             return time.clock_gettime(clock) - before
+
         old.look()
         new.look()
-        return {name: [cpu_s(request, old) / cpu_s(request, new) for _ in range(rounds)] for name, request in REQUESTS.items()}
+        return {
+            name: [cpu_s(request, old) / cpu_s(request, new) for _ in range(rounds)]
+            for name, request in REQUESTS.items()
+        }
 
 
 def main():
@@ -129,7 +149,10 @@ def main():
     print(machine())
     print(" " * 22 + "".join(f"{case:>22}" for case in results))
     for name in REQUESTS:
-        cells = [f"{statistics.median(ratios[name]):.1f} ({min(ratios[name]):.1f}-{max(ratios[name]):.1f})" for ratios in results.values()]
+        cells = [
+            f"{statistics.median(ratios[name]):.1f} ({min(ratios[name]):.1f}-{max(ratios[name]):.1f})"
+            for ratios in results.values()
+        ]
         print(f"{name:22}" + "".join(f"{cell:>22}" for cell in cells))
 
 

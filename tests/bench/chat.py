@@ -13,13 +13,19 @@ import tempfile
 import time
 
 from tests import lib
+
 from .nodes import Nodes, add_cost, bytes_in, latency, machine, sentences, wait_quiet
 
 FILES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "postgresql")
 MEMORY = "1GiB"  # as in postgresql.conf
 BATCH, STEP, CLIENTS, MEASURED = 1000, 1000000, 32, 10000
 WARM_UP = {"send": 0.5, "recent": 2, "page": 2, "delete": 0.5}  # requests before the measured ones, relative to these
-KINDS = {"send": "single send", "recent": "newest page of a room", "page": "page of old history", "delete": "delete of one message"}
+KINDS = {
+    "send": "single send",
+    "recent": "newest page of a room",
+    "page": "page of old history",
+    "delete": "delete of one message",
+}
 
 
 def postgresql_folder():
@@ -56,6 +62,7 @@ class Lethe(contextlib.ExitStack):
 
 class Postgresql(contextlib.ExitStack):
     """A primary, and standbys of which one must have synced a commit: with two of them, that is a majority."""
+
     name = "postgresql"
 
     def start(self, count, texts=None):
@@ -65,25 +72,52 @@ class Postgresql(contextlib.ExitStack):
         if os.getuid() == 0:  # the server refuses to run as root
             user = pwd.getpwuid(65534)  # the account without privileges
             os.chown(self.folder, user.pw_uid, user.pw_gid)
-            self.as_user = ["setpriv", f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups", "--pdeathsig=QUIT"]
+            self.as_user = [
+                "setpriv",
+                f"--reuid={user.pw_uid}",
+                f"--regid={user.pw_gid}",
+                "--clear-groups",
+                "--pdeathsig=QUIT",
+            ]
         self.tool("initdb", "-D", "0", "-U", "bench", "--auth=trust", "--locale=C", "--encoding=UTF8")
         shutil.copyfile(os.path.join(FILES, "postgresql.conf"), f"{self.folder}/0/postgresql.conf")
         self.serve(0)
         with open(os.path.join(FILES, "schema.sql"), encoding="ascii") as file:
             self.sql(file.read())
         for number in range(1, count):
-            self.tool("pg_basebackup", "-d", self.address(0), "-D", number, "--checkpoint=fast", "--write-recovery-conf",
-                      "--create-slot", f"--slot=standby{number}")
+            self.tool(
+                "pg_basebackup",
+                "-d",
+                self.address(0),
+                "-D",
+                number,
+                "--checkpoint=fast",
+                "--write-recovery-conf",
+                "--create-slot",
+                f"--slot=standby{number}",
+            )
             self.serve(number)
         if count > 1:
             self.sql(f"ALTER SYSTEM SET synchronous_standby_names = 'ANY {count // 2} (*)'")
             self.sql("SELECT pg_reload_conf()")
-            lib.retry(lambda: self.sql("SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'") == str(count - 1),
-                      120, "the standbys are synchronous")
+            lib.retry(
+                lambda: self.sql("SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'")
+                == str(count - 1),
+                120,
+                "the standbys are synchronous",
+            )
         # All runs share their connections, as a pool would: a new one costs PostgreSQL as much as hundreds of requests.
-        words = [os.path.join(lib.BIN, "peer-bench"), self.name, str(self.port), f"sentences={(texts or sentences()).name}",
-                 f"statements={FILES}/statements.sql", "-"]
-        self.pool = self.enter_context(subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+        words = [
+            os.path.join(lib.BIN, "peer-bench"),
+            self.name,
+            str(self.port),
+            f"sentences={(texts or sentences()).name}",
+            f"statements={FILES}/statements.sql",
+            "-",
+        ]
+        self.pool = self.enter_context(
+            subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        )
 
     def words(self, program, *arguments):
         return [*self.as_user, os.path.join(postgresql_folder(), program), *map(str, arguments)]
@@ -105,8 +139,14 @@ class Postgresql(contextlib.ExitStack):
         lib.retry(lambda: self.sql("SELECT 1", number), 120, "PostgreSQL is ready")
 
     def run(self, kind, clients, requests, stored, batch=1):
-        flags = {"op": "put" if kind == "send" else kind, "clients": clients, "count": requests, "batch": batch, "first": stored,
-                 "keys": 0 if kind == "send" else stored}
+        flags = {
+            "op": "put" if kind == "send" else kind,
+            "clients": clients,
+            "count": requests,
+            "batch": batch,
+            "first": stored,
+            "keys": 0 if kind == "send" else stored,
+        }
         print(*(f"{key}={value}" for key, value in flags.items()), file=self.pool.stdin, flush=True)
         line = self.pool.stdout.readline()
         lib.check(line, "peer-bench has failed")
@@ -115,8 +155,13 @@ class Postgresql(contextlib.ExitStack):
         return {key: got[key] for key in ("seconds", "p50_ms", "p99_ms")}
 
     def is_busy(self):
-        return self.sql("SELECT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'autovacuum worker') OR EXISTS "
-                        "(SELECT FROM pg_stat_replication WHERE replay_lsn < pg_current_wal_flush_lsn())") == "t"
+        return (
+            self.sql(
+                "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'autovacuum worker') OR EXISTS "
+                "(SELECT FROM pg_stat_replication WHERE replay_lsn < pg_current_wal_flush_lsn())"
+            )
+            == "t"
+        )
 
     def settle(self):
         wait_quiet(self.pids, self.is_busy)
@@ -153,6 +198,7 @@ def play(system, sizes):
             stored, batched = stored + requests * BATCH, batched + requests * BATCH
             print(f"{time.strftime('%X')} {system.name}: {stored:,} messages", flush=True)
         system.end_fill()
+
     for size in sizes:
         add_cost(batches, system.pids, lambda: fill(size), system.settle)
         rows = {}
@@ -165,7 +211,12 @@ def play(system, sizes):
             rows[kind] = {**per(requests, total), "per_second": requests / got.pop("seconds"), **got}
         add_cost(batches, system.pids, system.end_size, system.settle)
         tables, logs = system.disk_bytes()
-        rows["batch"] = {**per(batched, batches), "per_second": batched / seconds, "table_bytes": tables / stored, "log_mib": logs / 2**20}
+        rows["batch"] = {
+            **per(batched, batches),
+            "per_second": batched / seconds,
+            "table_bytes": tables / stored,
+            "log_mib": logs / 2**20,
+        }
         yield size, rows
 
 
@@ -177,7 +228,9 @@ def measure(names, sizes, rounds):
             with kind() as system:
                 system.start(count)
                 for size, rows in play(system, sizes):
-                    runs.setdefault((count, size), {"nodes": count, "messages": size}).setdefault(kind.name, []).append(rows)
+                    runs.setdefault((count, size), {"nodes": count, "messages": size}).setdefault(kind.name, []).append(
+                        rows
+                    )
                     print(f"{kind.name}, {count} node(s), {size:,} messages: {json.dumps(rows)}", flush=True)
     return {"machine": machine(), "rounds": rounds, "runs": list(runs.values())}
 
@@ -187,20 +240,28 @@ def with_spread(values):
     if not values:
         return "–"
     median = statistics.median(values)
-    middle, lowest, highest = (f"{value:,.{0 if median >= 100 else 1}f}" for value in (median, min(values), max(values)))
+    middle, lowest, highest = (
+        f"{value:,.{0 if median >= 100 else 1}f}" for value in (median, min(values), max(values))
+    )
     return middle + f" ({lowest} to {highest})" * (lowest != highest)
 
 
 def table(run, is_quiet):
-    rows = [("batch", "cpu_us", "CPU time for a message in a batch, us"), ("batch", "written_bytes", "bytes written for it"),
-            ("batch", "table_bytes", "bytes on disk for it, in tables and indexes of one node"),
-            ("batch", "log_mib", "logs of one node, MiB")]
+    rows = [
+        ("batch", "cpu_us", "CPU time for a message in a batch, us"),
+        ("batch", "written_bytes", "bytes written for it"),
+        ("batch", "table_bytes", "bytes on disk for it, in tables and indexes of one node"),
+        ("batch", "log_mib", "logs of one node, MiB"),
+    ]
     rows += [(kind, "cpu_us", f"CPU time for a {title}, us") for kind, title in KINDS.items()]
     if is_quiet:
         rows += [("batch", "per_second", "messages per second in batches")]
         rows += [(kind, "per_second", f"{title}: per second") for kind, title in KINDS.items()]
-    lines = ["", f"| {run['nodes']} node{'s' * (run['nodes'] > 1)}, {run['messages']:,} messages | Lethe | PostgreSQL | Lethe / PostgreSQL |",
-             "|---|--:|--:|--:|"]
+    lines = [
+        "",
+        f"| {run['nodes']} node{'s' * (run['nodes'] > 1)}, {run['messages']:,} messages | Lethe | PostgreSQL | Lethe / PostgreSQL |",
+        "|---|--:|--:|--:|",
+    ]
     for kind, key, title in rows:
         own, other = ([figures[kind][key] for figures in run.get(name, [])] for name in ("lethe", "postgresql"))
         ratio = f"{statistics.median(own) / statistics.median(other):.2f} x" if own and other else "–"
@@ -209,22 +270,29 @@ def table(run, is_quiet):
 
 
 def page_lines(report):
-    lines = ["## A chat, compared with PostgreSQL", "",
-             "Both systems get the same messages of `lethe-bench chat`: 200,000 rooms, of which a thousandth gets a tenth of the messages;",
-             "five writers in each room; a `client_msg_no` of 32 hex digits; payloads of about 70 bytes. Four clients fill the store with",
-             "batches of 1,000 messages over all rooms. At each size, 32 clients then send single messages, read pages of up to 50",
-             f"messages, and delete: up to {MEASURED:,} requests of each kind. Twice as many reads, or half as many writes, warm up before them,",
-             "and background work has ended when they begin. Both systems keep a record of each delete.", "",
-             "PostgreSQL gets prepared statements over lasting connections, with one round trip for each request. Its schema, statements and",
-             "settings are in `tests/bench/postgresql`. With three nodes, it has two standbys, of which one must have synced each commit;",
-             f"its clients ask the primary, and those of Lethe ask any node. Each node has {MEMORY[:-3]} GiB for its caches; the machine has more memory than the files need.", "",
-             "CPU time and bytes written are sums over all processes of all nodes, until compactions and autovacuum have ended. For batches",
-             "they are averages from the empty store on, and include a last flush or checkpoint. The other rows lack work that a system",
-             "defers for longer, such as removing deleted messages from its files. They include the pages that PostgreSQL writes to make",
-             "room in its buffers, although batches changed them.", "",
-             f"The figures are medians of {report['rounds']} round(s), with the lowest and highest value in parentheses.", "",
-             f"Machine: {report['machine']}. Command: `{report['command']}`. Versions: {report['versions']}."
-             + ("" if report["is_quiet"] else " Other programs ran on the machine, so rates are left out.")]
+    lines = [
+        "## A chat, compared with PostgreSQL",
+        "",
+        "Both systems get the same messages of `lethe-bench chat`: 200,000 rooms, of which a thousandth gets a tenth of the messages;",
+        "five writers in each room; a `client_msg_no` of 32 hex digits; payloads of about 70 bytes. Four clients fill the store with",
+        "batches of 1,000 messages over all rooms. At each size, 32 clients then send single messages, read pages of up to 50",
+        f"messages, and delete: up to {MEASURED:,} requests of each kind. Twice as many reads, or half as many writes, warm up before them,",
+        "and background work has ended when they begin. Both systems keep a record of each delete.",
+        "",
+        "PostgreSQL gets prepared statements over lasting connections, with one round trip for each request. Its schema, statements and",
+        "settings are in `tests/bench/postgresql`. With three nodes, it has two standbys, of which one must have synced each commit;",
+        f"its clients ask the primary, and those of Lethe ask any node. Each node has {MEMORY[:-3]} GiB for its caches; the machine has more memory than the files need.",
+        "",
+        "CPU time and bytes written are sums over all processes of all nodes, until compactions and autovacuum have ended. For batches",
+        "they are averages from the empty store on, and include a last flush or checkpoint. The other rows lack work that a system",
+        "defers for longer, such as removing deleted messages from its files. They include the pages that PostgreSQL writes to make",
+        "room in its buffers, although batches changed them.",
+        "",
+        f"The figures are medians of {report['rounds']} round(s), with the lowest and highest value in parentheses.",
+        "",
+        f"Machine: {report['machine']}. Command: `{report['command']}`. Versions: {report['versions']}."
+        + ("" if report["is_quiet"] else " Other programs ran on the machine, so rates are left out."),
+    ]
     for run in report["runs"]:
         lines += table(run, report["is_quiet"])
     return lines + [""]

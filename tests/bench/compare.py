@@ -28,9 +28,9 @@ import subprocess
 import sys
 import tempfile
 
-from . import chat
-from . import erasures
 from tests import lib
+
+from . import chat, erasures
 from .nodes import Nodes, latency, machine, resident_mib, stat_of
 
 PACKAGES = {"etcd": "etcd-server", "nats": "nats-server", "redis": "redis-server", "rabbitmq": "rabbitmq-server"}
@@ -43,6 +43,7 @@ def free_ports(count):
 
 class Cluster(contextlib.ExitStack):
     """Three processes of a system, from start() to the end of a `with` block."""
+
     name = protocol = durability = settings = ""
 
     def __init__(self, seconds):
@@ -71,8 +72,9 @@ class Cluster(contextlib.ExitStack):
         flags.setdefault("seconds", self.seconds)
         words = [os.path.join(lib.BIN, "peer-bench"), self.protocol, ",".join(map(str, ports))]
         for _ in range(3):  # try again if the peer hangs, and print a note
-            done = subprocess.run(words + [f"{k}={v}" for k, v in flags.items()], capture_output=True, text=True, check=False,
-                                  timeout=900)
+            done = subprocess.run(
+                words + [f"{k}={v}" for k, v in flags.items()], capture_output=True, text=True, check=False, timeout=900
+            )
             if done.returncode == 0:
                 break
             print(f"note: {self.name} {flags}: {done.stderr.strip()}", flush=True)
@@ -109,8 +111,9 @@ class Lethe(Cluster):
         yield "point-local", self.run("point", "-c", "64", "--preload", "1000", "--consistency", "local")
         yield "page", self.run("page", "-c", "64", "--preload", "1000", "--limit", "100")
         # 20 deletes took less time than a flush of the database, which may run meanwhile.
-        yield "delete-10k", self.run("delete", "-c", "1", "--channels", "20", "--preload", "50000", "--delete-size", "10000",
-                                     count=100)
+        yield "delete-10k", self.run(
+            "delete", "-c", "1", "--channels", "20", "--preload", "50000", "--delete-size", "10000", count=100
+        )
 
 
 class Etcd(Cluster):
@@ -123,12 +126,31 @@ class Etcd(Cluster):
         self.ports, peers = ports[:3], ports[3:]
         cluster = ",".join(f"n{i}=http://127.0.0.1:{port}" for i, port in enumerate(peers))
         for i in range(3):
-            self.spawn(["etcd", "--name", f"n{i}", "--data-dir", f"{self.folder}/{i}", "--initial-cluster", cluster,
-                        "--listen-client-urls", f"http://127.0.0.1:{self.ports[i]}",
-                        "--advertise-client-urls", f"http://127.0.0.1:{self.ports[i]}",
-                        "--listen-peer-urls", f"http://127.0.0.1:{peers[i]}",
-                        "--initial-advertise-peer-urls", f"http://127.0.0.1:{peers[i]}",
-                        "--quota-backend-bytes", str(8 << 30), "--logger", "zap", "--log-level", "error"])
+            self.spawn(
+                [
+                    "etcd",
+                    "--name",
+                    f"n{i}",
+                    "--data-dir",
+                    f"{self.folder}/{i}",
+                    "--initial-cluster",
+                    cluster,
+                    "--listen-client-urls",
+                    f"http://127.0.0.1:{self.ports[i]}",
+                    "--advertise-client-urls",
+                    f"http://127.0.0.1:{self.ports[i]}",
+                    "--listen-peer-urls",
+                    f"http://127.0.0.1:{peers[i]}",
+                    "--initial-advertise-peer-urls",
+                    f"http://127.0.0.1:{peers[i]}",
+                    "--quota-backend-bytes",
+                    str(8 << 30),
+                    "--logger",
+                    "zap",
+                    "--log-level",
+                    "error",
+                ]
+            )
         for port in self.ports:
             self.wait(lambda p=port: lib.ask(p, "GET", "/health", expect=200).json["health"] == "true")
 
@@ -157,10 +179,13 @@ class Nats(Cluster):
         for i in range(3):
             path = f"{self.folder}/{i}.conf"
             with open(path, "w", encoding="ascii") as file:
-                file.write(f'server_name: n{i}\nlisten: "127.0.0.1:{self.ports[i]}"\n'
-                           f'jetstream {{ store_dir: "{self.folder}/{i}" }}\n'
-                           f'cluster {{ name: bench, listen: "127.0.0.1:{routes[i]}", routes: ['
-                           + ", ".join(f'"nats://127.0.0.1:{port}"' for port in routes) + "] }\n")
+                file.write(
+                    f'server_name: n{i}\nlisten: "127.0.0.1:{self.ports[i]}"\n'
+                    f'jetstream {{ store_dir: "{self.folder}/{i}" }}\n'
+                    f'cluster {{ name: bench, listen: "127.0.0.1:{routes[i]}", routes: ['
+                    + ", ".join(f'"nats://127.0.0.1:{port}"' for port in routes)
+                    + "] }\n"
+                )
             self.spawn(["nats-server", "-c", path])
         self.wait(self.make_stream, 90)
 
@@ -168,10 +193,21 @@ class Nats(Cluster):
         """Creates a stream with three replicas for bench.*"""
         with socket.create_connection(("127.0.0.1", self.ports[0]), 5) as link:
             link.settimeout(10)
-            stream = json.dumps({"name": "BENCH", "subjects": ["bench.*"], "num_replicas": 3, "storage": "file",
-                                 "retention": "limits", "max_msgs": -1, "max_bytes": -1})
-            link.sendall(b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\nSUB made 1\r\n'
-                         + f"PUB $JS.API.STREAM.CREATE.BENCH made {len(stream)}\r\n{stream}\r\n".encode())
+            stream = json.dumps(
+                {
+                    "name": "BENCH",
+                    "subjects": ["bench.*"],
+                    "num_replicas": 3,
+                    "storage": "file",
+                    "retention": "limits",
+                    "max_msgs": -1,
+                    "max_bytes": -1,
+                }
+            )
+            link.sendall(
+                b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\nSUB made 1\r\n'
+                + f"PUB $JS.API.STREAM.CREATE.BENCH made {len(stream)}\r\n{stream}\r\n".encode()
+            )
             text = b""
             while b"\r\nMSG" not in text and b"\r\nHMSG" not in text or not text.endswith(b"}\r\n"):
                 piece = link.recv(65536)
@@ -193,16 +229,34 @@ class Nats(Cluster):
 
 class Redis(Cluster):
     name = protocol = "redis"
-    durability = "synced to disk on one node, and in the memory of two replicas (WAIT 2); no consensus, no automatic failover"
+    durability = (
+        "synced to disk on one node, and in the memory of two replicas (WAIT 2); no consensus, no automatic failover"
+    )
     settings = "streams; appendfsync always, no snapshots, no rewrites; clients ask the primary"
 
     def start(self):
         self.ports = free_ports(3)
         for i in range(3):
             os.mkdir(f"{self.folder}/{i}")
-            words = ["redis-server", "--port", str(self.ports[i]), "--bind", "127.0.0.1", "--dir", f"{self.folder}/{i}",
-                     "--appendonly", "yes", "--appendfsync", "always", "--save", "", "--daemonize", "no",
-                     "--auto-aof-rewrite-percentage", "0"]
+            words = [
+                "redis-server",
+                "--port",
+                str(self.ports[i]),
+                "--bind",
+                "127.0.0.1",
+                "--dir",
+                f"{self.folder}/{i}",
+                "--appendonly",
+                "yes",
+                "--appendfsync",
+                "always",
+                "--save",
+                "",
+                "--daemonize",
+                "no",
+                "--auto-aof-rewrite-percentage",
+                "0",
+            ]
             self.spawn(words + (["--replicaof", "127.0.0.1", str(self.ports[0])] if i else []))
         self.wait(lambda: b"connected_slaves:2" in self.info())
         # WAIT is slow until both replicas have finished their first full copy.
@@ -233,8 +287,11 @@ class Rabbitmq(Cluster):
         ports = free_ports(6)
         self.ports, dist = ports[:3], ports[3:]
         host = "localhost"
-        self.common = {"HOME": self.folder, "RABBITMQ_ENABLED_PLUGINS_FILE": f"{self.folder}/plugins",
-                       "RABBITMQ_CONF_ENV_FILE": f"{self.folder}/none.conf"}
+        self.common = {
+            "HOME": self.folder,
+            "RABBITMQ_ENABLED_PLUGINS_FILE": f"{self.folder}/plugins",
+            "RABBITMQ_CONF_ENV_FILE": f"{self.folder}/none.conf",
+        }
         with open(f"{self.folder}/plugins", "w", encoding="ascii") as file:
             file.write("[].\n")
         with open(f"{self.folder}/.erlang.cookie", "w", encoding="ascii") as file:
@@ -245,9 +302,17 @@ class Rabbitmq(Cluster):
         for i in range(3):
             home = f"{self.folder}/{i}"
             os.mkdir(home)
-            self.spawn([program], **self.common, RABBITMQ_NODENAME=self.names[i], RABBITMQ_NODE_PORT=str(self.ports[i]),
-                       RABBITMQ_DIST_PORT=str(dist[i]), RABBITMQ_MNESIA_BASE=home, RABBITMQ_LOG_BASE=home,
-                       RABBITMQ_PID_FILE=f"{home}/pid", RABBITMQ_CONFIG_FILE=f"{home}/rabbitmq")
+            self.spawn(
+                [program],
+                **self.common,
+                RABBITMQ_NODENAME=self.names[i],
+                RABBITMQ_NODE_PORT=str(self.ports[i]),
+                RABBITMQ_DIST_PORT=str(dist[i]),
+                RABBITMQ_MNESIA_BASE=home,
+                RABBITMQ_LOG_BASE=home,
+                RABBITMQ_PID_FILE=f"{home}/pid",
+                RABBITMQ_CONFIG_FILE=f"{home}/rabbitmq",
+            )
         for i in range(3):
             self.wait(lambda n=i: self.control(n, "await_startup"), 120)
         for i in (1, 2):
@@ -268,12 +333,18 @@ class Rabbitmq(Cluster):
 
 SYSTEMS = (Lethe, Etcd, Rabbitmq, Nats, Redis)
 ROWS = (
-    ("put-1", "one message of 128 B per request, 1 client"), ("put-64", "the same, 64 clients"),
-    ("put-256", "the same, 256 clients"), ("put-1k-256", "1 KiB, 256 clients"),
-    ("bulk", "bulk writes, in messages/s: batches of 100 (JSON), 16 clients; others: 100 messages in progress on 16 connections"),
+    ("put-1", "one message of 128 B per request, 1 client"),
+    ("put-64", "the same, 64 clients"),
+    ("put-256", "the same, 256 clients"),
+    ("put-1k-256", "1 KiB, 256 clients"),
+    (
+        "bulk",
+        "bulk writes, in messages/s: batches of 100 (JSON), 16 clients; others: 100 messages in progress on 16 connections",
+    ),
     ("bulk-ndjson", "the same, NDJSON"),
     ("point", "read of one message, linearizable, 64 clients"),
-    ("point-local", "read of one message from the local replica"), ("page", "read of 100 messages, linearizable, 64 clients"),
+    ("point-local", "read of one message from the local replica"),
+    ("page", "read of 100 messages, linearizable, 64 clients"),
     ("page-local", "read of 100 messages from the local replica"),
     ("delete-10k", "delete of 10,000 messages, 1 client, in deletes/s"),
 )
@@ -308,8 +379,10 @@ def stolen_percent(before, after):
 def medians(runs):
     result = {}
     for system, rows in runs.items():
-        result[system] = {row: {key: statistics.median(one[key] for one in values) for key in values[0]}
-                          for row, values in rows.items()}
+        result[system] = {
+            row: {key: statistics.median(one[key] for one in values) for key in values[0]}
+            for row, values in rows.items()
+        }
     return result
 
 
@@ -324,29 +397,51 @@ def summary_lines(report):
     """The range of Lethe's rates over all rounds, and the rows in which another system is faster."""
     got = report["medians"]
     own = got.get("lethe", {})
-    lines = ["", "Rate of Lethe in its slowest and fastest round:", "", "| workload | slowest | fastest |", "|---|---|---|"]
+    lines = [
+        "",
+        "Rate of Lethe in its slowest and fastest round:",
+        "",
+        "| workload | slowest | fastest |",
+        "|---|---|---|",
+    ]
     for row, title in ROWS:
         if row in own:
             rounds = [one["per_second"] for one in report["runs"]["lethe"][row]]
             lines.append(f"| {title} | {min(rounds):,.0f} | {max(rounds):,.0f} |")
-    ahead = [f"{name} in \"{title}\" ({got[name][row]['per_second'] / own[row]['per_second']:.1f} times)"
-             for row, title in ROWS for name in got if name != "lethe" and row in own and row in got[name]
-             and got[name][row]["per_second"] > own[row]["per_second"]]
-    return lines + ["", ("Faster than Lethe: " + "; ".join(ahead) if ahead else "No other system is faster than Lethe in any row") + "."]
+    ahead = [
+        f"{name} in \"{title}\" ({got[name][row]['per_second'] / own[row]['per_second']:.1f} times)"
+        for row, title in ROWS
+        for name in got
+        if name != "lethe" and row in own and row in got[name] and got[name][row]["per_second"] > own[row]["per_second"]
+    ]
+    return lines + [
+        "",
+        ("Faster than Lethe: " + "; ".join(ahead) if ahead else "No other system is faster than Lethe in any row")
+        + ".",
+    ]
 
 
 def rates_lines(report):
     got = report["medians"]
     names = [system.name for system in SYSTEMS if system.name in got]
-    lines = ["## Few channels, compared with etcd, RabbitMQ, NATS and Redis", "",
-             "This comparison runs three nodes of a system and the load generator on one machine, one",
-             f"system at a time. The results are medians of {report['rounds']} rounds of {report['seconds']} s: operations per second, and latencies",
-             "(p50/p99) in ms. The best result of each row is bold. Do not compare rates of different machines; compare ratios.", "",
-             f"Machine: {report['machine']}. Command: `{report['command']}`. CPU time used by other virtual machines, per round:"
-             f" {', '.join(f'{percent:.0f} %' for percent in report['steal_percent'])}.", "", "| system | version | settings | a successful reply means |", "|---|---|---|---|"]
+    lines = [
+        "## Few channels, compared with etcd, RabbitMQ, NATS and Redis",
+        "",
+        "This comparison runs three nodes of a system and the load generator on one machine, one",
+        f"system at a time. The results are medians of {report['rounds']} rounds of {report['seconds']} s: operations per second, and latencies",
+        "(p50/p99) in ms. The best result of each row is bold. Do not compare rates of different machines; compare ratios.",
+        "",
+        f"Machine: {report['machine']}. Command: `{report['command']}`. CPU time used by other virtual machines, per round:"
+        f" {', '.join(f'{percent:.0f} %' for percent in report['steal_percent'])}.",
+        "",
+        "| system | version | settings | a successful reply means |",
+        "|---|---|---|---|",
+    ]
     for system in SYSTEMS:
         if system.name in got:
-            lines.append(f"| {system.name} | {report['versions'][system.name]} | {report['settings'][system.name]} | {system.durability} |")
+            lines.append(
+                f"| {system.name} | {report['versions'][system.name]} | {report['settings'][system.name]} | {system.durability} |"
+            )
     lines += ["", "| workload | " + " | ".join(names) + " |", "|---" * (len(names) + 1) + "|"]
     for row, title in ROWS:
         values = [got[name].get(row) for name in names]
@@ -354,20 +449,35 @@ def rates_lines(report):
             continue
         best = max(v["per_second"] for v in values if v)
         lines.append(f"| {title} | " + " | ".join(cell(v, v and v["per_second"] == best) for v in values) + " |")
-    lines += ["", "Rate of Lethe relative to the other systems:", "", "| workload | " + " | ".join(n for n in names if n != "lethe") + " |",
-              "|---" * len(names) + "|"]
+    lines += [
+        "",
+        "Rate of Lethe relative to the other systems:",
+        "",
+        "| workload | " + " | ".join(n for n in names if n != "lethe") + " |",
+        "|---" * len(names) + "|",
+    ]
     for row, title in ROWS:
         own = got.get("lethe", {}).get(row)
         others = [got[name].get(row) for name in names if name != "lethe"]
         if own and any(others):
-            lines.append(f"| {title} | " + " | ".join(f"{own['per_second'] / v['per_second']:.2f} x" if v else "–" for v in others) + " |")
+            lines.append(
+                f"| {title} | "
+                + " | ".join(f"{own['per_second'] / v['per_second']:.2f} x" if v else "–" for v in others)
+                + " |"
+            )
     lines += summary_lines(report)
-    lines += ["", "Memory of the largest node at the end: "
-              + ", ".join(f"{name} {report['memory_mib'][name]:.0f} MiB" for name in names) + ".", "",
-              "Differences: NATS replies before data is synced to disk. Redis has no consensus, and its replicas need not have the",
-              "data on disk. The other systems are accessed with their own protocols (etcd with its JSON gateway), and Lethe with",
-              "HTTP and JSON. The load generators are `tests/bench/peers` and `lethe-bench`. In bulk writes, the other systems get",
-              "single messages, 100 in progress per connection, and Lethe gets batches.", ""]
+    lines += [
+        "",
+        "Memory of the largest node at the end: "
+        + ", ".join(f"{name} {report['memory_mib'][name]:.0f} MiB" for name in names)
+        + ".",
+        "",
+        "Differences: NATS replies before data is synced to disk. Redis has no consensus, and its replicas need not have the",
+        "data on disk. The other systems are accessed with their own protocols (etcd with its JSON gateway), and Lethe with",
+        "HTTP and JSON. The load generators are `tests/bench/peers` and `lethe-bench`. In bulk writes, the other systems get",
+        "single messages, 100 in progress per connection, and Lethe gets batches.",
+        "",
+    ]
     return lines
 
 
@@ -380,7 +490,12 @@ def save(path, results):
     os.makedirs(os.path.dirname(os.path.abspath(path)), exist_ok=True)
     with open(stored, "w", encoding="utf8") as file:
         json.dump(report, file, indent=1, sort_keys=True)
-    lines = ["# Benchmarks", "", "`make bench-compare` generates this page: its first part with `ARGS=--chat`, and its second with `ARGS=--erasures`.", ""]
+    lines = [
+        "# Benchmarks",
+        "",
+        "`make bench-compare` generates this page: its first part with `ARGS=--chat`, and its second with `ARGS=--erasures`.",
+        "",
+    ]
     lines += chat.page_lines(report["chat"]) if "chat" in report else []
     lines += erasures.page_lines(report["erasures"]) if "erasures" in report else []
     lines += rates_lines(report) if "medians" in report else []
@@ -396,8 +511,11 @@ def conditions(options, flags):
         if chat.postgresql_folder() is None:
             raise SystemExit("bench-compare: PostgreSQL is not installed (see --install)")
         programs.append(os.path.join(chat.postgresql_folder(), "postgres"))
-    return {"is_quiet": not options.busy, "versions": ", ".join(version_of([program, "--version"]) for program in programs),
-            "command": f"python3 -m tests.bench.compare {flags}" + " --busy" * options.busy}
+    return {
+        "is_quiet": not options.busy,
+        "versions": ", ".join(version_of([program, "--version"]) for program in programs),
+        "command": f"python3 -m tests.bench.compare {flags}" + " --busy" * options.busy,
+    }
 
 
 def compare_chat(options):
@@ -414,7 +532,9 @@ def compare_erasures(options):
     report = conditions(options, f"--erasures --gb {options.gb} --blocked {options.blocked} --count {options.count}")
     sizes = sorted(map(float, options.gb.split(",")))
     with tempfile.TemporaryDirectory(prefix="bench-erasures-") as folder:
-        report.update(erasures.measure(options.only.split(","), sizes, options.blocked, options.count, options.stores or folder))
+        report.update(
+            erasures.measure(options.only.split(","), sizes, options.blocked, options.count, options.stores or folder)
+        )
     print("\n".join(erasures.table(report["runs"])))
     save(options.output, {"erasures": report})
     return 0
@@ -435,7 +555,9 @@ def quick(seconds):
         cluster.start()
         for row, figures in cluster.measure():
             got[row] = figures
-            print(f"{row:12} {figures['per_second']:>11,.0f} {figures['p50_ms']:>8.2f} {figures['p99_ms']:>8.2f}", end="")
+            print(
+                f"{row:12} {figures['per_second']:>11,.0f} {figures['p50_ms']:>8.2f} {figures['p99_ms']:>8.2f}", end=""
+            )
             if "put-64" in got:
                 ratio = figures["per_second"] / got["put-64"]["per_second"]
                 print(f" {ratio:>10.2f}", end="")
@@ -458,9 +580,23 @@ def main():
     parser.add_argument("--millions", default="1,4", help="--chat: numbers of messages (default: 1,4)")
     parser.add_argument("--erasures", action="store_true", help="measure the costs of erasures beside sends")
     parser.add_argument("--gb", default="2,9", help="--erasures: sizes of the store (default: 2,9)")
-    parser.add_argument("--blocked", type=int, default=10000, help="--erasures: blocked users of a last run (default: 10000); 0: no such run")
-    parser.add_argument("--count", type=int, default=12, choices=range(1, 100), metavar="N", help="--erasures: of each kind (default: 12)")
-    parser.add_argument("--stores", help="--erasures: keep the filled stores in this folder below $TMPDIR, and use them again")
+    parser.add_argument(
+        "--blocked",
+        type=int,
+        default=10000,
+        help="--erasures: blocked users of a last run (default: 10000); 0: no such run",
+    )
+    parser.add_argument(
+        "--count",
+        type=int,
+        default=12,
+        choices=range(1, 100),
+        metavar="N",
+        help="--erasures: of each kind (default: 12)",
+    )
+    parser.add_argument(
+        "--stores", help="--erasures: keep the filled stores in this folder below $TMPDIR, and use them again"
+    )
     parser.add_argument("--busy", action="store_true", help="--chat, --erasures: other programs run on the machine")
     options = parser.parse_args()
     if options.quick:
@@ -474,8 +610,13 @@ def main():
         return compare_erasures(options)
     systems = []
     for system in SYSTEMS:
-        program = {"rabbitmq": "/usr/lib/rabbitmq/bin/rabbitmq-server", "lethe": lib.LETHED, "etcd": "etcd",
-                   "nats": "nats-server", "redis": "redis-server"}[system.name]
+        program = {
+            "rabbitmq": "/usr/lib/rabbitmq/bin/rabbitmq-server",
+            "lethe": lib.LETHED,
+            "etcd": "etcd",
+            "nats": "nats-server",
+            "redis": "redis-server",
+        }[system.name]
         if system.name not in wanted:
             continue
         if shutil.which(program) is None:
@@ -490,15 +631,27 @@ def main():
                 cluster.start()
                 for row, figures in cluster.measure():
                     runs[system.name].setdefault(row, []).append(figures)
-                    print(f"round {number + 1}  {system.name:9} {row:12} {figures['per_second']:>11,.0f}/s  "
-                          f"p50 {figures['p50_ms']:.2f} ms  p99 {figures['p99_ms']:.2f} ms", flush=True)
+                    print(
+                        f"round {number + 1}  {system.name:9} {row:12} {figures['per_second']:>11,.0f}/s  "
+                        f"p50 {figures['p50_ms']:.2f} ms  p99 {figures['p99_ms']:.2f} ms",
+                        flush=True,
+                    )
                 memory[system.name] = cluster.memory_mib()
         steal.append(stolen_percent(before, stolen()))
         print(f"round {number + 1}  the host used {steal[-1]:.0f} % of the CPU time for other machines", flush=True)
-    report = {"machine": machine(), "command": f"python3 -m tests.bench.compare --rounds {options.rounds} --seconds {options.seconds}"
-              + (f" --only {options.only}" if len(systems) < len(SYSTEMS) else ""), "versions": versions(), "rounds": options.rounds, "seconds": options.seconds,
-              "settings": {system.name: system.settings for system in systems}, "runs": runs, "medians": medians(runs), "memory_mib": memory,
-              "steal_percent": steal}
+    report = {
+        "machine": machine(),
+        "command": f"python3 -m tests.bench.compare --rounds {options.rounds} --seconds {options.seconds}"
+        + (f" --only {options.only}" if len(systems) < len(SYSTEMS) else ""),
+        "versions": versions(),
+        "rounds": options.rounds,
+        "seconds": options.seconds,
+        "settings": {system.name: system.settings for system in systems},
+        "runs": runs,
+        "medians": medians(runs),
+        "memory_mib": memory,
+        "steal_percent": steal,
+    }
     save(options.output, report)
     return 0
 

@@ -17,6 +17,7 @@ import statistics
 import sys
 
 from tests import lib
+
 from .nodes import Nodes, latency, machine
 
 BULK = ["-c", "16", "-b", "100"]
@@ -33,8 +34,13 @@ WORK = {  # name: operations, flags of lethe-bench
     "point-local": (100000, ["point", *READ, "--consistency", "local"]),
     "page": (30000, ["page", *READ, "--limit", "100"]),
 }
-THREADS = {"disk": ("lethe-disk",), "loop": ("lethe-loop",), "http": ("http-",), "high": ("rocksdb:high",),
-           "low": ("rocksdb:low",)}
+THREADS = {
+    "disk": ("lethe-disk",),
+    "loop": ("lethe-loop",),
+    "http": ("http-",),
+    "high": ("rocksdb:high",),
+    "low": ("rocksdb:low",),
+}
 WAITS = {"w_disk": "disk", "w_loop": "loop", "w_http": "http"}
 FIGURES = ["all", *THREADS, *WAITS, "waits", "pushed", "disk_kb", "per_s", "p50_ms", "p99_ms"]
 
@@ -70,7 +76,7 @@ def measure(folder, name, options):
         has_preload = "--preload" in flags
         cluster.load(*flags, "-n", count // 2)  # the first message of a client in a channel costs more
         if has_preload:  # read what the first call stored: its own preload would be counted
-            flags = [*flags[:flags.index("--preload")], *flags[flags.index("--preload") + 2:]]
+            flags = [*flags[: flags.index("--preload")], *flags[flags.index("--preload") + 2 :]]
             cluster.load("single", "-c", 64, "--prefix", "cost", "-n", 64000)
             flags += ["--prefix", "cost", "--preload", "0"]
             cluster.load(*flags, "-n", count // 10)
@@ -104,12 +110,19 @@ def main():
             for which, folder in builds:
                 runs[which].append(measure(folder, name, options.option))
         every[name] = runs
-        middle = {which: {f: statistics.median(run[f] for run in taken) for f in FIGURES} for which, taken in runs.items()}
+        middle = {
+            which: {f: statistics.median(run[f] for run in taken) for f in FIGURES} for which, taken in runs.items()
+        }
         for which, _ in builds:
             show(name, which, middle[which])
         if options.against:
-            ratio = {f: 100 * (middle["now"][f] / middle["before"][f] - 1) if middle["before"][f] else 0 for f in FIGURES}
-            print(f"{'':12} {'change':7}" + "".join(f"{ratio[f]:>+{9 if f == 'per_s' else 7}.0f}%" for f in FIGURES), flush=True)
+            ratio = {
+                f: 100 * (middle["now"][f] / middle["before"][f] - 1) if middle["before"][f] else 0 for f in FIGURES
+            }
+            print(
+                f"{'':12} {'change':7}" + "".join(f"{ratio[f]:>+{9 if f == 'per_s' else 7}.0f}%" for f in FIGURES),
+                flush=True,
+            )
     if options.json:
         with open(options.json, "w", encoding="utf8") as file:
             json.dump(every, file, indent=1)

@@ -10,8 +10,9 @@ import shutil
 import tempfile
 import time
 
-from . import chat
 from tests import lib
+
+from . import chat
 from .nodes import Nodes, bytes_in, cost_of, latency, machine
 
 RATE, PERIOD_S = 1000, 5  # sends in a second; time between two erasures
@@ -78,33 +79,57 @@ class Store(Nodes):
 
     def store_victims(self):
         """They are the oldest messages, so they sink to the last level."""
-        items = [{"channel_type": 2, "channel_id": room, "from_uid": f"user-{victim}-erased", "payload": "erase me"}
-                 for victim in range(VICTIMS) for room in rooms_of(victim)]
+        items = [
+            {"channel_type": 2, "channel_id": room, "from_uid": f"user-{victim}-erased", "payload": "erase me"}
+            for victim in range(VICTIMS)
+            for room in rooms_of(victim)
+        ]
         self.only.ask("POST", "/v1/messages:batch", {"messages": items}, expect=200)
 
     def fill(self, size, text_bytes=TEXT_BYTES):
         """Adds at least so many bytes of payloads."""
         requests = max(4, round(size / text_bytes / BATCH))
-        self.load("chat", "--sentences", long_sentences(text_bytes).name, "--prefix", "room-", "--timeout", "120s",
-                  "-c", 4, "-b", BATCH, "-n", requests, "--stored", self.stored)
+        self.load(
+            "chat",
+            "--sentences",
+            long_sentences(text_bytes).name,
+            "--prefix",
+            "room-",
+            "--timeout",
+            "120s",
+            "-c",
+            4,
+            "-b",
+            BATCH,
+            "-n",
+            requests,
+            "--stored",
+            self.stored,
+        )
         self.stored += requests * BATCH
 
     def wait_certificate(self, path):
-        lib.wait_until(lambda: self.only.ask("GET", f"{path}/certificate?wait=5s").status == 200, 1800, f"{path} is purged")
+        lib.wait_until(
+            lambda: self.only.ask("GET", f"{path}/certificate?wait=5s").status == 200, 1800, f"{path} is purged"
+        )
 
     def erase_message(self):
         path = f"/v1/channels/2/{rooms_of(next(self.victims))[0]}/messages/1?erase=true"
         self.wait_certificate("/v1/deletes/" + self.only.ask("DELETE", path, expect=200).json["delete_id"])
 
     def delete_user(self, name, **more):
-        return self.only.insist("POST", "/v1/messages:delete", {"from_uid": name, **more}, expect=202).headers["location"]
+        return self.only.insist("POST", "/v1/messages:delete", {"from_uid": name, **more}, expect=202).headers[
+            "location"
+        ]
 
     def erase_user(self):
         self.wait_certificate(self.delete_user(f"user-{next(self.victims)}-erased", erase=True))
 
     def block_users(self, count):
         for first in range(0, count, 100):
-            jobs = [self.delete_user(f"blocked-{number}", block=True) for number in range(first, min(first + 100, count))]
+            jobs = [
+                self.delete_user(f"blocked-{number}", block=True) for number in range(first, min(first + 100, count))
+            ]
             lib.wait_job(self.only, jobs[-1], 900)
 
     def send(self, periods, erase=None):
@@ -137,7 +162,9 @@ def grow(folder, gigabytes, smaller):
             if smaller is None:
                 store.store_victims()
             while (missing := gigabytes * GB - store.table_bytes()) > 0.05 * gigabytes * GB:
-                store.fill(missing / 1.03, TEXT_BYTES if smaller is None else LONG_TEXT_BYTES)  # rows are larger than payloads
+                store.fill(
+                    missing / 1.03, TEXT_BYTES if smaller is None else LONG_TEXT_BYTES
+                )  # rows are larger than payloads
                 store.settle_tables()
             store.save(saved)
     return saved
@@ -160,8 +187,12 @@ def erase_beside_sends(store, erasures):
     store.stored += 100 * BATCH
     store.flush()
     store.settle_tables()
-    for name, periods, erase in (("none", erasures, None), ("first", 2, store.erase_user),
-                                 ("message", erasures, store.erase_message), ("user", erasures, store.erase_user)):
+    for name, periods, erase in (
+        ("none", erasures, None),
+        ("first", 2, store.erase_user),
+        ("message", erasures, store.erase_message),
+        ("user", erasures, store.erase_user),
+    ):
         run[name] = store.send(periods, erase)
         print(f"{time.strftime('%X')} {run['gb']:.1f} GB, {name}: {json.dumps(run[name])}", flush=True)
     return run
@@ -180,8 +211,11 @@ def compare_bulk_loads(saved, size):
 
 def files_with(folder, text):
     """Which kinds of PostgreSQL's files have the text."""
-    return [kind for kind, name in (("tables", "base"), ("log", "pg_wal"))
-            if lib.run(["sh", "-c", 'grep -rlaF -- "$0" "$1" || test $? = 1', text, f"{folder}/{name}"], 1800)[1]]
+    return [
+        kind
+        for kind, name in (("tables", "base"), ("log", "pg_wal"))
+        if lib.run(["sh", "-c", 'grep -rlaF -- "$0" "$1" || test $? = 1', text, f"{folder}/{name}"], 1800)[1]
+    ]
 
 
 def erase_in_postgresql(messages):
@@ -190,7 +224,9 @@ def erase_in_postgresql(messages):
         server.start(1, long_sentences(TEXT_BYTES))
         secret = base64.b32encode(os.urandom(40)).decode()
         server.run("send", 4, messages // BATCH, 0, BATCH)
-        server.sql(f"INSERT INTO messages (room, seq, from_uid, client_msg_no, payload) VALUES ('secret', 1, 'ann', '1', '{secret}')")
+        server.sql(
+            f"INSERT INTO messages (room, seq, from_uid, client_msg_no, payload) VALUES ('secret', 1, 'ann', '1', '{secret}')"
+        )
         server.sql("VACUUM")
         server.flush()
         server.settle()
@@ -201,7 +237,11 @@ def erase_in_postgresql(messages):
             server.sql(statement)
             server.flush()
             server.settle()
-            step = {"statement": statement, **used_since(before, server.pids), "left_in": files_with(f"{server.folder}/0", secret)}
+            step = {
+                "statement": statement,
+                **used_since(before, server.pids),
+                "left_in": files_with(f"{server.folder}/0", secret),
+            }
             print(f"{time.strftime('%X')} postgresql: {json.dumps(step)}", flush=True)
             result["steps"].append(step)
         return result
@@ -230,37 +270,61 @@ def table(runs):
 
     def p99(run, kind):
         return f"{run[kind]['p99_ms']:.0f} ({run[kind]['p99_ms'] / run['none']['p99_ms']:.1f} x)"
-    rows = {"MB written to erase a message": lambda run: f"{extra(run, 'message', 'mb'):.0f}",
-            "MB written to erase a user": lambda run: f"{extra(run, 'user', 'mb'):.0f}",
-            "MB written for the first two erasures after the start, together": lambda run: f"{2 * extra(run, 'first', 'mb'):,.0f}",
-            "seconds until the certificate: of a message; of a user": lambda run: f"{run['message']['seconds']:.1f}; {run['user']['seconds']:.1f}",
-            "p99 of sends without erasures, ms": lambda run: f"{run['none']['p99_ms']:.0f}",
-            "while messages are erased": lambda run: p99(run, "message"),
-            "while users are erased": lambda run: p99(run, "user"),
-            "load average of the machine in these three phases": lambda run: "; ".join(f"{run[kind]['load']:.1f}" for kind in ("none", "message", "user"))}
+
+    rows = {
+        "MB written to erase a message": lambda run: f"{extra(run, 'message', 'mb'):.0f}",
+        "MB written to erase a user": lambda run: f"{extra(run, 'user', 'mb'):.0f}",
+        "MB written for the first two erasures after the start, together": lambda run: f"{2 * extra(run, 'first', 'mb'):,.0f}",
+        "seconds until the certificate: of a message; of a user": lambda run: f"{run['message']['seconds']:.1f}; {run['user']['seconds']:.1f}",
+        "p99 of sends without erasures, ms": lambda run: f"{run['none']['p99_ms']:.0f}",
+        "while messages are erased": lambda run: p99(run, "message"),
+        "while users are erased": lambda run: p99(run, "user"),
+        "load average of the machine in these three phases": lambda run: "; ".join(
+            f"{run[kind]['load']:.1f}" for kind in ("none", "message", "user")
+        ),
+    }
     titles = [f"{run['gb']:.1f} GB" + f", {run['blocked']:,} blocked users" * (run["blocked"] > 0) for run in runs]
-    return ["| one node | " + " | ".join(titles) + " |", "|---" + "|--:" * len(runs) + "|",
-            *(f"| {title} | " + " | ".join(map(cell, runs)) + " |" for title, cell in rows.items())]
+    return [
+        "| one node | " + " | ".join(titles) + " |",
+        "|---" + "|--:" * len(runs) + "|",
+        *(f"| {title} | " + " | ".join(map(cell, runs)) + " |" for title, cell in rows.items()),
+    ]
 
 
 def page_lines(report):
-    lines = ["## Erasures beside sends", "",
-             f"A node gets {RATE:,} sends of the chat in each second. Every {PERIOD_S} seconds, an old message or a user who wrote in {ROOMS_OF_USER} rooms",
-             "is erased, and the benchmark waits for the certificate. The store was filled with large payloads that do not compress.",
-             f"The bytes are those passed to `write`, less those of the same sends without erasures, as averages of {report['erasures']} erasures.",
-             "They include the compactions of these sends, which would otherwise come later.", "",
-             f"Machine: {report['machine']}. Command: `{report['command']}`. Versions: {report['versions']}."
-             + ("" if report["is_quiet"] else " Other programs ran on the machine, so times vary much more than bytes."), "",
-             *table(report["runs"]), ""]
+    lines = [
+        "## Erasures beside sends",
+        "",
+        f"A node gets {RATE:,} sends of the chat in each second. Every {PERIOD_S} seconds, an old message or a user who wrote in {ROOMS_OF_USER} rooms",
+        "is erased, and the benchmark waits for the certificate. The store was filled with large payloads that do not compress.",
+        f"The bytes are those passed to `write`, less those of the same sends without erasures, as averages of {report['erasures']} erasures.",
+        "They include the compactions of these sends, which would otherwise come later.",
+        "",
+        f"Machine: {report['machine']}. Command: `{report['command']}`. Versions: {report['versions']}."
+        + ("" if report["is_quiet"] else " Other programs ran on the machine, so times vary much more than bytes."),
+        "",
+        *table(report["runs"]),
+        "",
+    ]
     if "bulk" in report:
         erased, untouched = report["bulk"]["erased"], report["bulk"]["untouched"]
-        lines += [f"Just after erasures, a bulk load of {report['bulk']['gb']:g} GB wrote {erased['mb'] / untouched['mb']:.2f} times the bytes, and took"
-                  f" {erased['cpu_s'] / untouched['cpu_s']:.2f} times the CPU time,", "of the same load in a copy of the store without erasures.", ""]
+        lines += [
+            f"Just after erasures, a bulk load of {report['bulk']['gb']:g} GB wrote {erased['mb'] / untouched['mb']:.2f} times the bytes, and took"
+            f" {erased['cpu_s'] / untouched['cpu_s']:.2f} times the CPU time,",
+            "of the same load in a copy of the store without erasures.",
+            "",
+        ]
     if "postgresql" in report:
-        lines += [f"PostgreSQL has the messages of the first store in {report['postgresql']['gb']:.1f} GB, and no other load. One message is deleted.",
-                  "Then each statement runs, with a checkpoint after it, and the files are searched for the text.", "",
-                  "| statement | MB written | the text is still in |", "|---|--:|---|"]
-        lines += [f"| `{step['statement']}` | {step['mb']:,.1f} | {' and '.join('the ' + kind for kind in step['left_in']) or 'no file'} |"
-                  for step in report["postgresql"]["steps"]]
+        lines += [
+            f"PostgreSQL has the messages of the first store in {report['postgresql']['gb']:.1f} GB, and no other load. One message is deleted.",
+            "Then each statement runs, with a checkpoint after it, and the files are searched for the text.",
+            "",
+            "| statement | MB written | the text is still in |",
+            "|---|--:|---|",
+        ]
+        lines += [
+            f"| `{step['statement']}` | {step['mb']:,.1f} | {' and '.join('the ' + kind for kind in step['left_in']) or 'no file'} |"
+            for step in report["postgresql"]["steps"]
+        ]
         lines += ["", "`VACUUM FULL` locks the table against reads and writes while it runs.", ""]
     return lines

@@ -28,8 +28,9 @@ import time
 import types
 
 from tests import lib
-from .nodes import Nodes, add_cost, latency, machine
 from tests.lib import members
+
+from .nodes import Nodes, add_cost, latency, machine
 
 MEMORY_MIB = 512  # storage.memory_bytes in the parts with a chat
 
@@ -92,23 +93,35 @@ def take_peak_mib(pid):
 def messages(run):
     stored, pages = 0, 2000 if run.quick else 30000
     with Nodes(f"--storage-memory-bytes={MEMORY_MIB}MiB", count=1) as cluster:
+
         def chat(*flags):
             cluster.chat("--stored", stored, *flags)
 
         def fill(count):
             chat("-c", 4, "-b", 1000, "-n", count // 1000)
             cluster.flush()
+
         for size in (100000, 500000) if run.quick else (1000000, 5000000, 10000000, 20000000, 35000000, 50000000):
             count = size - stored
             sends = cost(cluster, lambda: fill(count))
             stored = size
-            recent, old = (cost(cluster, lambda kind=kind: chat("-c", 16, "-n", pages, "--mix", f"{kind}=100")) for kind in ("recent", "page"))
+            recent, old = (
+                cost(cluster, lambda kind=kind: chat("-c", 16, "-n", pages, "--mix", f"{kind}=100"))
+                for kind in ("recent", "page")
+            )
             tables, logs = cluster.disk_bytes()
-            yield size, {"cpu_us": 1e6 * sends["cpu_s"] / count, "written_bytes": sends["written_bytes"] / count,
-                         "reads": sends["reads"] / count, "recent_us": 1e6 * recent["cpu_s"] / pages, "old_us": 1e6 * old["cpu_s"] / pages,
-                         "table_bytes": tables / size, "tables": len(glob.glob(f"{cluster.node(1).data_dir}/**/*.sst", recursive=True)),
-                         "log_mib": logs / 2**20, "cache_mib": cluster.metric(cluster.node(1), "rocksdb_block_cache_bytes") / 2**20,
-                         "peak_mib": take_peak_mib(cluster.pids()[0])}
+            yield size, {
+                "cpu_us": 1e6 * sends["cpu_s"] / count,
+                "written_bytes": sends["written_bytes"] / count,
+                "reads": sends["reads"] / count,
+                "recent_us": 1e6 * recent["cpu_s"] / pages,
+                "old_us": 1e6 * old["cpu_s"] / pages,
+                "table_bytes": tables / size,
+                "tables": len(glob.glob(f"{cluster.node(1).data_dir}/**/*.sst", recursive=True)),
+                "log_mib": logs / 2**20,
+                "cache_mib": cluster.metric(cluster.node(1), "rocksdb_block_cache_bytes") / 2**20,
+                "peak_mib": take_peak_mib(cluster.pids()[0]),
+            }
 
 
 def add_nodes(cluster, count):
@@ -124,16 +137,21 @@ def add_nodes(cluster, count):
 def nodes(run):
     stored, sends = (50000, 1000) if run.quick else (500000, 10000)
     with Nodes(f"--storage-memory-bytes={MEMORY_MIB}MiB") as cluster:
+
         def total(name):
             return sum(cluster.metric(node, name) for node in cluster.nodes)
+
         cluster.chat("-c", 4, "-b", 1000, "-n", stored // 1000)
         for count in (3, 4, 6, 9):
             settle(cluster)
             cpu_before, copied_before = sum(cluster.cpu_s()), total("peer_received_bytes_total")
             add_nodes(cluster, count)
             cluster.settle_tables()
-            row = {"replicas": max(node["slots_after"] for node in members.placement(cluster.node(1))["nodes"]),
-                   "copied_mib": (total("peer_received_bytes_total") - copied_before) / 2**20, "move_s": sum(cluster.cpu_s()) - cpu_before}
+            row = {
+                "replicas": max(node["slots_after"] for node in members.placement(cluster.node(1))["nodes"]),
+                "copied_mib": (total("peer_received_bytes_total") - copied_before) / 2**20,
+                "move_s": sum(cluster.cpu_s()) - cpu_before,
+            }
             for name, batch, requests in (("batch", 1000, sends // 200), ("single", 1, sends)):
                 before = cluster.cpu_s()
                 cluster.chat("--stored", stored, "-c", 64 if batch == 1 else 4, "-b", batch, "-n", requests)
@@ -160,29 +178,61 @@ def payload(run):
 
 PARTS = {  # function, title, name of x, key and name of y
     "messages": (messages, "Messages: a chat on one node", "messages", "cpu_us", "CPU time for a message, us"),
-    "nodes": (nodes, "Nodes: a chat on a growing cluster", "nodes", "single_most_us", "CPU time of the busiest node for a send, us"),
+    "nodes": (
+        nodes,
+        "Nodes: a chat on a growing cluster",
+        "nodes",
+        "single_most_us",
+        "CPU time of the busiest node for a send, us",
+    ),
     "slots": (slots, "Slots: writes of 64 clients in 256 channels", "slots", "per_s", "writes per second"),
-    "channels": (channels, "Channels: writes of 64 clients, and pages of up to 100 messages", "channels", "per_s", "writes per second"),
+    "channels": (
+        channels,
+        "Channels: writes of 64 clients, and pages of up to 100 messages",
+        "channels",
+        "per_s",
+        "writes per second",
+    ),
     "clients": (clients, "Clients: writes of 128 B", "clients", "per_s", "writes per second"),
     "payload": (payload, "Payload: writes of 16 clients", "bytes", "mib_per_s", "MiB of payload per second"),
 }
 NOTES = {  # of the parts that count costs
     "messages": f"Batches of 1,000 fill one node with `storage.memory_bytes: {MEMORY_MIB}MiB`. CPU time, bytes written and reads are for one message, on\n"
-                "average since the row above, with flushes and compactions. At each size, 16 clients then read pages of up to 50 messages. Peak\n"
-                "memory is that of the process since the row above. All tables fit into the cache of the operating system.\n"
-                "[performance.md](performance.md#a-chat) shows what the time, the memory and the bytes are used for.",
+    "average since the row above, with flushes and compactions. At each size, 16 clients then read pages of up to 50 messages. Peak\n"
+    "memory is that of the process since the row above. All tables fit into the cache of the operating system.\n"
+    "[performance.md](performance.md#a-chat) shows what the time, the memory and the bytes are used for.",
     "nodes": "Three nodes store 500,000 messages, and others join. Each row has the cost of the change from the row above, and then the CPU time\n"
-             "for one message, in batches of 1,000 and in single sends of 64 clients. Clients ask any node, so with more nodes more requests are\n"
-             "forwarded. The same clients also give each node fewer writes that can share a sync.",
+    "for one message, in batches of 1,000 and in single sends of 64 clients. Clients ask any node, so with more nodes more requests are\n"
+    "forwarded. The same clients also give each node fewer writes that can share a sync.",
 }
-NAMES = {"per_s": "per second", "p50_ms": "p50 ms", "p99_ms": "p99 ms", "idle_percent": "processor time of an idle node, % of a core", "page_per_s": "pages/s",
-         "page_p50_ms": "p50 ms", "page_p99_ms": "p99 ms", "memory_mib": "memory of the largest node, MiB", "mib_per_s": "MiB/s",
-         "cpu_us": "CPU us", "written_bytes": "bytes written", "reads": "reads of files", "recent_us": "newest page, CPU us",
-         "old_us": "old page, CPU us", "table_bytes": "bytes in tables", "tables": "tables", "log_mib": "logs, MiB", "cache_mib": "block cache, MiB",
-         "peak_mib": "peak memory, MiB",
-         "replicas": "replicas on a node, at most", "copied_mib": "sent between nodes, MiB", "move_s": "CPU s of the change",
-         "batch_all_us": "in a batch: all nodes, us", "batch_most_us": "busiest node, us", "single_all_us": "single send: all nodes, us",
-         "single_most_us": "busiest node, us"}
+NAMES = {
+    "per_s": "per second",
+    "p50_ms": "p50 ms",
+    "p99_ms": "p99 ms",
+    "idle_percent": "processor time of an idle node, % of a core",
+    "page_per_s": "pages/s",
+    "page_p50_ms": "p50 ms",
+    "page_p99_ms": "p99 ms",
+    "memory_mib": "memory of the largest node, MiB",
+    "mib_per_s": "MiB/s",
+    "cpu_us": "CPU us",
+    "written_bytes": "bytes written",
+    "reads": "reads of files",
+    "recent_us": "newest page, CPU us",
+    "old_us": "old page, CPU us",
+    "table_bytes": "bytes in tables",
+    "tables": "tables",
+    "log_mib": "logs, MiB",
+    "cache_mib": "block cache, MiB",
+    "peak_mib": "peak memory, MiB",
+    "replicas": "replicas on a node, at most",
+    "copied_mib": "sent between nodes, MiB",
+    "move_s": "CPU s of the change",
+    "batch_all_us": "in a batch: all nodes, us",
+    "batch_most_us": "busiest node, us",
+    "single_all_us": "single send: all nodes, us",
+    "single_most_us": "busiest node, us",
+}
 
 
 def plot(path, rows, title, x_name, y_key, y_name):
@@ -193,20 +243,30 @@ def plot(path, rows, title, x_name, y_key, y_name):
     top = max(y for _, y in values) * 1.1 or 1
     at_x = lambda x: left + (wide - left - 30) * (math.log10(x) - least) / (most - least or 1)  # noqa: E731
     at_y = lambda y: high - below - (high - below - 40) * y / top  # noqa: E731
-    out = [f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {wide} {high}" font-family="sans-serif" font-size="12" role="img">',
-           f"<title>{title}</title>", f'<rect width="{wide}" height="{high}" fill="#fff"/>',
-           f'<text x="{left}" y="22" font-size="14" fill="#222">{title}</text>']
+    out = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {wide} {high}" font-family="sans-serif" font-size="12" role="img">',
+        f"<title>{title}</title>",
+        f'<rect width="{wide}" height="{high}" fill="#fff"/>',
+        f'<text x="{left}" y="22" font-size="14" fill="#222">{title}</text>',
+    ]
     for part in range(5):
         y = top * part / 4
         out.append(f'<line x1="{left}" x2="{wide - 30}" y1="{at_y(y):.1f}" y2="{at_y(y):.1f}" stroke="#ddd"/>')
         out.append(f'<text x="{left - 8}" y="{at_y(y) + 4:.1f}" text-anchor="end" fill="#555">{y:,.0f}</text>')
     for x, _ in values:
-        out.append(f'<text x="{at_x(x):.1f}" y="{high - below + 18}" text-anchor="middle" fill="#555">{human(x)}</text>')
-    out.append('<polyline fill="none" stroke="#1769aa" stroke-width="2" points="'
-               + " ".join(f"{at_x(x):.1f},{at_y(y):.1f}" for x, y in values) + '"/>')
+        out.append(
+            f'<text x="{at_x(x):.1f}" y="{high - below + 18}" text-anchor="middle" fill="#555">{human(x)}</text>'
+        )
+    out.append(
+        '<polyline fill="none" stroke="#1769aa" stroke-width="2" points="'
+        + " ".join(f"{at_x(x):.1f},{at_y(y):.1f}" for x, y in values)
+        + '"/>'
+    )
     out += [f'<circle cx="{at_x(x):.1f}" cy="{at_y(y):.1f}" r="3.5" fill="#1769aa"/>' for x, y in values]
     out.append(f'<text x="{(left + wide) / 2}" y="{high - 8}" text-anchor="middle" fill="#222">{x_name}</text>')
-    out.append(f'<text transform="translate(16 {high / 2}) rotate(-90)" text-anchor="middle" fill="#222">{y_name}</text></svg>')
+    out.append(
+        f'<text transform="translate(16 {high / 2}) rotate(-90)" text-anchor="middle" fill="#222">{y_name}</text></svg>'
+    )
     with open(path, "w", encoding="utf8") as file:
         file.write("\n".join(out) + "\n")
 
@@ -214,43 +274,68 @@ def plot(path, rows, title, x_name, y_key, y_name):
 def sizing_lines(bytes_each):
     """What follows from the bytes in tables for each message."""
     gib = 2**30
-    page_cache, disk, slot, copy_rate = 24 * gib, 1024 * gib, 8 * gib, 16 * 2**20  # the rate: of tables, whose rows are twice as large
-    limits = [(page_cache, "the tables outgrow memory: old pages, and the first send to a quiet room, wait for the disk"),
-              (3600 * copy_rate, "replacing a node takes more than an hour"),
-              (64 * slot, "64 slots become too large"), (disk, "the disks of three nodes are half full")]
-    lines = ["## Sizing up to 10 billion messages (computed)", "",
-             f"**This table is computed, not measured.** It takes {bytes_each:.0f} bytes for a message, as in the largest store above. That includes",
-             "the rows for retries, which are removed after `dedup.window_hours`. It assumes three replicas, and nodes with 32 GiB of memory and",
-             "2 TiB of SSD, half of which stays free for logs, compactions and the slots of a lost node. Copies run at their",
-             "[default rate](reference/sizing.md#rates). The last column is for three nodes and 64 slots, and names what the row above does not meet.", "",
-             "| messages | tables of one replica, GiB | nodes | tables of a node, GiB | hours to replace a node | `cluster.slot_count` | first limit |",
-             "|--:|--:|--:|--:|--:|--:|---|"]
+    page_cache, disk, slot, copy_rate = (
+        24 * gib,
+        1024 * gib,
+        8 * gib,
+        16 * 2**20,
+    )  # the rate: of tables, whose rows are twice as large
+    limits = [
+        (page_cache, "the tables outgrow memory: old pages, and the first send to a quiet room, wait for the disk"),
+        (3600 * copy_rate, "replacing a node takes more than an hour"),
+        (64 * slot, "64 slots become too large"),
+        (disk, "the disks of three nodes are half full"),
+    ]
+    lines = [
+        "## Sizing up to 10 billion messages (computed)",
+        "",
+        f"**This table is computed, not measured.** It takes {bytes_each:.0f} bytes for a message, as in the largest store above. That includes",
+        "the rows for retries, which are removed after `dedup.window_hours`. It assumes three replicas, and nodes with 32 GiB of memory and",
+        "2 TiB of SSD, half of which stays free for logs, compactions and the slots of a lost node. Copies run at their",
+        "[default rate](reference/sizing.md#rates). The last column is for three nodes and 64 slots, and names what the row above does not meet.",
+        "",
+        "| messages | tables of one replica, GiB | nodes | tables of a node, GiB | hours to replace a node | `cluster.slot_count` | first limit |",
+        "|--:|--:|--:|--:|--:|--:|---|",
+    ]
     before = 0
     for count in (10**8, 25 * 10**7, 10**9, 3 * 10**9, 10**10):
         total = count * bytes_each
         node_count = max(3, math.ceil(3 * total / disk))
         on_node = 3 * total / node_count
-        slot_count = 2**math.ceil(math.log2(max(64, total / slot, 8 * node_count)))
-        met = [f"from {size / bytes_each / 1e6:,.0f} million on, {text}" for size, text in limits if before < size <= total]
-        lines.append(f"| {count:,} | {total / gib:,.0f} | {node_count} | {on_node / gib:,.0f} | {min(12, on_node / copy_rate / 3600):.1f} | "
-                     f"{slot_count} | {'; '.join(met) or 'none'} |")
+        slot_count = 2 ** math.ceil(math.log2(max(64, total / slot, 8 * node_count)))
+        met = [
+            f"from {size / bytes_each / 1e6:,.0f} million on, {text}" for size, text in limits if before < size <= total
+        ]
+        lines.append(
+            f"| {count:,} | {total / gib:,.0f} | {node_count} | {on_node / gib:,.0f} | {min(12, on_node / copy_rate / 3600):.1f} | "
+            f"{slot_count} | {'; '.join(met) or 'none'} |"
+        )
         before = total
     return lines + [
-        "", "Two limits depend on the traffic, and not on the size. A node needs the CPU time of the tables above. And sends cost more when",
-        "the active channels, or the hashes of one `dedup.window_hours`, outgrow [their cache](reference/sizing.md#memory).", "",
-        "### Choosing `cluster.slot_count`", "",
-        "The number of slots cannot change later, so choose it for the largest size that you expect. Take the smallest power of two that gives:", "",
+        "",
+        "Two limits depend on the traffic, and not on the size. A node needs the CPU time of the tables above. And sends cost more when",
+        "the active channels, or the hashes of one `dedup.window_hours`, outgrow [their cache](reference/sizing.md#memory).",
+        "",
+        "### Choosing `cluster.slot_count`",
+        "",
+        "The number of slots cannot change later, so choose it for the largest size that you expect. Take the smallest power of two that gives:",
+        "",
         "- at most 8 GiB of tables in a slot. A slot moves as a whole, and its copy must end within an hour. Two copies of this size at once take",
         f"  {2 * slot / copy_rate / 60:.0f} minutes at the lowest default rate.",
-        "- at least 8 slots for each node. A node leads whole slots, so with fewer the load is uneven.", "",
+        "- at least 8 slots for each node. A node leads whole slots, so with fewer the load is uneven.",
+        "",
         "Do not take many more. Each slot has a Raft log of up to 64 MiB, and writes share less work, as the next table shows. More slots do not",
-        "help a single busy channel: it always belongs to one slot.", ""]
+        "help a single busy channel: it always belongs to one slot.",
+        "",
+    ]
 
 
 def with_spread(row, ends, key):
     """A median, and the lowest and highest value of the rounds if they differ."""
+
     def text(value):
         return f"{value:,.0f}" if row[key] >= 100 or isinstance(row[key], int) else f"{value:,.2f}"
+
     lowest, highest = map(text, ends.get(key, (row[key], row[key])))
     return text(row[key]) + f" ({lowest} to {highest})" * (lowest != highest)
 
@@ -260,11 +345,19 @@ def part_lines(name, part, images):
     rows, is_rate = part["rows"], name not in NOTES
     plot(os.path.join(images, f"growth-{name}.svg"), rows, title, x_name, y_key, y_name)
     keys, best = list(rows[0][1]), max(row[y_key] for _, row in rows)
-    lines = [f"## {title}", "", *([] if is_rate else [NOTES[name], ""]),
-             f"{part['machine']}; " + f"{part['seconds']} s each, " * is_rate + f"{part['rounds']} round(s){', --quick' * part['quick']}.", "",
-             f"![{title}](images/growth-{name}.svg)", "",
-             f"| {x_name} | " + " | ".join(NAMES[key] for key in keys) + " |" + " relative to the best |" * is_rate,
-             "|---" * (len(keys) + 1 + is_rate) + "|"]
+    lines = [
+        f"## {title}",
+        "",
+        *([] if is_rate else [NOTES[name], ""]),
+        f"{part['machine']}; "
+        + f"{part['seconds']} s each, " * is_rate
+        + f"{part['rounds']} round(s){', --quick' * part['quick']}.",
+        "",
+        f"![{title}](images/growth-{name}.svg)",
+        "",
+        f"| {x_name} | " + " | ".join(NAMES[key] for key in keys) + " |" + " relative to the best |" * is_rate,
+        "|---" * (len(keys) + 1 + is_rate) + "|",
+    ]
     for x, row in rows:
         cells = [with_spread(row, part.get("spread", {}).get(str(x), {}), key) for key in keys]
         lines.append(f"| {human(x)} | {' | '.join(cells)} |" + f" {row[y_key] / best:.2f} |" * is_rate)
@@ -274,12 +367,16 @@ def part_lines(name, part, images):
 def write_page(path, report):
     images = os.path.join(os.path.dirname(path), "images")
     os.makedirs(images, exist_ok=True)
-    lines = ["# Growth", "",
-             "This page shows how Lethe behaves with more messages, nodes, slots, channels and clients, and with larger payloads.",
-             "`python3 -m tests.bench.growth` generates it, with all nodes and the load generator on one machine. The first two parts play",
-             "[a chat](benchmarks.md#a-chat-compared-with-postgresql), and count CPU time and bytes. The parts from Slots on measure rates of",
-             "three nodes; their last column compares each row with the best one. Do not compare results of different machines.",
-             "A part with several rounds shows the median, and the lowest and highest value in parentheses.", ""]
+    lines = [
+        "# Growth",
+        "",
+        "This page shows how Lethe behaves with more messages, nodes, slots, channels and clients, and with larger payloads.",
+        "`python3 -m tests.bench.growth` generates it, with all nodes and the load generator on one machine. The first two parts play",
+        "[a chat](benchmarks.md#a-chat-compared-with-postgresql), and count CPU time and bytes. The parts from Slots on measure rates of",
+        "three nodes; their last column compares each row with the best one. Do not compare results of different machines.",
+        "A part with several rounds shows the median, and the lowest and highest value in parentheses.",
+        "",
+    ]
     for name in PARTS:
         if name == "slots" and "messages" in report:
             lines += sizing_lines(report["messages"]["rows"][-1][1]["table_bytes"])
@@ -305,13 +402,29 @@ def main():
         for _ in range(options.rounds):
             for x, row in PARTS[name][0](options):
                 taken.setdefault(x, []).append(row)
-                print(f"{name:9} {human(x):>11}  " + "  ".join(f"{NAMES[k]} {v:,.2f}" for k, v in row.items()), flush=True)
-        rows = [[x, {key: statistics.median(row[key] for row in every) for key in every[0]}] for x, every in taken.items()]
-        spread = {str(x): {key: [end(row[key] for row in every) for end in (min, max)] for key in every[0]} for x, every in taken.items()}
+                print(
+                    f"{name:9} {human(x):>11}  " + "  ".join(f"{NAMES[k]} {v:,.2f}" for k, v in row.items()), flush=True
+                )
+        rows = [
+            [x, {key: statistics.median(row[key] for row in every) for key in every[0]}] for x, every in taken.items()
+        ]
+        spread = {
+            str(x): {key: [end(row[key] for row in every) for end in (min, max)] for key in every[0]}
+            for x, every in taken.items()
+        }
         for x, row in rows:
-            print(f"{name:9} {human(x):>11}  median: " + "  ".join(f"{NAMES[k]} {with_spread(row, spread[str(x)], k)}" for k in row))
-        results[name] = {"machine": machine(), "seconds": options.seconds, "rounds": options.rounds, "quick": options.quick, "rows": rows,
-                         "spread": spread}
+            print(
+                f"{name:9} {human(x):>11}  median: "
+                + "  ".join(f"{NAMES[k]} {with_spread(row, spread[str(x)], k)}" for k in row)
+            )
+        results[name] = {
+            "machine": machine(),
+            "seconds": options.seconds,
+            "rounds": options.rounds,
+            "quick": options.quick,
+            "rows": rows,
+            "spread": spread,
+        }
     report = {}
     if os.path.exists(stored):
         with open(stored, encoding="utf8") as file:

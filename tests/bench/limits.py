@@ -61,6 +61,7 @@ import urllib.request
 import zlib
 
 from tests import lib
+
 from .nodes import Nodes, latency, machine
 
 
@@ -83,6 +84,7 @@ def beside(step, period):
     def repeat():
         while not over.wait(max(0, began + len(results) * period - time.monotonic())):
             results.append(step())
+
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         thread = pool.submit(repeat)
         try:
@@ -94,7 +96,10 @@ def beside(step, period):
 
 def show(report, name, **figures):
     report.setdefault(name.split(":")[0], {})[name] = figures
-    print(f"{name:44} " + "  ".join(f"{k} {v:,.2f}" if isinstance(v, float) else f"{k} {v}" for k, v in figures.items()), flush=True)
+    print(
+        f"{name:44} " + "  ".join(f"{k} {v:,.2f}" if isinstance(v, float) else f"{k} {v}" for k, v in figures.items()),
+        flush=True,
+    )
 
 
 def overload(report, scale):
@@ -105,10 +110,18 @@ def overload(report, scale):
         def run(name, *flags):
             with beside(cluster.largest_mib, 0.1) as sizes:
                 got = cluster.load("single", *flags, "-d", f"{seconds}s", "--warmup", "2s")
-            show(report, f"overload: {name}", accepted_per_s=round(got["requests_per_s"]), **latency(got),
-                 refused=got["refused"], unknown=got["unknown"], never_sent=got["unsent"],
-                 memory_mib=max(sizes))
+            show(
+                report,
+                f"overload: {name}",
+                accepted_per_s=round(got["requests_per_s"]),
+                **latency(got),
+                refused=got["refused"],
+                unknown=got["unknown"],
+                never_sent=got["unsent"],
+                memory_mib=max(sizes),
+            )
             return got["requests_per_s"]
+
         best = run("closed loop, 256 clients", "-c", 256)
         for times in (0.9, 2, 10):
             run(f"{times} times that, 4,096 clients", "-c", 4096, "--rate", int(best * times), "--patience", "100ms")
@@ -136,7 +149,9 @@ def failover(report, scale):
             victim = cluster.nodes[number % 3]
             others = cluster.others(victim)
             slot = next(slot for slot, leader in leaders(others[0]).items() if leader == victim.id)
-            name = next(f"kill-{number}-{k}" for k in range(100000) if zlib.crc32(f"kill-{number}-{k}".encode()) % 64 == slot)
+            name = next(
+                f"kill-{number}-{k}" for k in range(100000) if zlib.crc32(f"kill-{number}-{k}".encode()) % 64 == slot
+            )
             send = (f"/v1/channels/2/{name}/messages", {"payload": "hi"}, 10)
             ask(others[0], *send)
             began = time.monotonic()
@@ -145,8 +160,14 @@ def failover(report, scale):
             took.append(time.monotonic() - began)
             victim.start().wait_ready(60)
             lib.retry(lambda: set(leaders(others[0]).values()) >= {1, 2, 3}, 90, "each node leads a slot")
-        show(report, f"failover: {kills} kills, to the next write", p50_s=statistics.median(took),
-             p90_s=percentile(took, 90), p99_s=percentile(took, 99), worst_s=max(took))
+        show(
+            report,
+            f"failover: {kills} kills, to the next write",
+            p50_s=statistics.median(took),
+            p90_s=percentile(took, 90),
+            p99_s=percentile(took, 99),
+            worst_s=max(took),
+        )
 
 
 def idle(report, scale):
@@ -157,7 +178,12 @@ def idle(report, scale):
             before = cluster.cpu_s()
             time.sleep(seconds)
             used = [now - then for now, then in zip(cluster.cpu_s(), before)]
-            show(report, f"idle: {slots} slots", percent_of_a_core=100 * max(used) / seconds, memory_mib=cluster.largest_mib())
+            show(
+                report,
+                f"idle: {slots} slots",
+                percent_of_a_core=100 * max(used) / seconds,
+                memory_mib=cluster.largest_mib(),
+            )
 
 
 def start(report, scale):
@@ -170,7 +196,12 @@ def start(report, scale):
                     node.kill()
                 node.stop(60)
                 took.append(lib.seconds_until(node.start().is_ready, 600, f"node {node.id} is ready", pause=0.01))
-            show(report, f"start: after {name}, {round(1000000 * scale):,} messages", median_s=statistics.median(took), worst_s=max(took))
+            show(
+                report,
+                f"start: after {name}, {round(1000000 * scale):,} messages",
+                median_s=statistics.median(took),
+                worst_s=max(took),
+            )
 
 
 def page_cost(cluster, channel, count):
@@ -210,7 +241,14 @@ def deletes(report, scale):
                 time.sleep(5 + 30 * scale)
             ms, us = page_cost(cluster, "holes-0", pages)
             again_ms, again_us = page_cost(cluster, "whole-0", pages)
-            show(report, f"deletes: pages, {when}", p50_ms=ms, processor_us=us, times_ms=ms / again_ms, times_us=us / again_us)
+            show(
+                report,
+                f"deletes: pages, {when}",
+                p50_ms=ms,
+                processor_us=us,
+                times_ms=ms / again_ms,
+                times_us=us / again_us,
+            )
 
 
 def sends_beside_deletes(report, scale):
@@ -228,24 +266,43 @@ def sends_beside_deletes(report, scale):
 
     def oldest_s():
         return max(time.time() - since if since else 0 for since in metrics("oldest_pending_timestamp_seconds"))
+
     with Nodes(f"--erasure-deadline={deadline_s}s") as cluster:
         cluster.load("single", "-c", 64, "-d", "5s")
         with beside(oldest_s, 0.5) as ages:
             for number in range(2 * rounds):
                 name = ("without", "with", "with", "without")[number % 4]
                 with beside(send_and_delete, 3600 / 10000) if name == "with" else contextlib.nullcontext():
-                    rates[name].append(cluster.load("single", "-c", 64, "-d", f"{1.5 * deadline_s:g}s")["requests_per_s"])
+                    rates[name].append(
+                        cluster.load("single", "-c", 64, "-d", f"{1.5 * deadline_s:g}s")["requests_per_s"]
+                    )
                 lib.wait_until(lambda: not any(metrics("pending_deletes")), 600, "all deletes are purged", pause=0.5)
-        show(report, f"erasure: sends beside 10,000 deletes/h, deadline {deadline_s} s", per_s=round(statistics.mean(rates["with"])),
-             without=round(statistics.mean(rates["without"])), ratio=sum(rates["with"]) / sum(rates["without"]), deletes=next(numbers),
-             purges=min(metrics("purges_total")), oldest_s=max(ages))
+        show(
+            report,
+            f"erasure: sends beside 10,000 deletes/h, deadline {deadline_s} s",
+            per_s=round(statistics.mean(rates["with"])),
+            without=round(statistics.mean(rates["without"])),
+            ratio=sum(rates["with"]) / sum(rates["without"]),
+            deletes=next(numbers),
+            purges=min(metrics("purges_total")),
+            oldest_s=max(ages),
+        )
 
 
 def fill(targets, gigabytes, stored=0, batch=100):
     """Adds random bytes, which the tables cannot compress, until 1,000 rooms have this many GB. The rooms take turns."""
     left = iter(range(*(round(size * 1e9 / batch / 16383) for size in (stored, gigabytes))))
-    bodies = [json.dumps({"messages": [{"payload": base64.b64encode(os.urandom(16383)).decode(), "payload_encoding": "base64"}
-                                       for _ in range(batch)]}).encode() for _ in range(3)]  # a block has one payload
+    bodies = [
+        json.dumps(
+            {
+                "messages": [
+                    {"payload": base64.b64encode(os.urandom(16383)).decode(), "payload_encoding": "base64"}
+                    for _ in range(batch)
+                ]
+            }
+        ).encode()
+        for _ in range(3)
+    ]  # a block has one payload
 
     def send(target, path, body):
         status, _, reply = target.get(path, 60, "POST", body, lib.JSON)
@@ -256,6 +313,7 @@ def fill(targets, gigabytes, stored=0, batch=100):
         for number in left:
             path = f"/v1/channels/2/fill-{number % 1000}/messages:batch"
             lib.retry(lambda: send(target, path, random.choice(bodies)), 600, "a batch is accepted")
+
     with concurrent.futures.ThreadPoolExecutor(len(targets)) as threads:
         list(threads.map(run, targets))
 
@@ -293,6 +351,7 @@ def purge(report, scale, sizes=(3, 9)):
         def write(user):
             for room in range(5):
                 ask(node, f"/v1/channels/2/fill-{room * 199}/messages", {"payload": "hi", "from_uid": user}, timeout=60)
+
         for gigabytes in (size * scale for size in sizes):
             step = (gigabytes - stored) / 10
             for _ in range(10):  # their messages are in all levels
@@ -306,19 +365,27 @@ def purge(report, scale, sizes=(3, 9)):
                 before, cpu_before = written_mb(), cluster.cpu_s()[0]
                 job = ask(node, "/v1/messages:delete", {"from_uid": user, "erase": True}, timeout=60)["id"]
                 lib.retry(lambda job=job: ask(node, f"/v1/jobs/{job}/certificate", timeout=60), 900, "the certificate")
-                show(report, f"purge: five rooms in {gigabytes:g} GB, {when}", written_mb=round(written_mb() - before),
-                     cpu_s=cluster.cpu_s()[0] - cpu_before)
+                show(
+                    report,
+                    f"purge: five rooms in {gigabytes:g} GB, {when}",
+                    written_mb=round(written_mb() - before),
+                    cpu_s=cluster.cpu_s()[0] - cpu_before,
+                )
 
 
 def write_as(targets, user, messages, channels):
     """Stores messages of one user, evenly in all channels, in batches of 1,000 from four threads."""
+
     def run(first):
         for start in range(first * 1000, messages, 4000):
-            items = [{"channel_type": 2, "channel_id": f"users-{n % channels}", "from_uid": user, "payload": "x" * 64}
-                     for n in range(start, min(start + 1000, messages))]
+            items = [
+                {"channel_type": 2, "channel_id": f"users-{n % channels}", "from_uid": user, "payload": "x" * 64}
+                for n in range(start, min(start + 1000, messages))
+            ]
             while items:  # a node that has too much to do refuses some messages
                 got = ask(targets[first % len(targets)], "/v1/messages:batch", {"messages": items}, timeout=60)
                 items = [item for item, result in zip(items, got["results"]) if result["status"] >= 300]
+
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
         list(pool.map(run, range(4)))
 
@@ -326,8 +393,11 @@ def write_as(targets, user, messages, channels):
 def export(target, user):
     """Returns the seconds and the last line of an export."""
     began, last = time.monotonic(), b""
-    request = urllib.request.Request(f"http://{target.address}/v1/messages:export", json.dumps({"from_uid": user}).encode(),
-                                     {"Content-Type": "application/json"})
+    request = urllib.request.Request(
+        f"http://{target.address}/v1/messages:export",
+        json.dumps({"from_uid": user}).encode(),
+        {"Content-Type": "application/json"},
+    )
     with urllib.request.urlopen(request, timeout=600) as reply:
         for last in reply:
             pass
@@ -340,8 +410,20 @@ def users(report, scale):
         targets = cluster.nodes
 
         def sends(*flags):
-            return cluster.load("batch", "-c", 64, "-b", 10, "--rate", 500, "--prefix", "others-", *flags,
-                                servers=f"{targets[0].address},{targets[1].address}")
+            return cluster.load(
+                "batch",
+                "-c",
+                64,
+                "-b",
+                10,
+                "--rate",
+                500,
+                "--prefix",
+                "others-",
+                *flags,
+                servers=f"{targets[0].address},{targets[1].address}",
+            )
+
         write_as(targets, "ann", messages, channels)
         took, last = export(targets[0], "ann")
         assert last == {"done": True, "messages": messages, "channels": channels}, last
@@ -353,14 +435,28 @@ def users(report, scale):
             time.sleep(1)
             began = time.monotonic()
             job = ask(targets[0], "/v1/messages:delete", {"from_uid": "ann"}, timeout=60)["id"]
-            lib.wait_until(lambda: ask(targets[0], "/v1/messages:count", {"from_uid": "ann"}, timeout=120)["messages"] == 0, 900,
-                           "no message is left", pause=0.2)
+            lib.wait_until(
+                lambda: ask(targets[0], "/v1/messages:count", {"from_uid": "ann"}, timeout=120)["messages"] == 0,
+                900,
+                "no message is left",
+                pause=0.2,
+            )
             took = time.monotonic() - began
-        show(report, f"users: deletion of {messages:,} messages", seconds=took, state=ask(targets[0], f"/v1/jobs/{job}", timeout=60)["state"])
+        show(
+            report,
+            f"users: deletion of {messages:,} messages",
+            seconds=took,
+            state=ask(targets[0], f"/v1/jobs/{job}", timeout=60)["state"],
+        )
         for name, got in (("before it", [alone]), ("during it, 3 s each", during)):
             p99s = [part["latency_us"]["p99"] / 1000 for part in got]
-            show(report, f"users: sends of others {name}", per_s=round(statistics.median(part["messages_per_s"] for part in got)),
-                 p99_ms=statistics.median(p99s), worst_p99_ms=max(p99s))
+            show(
+                report,
+                f"users: sends of others {name}",
+                per_s=round(statistics.median(part["messages_per_s"] for part in got)),
+                p99_ms=statistics.median(p99s),
+                worst_p99_ms=max(p99s),
+            )
 
 
 def backlog(report, scale):
@@ -368,18 +464,37 @@ def backlog(report, scale):
     for count in (round(100 * scale), round(1000 * scale)):
         with Nodes() as cluster:
             target = cluster.node(1)
-            ask(target, "/v1/messages:batch", {"messages": [
-                {"channel_type": 2, "channel_id": f"room-{n % 20}", "from_uid": f"u{n}", "payload": "hi"} for n in range(count)]},
-                timeout=60)
+            ask(
+                target,
+                "/v1/messages:batch",
+                {
+                    "messages": [
+                        {"channel_type": 2, "channel_id": f"room-{n % 20}", "from_uid": f"u{n}", "payload": "hi"}
+                        for n in range(count)
+                    ]
+                },
+                timeout=60,
+            )
             before = sum(cluster.cpu_s())
-            jobs = [ask(target, "/v1/messages:delete", {"from_uid": f"u{n}", "erase": True}, timeout=60)["id"]
-                    for n in range(count)]
-            lib.wait_until(lambda: ask(target, f"/v1/jobs/{jobs[-1]}", timeout=60)["state"] == "done", 1800, "the last job ends",
-                           pause=1)
+            jobs = [
+                ask(target, "/v1/messages:delete", {"from_uid": f"u{n}", "erase": True}, timeout=60)["id"]
+                for n in range(count)
+            ]
+            lib.wait_until(
+                lambda: ask(target, f"/v1/jobs/{jobs[-1]}", timeout=60)["state"] == "done",
+                1800,
+                "the last job ends",
+                pause=1,
+            )
             costs.append(1000 * (sum(cluster.cpu_s()) - before) / count)
-            ends = [ask(target, f"/v1/jobs/{job}", timeout=60)["ended_at"] for job in jobs[::max(1, count // 20)]]
-            show(report, f"backlog: {count:,} jobs", cpu_ms_per_job=costs[-1], times_the_first=costs[-1] / costs[0],
-                 in_order=None not in ends and ends == sorted(ends))
+            ends = [ask(target, f"/v1/jobs/{job}", timeout=60)["ended_at"] for job in jobs[:: max(1, count // 20)]]
+            show(
+                report,
+                f"backlog: {count:,} jobs",
+                cpu_ms_per_job=costs[-1],
+                times_the_first=costs[-1] / costs[0],
+                in_order=None not in ends and ends == sorted(ends),
+            )
 
 
 def blocks(report, scale):
@@ -390,12 +505,20 @@ def blocks(report, scale):
         def begin(erases):
             user = f"u{next(numbers)}"
             ask(node, "/v1/channels/2/room/messages", {"payload": "hi", "from_uid": user}, timeout=60)
-            return ask(node, "/v1/messages:delete", {"from_uid": user, "block": True, "erase": erases}, timeout=60)["id"]
+            return ask(node, "/v1/messages:delete", {"from_uid": user, "block": True, "erase": erases}, timeout=60)[
+                "id"
+            ]
 
         def wait(job, erases=False):
             path = f"/v1/jobs/{job}" + "/certificate" * erases
-            lib.wait_until(lambda: node.ask("GET", path, timeout=60).status == 200 if erases
-                           else ask(node, path, timeout=60)["state"] == "done", 900, "the job ends", pause=0.5)
+            lib.wait_until(
+                lambda: node.ask("GET", path, timeout=60).status == 200
+                if erases
+                else ask(node, path, timeout=60)["state"] == "done",
+                900,
+                "the job ends",
+                pause=0.5,
+            )
 
         def cost_ms(erases, accounts=10):
             wait(begin(True), True)  # so that no earlier work is left
@@ -404,21 +527,31 @@ def blocks(report, scale):
             for _ in range(accounts):
                 wait(begin(erases), erases)
             return 1000 * (cluster.cpu_s()[0] - before) / accounts
+
         first_ms = [cost_ms(erases) for erases in (False, True)]
         for done in range(0, count, 100):
             wait([begin(False) for _ in range(min(100, count - done))][-1])
         for erases, name in enumerate(("deleting", "erasing")):
             ms = cost_ms(erases)
-            show(report, f"blocks: {name} an account, {count:,} blocked", cpu_ms=ms, the_first=first_ms[erases], ratio=ms / first_ms[erases])
+            show(
+                report,
+                f"blocks: {name} an account, {count:,} blocked",
+                cpu_ms=ms,
+                the_first=first_ms[erases],
+                ratio=ms / first_ms[erases],
+            )
 
 
 def memory(report, scale):
     seconds = max(4, round(20 * scale))
     with Nodes() as cluster:
-        for name, size, *flags in (("single, 256 clients", 128, "single", "-c", 256), ("1 KiB, 256 clients", 1024, "single", "-c", 256, "-s", 1024),
-                                   ("batches of 100", 128, "batch", "-c", 16, "-b", 100),
-                                   ("batches of 100 x 1 KiB", 1024, "batch", "-c", 16, "-b", 100, "-s", 1024),
-                                   ("pages of 100", 0, "page", "-c", 64, "--preload", 1000)):
+        for name, size, *flags in (
+            ("single, 256 clients", 128, "single", "-c", 256),
+            ("1 KiB, 256 clients", 1024, "single", "-c", 256, "-s", 1024),
+            ("batches of 100", 128, "batch", "-c", 16, "-b", 100),
+            ("batches of 100 x 1 KiB", 1024, "batch", "-c", 16, "-b", 100, "-s", 1024),
+            ("pages of 100", 0, "page", "-c", 64, "--preload", 1000),
+        ):
             before = cluster.written_kib()
             with beside(cluster.largest_mib, 0.1) as sizes:
                 got = cluster.load(*flags, "-d", f"{seconds}s")
@@ -467,10 +600,16 @@ def beside_a_busy_room(cluster, seconds, crowd, busy):
     room = ("--prefix", "busy-", "--channels", 1, "-c", 1)
     cluster.chat(*room, "-b", 100, "-n", 1)
     with concurrent.futures.ThreadPoolExecutor(2) as pool:
-        many, one = pool.map(lambda flags: cluster.chat(*flags, "-d", f"{seconds}s", "--warmup", "1s"),
-                             ((*crowd, "-c", 64), (*room, "--stored", 100, *busy)))
-    return {"per_s": many["requests_per_s"], "busy_p50_ms": one["latency_us"]["p50"] / 1000,
-            "busy_mean_ms": one["latency_us"]["mean"] / 1000, "busy_p99_ms": one["latency_us"]["p99"] / 1000}
+        many, one = pool.map(
+            lambda flags: cluster.chat(*flags, "-d", f"{seconds}s", "--warmup", "1s"),
+            ((*crowd, "-c", 64), (*room, "--stored", 100, *busy)),
+        )
+    return {
+        "per_s": many["requests_per_s"],
+        "busy_p50_ms": one["latency_us"]["p50"] / 1000,
+        "busy_mean_ms": one["latency_us"]["mean"] / 1000,
+        "busy_p99_ms": one["latency_us"]["p99"] / 1000,
+    }
 
 
 def slow_reads(report, scale, kept=None):
@@ -487,9 +626,15 @@ def slow_reads(report, scale, kept=None):
             got = {}
             for reads, preloaded in (("fast", ""), ("slow", library)):
                 with Restarted(store, preloaded) as cluster:
-                    got[reads] = beside_a_busy_room(cluster, seconds, (*chat, "--stored", 16 * rooms, "--mix", crowd), ("--mix", busy))
+                    got[reads] = beside_a_busy_room(
+                        cluster, seconds, (*chat, "--stored", 16 * rooms, "--mix", crowd), ("--mix", busy)
+                    )
                 show(report, f"slow-reads: {name}, {reads} reads", **got[reads])
-            show(report, f"slow-reads: {name}, slow / fast", **{key: got["slow"][key] / fast for key, fast in got["fast"].items()})
+            show(
+                report,
+                f"slow-reads: {name}, slow / fast",
+                **{key: got["slow"][key] / fast for key, fast in got["fast"].items()},
+            )
 
 
 def restart(report, scale):
@@ -497,6 +642,7 @@ def restart(report, scale):
     rooms, sends = round(100000 * scale), round(30000 * scale)
     chat = ("--uniform", "--channels", rooms)
     with Nodes() as cluster:
+
         def cost_us(stored):
             before = sum(cluster.cpu_s())
             cluster.chat(*chat, "--stored", stored, "-c", 64, "--rate", 3000, "-n", sends)
@@ -505,6 +651,7 @@ def restart(report, scale):
         def fill_all(stored):
             cluster.chat(*chat, "--stored", stored, "-c", 4, "-b", 1000, "-n", 4 * rooms // 1000)
             return stored + 4 * rooms
+
         stored = fill_all(0)
         for node in cluster.nodes:
             node.terminate()
@@ -516,7 +663,13 @@ def restart(report, scale):
         cluster.wait_spread()
         cluster.settle_tables()
         settled_us = cost_us(stored)
-        show(report, f"restart: {sends:,} sends to {rooms:,} channels", cpu_us=first_us, settled=settled_us, ratio=first_us / settled_us)
+        show(
+            report,
+            f"restart: {sends:,} sends to {rooms:,} channels",
+            cpu_us=first_us,
+            settled=settled_us,
+            ratio=first_us / settled_us,
+        )
 
 
 def sync(report, scale):
@@ -525,8 +678,10 @@ def sync(report, scale):
         node = cluster.nodes[0]
         for _ in range(20):
             ask(node, "/v1/messages:batch", {"messages": [{**room, "payload": "hi"} for room in rooms]}, 60)
-        known = [{**room, "position": one["position"]}
-                 for room, one in zip(rooms, ask(node, "/v1/channels:sync", {"channels": rooms}, 60)["channels"])]
+        known = [
+            {**room, "position": one["position"]}
+            for room, one in zip(rooms, ask(node, "/v1/channels:sync", {"channels": rooms}, 60)["channels"])
+        ]
         client = lib.Connection(node.port, 60)
 
         def pages():
@@ -541,15 +696,20 @@ def sync(report, scale):
             for _ in range(times):
                 step()
             return 1000 * (sum(cluster.cpu_s()) - before) / times
+
         pages_ms, sync_ms = cpu_ms(pages, rounds), cpu_ms(one_sync, 20 * rounds)
-        show(report, "sync: 200 unchanged channels", pages_cpu_ms=pages_ms, sync_cpu_ms=sync_ms, ratio=sync_ms / pages_ms)
+        show(
+            report, "sync: 200 unchanged channels", pages_cpu_ms=pages_ms, sync_cpu_ms=sync_ms, ratio=sync_ms / pages_ms
+        )
 
 
 def begin_request(node, target, body=None):
     """Sends a request, and returns its socket."""
     link, text = socket.create_connection(("127.0.0.1", node.port), 120), "" if body is None else json.dumps(body)
-    link.sendall(f"{'GET' if body is None else 'POST'} {target} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(text)}\r\n"
-                 f"Content-Type: application/json\r\n\r\n{text}".encode())
+    link.sendall(
+        f"{'GET' if body is None else 'POST'} {target} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(text)}\r\n"
+        f"Content-Type: application/json\r\n\r\n{text}".encode()
+    )
     return link
 
 
@@ -557,14 +717,18 @@ def begin_request(node, target, body=None):
 def idle_readers(cluster, node, count):
     """Tails, and as many syncs of ten channels, which wait for 45 s."""
     rooms = [{"channel_type": 2, "channel_id": f"idle-{n}"} for n in range(1000)]
-    known = [{**room, "position": one["position"]}
-             for room, one in zip(rooms, ask(node, "/v1/channels:sync", {"channels": rooms}, 60)["channels"])]
+    known = [
+        {**room, "position": one["position"]}
+        for room, one in zip(rooms, ask(node, "/v1/channels:sync", {"channels": rooms}, 60)["channels"])
+    ]
     with contextlib.ExitStack() as stack:
         for n in range(count // 2):
             stack.enter_context(begin_request(node, f"/v1/channels/2/tail-{n}/messages:tail"))
         for n in range(count // 2):
-            stack.enter_context(begin_request(node, "/v1/channels:sync?wait=45s", {"channels": known[n % 100::100]}))
-        lib.wait_until(lambda: cluster.metric(node, "http_readers") >= 0.99 * count, 60, "the readers wait", 0.5, lib.NO_REPLY)
+            stack.enter_context(begin_request(node, "/v1/channels:sync?wait=45s", {"channels": known[n % 100 :: 100]}))
+        lib.wait_until(
+            lambda: cluster.metric(node, "http_readers") >= 0.99 * count, 60, "the readers wait", 0.5, lib.NO_REPLY
+        )
         time.sleep(1)
         yield
 
@@ -586,24 +750,37 @@ def readers(report, scale):
                 if has_readers:
                     left.append(cluster.metric(cluster.node(1), "http_readers"))
             time.sleep(2)
-    show(report, "readers: 10,000 idle ones", per_s=round(statistics.mean(rates)), readers_at_the_end=min(left),
-         cpu_us=statistics.mean(costs[True]),
-         without=statistics.mean(costs[False]), ratio=sum(costs[True]) / sum(costs[False]), kib_per_reader=grown[0] * 1024 / 10000)
+    show(
+        report,
+        "readers: 10,000 idle ones",
+        per_s=round(statistics.mean(rates)),
+        readers_at_the_end=min(left),
+        cpu_us=statistics.mean(costs[True]),
+        without=statistics.mean(costs[False]),
+        ratio=sum(costs[True]) / sum(costs[False]),
+        kib_per_reader=grown[0] * 1024 / 10000,
+    )
 
 
 def idle_syncs(report, cluster, count, seconds):
     """Each sync waits for ten channels."""
+
     def measure():
         def totals():
             return sum(cluster.cpu_s()), sum(cluster.metric(node, "reads_forwarded_total") for node in cluster.nodes)
+
         before = totals()
         time.sleep(seconds)
         return [after - earlier for after, earlier in zip(totals(), before)]
+
     rooms = [{"channel_type": 2, "channel_id": f"idle-{n}"} for n in range(1000)]
-    known = [{**room, "position": one["position"]}
-             for room, one in zip(rooms, ask(cluster.node(1), "/v1/channels:sync", {"channels": rooms}, 60)["channels"])]
+    known = [
+        {**room, "position": one["position"]}
+        for room, one in zip(rooms, ask(cluster.node(1), "/v1/channels:sync", {"channels": rooms}, 60)["channels"])
+    ]
     without_s, _ = measure()
     with contextlib.ExitStack() as stack:
+
         def waiting():
             return sum(cluster.metric(node, "http_readers") for node in cluster.nodes)
 
@@ -612,15 +789,28 @@ def idle_syncs(report, cluster, count, seconds):
             missing = count - int(waiting())
             for _ in range(min(missing, 200)):
                 n = next(numbers)
-                stack.enter_context(begin_request(cluster.nodes[n % len(cluster.nodes)], "/v1/channels:sync?wait=45s",
-                                                  {"channels": known[n % 100::100]}))
+                stack.enter_context(
+                    begin_request(
+                        cluster.nodes[n % len(cluster.nodes)],
+                        "/v1/channels:sync?wait=45s",
+                        {"channels": known[n % 100 :: 100]},
+                    )
+                )
             return missing <= 0
+
         numbers = itertools.count()
         lib.wait_until(add_some, 33, "the syncs wait", 0.1)
         time.sleep(2)
         with_s, reads = measure()
-        show(report, f"nine: {count:,} idle syncs", waiting_at_the_end=waiting(), reads_between_nodes=reads, cpu_s=with_s,
-             without=without_s, ratio=with_s / without_s)
+        show(
+            report,
+            f"nine: {count:,} idle syncs",
+            waiting_at_the_end=waiting(),
+            reads_between_nodes=reads,
+            cpu_s=with_s,
+            without=without_s,
+            ratio=with_s / without_s,
+        )
 
 
 def nine(report, scale):
@@ -633,12 +823,27 @@ def nine(report, scale):
                 idle_syncs(report, cluster, round(10000 * scale), 10)
             for kind, mix in (("send", "append=100"), ("page", "recent=100")):
                 before, requests = sum(cluster.cpu_s()), round(2500 * count * scale)
-                cluster.chat("--channels", 200, "--mix", mix, "--rate", 250 * count, "-n", requests,
-                             "--stored", requests if kind == "page" else 0)
+                cluster.chat(
+                    "--channels",
+                    200,
+                    "--mix",
+                    mix,
+                    "--rate",
+                    250 * count,
+                    "-n",
+                    requests,
+                    "--stored",
+                    requests if kind == "page" else 0,
+                )
                 costs[kind, count] = 1e6 * (sum(cluster.cpu_s()) - before) / requests
     for kind in ("send", "page"):
-        show(report, f"nine: a {kind}, 250/s for each node", cpu_us=costs[kind, 9], three_nodes=costs[kind, 3],
-             ratio=costs[kind, 9] / costs[kind, 3])
+        show(
+            report,
+            f"nine: a {kind}, 250/s for each node",
+            cpu_us=costs[kind, 9],
+            three_nodes=costs[kind, 3],
+            ratio=costs[kind, 9] / costs[kind, 3],
+        )
 
 
 @contextlib.contextmanager
@@ -651,7 +856,8 @@ def counting_feed(node):
         with contextlib.suppress(*lib.NO_REPLY):
             while piece := reply.read1(1 << 20):
                 count[0] += (rest + piece).count(mark)
-                rest = (rest + piece)[1 - len(mark):]
+                rest = (rest + piece)[1 - len(mark) :]
+
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.port, timeout=60)) as connection:
         connection.request("GET", "/v1/changes")
         reply, thread = connection.getresponse(), threading.Thread(target=read)
@@ -666,8 +872,10 @@ def counting_feed(node):
 def feed(report, scale):
     seconds = max(5, round(20 * scale))
     with Nodes() as cluster:
+
         def run(seed, *flags):
             return cluster.chat(*flags, "--seed", seed, "-d", f"{seconds}s")["messages"]
+
         for seed, name, *flags in ((10, "single sends", "-c", 64), (20, "batches of 100", "-c", 8, "-b", 100)):
             before = sum(cluster.cpu_s())
             alone = run(seed, *flags)
@@ -676,8 +884,15 @@ def feed(report, scale):
                 sent = run(seed + 1, *flags)
                 behind = sent - count[0]
                 lag_s = lib.seconds_until(lambda: count[0] >= sent, 600, "the feed has all messages", pause=0.01)
-            show(report, f"feed: {name}", per_s=round(sent / seconds), behind_at_the_end=behind, lag_s=lag_s,
-                 cpu_us=1e6 * (sum(cluster.cpu_s()) - between) / sent, without=1e6 * (between - before) / alone)
+            show(
+                report,
+                f"feed: {name}",
+                per_s=round(sent / seconds),
+                behind_at_the_end=behind,
+                lag_s=lag_s,
+                cpu_us=1e6 * (sum(cluster.cpu_s()) - between) / sent,
+                without=1e6 * (between - before) / alone,
+            )
 
 
 def stalled(report, _scale):
@@ -688,9 +903,14 @@ def stalled(report, _scale):
         for target in ("/v1/channels/2/large-0/messages:tail?after_seq=0", "/v1/changes?from=start") * 100:
             stack.enter_context(begin_request(node, target))
         time.sleep(10)
-        figures = {"buffered_kib_each": cluster.metric(node, "http_inflight_bytes") / 1024 / 200,
-                   "kib_each": (cluster.largest_mib() - size) * 1024 / 200, "snapshots": cluster.metric(node, "rocksdb_snapshots")}
-        waited = lib.seconds_until(lambda: cluster.metric(node, "http_inflight_bytes") < 16384, 600, "they are disconnected", pause=0.5)
+        figures = {
+            "buffered_kib_each": cluster.metric(node, "http_inflight_bytes") / 1024 / 200,
+            "kib_each": (cluster.largest_mib() - size) * 1024 / 200,
+            "snapshots": cluster.metric(node, "rocksdb_snapshots"),
+        }
+        waited = lib.seconds_until(
+            lambda: cluster.metric(node, "http_inflight_bytes") < 16384, 600, "they are disconnected", pause=0.5
+        )
         show(report, "stalled: 200 readers of 20 MB", **figures, freed_after_s=10 + waited)
 
 
@@ -699,12 +919,24 @@ def write_channels(node, kind, count, **more):
     times = {}
     for first in range(0, count, 1000):
         names = [f"c{number}" for number in range(first, min(first + 1000, count))]
-        body = {"messages": [{"channel_type": kind, "channel_id": name, "from_uid": "u" + name, "client_msg_no": "1",
-                              "payload": "hi", **more} for name in names]}
+        body = {
+            "messages": [
+                {
+                    "channel_type": kind,
+                    "channel_id": name,
+                    "from_uid": "u" + name,
+                    "client_msg_no": "1",
+                    "payload": "hi",
+                    **more,
+                }
+                for name in names
+            ]
+        }
 
         def stored(body=body):
             reply = ask(node, "/v1/messages:batch", body, timeout=60)
             return reply["failed"] == 0 and reply["results"]
+
         times.update((name, one["timestamp"]) for name, one in zip(names, lib.retry(stored, 600, "a batch is stored")))
     return times
 
@@ -712,8 +944,13 @@ def write_channels(node, kind, count, **more):
 def lateness(node, kind, times, age_s, reason):
     """Waits until the messages are gone. Returns by how many seconds their deletes were late, by the delete log."""
     time.sleep(max(0, max(times.values()) / 1000 + age_s - time.time()))
-    lib.wait_until(lambda: ask(node, "/v1/messages:count", {"channel_type": kind}, timeout=60)["messages"] == 0, 900,
-                   "the messages are gone", pause=5, ignore=lib.Failure)
+    lib.wait_until(
+        lambda: ask(node, "/v1/messages:count", {"channel_type": kind}, timeout=60)["messages"] == 0,
+        900,
+        "the messages are gone",
+        pause=5,
+        ignore=lib.Failure,
+    )
     deleted, cursor = [], ""
     while cursor is not None:
         page = ask(node, f"/v1/deletes?all=true&reason={reason}&limit=1000{cursor}", timeout=60)
@@ -737,14 +974,21 @@ def expiry(report, scale):
             before = sum(cluster.cpu_s())
             times = write_channels(node, kind, channels, **more)
             late = lateness(node, kind, times, seconds, reason)
-            show(report, f"expiry: {name}", due_within_s=(max(times.values()) - min(times.values())) / 1000,
-                 p50_late_s=statistics.median(late), most_late_s=max(late), cpu_s=sum(cluster.cpu_s()) - before)
+            show(
+                report,
+                f"expiry: {name}",
+                due_within_s=(max(times.values()) - min(times.values())) / 1000,
+                p50_late_s=statistics.median(late),
+                most_late_s=max(late),
+                cpu_s=sum(cluster.cpu_s()) - before,
+            )
 
         def idle_cpu(name):
             time.sleep(10)
             before, seconds = sum(cluster.cpu_s()), max(20, 60 * scale)
             time.sleep(seconds)
             show(report, f"expiry: {name}", cpu_ms_per_s=(sum(cluster.cpu_s()) - before) * 1000 / seconds)
+
         rule(10, max_age="130s")  # long enough for the whole grace of two seconds
         run("idle cluster, max_age", 10, 20, 130, "max_age")
         run("idle cluster, ttl", 11, 20, 3, "ttl", ttl="3s")
@@ -771,16 +1015,25 @@ def holds(report, scale):
         before, seconds = [plain.cpu_s()[0], held.cpu_s()[0]], max(20, 60 * scale)
         time.sleep(seconds)
         plain_s, held_s = plain.cpu_s()[0] - before[0], held.cpu_s()[0] - before[1]
-        show(report, f"holds: idle with {count:,} channels", plain_cpu_ms_per_s=1000 * plain_s / seconds,
-             held_and_expired_cpu_ms_per_s=1000 * held_s / seconds, times=held_s / plain_s,
-             alarms=len(ask(node, "/v1/alarms")["alarms"]))
+        show(
+            report,
+            f"holds: idle with {count:,} channels",
+            plain_cpu_ms_per_s=1000 * plain_s / seconds,
+            held_and_expired_cpu_ms_per_s=1000 * held_s / seconds,
+            times=held_s / plain_s,
+            alarms=len(ask(node, "/v1/alarms")["alarms"]),
+        )
 
         others = write_channels(node, 13, 200, ttl="2s")
         began = time.monotonic()
         ask(node, "/v1/admin/holds/case?reason=settled", timeout=60, method="DELETE")
         late = lateness(node, 13, others, 2, "ttl")
-        lib.wait_until(lambda: ask(node, "/v1/messages:count", {"channel_type": 12}, timeout=120)["messages"] == 0, 600,
-                       "expiry catches up", pause=2)
+        lib.wait_until(
+            lambda: ask(node, "/v1/messages:count", {"channel_type": 12}, timeout=120)["messages"] == 0,
+            600,
+            "expiry catches up",
+            pause=2,
+        )
         show(report, "holds: after the hold", caught_up_s=time.monotonic() - began, others_most_late_s=max(late))
 
 
@@ -806,13 +1059,17 @@ def change_chat(cluster, stored, count):
     node = cluster.node(1)
     rooms = ask(node, "/v1/channels?limit=1000", timeout=60)["channels"]
     for room in random.Random(1).choices(rooms, k=count // 10):
-        path = f"/v1/channels/{room['channel_type']}/{room['channel_id']}/messages/{random.randint(1, room['last_seq'])}"
+        path = (
+            f"/v1/channels/{room['channel_type']}/{room['channel_id']}/messages/{random.randint(1, room['last_seq'])}"
+        )
         reply = node.ask("PUT", path, {"payload": f"corrected {random.random()}", "expected_version": 1})
         lib.check(reply.status in (200, 410, 412), reply)  # the message may be deleted or edited already
 
 
 def backup(report, scale):
-    with Nodes(count=1) as cluster, tempfile.TemporaryDirectory(prefix="bench-backup-", dir=cluster.directory) as folder:
+    with Nodes(count=1) as cluster, tempfile.TemporaryDirectory(
+        prefix="bench-backup-", dir=cluster.directory
+    ) as folder:
         stored, full, differential = 0, f"{folder}/full", f"{folder}/differential"
         for count in (round(1e6 * scale), round(4e6 * scale)):
             batches = (count - stored) // 1000
@@ -823,14 +1080,28 @@ def backup(report, scale):
             before = cluster.largest_mib()
             with beside(cluster.largest_mib, 0.1) as sizes:
                 full_s, full_mib = write_backup(cluster, full, "--manifest", f"{folder}/manifest")
-            show(report, f"backup: {count:,}, full", cpu_s=full_s, mib=full_mib,
-                 times_the_tables=full_mib * 2**20 / cluster.disk_bytes()[0], node_grows_mib=max(sizes) - before)
+            show(
+                report,
+                f"backup: {count:,}, full",
+                cpu_s=full_s,
+                mib=full_mib,
+                times_the_tables=full_mib * 2**20 / cluster.disk_bytes()[0],
+                node_grows_mib=max(sizes) - before,
+            )
             change_chat(cluster, stored, count // 100)
             stored += count // 10000 * 100
             cpu_s, mib = write_backup(cluster, differential, "--since", f"{folder}/manifest")
-            show(report, f"backup: {count:,}, differential", cpu_s=cpu_s, mib=mib, cpu_percent=100 * cpu_s / full_s,
-                 size_percent=100 * mib / full_mib)
-            cpu_s, largest_mib = usage_of(lib.LETHED, "restore", "--from", full, differential, "--data-dir", f"{folder}/new", "--yes")
+            show(
+                report,
+                f"backup: {count:,}, differential",
+                cpu_s=cpu_s,
+                mib=mib,
+                cpu_percent=100 * cpu_s / full_s,
+                size_percent=100 * mib / full_mib,
+            )
+            cpu_s, largest_mib = usage_of(
+                lib.LETHED, "restore", "--from", full, differential, "--data-dir", f"{folder}/new", "--yes"
+            )
             show(report, f"backup: {count:,}, restore", cpu_s=cpu_s, largest_mib=largest_mib)
             shutil.rmtree(f"{folder}/new")
         p99_ms = {False: [], True: []}
@@ -850,14 +1121,41 @@ def idle_backup(report, scale):
         cluster.settle_tables()
         full_s, full_mib = write_backup(cluster, f"{folder}/full", "--manifest", f"{folder}/manifest")
         cpu_s, mib = write_backup(cluster, f"{folder}/differential", "--since", f"{folder}/manifest")
-        show(report, f"backup: {count:,} idle channels", full_cpu_s=full_s, full_mib=full_mib, differential_cpu_s=cpu_s,
-             differential_mib=mib)
+        show(
+            report,
+            f"backup: {count:,} idle channels",
+            full_cpu_s=full_s,
+            full_mib=full_mib,
+            differential_cpu_s=cpu_s,
+            differential_mib=mib,
+        )
 
 
-PARTS = {"overload": overload, "greedy": greedy, "failover": failover, "idle": idle, "start": start, "deletes": deletes, "erasure": erasure, "purge": purge, "users": users,
-         "backlog": backlog, "blocks": blocks, "memory": memory, "slow-reads": slow_reads, "restart": restart, "sync": sync,
-         "readers": readers, "nine": nine, "feed": feed, "stalled": stalled, "expiry": expiry, "holds": holds, "backup": backup,
-         "idle-backup": idle_backup}
+PARTS = {
+    "overload": overload,
+    "greedy": greedy,
+    "failover": failover,
+    "idle": idle,
+    "start": start,
+    "deletes": deletes,
+    "erasure": erasure,
+    "purge": purge,
+    "users": users,
+    "backlog": backlog,
+    "blocks": blocks,
+    "memory": memory,
+    "slow-reads": slow_reads,
+    "restart": restart,
+    "sync": sync,
+    "readers": readers,
+    "nine": nine,
+    "feed": feed,
+    "stalled": stalled,
+    "expiry": expiry,
+    "holds": holds,
+    "backup": backup,
+    "idle-backup": idle_backup,
+}
 
 
 def main():

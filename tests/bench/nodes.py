@@ -32,7 +32,9 @@ class Nodes(lib.TemporaryCluster):
         return self.bench(*flags, **options)[-1]
 
     def chat(self, *flags, **options):
-        return self.load("chat", "--sentences", sentences().name, "--prefix", "room-", "--timeout", "60s", *flags, **options)
+        return self.load(
+            "chat", "--sentences", sentences().name, "--prefix", "room-", "--timeout", "60s", *flags, **options
+        )
 
     def cpu_s(self):
         """The CPU time of each node."""
@@ -40,15 +42,23 @@ class Nodes(lib.TemporaryCluster):
 
     def wait_spread(self):
         """Waits until each node leads about its share of the slots."""
+
         def is_spread():
             leaders = [slot["leader"] for slot in self.node(1).ask("GET", "/v1/slots", expect=200).json["slots"]]
             return min(leaders.count(node.id) for node in self.nodes) >= 0.75 * len(leaders) // len(self.nodes)
+
         lib.wait_until(is_spread, 300, "the leaders are spread", pause=0.5, ignore=(lib.Failure, *lib.NO_REPLY))
 
     def settle_tables(self):
         """Waits until flushes and compactions have ended."""
-        wait_quiet(self.pids(), lambda: any(self.metric(node, "rocksdb_" + name) for node in self.nodes
-                                            for name in ("running_compactions", "immutable_memtables")))
+        wait_quiet(
+            self.pids(),
+            lambda: any(
+                self.metric(node, "rocksdb_" + name)
+                for node in self.nodes
+                for name in ("running_compactions", "immutable_memtables")
+            ),
+        )
 
     def flush(self):
         """Has the nodes write their memtables to tables."""
@@ -86,8 +96,16 @@ def sentences():
     if "SENTENCES" in os.environ:
         return open(os.environ["SENTENCES"], "rb")
     file = tempfile.NamedTemporaryFile(prefix="lethe-sentences-")
-    subprocess.run("LC_ALL=C; gzip -cd /usr/share/doc/*/changelog.Debian.gz | sed -n 's/^  [*] //p'", shell=True, stdout=file, check=True)
-    lib.check(os.path.getsize(file.name) > 0, "this system has no changelogs: set SENTENCES to a file with one sentence on each line")
+    subprocess.run(
+        "LC_ALL=C; gzip -cd /usr/share/doc/*/changelog.Debian.gz | sed -n 's/^  [*] //p'",
+        shell=True,
+        stdout=file,
+        check=True,
+    )
+    lib.check(
+        os.path.getsize(file.name) > 0,
+        "this system has no changelogs: set SENTENCES to a file with one sentence on each line",
+    )
     return file
 
 
@@ -130,10 +148,12 @@ def add_cost(total, pids, work, settle):
 
 def wait_quiet(pids, is_busy):
     """Waits until servers report no background work, and use less than a twentieth of a core each."""
+
     def is_quiet():
         before = cost_of(pids)["cpu_s"]
         time.sleep(1)
         return cost_of(pids)["cpu_s"] - before < 0.05 * len(pids) and not is_busy()
+
     lib.wait_until(is_quiet, 1800, "the background work ends", pause=0)
 
 

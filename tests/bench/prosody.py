@@ -23,16 +23,28 @@ def fill(prosody, count, contacts):
     begin = int(time.time()) - count
     items = [(f"id-{number:033}", begin + number, f"contact-{number % contacts}@localhost") for number in range(count)]
     (prosody.data / "localhost/archive").mkdir()
-    (prosody.data / "localhost/archive/bob.list").write_text("".join(
-        f'item({{ {{ "{TEXT}", name = "body", attr = {{}} }}, name = "message", key = "{key}", when = {when}, with = "{contact}", '
-        f'attr = {{ from = "{contact}/phone", to = "bob@localhost", type = "chat" }} }});\n' for key, when, contact in items))
+    (prosody.data / "localhost/archive/bob.list").write_text(
+        "".join(
+            f'item({{ {{ "{TEXT}", name = "body", attr = {{}} }}, name = "message", key = "{key}", when = {when}, with = "{contact}", '
+            f'attr = {{ from = "{contact}/phone", to = "bob@localhost", type = "chat" }} }});\n'
+            for key, when, contact in items
+        )
+    )
     prosody.ctl("mod_storage_lethe", "import", "sql")  # has nothing to copy, and creates the tables
     with contextlib.closing(sqlite3.connect(prosody.data / "archive.sqlite")) as database, database:
         database.executemany(
             'INSERT INTO prosodyarchive (host, user, store, key, "when", "with", type, value) '
             "VALUES ('localhost', 'bob', 'archive', ?, ?, ?, 'xml', ?)",
-            ((key, when, contact, f"<message from='{contact}/phone' to='bob@localhost' type='chat'><body>{TEXT}</body></message>")
-             for key, when, contact in items))
+            (
+                (
+                    key,
+                    when,
+                    contact,
+                    f"<message from='{contact}/phone' to='bob@localhost' type='chat'><body>{TEXT}</body></message>",
+                )
+                for key, when, contact in items
+            ),
+        )
 
 
 def measure(prosody, *storages):
@@ -51,7 +63,9 @@ def main():
         fill(prosody, arguments.messages, arguments.contacts)
         begun = time.monotonic()
         prosody.ctl("mod_storage_lethe", "import", "sql", timeout=3600)
-        print(f"Prosody {prosody.version}: imported {arguments.messages} messages in {time.monotonic() - begun:.1f} s\n")
+        print(
+            f"Prosody {prosody.version}: imported {arguments.messages} messages in {time.monotonic() - begun:.1f} s\n"
+        )
         both = measure(prosody, "sql", "lethe")
         prosody.configure(f"storage_archive_item_limit = {2 * arguments.messages}")  # its default is 10,000
         internal = measure(prosody, "internal")

@@ -19,9 +19,10 @@ import sys
 import tempfile
 import time
 
-from . import cases
 from tests.lib import BUILD, LETHED, Runner, Skip
 from tests.lib.context import Context, name_of
+
+from . import cases
 
 
 def find_tests():
@@ -64,9 +65,19 @@ def parse_options():
     parser.add_argument("--seed", default=None, help="seed of all random choices (default: 1 with --ci, else random)")
     parser.add_argument("--seconds", type=float, default=None, help="duration of the load in each test")
     parser.add_argument("--jobs", type=int, default=1, help="tests that run at the same time")
-    parser.add_argument("--rounds", type=int, default=None, help="number of kills in kill_one, or of power cuts in power_cut_one and power_cut_all")
-    parser.add_argument("--for", dest="total", type=float, default=None,
-                        help="run for this many seconds: the test drift (half of the time, if there are others), then the others repeatedly")
+    parser.add_argument(
+        "--rounds",
+        type=int,
+        default=None,
+        help="number of kills in kill_one, or of power cuts in power_cut_one and power_cut_all",
+    )
+    parser.add_argument(
+        "--for",
+        dest="total",
+        type=float,
+        default=None,
+        help="run for this many seconds: the test drift (half of the time, if there are others), then the others repeatedly",
+    )
     parser.add_argument("--tail", type=int, default=25, help="lines of each node log to print after a failure")
     return parser.parse_args()
 
@@ -105,25 +116,32 @@ def run_for(runner, tests_chosen, options):
 def run_beside(runner, tests_chosen, options):
     """Runs each test in a process of its own, options.jobs of them at a time. Prints the output of each when it
     ends."""
-    common = ["--seed", options.seed, "--tail", str(options.tail)] + (["--ci"] if options.ci else []) + \
-        (["--seconds", str(options.seconds)] if options.seconds else [])
-    left = sorted(tests_chosen, key=lambda test: test.CI_SECONDS if options.ci else test.SECONDS)  # the longest starts first
+    common = (
+        ["--seed", options.seed, "--tail", str(options.tail)]
+        + (["--ci"] if options.ci else [])
+        + (["--seconds", str(options.seconds)] if options.seconds else [])
+    )
+    left = sorted(
+        tests_chosen, key=lambda test: test.CI_SECONDS if options.ci else test.SECONDS
+    )  # the longest starts first
     running = {}
     try:
         while left or running:
             while left and len(running) < options.jobs:
                 output = tempfile.TemporaryFile("w+", errors="replace")
                 words = [sys.executable, "-m", __spec__.name, "--only", name_of(left.pop()), *common]
-                running[subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=output,
-                                         stderr=subprocess.STDOUT)] = output
+                running[
+                    subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT)
+                ] = output
             time.sleep(0.05)
             for process in [each for each in running if each.poll() is not None]:
                 with running.pop(process) as output:
                     output.seek(0)
                     text = output.read()
                 print(re.sub(r"^(cluster tests of|\d+ passed,).*\n", "", text, flags=re.M), end="", flush=True)
-                runner.counts["failed" if process.returncode else
-                              "skipped" if re.search(r"^SKIP ", text, re.M) else "passed"] += 1
+                runner.counts[
+                    "failed" if process.returncode else "skipped" if re.search(r"^SKIP ", text, re.M) else "passed"
+                ] += 1
     finally:
         for process in running:
             process.terminate()

@@ -27,9 +27,20 @@ class World:
 
     def record(self, op, args, status, **fields):
         self.clock += 1.0
-        record = {"op": op, "client": "c", "node": 1, "boot": 1, "channel": list(ROOM),
-                  "slot": SLOT, "args": args, "start": self.clock, "end": self.clock + 0.5,
-                  "status": status, "id": len(self.records), **{"code": None, **fields}}
+        record = {
+            "op": op,
+            "client": "c",
+            "node": 1,
+            "boot": 1,
+            "channel": list(ROOM),
+            "slot": SLOT,
+            "args": args,
+            "start": self.clock,
+            "end": self.clock + 0.5,
+            "status": status,
+            "id": len(self.records),
+            **{"code": None, **fields},
+        }
         self.records.append(record)
         return record
 
@@ -45,10 +56,19 @@ class World:
             event = model.Message(seq, self.index, 0, "u", number, self.time())
             self.state.append(event)
             self.log.append(event)
-            self.dedup.append({"row": "dedup", "slot": SLOT, "channel_type": 2,
-                               "channel_id": "room", "id": checkers.dedup_id((2, "room"), "u", number),
-                               "seq": seq, "log_index": self.index, "position": 0,
-                               "timestamp": event.timestamp})
+            self.dedup.append(
+                {
+                    "row": "dedup",
+                    "slot": SLOT,
+                    "channel_type": 2,
+                    "channel_id": "room",
+                    "id": checkers.dedup_id((2, "room"), "u", number),
+                    "seq": seq,
+                    "log_index": self.index,
+                    "position": 0,
+                    "timestamp": event.timestamp,
+                }
+            )
             if answered:
                 fields = {"log_index": self.index, "seqs": [seq], "results": [self.result(event)]}
         return self.record("append", {"items": [["u", number]], "expected": expected}, status, **fields)
@@ -56,14 +76,27 @@ class World:
     def retry(self, number, deleted):
         event = next(e for e in self.log if getattr(e, "number", None) == number)
         result = dict(self.result(event), status=200, duplicate=True, deleted=deleted)
-        return self.record("append", {"items": [["u", number]], "expected": None}, 200,
-                           log_index=event.index, seqs=[event.seq], results=[result])
+        return self.record(
+            "append",
+            {"items": [["u", number]], "expected": None},
+            200,
+            log_index=event.index,
+            seqs=[event.seq],
+            results=[result],
+        )
 
     @staticmethod
     def result(event):
-        return {"status": 201, "code": None, "seq": event.seq, "log_index": event.index,
-                "message_id": str(checkers.message_id(SLOT, event)), "duplicate": False,
-                "deleted": False, "timestamp": event.timestamp}
+        return {
+            "status": 201,
+            "code": None,
+            "seq": event.seq,
+            "log_index": event.index,
+            "message_id": str(checkers.message_id(SLOT, event)),
+            "duplicate": False,
+            "deleted": False,
+            "timestamp": event.timestamp,
+        }
 
     def delete(self, reason, ranges, status=200, applied=True, answered=True, form=None):
         fields = {}
@@ -72,61 +105,119 @@ class World:
             event = model.Delete(self.index, tuple(ranges), reason)
             fresh, before, _ = self.state.delete(event)
             self.log.append(event)
-            self.dedup.append({"row": "delete", "slot": SLOT, "channel_type": 2,
-                               "channel_id": "room", "log_index": self.index, "reason": reason,
-                               "ranges": [list(r) for r in ranges], "deleted_count": fresh,
-                               "already_deleted": before})
+            self.dedup.append(
+                {
+                    "row": "delete",
+                    "slot": SLOT,
+                    "channel_type": 2,
+                    "channel_id": "room",
+                    "log_index": self.index,
+                    "reason": reason,
+                    "ranges": [list(r) for r in ranges],
+                    "deleted_count": fresh,
+                    "already_deleted": before,
+                }
+            )
             if answered:
-                fields = {"log_index": self.index, "delete_id": f"{SLOT}-{self.index}",
-                          "ranges": [list(r) for r in ranges], "deleted_count": fresh,
-                          "already_deleted": before, "first_seq": self.state.first_seq(),
-                          "last_seq": self.state.last_seq}
+                fields = {
+                    "log_index": self.index,
+                    "delete_id": f"{SLOT}-{self.index}",
+                    "ranges": [list(r) for r in ranges],
+                    "deleted_count": fresh,
+                    "already_deleted": before,
+                    "first_seq": self.state.first_seq(),
+                    "last_seq": self.state.last_seq,
+                }
         form = {"ranges": [list(r) for r in ranges]} if form is None else form
-        return self.record("delete", {"form": form, "reason": reason, "dry_run": False, "clamp": True},
-                           status, **fields)
+        return self.record(
+            "delete", {"form": form, "reason": reason, "dry_run": False, "clamp": True}, status, **fields
+        )
 
     def preview(self, form, ranges, dry_run=True):
         """A delete that writes no log entry: a dry run, or there is nothing to delete."""
         fresh, before, first = self.state.tried(ranges)
-        return self.record("delete", {"form": form, "reason": "dry", "dry_run": dry_run, "clamp": True}, 200,
-                           applied_index=self.index, delete_id=None, log_index=None, ranges=ranges,
-                           deleted_count=fresh, already_deleted=before, first_seq=first,
-                           last_seq=self.state.last_seq)
+        return self.record(
+            "delete",
+            {"form": form, "reason": "dry", "dry_run": dry_run, "clamp": True},
+            200,
+            applied_index=self.index,
+            delete_id=None,
+            log_index=None,
+            ranges=ranges,
+            deleted_count=fresh,
+            already_deleted=before,
+            first_seq=first,
+            last_seq=self.state.last_seq,
+        )
 
     def refused_end(self, end):
         """A delete beyond the last seq, without clamp."""
         form = {"start_seq": 1, "end_seq": end}
-        return self.record("delete", {"form": form, "reason": "far", "dry_run": False, "clamp": False}, 422,
-                           code="end_beyond_last", applied_index=self.index, last_seq=self.state.last_seq)
+        return self.record(
+            "delete",
+            {"form": form, "reason": "far", "dry_run": False, "clamp": False},
+            422,
+            code="end_beyond_last",
+            applied_index=self.index,
+            last_seq=self.state.last_seq,
+        )
 
     def read(self, consistency="linearizable", min_index=None, limit=100, descending=False):
         seqs, deleted, more = self.state.page(1, None, limit, descending)
-        args = {"start_seq": 1, "end_seq": None, "limit": limit, "descending": descending,
-                "consistency": consistency, "min_index": min_index}
-        return self.record("read", args, 200, applied_index=self.index, served_by=1, leader=1, more=more,
-                           first_seq=self.state.first_seq(), last_seq=self.state.last_seq,
-                           deleted=deleted,
-                           messages=[[s, "u", self.state.messages[s].number, True] for s in seqs])
+        args = {
+            "start_seq": 1,
+            "end_seq": None,
+            "limit": limit,
+            "descending": descending,
+            "consistency": consistency,
+            "min_index": min_index,
+        }
+        return self.record(
+            "read",
+            args,
+            200,
+            applied_index=self.index,
+            served_by=1,
+            leader=1,
+            more=more,
+            first_seq=self.state.first_seq(),
+            last_seq=self.state.last_seq,
+            deleted=deleted,
+            messages=[[s, "u", self.state.messages[s].number, True] for s in seqs],
+        )
 
     def figures(self, consistency="linearizable"):
         args = {"figures": True, "consistency": consistency, "min_index": None}
-        return self.record("read", args, 200, applied_index=self.index, served_by=None, leader=1,
-                           **dict(zip(model.FIGURES, self.state.figures())))
+        return self.record(
+            "read",
+            args,
+            200,
+            applied_index=self.index,
+            served_by=None,
+            leader=1,
+            **dict(zip(model.FIGURES, self.state.figures())),
+        )
 
     def counted(self):
         """The counters of three nodes that were never restarted. The first one leads and receives all
         requests."""
         rows = [row for row in self.dedup if row["row"] == "delete"]
-        values = {"messages_appended_total": 0, "duplicates_total": 0, "replica_recovery_total": 0,
-                  "message_delete_total": len(rows),
-                  "message_delete_range_total": sum(r["deleted_count"] + r["already_deleted"] > 1 for r in rows),
-                  "messages_deleted_total": sum(r["deleted_count"] for r in rows)}
+        values = {
+            "messages_appended_total": 0,
+            "duplicates_total": 0,
+            "replica_recovery_total": 0,
+            "message_delete_total": len(rows),
+            "message_delete_range_total": sum(r["deleted_count"] + r["already_deleted"] > 1 for r in rows),
+            "messages_deleted_total": sum(r["deleted_count"] for r in rows),
+        }
         leader = dict(values, messages_appended_total=self.state.last_seq, duplicates_total=2)
         for record in self.records:
             name = f'http_requests_total{{route="{counters.route_of(record)}",code="{record["status"] // 100}xx"}}'
             leader[name] = leader.get(name, 0) + 1
-        return counters.Counted([counters.Figures(node, 1, self.clock + 9, dict(leader if node == 1 else values))
-                                 for node in self.nodes], True)
+        return counters.Counted(
+            [counters.Figures(node, 1, self.clock + 9, dict(leader if node == 1 else values)) for node in self.nodes],
+            True,
+        )
 
     def dumps(self):
         made = []
@@ -137,14 +228,28 @@ class World:
             base = {"slot": SLOT, "channel_type": 2, "channel_id": "room"}
             for seq in self.state.visible(1, self.state.last_seq):
                 event = self.state.messages[seq]
-                rows["message"].append(dict(base, row="message", seq=seq, from_uid="u",
-                                            client_msg_no=event.number, timestamp=event.timestamp,
-                                            message_id=str(checkers.message_id(SLOT, event))))
+                rows["message"].append(
+                    dict(
+                        base,
+                        row="message",
+                        seq=seq,
+                        from_uid="u",
+                        client_msg_no=event.number,
+                        timestamp=event.timestamp,
+                        message_id=str(checkers.message_id(SLOT, event)),
+                    )
+                )
             for start, end in self.state.deleted.pairs():
                 rows["deleted"].append(dict(base, row="deleted", start=start, end=end))
             rows["channel"].append(dict(base, row="channel", last_seq=self.state.last_seq))
-            summary = {"slot": SLOT, "applied_index": self.index, "digest": "ab",
-                       "recomputed": "ab", "fits": True, "messages": len(rows["message"])}
+            summary = {
+                "slot": SLOT,
+                "applied_index": self.index,
+                "digest": "ab",
+                "recomputed": "ab",
+                "fits": True,
+                "messages": len(rows["message"]),
+            }
             made.append(dump.Dump(node, {SLOT: summary}, {SLOT: rows}))
         return made
 
@@ -188,8 +293,7 @@ class Checkers(unittest.TestCase):
 
     def test_sound_history_passes(self):
         world = story()
-        self.assertEqual([], [str(f) for f in checkers.check(world.records, world.dumps(),
-                                                             counted=world.counted())])
+        self.assertEqual([], [str(f) for f in checkers.check(world.records, world.dumps(), counted=world.counted())])
 
     def test_c1_deleted_message_shows_again(self):
         world = story()
@@ -200,15 +304,19 @@ class Checkers(unittest.TestCase):
         world = story()
         dumps = world.dumps()
         event = world.state.messages[2]
-        dumps[2].of(SLOT, "message").append(dict(
-            dumps[2].of(SLOT, "message")[0], seq=2, client_msg_no="n2",
-            message_id=str(checkers.message_id(SLOT, event))))
+        dumps[2].of(SLOT, "message").append(
+            dict(
+                dumps[2].of(SLOT, "message")[0],
+                seq=2,
+                client_msg_no="n2",
+                message_id=str(checkers.message_id(SLOT, event)),
+            )
+        )
         self.refuse("C1", world, dumps)
 
     def test_c1_retry_hides_that_it_was_deleted(self):
         world = story()
-        next(r for r in world.records if r["status"] == 200 and r["op"] == "append")[
-            "results"][0]["deleted"] = False
+        next(r for r in world.records if r["status"] == 200 and r["op"] == "append")["results"][0]["deleted"] = False
         self.refuse("C1", world)
 
     def test_c2_message_missing_without_delete(self):
@@ -241,15 +349,25 @@ class Checkers(unittest.TestCase):
 
     def test_c2_forms_name_what_they_say(self):
         world = story()  # ten messages; 1-3, 5, 6 and 8 are deleted
-        for number, (form, ranges) in enumerate([
-                ({"keep": 2}, [(1, 7)]), ({"start_seq": 1, "end_seq": 8}, [(1, 8)]), ({"seqs": [9, 4]}, [(4, 4), (9, 9)]),
-                ({"start_seq": 9, "end_seq": 99}, [(9, 10)]), ({}, [(1, 10)])]):
+        for number, (form, ranges) in enumerate(
+            [
+                ({"keep": 2}, [(1, 7)]),
+                ({"start_seq": 1, "end_seq": 8}, [(1, 8)]),
+                ({"seqs": [9, 4]}, [(4, 4), (9, 9)]),
+                ({"start_seq": 9, "end_seq": 99}, [(9, 10)]),
+                ({}, [(1, 10)]),
+            ]
+        ):
             world.delete(f"form{number}", ranges, form=form)
         self.assertEqual([], [str(f) for f in checkers.check(world.records, world.dumps())])
 
     def test_c2_delete_covers_more_than_asked(self):
-        for form, ranges in (({"start_seq": 2, "end_seq": 4}, [(2, 5)]), ({"seqs": [4, 7]}, [(4, 7)]),
-                             ({"keep": 3}, [(1, 9)]), ({"start_seq": 1, "end_seq": 4}, [(1, 5)])):
+        for form, ranges in (
+            ({"start_seq": 2, "end_seq": 4}, [(2, 5)]),
+            ({"seqs": [4, 7]}, [(4, 7)]),
+            ({"keep": 3}, [(1, 9)]),
+            ({"start_seq": 1, "end_seq": 4}, [(1, 5)]),
+        ):
             world = story()
             world.delete("wide", ranges, form=form)
             self.refuse("C2", world)
@@ -272,8 +390,12 @@ class Checkers(unittest.TestCase):
 
     def test_c2_delete_beyond_the_end(self):
         """The delete ends where the channel ended when it was executed. Without clamp it is not shortened."""
-        for ranges, clamp, is_right in (([(9, 10)], True, True), ([(9, 11)], True, True), ([(9, 9)], True, False),
-                                        ([(9, 11)], False, False)):
+        for ranges, clamp, is_right in (
+            ([(9, 10)], True, True),
+            ([(9, 11)], True, True),
+            ([(9, 9)], True, False),
+            ([(9, 11)], False, False),
+        ):
             world = story()
             late = world.append("late")  # sent at the same time
             gone = world.delete("tail", ranges, form={"start_seq": 9, "end_seq": 12})
@@ -288,18 +410,29 @@ class Checkers(unittest.TestCase):
             self.assertEqual(set() if is_right else {"C2"}, rules(world), ranges)
 
     def test_p_dry_run(self):
-        for field, value in (("ranges", [[4, 7]]), ("deleted_count", 3), ("already_deleted", 2), ("first_seq", 4),
-                             ("last_seq", 11)):
+        for field, value in (
+            ("ranges", [[4, 7]]),
+            ("deleted_count", 3),
+            ("already_deleted", 2),
+            ("first_seq", 4),
+            ("last_seq", 11),
+        ):
             world = story()
             world.preview({"keep": 2}, [[4, 8]])[field] = value
             self.assertEqual({"P"}, rules(world), field)
 
     def test_p_dry_runs_of_all_forms(self):
         world = story()
-        for form, ranges in (({}, [[1, 10]]), ({"keep": 0}, [[4, 10]]), ({"keep": 4}, []),
-                             ({"start_seq": 1, "end_seq": 4}, [[1, 4]]), ({"seqs": [9, 10, 4]}, [[4, 4], [9, 10]]),
-                             ({"ranges": [[11, 12]]}, []), ({"before": 1}, []),
-                             ({"before": world.state.messages[9].timestamp}, [[4, 7]])):
+        for form, ranges in (
+            ({}, [[1, 10]]),
+            ({"keep": 0}, [[4, 10]]),
+            ({"keep": 4}, []),
+            ({"start_seq": 1, "end_seq": 4}, [[1, 4]]),
+            ({"seqs": [9, 10, 4]}, [[4, 4], [9, 10]]),
+            ({"ranges": [[11, 12]]}, []),
+            ({"before": 1}, []),
+            ({"before": world.state.messages[9].timestamp}, [[4, 7]]),
+        ):
             world.preview(form, ranges)
         self.assertEqual(set(), rules(world))
 
@@ -309,8 +442,10 @@ class Checkers(unittest.TestCase):
         self.assertEqual({"P"}, rules(world))
 
     def test_p_refused_end(self):
-        for change in ({"last_seq": 9}, {"args": {"form": {"seqs": [10]}, "reason": "far", "dry_run": False,
-                                                  "clamp": False}}):
+        for change in (
+            {"last_seq": 9},
+            {"args": {"form": {"seqs": [10]}, "reason": "far", "dry_run": False, "clamp": False}},
+        ):
             world = story()
             world.refused_end(12).update(change)
             self.assertEqual({"P"}, rules(world), change)
@@ -481,8 +616,7 @@ class Checkers(unittest.TestCase):
 
     def test_c9_two_first_stores(self):
         world = story()
-        next(r for r in world.records if r["status"] == 200 and r["op"] == "append")[
-            "results"][0]["duplicate"] = False
+        next(r for r in world.records if r["status"] == 200 and r["op"] == "append")["results"][0]["duplicate"] = False
         self.refuse("C9", world)
 
     def test_c5_times_fall(self):
@@ -529,6 +663,7 @@ class Checkers(unittest.TestCase):
 
         def found():
             return {f.rule for f in checkers.check(world.records, world.dumps(), counted=counted)}
+
         for figures in counted.nodes:
             for name in ("messages_appended_total", *counters.DELETES):
                 figures.values[name] = 0
@@ -577,10 +712,16 @@ class Checkers(unittest.TestCase):
 class Tails(unittest.TestCase):
     """The events that a reader of a tail received, compared with the log: messages 1-4, delete of 2-3,
     message 5, delete of 5."""
-    LOG = [model.Message(1, 2, 0, "u", "n1"), model.Message(2, 3, 0, "u", "n2"),
-           model.Message(3, 4, 0, "u", "n3"), model.Message(4, 5, 0, "u", "n4"),
-           model.Delete(6, ((2, 3),), "d1"), model.Message(5, 7, 0, "u", "n5"),
-           model.Delete(8, ((5, 5),), "d2")]
+
+    LOG = [
+        model.Message(1, 2, 0, "u", "n1"),
+        model.Message(2, 3, 0, "u", "n2"),
+        model.Message(3, 4, 0, "u", "n3"),
+        model.Message(4, 5, 0, "u", "n4"),
+        model.Delete(6, ((2, 3),), "d1"),
+        model.Message(5, 7, 0, "u", "n5"),
+        model.Delete(8, ((5, 5),), "d2"),
+    ]
 
     class Reader:
         def __init__(self, events):
@@ -595,8 +736,15 @@ class Tails(unittest.TestCase):
         return ("delete", {"delete_id": f"1-{index}" if index else None, "ranges": model.spans(*ranges)})
 
     def story(self):
-        return [self.message(1), self.message(2), self.message(3), self.message(4),
-                self.delete(6, (2, 3)), self.message(5), self.delete(8, (5, 5))]
+        return [
+            self.message(1),
+            self.message(2),
+            self.message(3),
+            self.message(4),
+            self.delete(6, (2, 3)),
+            self.message(5),
+            self.delete(8, (5, 5)),
+        ]
 
     def faults(self, events):
         return tail.judge(self.Reader(events), self.LOG)
@@ -611,20 +759,25 @@ class Tails(unittest.TestCase):
     def test_each_fault_is_found(self):
         story = self.story()
         for name, events in {
-                "lost": story[:3] + story[4:], "twice": story[:4] + story[3:], "damaged": [
-                    self.message(1, is_sound=False)] + story[1:],
-                "another's": [self.message(1, "n9")] + story[1:], "swapped": story[1::-1] + story[2:],
-                "delete lost": story[:4] + story[5:], "delete twice": story[:5] + story[4:],
-                "delete too large": story[:4] + [self.delete(6, (2, 4))] + story[5:],
-                "unknown delete": story + [self.delete(9, (1, 1))],
-                "unknown message": story + [self.message(6)],
-                "deleted message again": story + [self.message(5)]}.items():
+            "lost": story[:3] + story[4:],
+            "twice": story[:4] + story[3:],
+            "damaged": [self.message(1, is_sound=False)] + story[1:],
+            "another's": [self.message(1, "n9")] + story[1:],
+            "swapped": story[1::-1] + story[2:],
+            "delete lost": story[:4] + story[5:],
+            "delete twice": story[:5] + story[4:],
+            "delete too large": story[:4] + [self.delete(6, (2, 4))] + story[5:],
+            "unknown delete": story + [self.delete(9, (1, 1))],
+            "unknown message": story + [self.message(6)],
+            "deleted message again": story + [self.message(5)],
+        }.items():
             self.assertTrue(self.faults(events), name)
 
 
 class Ranges(unittest.TestCase):
     def test_against_sets(self):
         import random  # pylint: disable=import-outside-toplevel
+
         for seed in range(200):
             dice, ranges, plain = random.Random(seed), model.Ranges(), set()
             for _ in range(30):
@@ -651,13 +804,25 @@ class Ledgers(unittest.TestCase):
     @staticmethod
     def shown(seq, version=None, **changed):
         version = version or (2 if seq == 3 else 1)
-        return {"message_seq": seq, "message_id": str(seq), "client_msg_no": f"w-{seq}", "from_uid": "w",
-                "payload": ledger.text_of(f"w-{seq}", version), "version": version if version > 1 else None, **changed}
+        return {
+            "message_seq": seq,
+            "message_id": str(seq),
+            "client_msg_no": f"w-{seq}",
+            "from_uid": "w",
+            "payload": ledger.text_of(f"w-{seq}", version),
+            "version": version if version > 1 else None,
+            **changed,
+        }
 
     def page(self, messages=(1, 3, 4, 5), deleted=(2,), limit=9, **changed):
-        page = {"messages": [self.shown(one) if isinstance(one, int) else one for one in messages], "last_seq": 5,
-                "deleted": [{"start_seq": seq, "end_seq": seq} for seq in deleted], "more": False,
-                "read": {"applied_index": 1}, **changed}
+        page = {
+            "messages": [self.shown(one) if isinstance(one, int) else one for one in messages],
+            "last_seq": 5,
+            "deleted": [{"start_seq": seq, "end_seq": seq} for seq in deleted],
+            "more": False,
+            "read": {"applied_index": 1},
+            **changed,
+        }
         self.ledger.check_page(page, 1, 9, limit, False, "a page")
 
     def fails(self, words, call, *arguments, **options):
@@ -703,10 +868,12 @@ class Ledgers(unittest.TestCase):
     def test_files(self):
         live = {ledger.mark_of("w-1", 2)}
         with tempfile.TemporaryDirectory() as folder:
+
             def search(text):
                 with open(os.path.join(folder, "log"), "w", encoding="ascii") as file:
                     file.write(text)
                 return [ledger.marks_in(folder)]
+
             kept = ledger.text_of("w-1", 2)
             ledger.check_marks(search(kept), live, 1)
             self.fails("fewer than 2 nodes", ledger.check_marks, search(kept), live, 2)

@@ -17,7 +17,8 @@ from urllib.parse import urlencode
 
 from tests.lib import BUILD, PATIENCE, ROOT, check, equal, retry, run, wait_job, wait_until
 from tests.lib.history import slot_of
-from .run import samples, read_all
+
+from .run import read_all, samples
 from .sample import BEGIN, HERE, SLOTS, Feed, answer, cluster_of, kinds, lethectl, read, restore, with_clock
 
 YEARS = 100 * 365 * 86400
@@ -86,31 +87,69 @@ class Story:
 
     def store(self, tag):
         """Messages with every field."""
-        self.fill(f"{tag}-room", {"payload": "text é", "from_uid": "ann", "client_msg_no": "1"},
-                  {"payload": "gone", "from_uid": "ann", "client_msg_no": "2"}, "gone", "gone before an edit",
-                  {"payload": "AAH/", "payload_encoding": "base64", "ttl": f"{YEARS}s"},
-                  {"payload": {"a": [1]}, "payload_encoding": "json"}, {"payload": "gone", "from_uid": f"{tag}-bob"})
+        self.fill(
+            f"{tag}-room",
+            {"payload": "text é", "from_uid": "ann", "client_msg_no": "1"},
+            {"payload": "gone", "from_uid": "ann", "client_msg_no": "2"},
+            "gone",
+            "gone before an edit",
+            {"payload": "AAH/", "payload_encoding": "base64", "ttl": f"{YEARS}s"},
+            {"payload": {"a": [1]}, "payload_encoding": "json"},
+            {"payload": "gone", "from_uid": f"{tag}-bob"},
+        )
         seq = self.first(self.fill(f"{tag}-imported", {"payload": "oldest", "timestamp": 1600000000000}))
-        self.fill(f"{tag}-imported", {"skipped": {"start_seq": seq + 1, "end_seq": seq + 300}},
-                  {"deleted": {"start_seq": seq + 301, "end_seq": seq + 304}, "timestamp": 1601000000000},
-                  {"payload": "old", "message_seq": seq + 305, "timestamp": 1602000000000, "version": 3,
-                   "edited_at": 1602000001000})
+        self.fill(
+            f"{tag}-imported",
+            {"skipped": {"start_seq": seq + 1, "end_seq": seq + 300}},
+            {"deleted": {"start_seq": seq + 301, "end_seq": seq + 304}, "timestamp": 1601000000000},
+            {
+                "payload": "old",
+                "message_seq": seq + 305,
+                "timestamp": 1602000000000,
+                "version": 3,
+                "edited_at": 1602000001000,
+            },
+        )
         self.fill(f"{tag}-limited", "gone", "second", "third")
         self.fill(f"{tag}-private", {"payload": "gone", "from_uid": f"{tag}-bob", "client_msg_no": "1"})
-        self.ask("POST", "/message/send", {"channel_type": 2, "channel_id": f"{tag}-imported", "from_uid": "ann",
-                                           "payload": "d3U=", "header": {"red_dot": 1}, "topic": "news", "setting": 8})
+        self.ask(
+            "POST",
+            "/message/send",
+            {
+                "channel_type": 2,
+                "channel_id": f"{tag}-imported",
+                "from_uid": "ann",
+                "payload": "d3U=",
+                "header": {"red_dot": 1},
+                "topic": "news",
+                "setting": 8,
+            },
+        )
 
     def change(self, tag):
         """Every command that requests cause, on the messages of store()."""
-        room, limited, origin = f"/v1/channels/2/{tag}-room", f"/v1/channels/2/{tag}-limited", "operator=dpo&reason=asked"
+        room, limited, origin = (
+            f"/v1/channels/2/{tag}-room",
+            f"/v1/channels/2/{tag}-limited",
+            "operator=dpo&reason=asked",
+        )
         self.ask("DELETE", f"{room}/messages?start_seq={self.first(room) + 1}&end_seq={self.first(room) + 2}&{origin}")
-        self.ask("PUT", f"{room}/messages/{self.first(room) + 3}",
-                 {"payload": "edited", "expected_version": 1, "operator": "dpo", "reason": "asked"})
+        self.ask(
+            "PUT",
+            f"{room}/messages/{self.first(room) + 3}",
+            {"payload": "edited", "expected_version": 1, "operator": "dpo", "reason": "asked"},
+        )
         self.ask("PUT", limited + "/retention", {"max_messages": 2, "max_bytes": 1 << 20, "max_age": "36500d"})
         self.ask("PUT", f"/v1/admin/holds/{tag}", {"channel_type": 4, "channel_prefix": tag, "reason": "lawsuit"})
-        self.ask("PUT", f"/v1/retention/{tag}", {"channel_type": 3, "channel_prefix": tag, "max_messages": 9, "max_idle": "36500d"})
-        job = self.job("/v1/messages:delete", {"from_uid": f"{tag}-bob", "block": True, "forget_channels": True,
-                                               "operator": "dpo", "reason": "asked"})
+        self.ask(
+            "PUT",
+            f"/v1/retention/{tag}",
+            {"channel_type": 3, "channel_prefix": tag, "max_messages": 9, "max_idle": "36500d"},
+        )
+        job = self.job(
+            "/v1/messages:delete",
+            {"from_uid": f"{tag}-bob", "block": True, "forget_channels": True, "operator": "dpo", "reason": "asked"},
+        )
         self.paths += ["/v1/jobs/" + job["id"]]
         consumer, wanted = f"/v1/consumers/{tag}", {"channel_type": 2, "channel_prefix": tag}
         feed = Feed(self.node, self.ask("PUT", consumer, wanted)["cursor"], urlencode(wanted) + "&")
@@ -119,7 +158,9 @@ class Story:
 
     def expire(self):
         path = self.fill("short", "stays", {"payload": "gone", "ttl": "1s"}, {"payload": "gone", "ttl": "1s"})
-        self.ask("DELETE", f"{path}/messages/{self.first(path) + 1}")  # its ttl stays in the index, and is dropped later
+        self.ask(
+            "DELETE", f"{path}/messages/{self.first(path) + 1}"
+        )  # its ttl stays in the index, and is dropped later
         wait_until(lambda: self.count(path) == 1, PATIENCE, "the ttl ends")
 
     def first(self, path):
@@ -130,8 +171,11 @@ class Story:
         pages = {name: self.ask("GET", f"/v1/channels/2/{name}/messages") for name in self.channels}
         items = [{"channel_type": 2, "channel_id": name, "position": page["position"]} for name, page in pages.items()]
         cursor = self.ask("GET", "/v1/channels/2/a-room/messages?start_seq=1&limit=1")["next_cursor"]
-        return [["POST", "/v1/channels:sync", {"channels": items}], ["FEED", Feed(self.node).state["cursor"], None],
-                ["GET", f"/v1/channels/2/a-room/messages?cursor={cursor}", None]]
+        return [
+            ["POST", "/v1/channels:sync", {"channels": items}],
+            ["FEED", Feed(self.node).state["cursor"], None],
+            ["GET", f"/v1/channels/2/a-room/messages?cursor={cursor}", None],
+        ]
 
     def questions(self):
         paths = [f"/v1/channels/2/{name}{more}" for name in self.channels for more in ("", "/messages", "/deletes")]
@@ -154,8 +198,15 @@ def record(node, questions):
 
 def retries(*tags):
     """Sends that were stored before: of a message that exists, and of a deleted one."""
-    return [["POST", f"/v1/channels/2/{tag}-room/messages", {"payload": payload, "from_uid": "ann", "client_msg_no": number}]
-            for tag in tags for number, payload in (("1", "text é"), ("2", "gone"))]
+    return [
+        [
+            "POST",
+            f"/v1/channels/2/{tag}-room/messages",
+            {"payload": payload, "from_uid": "ann", "client_msg_no": number},
+        ]
+        for tag in tags
+        for number, payload in (("1", "text é"), ("2", "gone"))
+    ]
 
 
 def first_life(site, story, out, sample):
@@ -198,7 +249,9 @@ def second_life(site, story, cluster, out, sample):
     path = story.fill(name, "stays", "gone", "gone before an edit", {"payload": "gone", "from_uid": "eve"})
     first = story.first(path)
     deleted = story.ask("DELETE", f"{path}/messages/{first + 1}?erase=1&operator=dpo&reason=asked")
-    edited = story.ask("PUT", f"{path}/messages/{first + 2}", {"payload": "edited", "expected_version": 1, "erase": True})
+    edited = story.ask(
+        "PUT", f"{path}/messages/{first + 2}", {"payload": "edited", "expected_version": 1, "erase": True}
+    )
     job = story.job("/v1/messages:delete", {"from_uid": "eve", "erase": True})
     for kind, name in (("delete", deleted["delete_id"]), ("edit", edited["delete_id"]), ("job", job["id"])):
         story.certificate(name, os.path.join(out, f"certificate-{kind}.json"))
@@ -231,8 +284,11 @@ def kinds_in(folder, names):
     """The part of kinds() that these data directories have. Commands count only if they are not applied yet."""
     known, found = kinds(), set()
     family = known["family"]
-    for words in (line.split() for name in names
-                  for line in run([os.path.join(BUILD, "tools", "kinds"), os.path.join(folder, name)])[1].splitlines()):
+    for words in (
+        line.split()
+        for name in names
+        for line in run([os.path.join(BUILD, "tools", "kinds"), os.path.join(folder, name)])[1].splitlines()
+    ):
         if words[0] == "command":
             found.add(("command", int(words[1])))
             continue
@@ -244,15 +300,19 @@ def kinds_in(folder, names):
             found |= {("slots", key[0])} | ({("value", key[3])} if key[0] == known["slots"]["SLOTS_VALUE"] else set())
         elif number in (family["STORE_DELETE_LOG"], family["STORE_USERS"]):
             found.add(("users" if number == family["STORE_USERS"] else "delete_log", key[2]))
-    return {group: {name: number for name, number in names.items() if (group, number) in found}
-            for group, names in known.items()}
+    return {
+        group: {name: number for name, number in names.items() if (group, number) in found}
+        for group, names in known.items()
+    }
 
 
 def pack(folder, names, path):
     """An archive keeps modes and empty folders, which git does not, and the zeros of the Raft log take no space."""
+
     def anonymous(member):
         member.uid, member.gid, member.uname, member.gname, member.mtime = 0, 0, "", "", BEGIN
         return member
+
     with tarfile.open(path, "w:xz") as archive:
         for name in names:
             archive.add(os.path.join(folder, name), name, filter=anonymous)
@@ -261,7 +321,9 @@ def pack(folder, names, path):
 def refuse_traces(folder, paths):
     """No file may name this machine or its folders."""
     host = socket.gethostname()
-    texts = [os.path.basename(folder), ROOT + "/"] + ([host] if len(host) > 5 and host not in ("localhost", "formats") else [])
+    texts = [os.path.basename(folder), ROOT + "/"] + (
+        [host] if len(host) > 5 and host not in ("localhost", "formats") else []
+    )
     for path in (os.path.join(top, name) for one in paths for top, _, names in os.walk(one) for name in names):
         with open(path, "rb") as file:
             content = file.read()
@@ -274,7 +336,9 @@ def make(folder, out):
     with contextlib.ExitStack() as stack:
         site, story = Site(folder, stack), Story()
         second_life(site, story, first_life(site, story, out, sample), out, sample)
-    for path in glob.glob(os.path.join(folder, "**", "db", "LOG*"), recursive=True):  # RocksDB describes the machine there
+    for path in glob.glob(
+        os.path.join(folder, "**", "db", "LOG*"), recursive=True
+    ):  # RocksDB describes the machine there
         os.remove(path)
     refuse_traces(folder, [out, *(os.path.join(folder, name) for name in names)])
     pack(folder, names, os.path.join(out, "data.tar.xz"))

@@ -13,11 +13,19 @@ import tempfile
 import time
 
 from tests.lib import LETHECTL, LETHED, PATIENCE, Runner, check, equal, retry, run, tests_in
+
 from .sample import BEGIN, HERE, answer, cluster_of, kinds, lethectl, read, restore, with_clock
 
 # Rows that only a fault or an unfinished install leaves.
-WITHOUT_SAMPLE = {"STORE_SLOT_INSTALLING", "STORE_SLOT_SINK", "STORE_SLOT_TOMBSTONE", "STORE_SLOT_QUARANTINE",
-                  "STORE_SLOT_SUSPECT", "STORE_SLOT_REPLACED", "STORE_SLOT_SUCCESSOR"}
+WITHOUT_SAMPLE = {
+    "STORE_SLOT_INSTALLING",
+    "STORE_SLOT_SINK",
+    "STORE_SLOT_TOMBSTONE",
+    "STORE_SLOT_QUARANTINE",
+    "STORE_SLOT_SUSPECT",
+    "STORE_SLOT_REPLACED",
+    "STORE_SLOT_SUCCESSOR",
+}
 
 
 class Sample:
@@ -25,7 +33,9 @@ class Sample:
 
     def __init__(self, source, folder, stack):
         self.source, self.folder, self.stack = source, folder, stack
-        self.offset = BEGIN + 2 * 86400 - time.time()  # of the clocks: after the sample has ended, and before anything expires
+        self.offset = (
+            BEGIN + 2 * 86400 - time.time()
+        )  # of the clocks: after the sample has ended, and before anything expires
         self.recorded = json.loads(read(source, "sample.json"))
         with tarfile.open(self.file("data.tar.xz")) as archive:
             archive.extractall(folder)
@@ -99,7 +109,9 @@ def test_cluster_starts(sample):
         answers_as_recorded(node, sample.recorded["cluster"])
         equal(cluster.metric(node, "replica_full_sync_total"), 0, "repairs")
     keys = read(sample.file("keys.txt"))
-    check(all(node.ask("GET", "/version").json["certificate_key"] in keys for node in cluster.nodes), "a key has changed")
+    check(
+        all(node.ask("GET", "/version").json["certificate_key"] in keys for node in cluster.nodes), "a key has changed"
+    )
     works(cluster)
 
 
@@ -119,13 +131,25 @@ def test_backups_restore(sample):
 
 def test_certificates_verify(sample):
     for kind, flags in sample.recorded["certificates"].items():
-        run([LETHECTL, "certificate", "verify", sample.file(f"certificate-{kind}.json"), "--keys", sample.file("keys.txt"),
-             *flags])
+        run(
+            [
+                LETHECTL,
+                "certificate",
+                "verify",
+                sample.file(f"certificate-{kind}.json"),
+                "--keys",
+                sample.file("keys.txt"),
+                *flags,
+            ]
+        )
 
 
 def test_export_imports(sample):
     def lines(text):
-        return [{key: value for key, value in json.loads(line).items() if key != "message_id"} for line in text.splitlines()]
+        return [
+            {key: value for key, value in json.loads(line).items() if key != "message_id"} for line in text.splitlines()
+        ]
+
     node = sample.start("empty").nodes[0]
     lethectl(node, "import", sample.file("export.ndjson"))
     compare(lines(lethectl(node, "export", "--all")), lines(read(sample.file("export.ndjson"))), "the export")
@@ -152,8 +176,11 @@ def on_a_copy(test, source):
 
 
 def read_all(folders, words=()):
-    tests = {f"{version}/{name}": (on_a_copy, test, folder) for version, folder in folders.items()
-             for name, test in tests_in(globals()).items()}
+    tests = {
+        f"{version}/{name}": (on_a_copy, test, folder)
+        for version, folder in folders.items()
+        for name, test in tests_in(globals()).items()
+    }
     tests["every_kind_has_a_sample"] = (every_kind_has_a_sample, folders.values())
     runner = Runner()
     for name, call in tests.items():

@@ -13,19 +13,39 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 SLOTS = 2
 BEGIN = 1609459200  # the time at which each sample begins
 # Nothing expires, and nothing is purged unless a request asks for it.
-SETTINGS = {"cluster": {"balance": "false", "tick": "30ms", "check_interval": "0s"},
-            "storage": {"ballast_bytes": 0, "memory_bytes": "32MiB"},
-            "delete_log": {"retention_days": 36500}, "dedup": {"window_hours": 8760}, "erasure": {"deadline": "87600h"}}
+SETTINGS = {
+    "cluster": {"balance": "false", "tick": "30ms", "check_interval": "0s"},
+    "storage": {"ballast_bytes": 0, "memory_bytes": "32MiB"},
+    "delete_log": {"retention_days": 36500},
+    "dedup": {"window_hours": 8760},
+    "erasure": {"deadline": "87600h"},
+}
 # Members of replies that depend on the time, the leader or later entries, and not on the data.
-VOLATILE = {"position", "cursor", "next_cursor", "applied_index", "served_by", "leader", "staleness_ms", "lag", "lag_ms",
-            "lag_entries"}
+VOLATILE = {
+    "position",
+    "cursor",
+    "next_cursor",
+    "applied_index",
+    "served_by",
+    "leader",
+    "staleness_ms",
+    "lag",
+    "lag_ms",
+    "lag_entries",
+}
 
 
 @contextlib.contextmanager
 def cluster_of(folder, *names):
     """Nodes 1, 2, ... for these data directories in the folder. They do not run yet, and end with the block."""
-    cluster = Cluster(os.path.join(folder, names[0] + "-nodes"), len(names), SLOTS, settings=SETTINGS,
-                      cluster_id="formats", defaults=FOR_FAULTS)
+    cluster = Cluster(
+        os.path.join(folder, names[0] + "-nodes"),
+        len(names),
+        SLOTS,
+        settings=SETTINGS,
+        cluster_id="formats",
+        defaults=FOR_FAULTS,
+    )
     for node, name in zip(cluster.nodes, names):
         node.settings["node"]["data_dir"] = node.data_dir = os.path.join(folder, name)
         node.write_config()
@@ -62,8 +82,9 @@ class Feed(Copy):
         self.covered = 0  # number of events before the last cursor
 
         def has_caught_up():
-            del self.events[self.covered:]  # they come again if a stream has ended early
+            del self.events[self.covered :]  # they come again if a stream has ended early
             return self.follow(node)
+
         wait_until(has_caught_up, PATIENCE, "the feed has caught up")
 
     def take(self, kind, data):
@@ -88,7 +109,10 @@ def answer(node, question):
         reply = node.insist(method, path, body)
         return {"status": reply.status, "body": stable(reply.json)}
     events = Feed(node, path).events
-    return {"status": 200, "events": sorted(events, key=lambda one: (one["slot"], one.get("channel_id", ""), one["event"]))}
+    return {
+        "status": 200,
+        "events": sorted(events, key=lambda one: (one["slot"], one.get("channel_id", ""), one["event"])),
+    }
 
 
 def read(*path):
@@ -110,12 +134,15 @@ def numbers_of(path, first):
 
 def kinds():
     """{group: {name: number}} of all kinds of rows and commands, as the source defines them."""
-    ret = {"family": numbers_of("src/store/store.h", "STORE_DEFAULT"),
-           "value": numbers_of("src/store/store.h", "STORE_SLOT_FLOOR"),
-           "slots": numbers_of("src/store/layout.c", "SLOTS_CONFIG") | numbers_of("src/store/layout.h", "KEY_APPLIED_FIRST"),
-           "delete_log": numbers_of("src/store/layout.c", "DELETE_LOG_RECORD"),
-           "users": numbers_of("src/store/layout.c", "USERS_PROOF"),
-           "default": {text: text for text in re.findall(r'add_text\(ret, "(\w+)"\)', read("src/store/layout.c"))},
-           "command": numbers_of("src/wire/command.h", "COMMAND_APPEND")}
+    ret = {
+        "family": numbers_of("src/store/store.h", "STORE_DEFAULT"),
+        "value": numbers_of("src/store/store.h", "STORE_SLOT_FLOOR"),
+        "slots": numbers_of("src/store/layout.c", "SLOTS_CONFIG")
+        | numbers_of("src/store/layout.h", "KEY_APPLIED_FIRST"),
+        "delete_log": numbers_of("src/store/layout.c", "DELETE_LOG_RECORD"),
+        "users": numbers_of("src/store/layout.c", "USERS_PROOF"),
+        "default": {text: text for text in re.findall(r'add_text\(ret, "(\w+)"\)', read("src/store/layout.c"))},
+        "command": numbers_of("src/wire/command.h", "COMMAND_APPEND"),
+    }
     del ret["family"]["STORE_FAMILIES"]
     return ret

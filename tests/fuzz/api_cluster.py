@@ -9,32 +9,80 @@ import os
 import re
 import time
 
+from tests.lib import (
+    LETHED,
+    NEXT,
+    PATIENCE,
+    Failure,
+    Node,
+    TemporaryCluster,
+    check,
+    free_port,
+    retry,
+    run,
+    spans,
+    wait_job,
+)
 from tests.system.api.lib import path_of
-from tests.lib import (LETHED, NEXT, PATIENCE, Failure, Node, TemporaryCluster, check, free_port, retry, run, spans,
-                           wait_job)
 
 TYPE, PREFIX, SLOTS = 2, "room-", 4
 MARKER = "zqsecretqz"
-ROLES = {"admin": "read,write,delete,admin,metrics",
-         "tenant": ",".join(f"{role}@{TYPE}/{PREFIX}" for role in ("read", "write", "delete"))}
-OUTSIDE = [(TYPE, "other-1"), (TYPE, "room"), (TYPE, "Room-1"), (1, "room-1"), (TYPE, MARKER), (TYPE, "room" + MARKER),
-           (1, PREFIX + MARKER)]
+ROLES = {
+    "admin": "read,write,delete,admin,metrics",
+    "tenant": ",".join(f"{role}@{TYPE}/{PREFIX}" for role in ("read", "write", "delete")),
+}
+OUTSIDE = [
+    (TYPE, "other-1"),
+    (TYPE, "room"),
+    (TYPE, "Room-1"),
+    (1, "room-1"),
+    (TYPE, MARKER),
+    (TYPE, "room" + MARKER),
+    (1, PREFIX + MARKER),
+]
 SPARE = "search"  # the name of the fourth node; VALUES has it
 USERS = ["ann", "bob", "cy"]
 TIMES = ["-1h", "-1s", "-20ms", "2020-01-01T00:00:00Z", "1760000000000"]
 DURATIONS = ["1s", "1h", "30d", "30d"]
 # For parameters and members with these names. A new name needs a row only if its example in the contract does not work.
-VALUES = {"channel_type": [TYPE] * 12 + [1, 0], "channel_prefix": [PREFIX] * 4 + ["room-1", "room-1", "room", "other-"],
-          "from_uid": USERS * 3 + ["blocked"], "login_uid": USERS, "client_msg_no": [f"k{n}" for n in range(40)],
-          "name": ["index", "search", "other"], "rule": ["short", "long", "other"], "hold": ["case"],
-          "payload": ["aGk="],
-          "before": TIMES, "since": TIMES, "until": TIMES, "ttl": DURATIONS, "max_age": DURATIONS, "max_idle": DURATIONS,
-          "wait": ["1ms", "5ms", "2s"], "slot": list(range(SLOTS)), "slots": ["0", "1-3", "0,2"], "exclude": ["leaders"],
-          "node": [1, 2, 3], "to": [1, 2, 3], "node_id": [1, 2, 3, 4, 4, 5], "replaces": [3, 4],
-          "replica_count": [1, 2, 3, 3], "expected_version": [1, 1, 2], "no_persist": [0], "sync_once": [0],
-          "alarm_id": ["1-corrupt", "2-corrupt", "3-diverged"], "family": ["messages", "default"]}
-VALUES_OUTSIDE = {"channel_type": [TYPE] * 4 + [1], "channel_id": [name for _, name in OUTSIDE if MARKER not in name],
-                  "channel_prefix": ["room", "room", "other-", PREFIX], "name": ["other", "all"], "rule": ["other"]}
+VALUES = {
+    "channel_type": [TYPE] * 12 + [1, 0],
+    "channel_prefix": [PREFIX] * 4 + ["room-1", "room-1", "room", "other-"],
+    "from_uid": USERS * 3 + ["blocked"],
+    "login_uid": USERS,
+    "client_msg_no": [f"k{n}" for n in range(40)],
+    "name": ["index", "search", "other"],
+    "rule": ["short", "long", "other"],
+    "hold": ["case"],
+    "payload": ["aGk="],
+    "before": TIMES,
+    "since": TIMES,
+    "until": TIMES,
+    "ttl": DURATIONS,
+    "max_age": DURATIONS,
+    "max_idle": DURATIONS,
+    "wait": ["1ms", "5ms", "2s"],
+    "slot": list(range(SLOTS)),
+    "slots": ["0", "1-3", "0,2"],
+    "exclude": ["leaders"],
+    "node": [1, 2, 3],
+    "to": [1, 2, 3],
+    "node_id": [1, 2, 3, 4, 4, 5],
+    "replaces": [3, 4],
+    "replica_count": [1, 2, 3, 3],
+    "expected_version": [1, 1, 2],
+    "no_persist": [0],
+    "sync_once": [0],
+    "alarm_id": ["1-corrupt", "2-corrupt", "3-diverged"],
+    "family": ["messages", "default"],
+}
+VALUES_OUTSIDE = {
+    "channel_type": [TYPE] * 4 + [1],
+    "channel_id": [name for _, name in OUTSIDE if MARKER not in name],
+    "channel_prefix": ["room", "room", "other-", PREFIX],
+    "name": ["other", "all"],
+    "rule": ["other"],
+}
 # Parameters that take what a reply has under another name.
 SOURCES = {"If-Match": "etag", "If-None-Match": "etag", "Last-Event-ID": "position"}
 OLD_ALARM = "lethe-alarms 1\ncorrupt 1700000000000 1700000000000 1 a row was repaired\n"
@@ -66,8 +114,10 @@ class Tenancy(TemporaryCluster):
         super().__init__("--cluster-balance=false", "--cluster-slot-count", str(SLOTS), "--http-request-timeout", "5s")
         self.slot_count = SLOTS
         tokens_file = os.path.join(self.directory, "tokens")
-        tokens = {name: run([LETHED, "token", "--name", name, "--roles", roles, "--file", tokens_file])[1].strip()
-                  for name, roles in ROLES.items()}
+        tokens = {
+            name: run([LETHED, "token", "--name", name, "--roles", roles, "--file", tokens_file])[1].strip()
+            for name, roles in ROLES.items()
+        }
         self.operator = Caller("admin", tokens["admin"])
         self.tenant = Caller("tenant", tokens["tenant"], usual=("channel_type", "channel_prefix"))
         for node in self.nodes:
@@ -110,7 +160,7 @@ class Tenancy(TemporaryCluster):
         if name == "address":
             return [self.spare_address] * 3 + ["127.0.0.1:1"]
         if name == "timestamp":
-            return [int(time.time() * 1000) + ahead for ahead in (0, 1000, -10**9)]
+            return [int(time.time() * 1000) + ahead for ahead in (0, 1000, -(10**9))]
         if name in VALUES:
             return VALUES[name]
         name = SOURCES.get(name, name)
@@ -125,8 +175,17 @@ class Tenancy(TemporaryCluster):
 
     def fill(self, channels, text, users, count=30):
         """Sends messages to each channel. Returns how many were refused, for example because of a block."""
-        messages = [{"channel_type": kind, "channel_id": name, "payload": f"{text} {n}", "from_uid": users[n % len(users)],
-                     **({"client_msg_no": f"k{n}"} if n < 9 else {})} for kind, name in channels for n in range(count)]
+        messages = [
+            {
+                "channel_type": kind,
+                "channel_id": name,
+                "payload": f"{text} {n}",
+                "from_uid": users[n % len(users)],
+                **({"client_msg_no": f"k{n}"} if n < 9 else {}),
+            }
+            for kind, name in channels
+            for n in range(count)
+        ]
         return self.ask(self.operator, "POST", "/v1/messages:batch", {"messages": messages}).json["failed"]
 
     def fill_inside(self):
@@ -157,8 +216,15 @@ class Tenancy(TemporaryCluster):
             node.program = NEXT
         founder = self.node(1)
         members = [*founder.settings["cluster"]["members"], f"{SPARE}@{self.spare_address}"]
-        spare = Node(os.path.join(self.directory, "spare"), 4, defaults={}, settings={
-            "node": {"name": SPARE}, "cluster": {**self.settings["cluster"], "listen": self.spare_address, "members": members}})
+        spare = Node(
+            os.path.join(self.directory, "spare"),
+            4,
+            defaults={},
+            settings={
+                "node": {"name": SPARE},
+                "cluster": {**self.settings["cluster"], "listen": self.spare_address, "members": members},
+            },
+        )
         spare.arguments += founder.arguments[2:]
         spare.program = NEXT
         self.nodes.append(spare.start())
@@ -178,23 +244,33 @@ class Tenancy(TemporaryCluster):
     def prepare(self):
         """Makes messages, edits, deletes, jobs, consumers, rules, blocks and forgotten channels on both sides."""
         admin, tenant, mine = self.operator, self.tenant, {"channel_type": TYPE, "channel_prefix": PREFIX}
-        refused = self.fill_inside() + self.fill_outside() + self.fill([(TYPE, "room-1"), (TYPE, "room-gone")], "text", USERS)
+        refused = (
+            self.fill_inside() + self.fill_outside() + self.fill([(TYPE, "room-1"), (TYPE, "room-gone")], "text", USERS)
+        )
         refused += self.fill([(TYPE, "gone-" + MARKER)], MARKER, ["gone-" + MARKER])
         check(refused == 0, refused, "messages were refused")
-        for name, filters in (("other", {"channel_type": TYPE, "channel_prefix": "other-"}), (MARKER + "-all", {}),
-                              (MARKER, {"channel_type": TYPE, "channel_prefix": MARKER})):
+        for name, filters in (
+            ("other", {"channel_type": TYPE, "channel_prefix": "other-"}),
+            (MARKER + "-all", {}),
+            (MARKER, {"channel_type": TYPE, "channel_prefix": MARKER}),
+        ):
             self.ask(admin, "PUT", "/v1/consumers/" + name, filters)
             self.ask(admin, "PUT", "/v1/retention/" + name, {**filters, "max_age": "900d"}, 200 if filters else None)
         self.ask(tenant, "PUT", "/v1/consumers/index", mine)
         self.ask(tenant, "PUT", "/v1/retention/long", {**mine, "max_age": "900d"})
         for caller, channel, text in [(tenant, (TYPE, "room-1"), "text")] + [(admin, one, MARKER) for one in OUTSIDE]:
             path = path_of(channel)
-            self.ask(caller, "POST", path + "/deletes", {"ranges": spans([3, 5], [29, 30]), "reason": text, "erase": True})
+            self.ask(
+                caller, "POST", path + "/deletes", {"ranges": spans([3, 5], [29, 30]), "reason": text, "erase": True}
+            )
             self.ask(caller, "PUT", path + "/messages/7", {"payload": text, "expected_version": 1})
             self.ask(caller, "PUT", path + "/retention", {"max_messages": 100000})
-        jobs = [self.erase(tenant, channel_type=TYPE, channel_id="room-gone", forget_channels=True),
-                self.erase(admin, channel_type=TYPE, channel_prefix="gone-" + MARKER, forget_channels=True, reason=MARKER),
-                self.erase(admin, from_uid="gone-" + MARKER, block=True), self.erase(admin, from_uid="blocked", block=True)]
+        jobs = [
+            self.erase(tenant, channel_type=TYPE, channel_id="room-gone", forget_channels=True),
+            self.erase(admin, channel_type=TYPE, channel_prefix="gone-" + MARKER, forget_channels=True, reason=MARKER),
+            self.erase(admin, from_uid="gone-" + MARKER, block=True),
+            self.erase(admin, from_uid="blocked", block=True),
+        ]
         for job in jobs:
             wait_job(self.node(1), job)
         retry(lambda: self.ask(tenant, "GET", jobs[0] + "/certificate?wait=5s"), PATIENCE, "the job has a certificate")
@@ -215,11 +291,19 @@ class Tenancy(TemporaryCluster):
 
     def outside(self):
         """Returns {what: its state} for everything that the tenant must not change."""
+
         def stable(item):
             return {name: value for name, value in item.items() if name not in ("lag_ms", "state", "leader")}
-        ret = {member: [stable(item) for item in self.listed("/v1/" + path, member) if not is_inside(item)]
-               for path, member in (("channels", "channels"), ("consumers", "consumers"), ("retention", "rules"),
-                                    ("blocks", "blocks"))}
+
+        ret = {
+            member: [stable(item) for item in self.listed("/v1/" + path, member) if not is_inside(item)]
+            for path, member in (
+                ("channels", "channels"),
+                ("consumers", "consumers"),
+                ("retention", "rules"),
+                ("blocks", "blocks"),
+            )
+        }
         for path in [path_of(channel) + end for channel in OUTSIDE for end in ("/messages:export", "/retention")]:
             ret[path] = self.node(1).insist("GET", path, expect=200).body
         ret["nodes"] = self.node(1).insist("GET", "/v1/admin/placement", expect=200).json
@@ -230,7 +314,9 @@ class Tenancy(TemporaryCluster):
         """Compares the digests of the replicas, and lets the nodes compare them with the stored rows."""
         self.wait_for_jobs()
         self.settle()
-        started = retry(lambda: self.node(1).ask("POST", "/v1/admin/checks", {}, expect=202), PATIENCE, "a check starts")
+        started = retry(
+            lambda: self.node(1).ask("POST", "/v1/admin/checks", {}, expect=202), PATIENCE, "a check starts"
+        )
         job = wait_job(self.node(1), started.headers["location"])
         bad = [item for item in job["items"] if item["result"] != "ok"]
         check(job["state"] == "done" and not bad, "the check found faults:", job["state"], bad)

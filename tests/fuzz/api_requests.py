@@ -8,26 +8,105 @@ import re
 import shlex
 import urllib.parse
 
-from tests.system.api.lib import crc32c
 from tests.lib import Failure
+from tests.system.api.lib import crc32c
+
 from .live_lib import mutate
 
 JSON, NDJSON = "application/json", "application/x-ndjson"
-NUMBERS = [0, 0, -1, 1, 255, 256, 4096, 65535, 65536, 2**31 - 1, 2**31, 2**32, 2**32 + 1, 2**52, 2**53 + 1, 2**63 - 2,
-           2**63 - 1, 2**63, 2**64 - 1, 2**64, 1.5, 1e308]
+NUMBERS = [
+    0,
+    0,
+    -1,
+    1,
+    255,
+    256,
+    4096,
+    65535,
+    65536,
+    2**31 - 1,
+    2**31,
+    2**32,
+    2**32 + 1,
+    2**52,
+    2**53 + 1,
+    2**63 - 2,
+    2**63 - 1,
+    2**63,
+    2**64 - 1,
+    2**64,
+    1.5,
+    1e308,
+]
 # "\udcff" is sent as the byte 255, which is not UTF-8.
-TEXTS = [" ", "0", "-1", "*", ".", "..", "/", ",", "%", "%s%n", "\0", "a\0b", "\r\nA: b", "\"", "\\", "\udcff", "é€😀",
-         "\ufeff", "=1+1", "<b>", "null", "0s", "-0s", "1ms", "106751991167d", "-106751991167d", "0-0", "1,1", "9-1",
-         "0001-01-01T00:00:00Z", "1970-01-01T00:00:00Z", "9999-12-31T23:59:60Z", str(2**64 - 1),
-         *("é" * count for count in (64, 128, 200)), *("x" * count for count in (63, 64, 128, 129, 255, 256, 257, 5000))]
-OTHER_TYPES = [None, True, False, [], {}, [[]], [None], [""], [0], {"": 0}, 0, "text", json.loads("[" * 200 + "]" * 200)]
+TEXTS = [
+    " ",
+    "0",
+    "-1",
+    "*",
+    ".",
+    "..",
+    "/",
+    ",",
+    "%",
+    "%s%n",
+    "\0",
+    "a\0b",
+    "\r\nA: b",
+    '"',
+    "\\",
+    "\udcff",
+    "é€😀",
+    "\ufeff",
+    "=1+1",
+    "<b>",
+    "null",
+    "0s",
+    "-0s",
+    "1ms",
+    "106751991167d",
+    "-106751991167d",
+    "0-0",
+    "1,1",
+    "9-1",
+    "0001-01-01T00:00:00Z",
+    "1970-01-01T00:00:00Z",
+    "9999-12-31T23:59:60Z",
+    str(2**64 - 1),
+    *("é" * count for count in (64, 128, 200)),
+    *("x" * count for count in (63, 64, 128, 129, 255, 256, 257, 5000)),
+]
+OTHER_TYPES = [
+    None,
+    True,
+    False,
+    [],
+    {},
+    [[]],
+    [None],
+    [""],
+    [0],
+    {"": 0},
+    0,
+    "text",
+    json.loads("[" * 200 + "]" * 200),
+]
 PAYLOADS = ["hello", "aGk=", "", {"a": [1, 2.5, None, "x"]}, 7, None, "é" * 300]
-HEADERS = {"Accept": ["", "*/*", "text/*", "text/html", "a/b;q=x", "text/event-stream", "application/json;q=0"],
-           "Content-Type": ["", "text/plain", JSON + "; charset=utf-16", NDJSON, "application/octet-stream"],
-           "Content-Encoding": ["gzip", "identity"], "If-Match": ["", "*", '"0-0"'], "If-None-Match": ["", "*", "W/"],
-           "Idempotency-Key": ["", '""', "k1"], "Origin": ["null", "http://example.org"], "Range": ["bytes=0-0"],
-           "X-Request-Id": ["", "a" * 300, "id-1"], "traceparent": ["", f"00-{'1' * 32}-{'2' * 16}-01"],
-           "Cookie": ["a=" + "b" * 30000], "Host": ["", "[::1]:1"], "Connection": ["close"]}
+HEADERS = {
+    "Accept": ["", "*/*", "text/*", "text/html", "a/b;q=x", "text/event-stream", "application/json;q=0"],
+    "Content-Type": ["", "text/plain", JSON + "; charset=utf-16", NDJSON, "application/octet-stream"],
+    "Content-Encoding": ["gzip", "identity"],
+    "If-Match": ["", "*", '"0-0"'],
+    "If-None-Match": ["", "*", "W/"],
+    "Idempotency-Key": ["", '""', "k1"],
+    "Origin": ["null", "http://example.org"],
+    "Range": ["bytes=0-0"],
+    "X-Request-Id": ["", "a" * 300, "id-1"],
+    "traceparent": ["", f"00-{'1' * 32}-{'2' * 16}-01"],
+    "Cookie": ["a=" + "b" * 30000],
+    "Host": ["", "[::1]:1"],
+    "Connection": ["close"],
+}
 
 Operation = collections.namedtuple("Operation", "name method path parameters bodies offers is_open")
 
@@ -36,11 +115,15 @@ def operations_of(contract):
     for path, methods in contract.document["paths"].items():
         for method, described in methods.items():
             replies = [contract.resolve(reply) for status, reply in described["responses"].items() if status[0] == "2"]
-            yield Operation(described["operationId"], method.upper(), path,
-                            [contract.resolve(parameter) for parameter in described.get("parameters", [])],
-                            contract.resolve(described.get("requestBody", {})).get("content", {}),
-                            sorted({media for reply in replies for media in reply.get("content", {})}),
-                            described.get("security") == [])
+            yield Operation(
+                described["operationId"],
+                method.upper(),
+                path,
+                [contract.resolve(parameter) for parameter in described.get("parameters", [])],
+                contract.resolve(described.get("requestBody", {})).get("content", {}),
+                sorted({media for reply in replies for media in reply.get("content", {})}),
+                described.get("security") == [],
+            )
 
 
 def encoded(text):
@@ -105,9 +188,13 @@ class Request:
 
     def command(self):
         """A command line that sends the request. A variable with the name of the caller has the token."""
+
         def printed(data):
-            escaped = "".join(chr(byte) if 32 <= byte < 127 and byte not in b"\\%'" else f"\\{byte:03o}" for byte in data)
+            escaped = "".join(
+                chr(byte) if 32 <= byte < 127 and byte not in b"\\%'" else f"\\{byte:03o}" for byte in data
+            )
             return f"printf '{escaped}'"
+
         token, variable = self.caller.token, "$" + self.caller.name.upper()
         if self.damaged is not None:
             line = f"{printed(self.damaged)} | nc 127.0.0.1 $PORT_{self.node.id}"
@@ -138,8 +225,11 @@ class Generator:
         if "allOf" not in schema:
             return schema
         parts = [self.flat(rng, part) for part in schema["allOf"]]
-        return {"type": "object", "required": [name for part in parts for name in part.get("required", [])],
-                "properties": {name: member for part in parts for name, member in part.get("properties", {}).items()}}
+        return {
+            "type": "object",
+            "required": [name for part in parts for name in part.get("required", [])],
+            "properties": {name: member for part in parts for name, member in part.get("properties", {}).items()},
+        }
 
     # ---- valid requests ---------------------------------------------------------------------------
     def request(self, rng, operation, caller, node, share):
@@ -148,7 +238,8 @@ class Generator:
         for parameter in operation.parameters:
             if parameter.get("required") or is_chosen(rng, caller, parameter["name"], share):
                 ret.values[parameter["in"]][parameter["name"]] = self.value(
-                    rng, caller, parameter["name"], parameter["schema"], parameter.get("example"), share)
+                    rng, caller, parameter["name"], parameter["schema"], parameter.get("example"), share
+                )
         put_in_order(ret.values["query"])
         if len(operation.offers) > 1:
             ret.values["header"]["Accept"] = rng.choice(operation.offers)
@@ -175,13 +266,18 @@ class Generator:
             return rng.choice(schema["enum"])
         if kind == "object":
             given = example or {}
-            return put_in_order({
-                key: self.value(rng, caller, key, member, given.get(key), share)
-                for key, member in schema.get("properties", {}).items()
-                if key in given or key in schema.get("required", []) or is_chosen(rng, caller, key, share)})
+            return put_in_order(
+                {
+                    key: self.value(rng, caller, key, member, given.get(key), share)
+                    for key, member in schema.get("properties", {}).items()
+                    if key in given or key in schema.get("required", []) or is_chosen(rng, caller, key, share)
+                }
+            )
         if kind == "array":
-            return [self.value(rng, caller, name.removesuffix("s"), schema["items"], None, share)
-                    for _ in range(rng.randint(1, 3))]
+            return [
+                self.value(rng, caller, name.removesuffix("s"), schema["items"], None, share)
+                for _ in range(rng.randint(1, 3))
+            ]
         if kind == "boolean":
             return rng.randrange(3) > 0 or is_forced(caller, name)
         if kind is None:
@@ -195,7 +291,7 @@ class Generator:
         if example is not None and place < 0.3:
             return example
         least = schema.get("minimum", 1)
-        return min(least + int(place ** 2 * 32), schema.get("maximum", 2**63 - 1))
+        return min(least + int(place**2 * 32), schema.get("maximum", 2**63 - 1))
 
     # ---- mutations --------------------------------------------------------------------------------
     def with_empty_values(self, rng, operation, caller, node):
@@ -317,10 +413,15 @@ def changed(rng, value, schema):
         limits = [schema[name] + step for name in ("minimum", "maximum") if name in schema for step in (-1, 0, 1)]
         return rng.choice(limits if limits and kind < 6 else NUMBERS)
     if kind == 3:
-        return rng.choice([re.sub(r"[0-9a-f](?=[0-9a-f]*\b)", "0", value), re.sub(r"[0-9]+", str(2**64 - 1), value),
-                           re.sub(r"[0-9]+", str(2**32), value)])
+        return rng.choice(
+            [
+                re.sub(r"[0-9a-f](?=[0-9a-f]*\b)", "0", value),
+                re.sub(r"[0-9]+", str(2**64 - 1), value),
+                re.sub(r"[0-9]+", str(2**32), value),
+            ]
+        )
     if kind == 4:
-        return rng.choice([value[:-1], value[:len(value) // 2], value + rng.choice(TEXTS)])
+        return rng.choice([value[:-1], value[: len(value) // 2], value + rng.choice(TEXTS)])
     if kind < 8 and re.fullmatch(r"[\w-]{20,}", value, re.ASCII) and len(value) % 4 != 1:
         return forged(rng, value)
     return rng.choice(TEXTS + ["x" * 20000, "x" * 40000] * (kind == 9))

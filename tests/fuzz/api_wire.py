@@ -21,7 +21,7 @@ def split_body(headers, data):
     chunks, at = [], 0
     while (end := data.find(b"\r\n", at)) >= 0:
         size = int(data[at:end], 16)
-        chunks.append(data[end + 2:end + 2 + size])
+        chunks.append(data[end + 2 : end + 2 + size])
         at = end + 2 + size + 2
         if size == 0 and at <= len(data):
             return b"".join(chunks), data[at:]

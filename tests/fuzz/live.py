@@ -14,6 +14,7 @@ import random
 import sys
 
 from tests.lib import Runner
+
 from . import live_link, live_peer
 
 FUZZERS = {"peer": live_peer, "link": live_link}
@@ -21,8 +22,10 @@ FUZZERS = {"peer": live_peer, "link": live_link}
 
 def fuzz(fuzzer, seed, seconds):
     tester = fuzzer.run(random.Random(seed), seconds)
-    return (f"{tester.sent} inputs, {tester.answered} answers{tester.words}, "
-            f"memory {tester.first_rss >> 20} to {tester.most_rss >> 20} MiB")
+    return (
+        f"{tester.sent} inputs, {tester.answered} answers{tester.words}, "
+        f"memory {tester.first_rss >> 20} to {tester.most_rss >> 20} MiB"
+    )
 
 
 def main():

@@ -20,8 +20,9 @@ import re
 import sys
 import time
 
-from tests.system.api.contract import Contract
 from tests.lib import NO_REPLY, PATIENCE, Failure, Runner, check, equal, happens
+from tests.system.api.contract import Contract
+
 from .api_cluster import MARKED, NOBODY, Tenancy
 from .api_requests import Generator, forged, operations_of
 from .api_wire import Exchange, split_reply
@@ -74,8 +75,11 @@ class Round:
         except (Failure, ValueError) as fault:  # ValueError: invalid JSON or UTF-8
             request = exchange.request
             kind = (request.operation.name, re.sub(r".* -> |[0-9]+|(?<=: )b?['\"].*", "", str(fault))[:60])
-            self.findings.setdefault(kind, f"{request.operation.name}: {str(fault)[:500]}\n    {request.command()}\n"
-                                           f"    received {exchange.received[:500]}")
+            self.findings.setdefault(
+                kind,
+                f"{request.operation.name}: {str(fault)[:500]}\n    {request.command()}\n"
+                f"    received {exchange.received[:500]}",
+            )
 
     def check_exchange(self, exchange):
         request, reply = exchange.request, exchange.reply
@@ -84,8 +88,11 @@ class Round:
             self.statuses[request.operation.name, request.caller.name][status_of(reply)] += 1
         if request.caller.name != self.cluster.operator.name:
             leak = MARKED.search(exchange.received) or (reply and MARKED.search(reply.body))
-            check(not leak, "the reply shows data from outside the prefix:",
-                  leak and leak.string[max(leak.start() - 80, 0):leak.end() + 40])
+            check(
+                not leak,
+                "the reply shows data from outside the prefix:",
+                leak and leak.string[max(leak.start() - 80, 0) : leak.end() + 40],
+            )
         is_malformed = request.damaged is not None or exchange.sent.find(b"\r\n\r\n") > HEAD_MAX_BYTES
         if reply is None:
             check(is_malformed or not exchange.is_closed, "the connection was closed without a reply")
@@ -113,7 +120,7 @@ class Round:
         if not is_complete:
             if reply.type not in ("application/x-ndjson", "text/event-stream"):
                 return
-            reply.body = reply.body[:reply.body.rfind(b"\n") + 1]
+            reply.body = reply.body[: reply.body.rfind(b"\n") + 1]
         self.contract.check_reply(reply)
         has_contract = reply.target.startswith("/openapi.json")
         check(has_contract or b"urn:lethe:problem:internal" not in reply.body, "internal error in an item")
@@ -166,9 +173,12 @@ class Round:
 
     def step(self, rng, operation, caller, may_mutate):
         """Sends a request. If the reply has a cursor, also asks for the next page."""
-        request = self.generator.request(rng, operation, caller, rng.choice(self.cluster.nodes[:3]),
-                                         share=rng.choice([0, 0.1, 0.2, 0.4]))
-        if operation.name == "cancelJob" and caller is not NOBODY and rng.randrange(2):  # most jobs end within milliseconds
+        request = self.generator.request(
+            rng, operation, caller, rng.choice(self.cluster.nodes[:3]), share=rng.choice([0, 0.1, 0.2, 0.4])
+        )
+        if (
+            operation.name == "cancelJob" and caller is not NOBODY and rng.randrange(2)
+        ):  # most jobs end within milliseconds
             request.values["path"]["job_id"] = self.cluster.start_job(caller)
         is_mutated = may_mutate and rng.randrange(5) < 3
         # Damage to an address could make the nodes connect to another machine.
@@ -209,7 +219,9 @@ class Round:
         for operation in operations:
             rng = random.Random(f"{self.seed} {operation.name}")
             if not self.is_always_forbidden(operation, caller):
-                for request in self.generator.with_empty_values(rng, operation, caller, rng.choice(self.cluster.nodes[:3])):
+                for request in self.generator.with_empty_values(
+                    rng, operation, caller, rng.choice(self.cluster.nodes[:3])
+                ):
                     self.send(request)
 
     def is_always_forbidden(self, operation, caller):
@@ -246,8 +258,9 @@ class Round:
         self.insist([one for one in self.operations if is_for_tenants(one)], cluster.tenant, cluster.fill_inside)
         intruder = cluster.tenant._replace(aims_outside=True)
         self.send_each([one for one in self.operations if not self.is_always_forbidden(one, intruder)], intruder)
-        self.run_part("tenant", count, [cluster.tenant] * 7 + [intruder] * 2 + [NOBODY], self.operations,
-                      cluster.fill_inside)
+        self.run_part(
+            "tenant", count, [cluster.tenant] * 7 + [intruder] * 2 + [NOBODY], self.operations, cluster.fill_inside
+        )
         cluster.wait_for_jobs()
         for what, state in cluster.outside().items():
             equal(state, before[what], f"the tenant has changed {what}")
@@ -258,8 +271,13 @@ class Round:
         cluster.fill_outside()  # while streams of the tenant are open
         self.insist(operations, cluster.operator, cluster.fill_inside)
         self.send_empty_values(operations, cluster.operator)
-        self.run_part("all", count, [cluster.operator] * 14 + [cluster.tenant] * 5 + [NOBODY], operations,
-                      lambda: cluster.fill_inside() + cluster.fill_outside(count=4))
+        self.run_part(
+            "all",
+            count,
+            [cluster.operator] * 14 + [cluster.tenant] * 5 + [NOBODY],
+            operations,
+            lambda: cluster.fill_inside() + cluster.fill_outside(count=4),
+        )
         self.close_open()
         cluster.check_replicas()
 
@@ -323,10 +341,14 @@ def run_round(seed, count, is_verbose, totals):
     if is_verbose:
         for (operation, caller), statuses in sorted(one.statuses.items()):
             print(f"     {operation:24} {caller:7}", *(f"{status}:{n}" for status, n in sorted(statuses.items())))
-    check(not one.findings, "\n".join([*one.findings.values(), f"to repeat: make fuzz-api SEED={seed} REQUESTS={count}"]))
+    check(
+        not one.findings, "\n".join([*one.findings.values(), f"to repeat: make fuzz-api SEED={seed} REQUESTS={count}"])
+    )
     accepted = sum(n for statuses in one.statuses.values() for status, n in statuses.items() if status < 400)
-    return (f"{one.sent} requests for {len(one.operations)} operations, {accepted} accepted, "
-            f"{one.sent / (time.monotonic() - begun):.0f} per second")
+    return (
+        f"{one.sent} requests for {len(one.operations)} operations, {accepted} accepted, "
+        f"{one.sent / (time.monotonic() - begun):.0f} per second"
+    )
 
 
 def main():

@@ -25,12 +25,11 @@ def mutate(rng, data):
         elif kind == 1:
             data[at:at] = bytes(rng.choice([[0], [255], [10], [13, 10], [37], [34], [128]]))
         elif kind == 2:
-            del data[at:at + rng.randrange(1, 9)]
+            del data[at : at + rng.randrange(1, 9)]
         elif kind == 3:
-            data[at:at + 8] = struct.pack("<Q", rng.choice([0, 1, 1 << 31, (1 << 63) - 1,
-                                                            (1 << 64) - 1]))
+            data[at : at + 8] = struct.pack("<Q", rng.choice([0, 1, 1 << 31, (1 << 63) - 1, (1 << 64) - 1]))
         else:
-            data[at:at] = data[at:at + rng.randrange(1, 200)]
+            data[at:at] = data[at : at + rng.randrange(1, 200)]
     return bytes(data)
 
 
@@ -50,13 +49,11 @@ class Tester:
         return time.monotonic() < self.end or self.first_rss is None
 
     def look(self):
-        check(self.daemon.process.poll() is None,
-                  f"lethed exited after {self.sent} inputs:\n{self.daemon.log_text()}")
+        check(self.daemon.process.poll() is None, f"lethed exited after {self.sent} inputs:\n{self.daemon.log_text()}")
         rss = rss_of(self.daemon.process)
         self.first_rss = self.first_rss or rss
         self.most_rss = max(self.most_rss, rss)
-        check(rss < self.first_rss + GROWTH_MAX_BYTES,
-                  f"memory grew from {self.first_rss >> 20} to {rss >> 20} MiB")
+        check(rss < self.first_rss + GROWTH_MAX_BYTES, f"memory grew from {self.first_rss >> 20} to {rss >> 20} MiB")
 
     def talk(self, port, parts, wait, more=0.0, until_closed=0.0):
         """Sends parts on a new connection. Returns the received bytes and whether the node closed the

@@ -16,6 +16,7 @@ import time
 import zlib
 
 from tests.lib import NO_REPLY, PATIENCE, Cluster, Failure, check, equal, free_port, wait_until
+
 from .live_lib import Tester
 from .live_peer import DIGESTS, HEARTBEATS, HELLO, INSTALL, PACKETS, PING, REQUEST, RESPONSE, bodies, crc32c, frame
 
@@ -124,8 +125,13 @@ class Relay:
 
     def link(self):
         """The link that carries requests."""
-        return wait_for(lambda: next((link for link in self.links if link.lane == MAIN_LANE and link.is_open and
-                                      link.closed_by is None), None), "a link from node 2 to node 1")
+        return wait_for(
+            lambda: next(
+                (link for link in self.links if link.lane == MAIN_LANE and link.is_open and link.closed_by is None),
+                None,
+            ),
+            "a link from node 2 to node 1",
+        )
 
 
 def wait_for(what, words):
@@ -135,13 +141,13 @@ def wait_for(what, words):
 # ---- damage --------------------------------------------------------------------------------------
 def sealed_with(one, at, data):
     """Replaces bytes of the frame and corrects its checksum."""
-    one = one[:at] + data + one[at + len(data):]
+    one = one[:at] + data + one[at + len(data) :]
     return one[:12] + struct.pack("<I", crc32c(one[:12] + one[HEAD_BYTES:])) + one[HEAD_BYTES:]
 
 
 def flipped(rng, one):
     at = rng.randrange(HEAD_BYTES, len(one))
-    return one[:at] + bytes([one[at] ^ 1 << rng.randrange(8)]) + one[at + 1:]
+    return one[:at] + bytes([one[at] ^ 1 << rng.randrange(8)]) + one[at + 1 :]
 
 
 def packet_of_kind(kind):
@@ -185,10 +191,12 @@ class Trial:
 
     def ask(self, node, method, path, body=None):
         """Repeats a request until it succeeds. While a link is down, 503 and 504 are correct replies."""
+
         def executed():
             reply = node.ask(method, path, body, timeout=10)
             check(reply.status in (200, 201, 503, 504), f"node {node.id}:", reply)
             return reply.status < 300 and reply
+
         return wait_until(executed, PATIENCE, f"node {node.id} executes {method} {path}", ignore=NO_REPLY).json
 
     def channel_of_node(self):
@@ -203,16 +211,18 @@ class Trial:
     def send_through(self, node, channel):
         """Stores a message exactly once, with retries. Returns its seq."""
         self.number += 1
-        return self.ask(node, "POST", channel + "/messages",
-                        {"payload": "hi", "client_msg_no": f"n-{self.number}"})["message_seq"]
+        return self.ask(node, "POST", channel + "/messages", {"payload": "hi", "client_msg_no": f"n-{self.number}"})[
+            "message_seq"
+        ]
 
     def record_request(self, channel):
         """Records the frame in which node 2 asks node 1 to store a message."""
+
         def heard():
             self.relay.request = None
-            self.ask(self.cluster.node(2), "POST", channel + "/messages",
-                     {"payload": WORD.decode()})
+            self.ask(self.cluster.node(2), "POST", channel + "/messages", {"payload": WORD.decode()})
             return self.relay.request
+
         return wait_for(heard, "node 2 forwards a request to node 1")
 
     def log_since(self, at):
@@ -242,7 +252,6 @@ class Trial:
         self.relay.link()
         for i, node in enumerate(self.cluster.nodes):
             equal(self.send_through(node, channel), before + 3 + i, f"{name}: next seq through node {node.id}")
-
 
     def refuse(self, rng):
         """A valid request with an invalid command. Only the command is refused; the next request is

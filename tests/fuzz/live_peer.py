@@ -7,6 +7,7 @@ import os
 import struct
 
 from tests.lib import ROOT, Daemon, check, free_port
+
 from .live_lib import Tester, mutate
 
 HELLO, PACKETS, HEARTBEATS, REQUEST, RESPONSE, INSTALL, DIGESTS, PING = 1, 3, 4, 5, 6, 7, 8, 9
@@ -40,17 +41,31 @@ def block(data):
 
 def hello(rng, cluster=CLUSTER, node=2, slots=16):
     """Its numbers are varints: each is one byte, as all are below 128."""
-    return frame(HELLO, bytes([1, 1, rng.choice([1, 2]), node, 1, 34, 7]) +
-                 b"0123456789abcdef" + bytes([1, slots]) + bytes(17) + block(cluster) +
-                 block(b"127.0.0.1:9") + block(b"") + block(b"") + block(b"") + block(b"") +
-                 block(b"%d" % node) + block(b"1"))
+    return frame(
+        HELLO,
+        bytes([1, 1, rng.choice([1, 2]), node, 1, 34, 7])
+        + b"0123456789abcdef"
+        + bytes([1, slots])
+        + bytes(17)
+        + block(cluster)
+        + block(b"127.0.0.1:9")
+        + block(b"")
+        + block(b"")
+        + block(b"")
+        + block(b"")
+        + block(b"%d" % node)
+        + block(b"1"),
+    )
 
 
 def bodies():
     """Valid bodies of every kind, from the corpora. Their first byte is only for the fuzzer."""
     ret = []
-    for name, choices in (("packet", {0: [PACKETS, HEARTBEATS]}), ("call", {0: [REQUEST],
-                          1: [RESPONSE]}), ("chunk", {0: [INSTALL], 1: [DIGESTS]})):
+    for name, choices in (
+        ("packet", {0: [PACKETS, HEARTBEATS]}),
+        ("call", {0: [REQUEST], 1: [RESPONSE]}),
+        ("chunk", {0: [INSTALL], 1: [DIGESTS]}),
+    ):
         for path in sorted(glob.glob(os.path.join(ROOT, "tests/fuzz/corpus", name, "*"))):
             with open(path, "rb") as file:
                 data = file.read()
@@ -64,30 +79,45 @@ def peer_parts(rng, samples):
     kind, body = rng.choice(samples)
     sound = frame(kind, body)
     noise = rng.randbytes(rng.randrange(16, 3000))
-    return rng.choice([
-        lambda: ([noise], not noise.startswith(b"LETH")),
-        lambda: ([mutate(rng, hello(rng))], False),
-        lambda: ([hello(rng, cluster=b"another")], True),
-        lambda: ([sound], True),  # without a handshake
-        lambda: ([hello(rng), mutate(rng, sound)], False),
-        lambda: ([hello(rng)] + [frame(kind, mutate(rng, body)) for _ in range(rng.randrange(1, 6))], False),
-        lambda: ([hello(rng), frame(PING, struct.pack("<Q", 7)), sound[:rng.randrange(len(sound))]], False),
-        lambda: ([hello(rng), b"LETH" + struct.pack("<BBHII", 1, kind, 0, 0xFFFFFFFF, 0)], True),
-        lambda: ([hello(rng), b"LETH" + struct.pack("<BBHII", 1, kind, 0, len(body), 0) + body], True),
-    ])()
+    return rng.choice(
+        [
+            lambda: ([noise], not noise.startswith(b"LETH")),
+            lambda: ([mutate(rng, hello(rng))], False),
+            lambda: ([hello(rng, cluster=b"another")], True),
+            lambda: ([sound], True),  # without a handshake
+            lambda: ([hello(rng), mutate(rng, sound)], False),
+            lambda: ([hello(rng)] + [frame(kind, mutate(rng, body)) for _ in range(rng.randrange(1, 6))], False),
+            lambda: ([hello(rng), frame(PING, struct.pack("<Q", 7)), sound[: rng.randrange(len(sound))]], False),
+            lambda: ([hello(rng), b"LETH" + struct.pack("<BBHII", 1, kind, 0, 0xFFFFFFFF, 0)], True),
+            lambda: ([hello(rng), b"LETH" + struct.pack("<BBHII", 1, kind, 0, len(body), 0) + body], True),
+        ]
+    )()
 
 
 def garbage_of(daemon):
     text = daemon.ask("GET", "/metrics").body.decode()
-    return sum(float(line.split()[-1]) for line in text.splitlines()
-               if "peer_garbage_total" in line and not line.startswith("#"))
+    return sum(
+        float(line.split()[-1])
+        for line in text.splitlines()
+        if "peer_garbage_total" in line and not line.startswith("#")
+    )
 
 
 def run(rng, seconds):
     port = free_port()
-    with Daemon("--node-name", "1", "--cluster-id", CLUSTER.decode(), "--cluster-slot-count", "16",
-                "--cluster-listen", f"127.0.0.1:{port}", "--cluster-members",
-                f"1@127.0.0.1:{port},2@127.0.0.1:9,3@127.0.0.1:10", probe="/livez") as daemon:
+    with Daemon(
+        "--node-name",
+        "1",
+        "--cluster-id",
+        CLUSTER.decode(),
+        "--cluster-slot-count",
+        "16",
+        "--cluster-listen",
+        f"127.0.0.1:{port}",
+        "--cluster-members",
+        f"1@127.0.0.1:{port},2@127.0.0.1:9,3@127.0.0.1:10",
+        probe="/livez",
+    ) as daemon:
         tester, samples = Tester(daemon, rng, seconds), bodies()
         welcome, _ = tester.talk(port, [hello(rng)], 60)
         check(welcome and welcome.startswith(b"LETH\x01\x02"), "no reply to a valid HELLO")

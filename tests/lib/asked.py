@@ -51,8 +51,12 @@ def mismatch(args, state, delete, least, gone):
 
 def mismatch_of_age(before, state, done, left):
     """left: the seqs that were visible to the request and still are."""
-    young = [seq for start, end in done.pairs() for seq in state.visible(start, end)
-             if state.messages[seq].timestamp >= before]
+    young = [
+        seq
+        for start, end in done.pairs()
+        for seq in state.visible(start, end)
+        if state.messages[seq].timestamp >= before
+    ]
     if young:
         return f"should delete messages older than {before}, deleted {state.messages[young[0]]}"
     old = [seq for seq in left if state.messages[seq].timestamp < before]
@@ -78,9 +82,16 @@ def mismatches(events, attempts, lasts, ends):
     taken = [0]  # number of deleted messages after each delete
     for event in events:
         if isinstance(event, model.Delete) and attempts.get(event.name):
-            wrong = [mismatch(args, state, event, lasts.within(start, start)[0] if lasts else 0,
-                            taken[-1] - taken[bisect.bisect_right(done, start, hi=len(taken) - 1)])
-                     for args, start in attempts[event.name]]
+            wrong = [
+                mismatch(
+                    args,
+                    state,
+                    event,
+                    lasts.within(start, start)[0] if lasts else 0,
+                    taken[-1] - taken[bisect.bisect_right(done, start, hi=len(taken) - 1)],
+                )
+                for args, start in attempts[event.name]
+            ]
             if None not in wrong:
                 found.append((event, wrong[0]))
         model.replay(state, event)
@@ -98,7 +109,7 @@ def resolved(form, state):
         return [[1, state.last_seq]] if state.last_seq else []
     shown = list(state.visible(1, state.last_seq))
     if "keep" in form:
-        gone, kept = (shown[:-form["keep"]], shown[-form["keep"]:]) if form["keep"] else (shown, [])
+        gone, kept = (shown[: -form["keep"]], shown[-form["keep"] :]) if form["keep"] else (shown, [])
         end = kept[0] - 1 if kept else state.last_seq
     else:
         gone = [seq for seq in shown if state.messages[seq].timestamp < form["before"]]
@@ -116,9 +127,16 @@ def ends_beyond(form, last):
 def is_preview(record):
     """Whether a delete was answered without a log entry, with the index of the state that it was computed
     from."""
-    return record["op"] == "delete" and "applied_index" in record and (
-        record["code"] == "end_beyond_last" or
-        record["status"] == 200 and "ranges" in record and record["delete_id"] is None)
+    return (
+        record["op"] == "delete"
+        and "applied_index" in record
+        and (
+            record["code"] == "end_beyond_last"
+            or record["status"] == 200
+            and "ranges" in record
+            and record["delete_id"] is None
+        )
+    )
 
 
 def mismatch_of_preview(record, state):
@@ -128,8 +146,11 @@ def mismatch_of_preview(record, state):
     if is_refused != (not args.get("clamp", True) and ends_beyond(args["form"], state.last_seq)):
         return f"{record['status']} for {args}, but last_seq was {state.last_seq}"
     if is_refused:
-        return None if record["last_seq"] == state.last_seq else \
-            f"last_seq is {record['last_seq']} in the reply, {state.last_seq} in the model"
+        return (
+            None
+            if record["last_seq"] == state.last_seq
+            else f"last_seq is {record['last_seq']} in the reply, {state.last_seq} in the model"
+        )
     wanted = resolved(args["form"], state)
     if record["ranges"] and not args["dry_run"] and (is_open(args["form"]) or args.get("clamp")):
         wanted = record["ranges"]  # they can be of an earlier state, if another delete has taken them since
@@ -163,8 +184,7 @@ def lasts_of(records, messages):
         for at, item in enumerate(record["args"]["items"]):
             is_done = at < len(results) and outcome(results[at]["status"]) == "done"
             for stored in messages.get((channel, *item), []):
-                calls.setdefault(channel, []).append(
-                    (record["start"], record["end"] if is_done else None, stored.seq))
+                calls.setdefault(channel, []).append((record["start"], record["end"] if is_done else None, stored.seq))
     return {channel: Lasts(found) for channel, found in calls.items()}
 
 

@@ -15,14 +15,40 @@ from .ledger import Entry, Ledger, apply_changes, text_of
 from .mixed import Caller, Follower
 
 # Steps and their weights. Those of a clerk wait for jobs and rules, so other drivers keep the load up meanwhile.
-CHAT = {"send": 60, "batch": 16, "retry": 4, "conditional": 6, "edit": 14, "delete": 14, "trim": 3,
-        "read": 40, "read_one": 10, "count": 5, "sync": 12, "export": 1, "compare": 2}
+CHAT = {
+    "send": 60,
+    "batch": 16,
+    "retry": 4,
+    "conditional": 6,
+    "edit": 14,
+    "delete": 14,
+    "trim": 3,
+    "read": 40,
+    "read_one": 10,
+    "count": 5,
+    "sync": 12,
+    "export": 1,
+    "compare": 2,
+}
 CLERK = {"user_job": 1, "channel_job": 1, "limit": 2, "import": 1}
 DELETES = ("one", "query", "range", "ranges", "seqs", "dry_run")
 TRIMS = ("beginning", "before", "keep", "clamp", "channel")
 LIMITS = ("max_age", "max_messages", "max_idle", "own limit")
-KINDS = (*CHAT, *CLERK, *LIMITS, *("delete " + form for form in DELETES + TRIMS), "ttl", "erase", "block", "local read",
-         "atomic batch", "batch to channels", "refused edit", "retry of a deleted message", "late sync")
+KINDS = (
+    *CHAT,
+    *CLERK,
+    *LIMITS,
+    *("delete " + form for form in DELETES + TRIMS),
+    "ttl",
+    "erase",
+    "block",
+    "local read",
+    "atomic batch",
+    "batch to channels",
+    "refused edit",
+    "retry of a deleted message",
+    "late sync",
+)
 ROOM_SIZE, ARCHIVE_SIZE = 120, 400
 
 
@@ -95,17 +121,26 @@ class Author(Caller):
                 if result["status"] in self.world.refusals():
                     self.doubts += outcome(result["status"]) == "unknown"
                     continue
-                ledger.expect((result["status"], result.get("duplicate")) == (201, False) or
-                              self.doubts > doubts and result["status"] == 200, f"{item} is answered with {result}")
+                ledger.expect(
+                    (result["status"], result.get("duplicate")) == (201, False)
+                    or self.doubts > doubts
+                    and result["status"] == 200,
+                    f"{item} is answered with {result}",
+                )
                 results[item["client_msg_no"]] = result
             return len(results) == len(pairs)
+
         self.until(is_stored, f"{len(pairs)} messages to {pairs[0][0].channel} are stored")
         new = collections.defaultdict(list)
         for ledger, item in pairs:
             result = results[item["client_msg_no"]]
-            entry = Entry(item["client_msg_no"], item["from_uid"], message_id=result["message_id"],
-                          timestamp=result["timestamp"],
-                          expires_at=result["timestamp"] + 1000 * int(item["ttl"][:-1]) if "ttl" in item else None)
+            entry = Entry(
+                item["client_msg_no"],
+                item["from_uid"],
+                message_id=result["message_id"],
+                timestamp=result["timestamp"],
+                expires_at=result["timestamp"] + 1000 * int(item["ttl"][:-1]) if "ttl" in item else None,
+            )
             entry.is_sent_once = self.doubts == doubts
             new[ledger].append((result["message_seq"], entry))
             ledger.index = max(ledger.index, result["log_index"])
@@ -116,13 +151,16 @@ class Author(Caller):
         new[ledger][0][1].is_sent_once = False
 
     def by_send(self, pairs):
-        (ledger, item), = pairs
+        ((ledger, item),) = pairs
         reply = self.attempt("POST", channel_path(ledger.channel) + "/messages", item)
         return [dict(reply.json, status=reply.status)] if reply else []
 
     def by_batch(self, pairs, query=""):
-        reply = self.attempt("POST", channel_path(pairs[0][0].channel) + "/messages:batch" + query,
-                             {"messages": [item for _, item in pairs]})
+        reply = self.attempt(
+            "POST",
+            channel_path(pairs[0][0].channel) + "/messages:batch" + query,
+            {"messages": [item for _, item in pairs]},
+        )
         return reply.expect(200).json["results"] if reply else []
 
     @staticmethod
@@ -147,8 +185,10 @@ class Author(Caller):
         if kind == "batch to channels":
             self.deliver(self.some_messages(), self.by_channels)
         else:
-            self.deliver([(ledger, self.item(ledger)) for _ in range(self.random.randint(2, 12))],
-                         lambda pairs: self.by_batch(pairs, "?atomic=1" if kind == "atomic batch" else ""))
+            self.deliver(
+                [(ledger, self.item(ledger)) for _ in range(self.random.randint(2, 12))],
+                lambda pairs: self.by_batch(pairs, "?atomic=1" if kind == "atomic batch" else ""),
+            )
         if kind != "batch":
             self.world.did(kind)
 
@@ -163,8 +203,12 @@ class Author(Caller):
         _, ledger, item, first = self.random.choice([one for one in self.sent if time.monotonic() < one[0] + 1800])
         reply, seq = self.ask("POST", channel_path(ledger.channel) + "/messages", item), first["message_seq"]
         is_deleted = reply.json.get("deleted", False)
-        ledger.expect(reply.json["duplicate"] and all(reply.json[key] == first[key] for key in ("message_seq", "message_id"))
-                      and (ledger.may_lack(seq) if is_deleted else seq in ledger.entries), f"a retry of {first}: {reply}")
+        ledger.expect(
+            reply.json["duplicate"]
+            and all(reply.json[key] == first[key] for key in ("message_seq", "message_id"))
+            and (ledger.may_lack(seq) if is_deleted else seq in ledger.entries),
+            f"a retry of {first}: {reply}",
+        )
         if is_deleted:
             self.world.did("retry of a deleted message")
 
@@ -185,24 +229,39 @@ class Author(Caller):
         ledger, seq = self.any_message(ledger)
         entry, path, doubts = ledger.entries[seq], f"{channel_path(ledger.channel)}/messages/{seq}", self.doubts
         is_erased = self.may_erase()
-        reply = self.ask("PUT", path, wanted=(200, 410),
-                         body={"payload": text_of(entry.number, entry.version + 1), "expected_version": entry.version,
-                               "erase": is_erased})
+        reply = self.ask(
+            "PUT",
+            path,
+            wanted=(200, 410),
+            body={
+                "payload": text_of(entry.number, entry.version + 1),
+                "expected_version": entry.version,
+                "erase": is_erased,
+            },
+        )
         if reply.status == 410:
             ledger.expect(entry.may_be_gone(), f"an edit of a message that exists: {reply}")
             return
-        ledger.expect(reply.json["version"] == entry.version + 1 and (self.doubts > doubts or not reply.json["duplicate"]),
-                      f"an edit of version {entry.version}: {reply}")
+        ledger.expect(
+            reply.json["version"] == entry.version + 1 and (self.doubts > doubts or not reply.json["duplicate"]),
+            f"an edit of version {entry.version}: {reply}",
+        )
         if is_erased:
             self.report_erased("/v1/deletes/" + reply.json["delete_id"], ledger, {seq: entry})
         entry.version, entry.is_sent_once = entry.version + 1, self.doubts == doubts
         entry.known["edited_at"] = reply.json["edited_at"]
         ledger.index = max(ledger.index, reply.json["log_index"])
         if self.random.random() < 0.2:
-            reply = self.ask("PUT", path, {"payload": text_of(self.new_number()), "expected_version": entry.version - 1},
-                             wanted=(412, 410))
-            ledger.expect(reply.json["version"] == entry.version if reply.status == 412 else entry.may_be_gone(),
-                          f"a late edit of version {entry.version}: {reply}")
+            reply = self.ask(
+                "PUT",
+                path,
+                {"payload": text_of(self.new_number()), "expected_version": entry.version - 1},
+                wanted=(412, 410),
+            )
+            ledger.expect(
+                reply.json["version"] == entry.version if reply.status == 412 else entry.may_be_gone(),
+                f"a late edit of version {entry.version}: {reply}",
+            )
             self.world.did("refused edit")
 
     def delete(self, ledger, form, seqs, method, path, body=None, headers=None):
@@ -210,8 +269,9 @@ class Author(Caller):
         doubts, is_erased = self.doubts, self.may_erase()
         if body is None:
             path += ("&" if "?" in path else "?") + f"erase={int(is_erased)}"
-        reply = self.ask(method, channel_path(ledger.channel) + path, body and dict(body, erase=is_erased), headers,
-                         (200, 412))
+        reply = self.ask(
+            method, channel_path(ledger.channel) + path, body and dict(body, erase=is_erased), headers, (200, 412)
+        )
         ledger.expect(reply.status == 200 or headers and self.doubts > doubts, f"a delete: {reply}")
         entries = {seq: ledger.entries[seq] for seq in seqs}
         ledger.delete(seqs, reply.json["deleted_count"] if self.doubts == doubts else None)
@@ -228,17 +288,25 @@ class Author(Caller):
         form, end = self.draw(DELETES), min(ledger.last, seq + self.random.randint(0, 3))
         some, span = sorted({seq, self.any_message(ledger)[1]}), {"start_seq": seq, "end_seq": end}
         if form == "dry_run":
-            reply = self.ask("POST", channel_path(ledger.channel) + "/deletes",
-                             {"start_seq": seq, "end_seq": ledger.last, "dry_run": True})
+            reply = self.ask(
+                "POST",
+                channel_path(ledger.channel) + "/deletes",
+                {"start_seq": seq, "end_seq": ledger.last, "dry_run": True},
+            )
             ledger.check_count(reply.json["deleted_count"], f"the count of a dry run from {seq}", seq - 1)
             self.world.did("delete dry_run")
             return
-        self.delete(ledger, form, *{
-            "one": ([seq], "DELETE", f"/messages/{seq}"),
-            "query": (ledger.between(seq, end), "DELETE", "/messages?" + urlencode(span)),
-            "range": (ledger.between(seq, end), "POST", "/deletes", span),
-            "ranges": (some, "POST", "/deletes", {"ranges": [{"start_seq": one, "end_seq": one} for one in some]}),
-            "seqs": (some, "POST", "/deletes", {"seqs": some})}[form])
+        self.delete(
+            ledger,
+            form,
+            *{
+                "one": ([seq], "DELETE", f"/messages/{seq}"),
+                "query": (ledger.between(seq, end), "DELETE", "/messages?" + urlencode(span)),
+                "range": (ledger.between(seq, end), "POST", "/deletes", span),
+                "ranges": (some, "POST", "/deletes", {"ranges": [{"start_seq": one, "end_seq": one} for one in some]}),
+                "seqs": (some, "POST", "/deletes", {"seqs": some}),
+            }[form],
+        )
 
     def do_trim(self, ledger=None):
         """Some forms select messages when the request arrives. If-Match keeps a late attempt from deleting newer ones.
@@ -247,13 +315,28 @@ class Author(Caller):
         form, seqs = self.draw(TRIMS if ledger is self.room else TRIMS[:2]), sorted(ledger.entries)
         half, time_of = len(seqs) // 2, lambda seq: ledger.entries[seq].known["timestamp"]
         guard = None if form in TRIMS[:2] else {"If-Match": self.do_count(ledger).headers["ETag"]}
-        self.delete(ledger, form, *{
-            "beginning": (seqs[:half], "POST", "/deletes", {"start_seq": 1, "end_seq": seqs[half - 1]}),
-            "before": ([seq for seq in seqs if time_of(seq) < time_of(seqs[half])], "POST", "/deletes",
-                       {"before": time_of(seqs[half])}),
-            "keep": (seqs[:half], "POST", "/deletes", {"keep": len(seqs) - half}),
-            "clamp": (seqs[half:], "POST", "/deletes", {"start_seq": seqs[half], "end_seq": ledger.last + 9, "clamp": True}),
-            "channel": (seqs, "DELETE", "")}[form], headers=guard)
+        self.delete(
+            ledger,
+            form,
+            *{
+                "beginning": (seqs[:half], "POST", "/deletes", {"start_seq": 1, "end_seq": seqs[half - 1]}),
+                "before": (
+                    [seq for seq in seqs if time_of(seq) < time_of(seqs[half])],
+                    "POST",
+                    "/deletes",
+                    {"before": time_of(seqs[half])},
+                ),
+                "keep": (seqs[:half], "POST", "/deletes", {"keep": len(seqs) - half}),
+                "clamp": (
+                    seqs[half:],
+                    "POST",
+                    "/deletes",
+                    {"start_seq": seqs[half], "end_seq": ledger.last + 9, "clamp": True},
+                ),
+                "channel": (seqs, "DELETE", ""),
+            }[form],
+            headers=guard,
+        )
 
     # ---- reads -----------------------------------------------------------------------------------
     def read(self, ledger, start, end, limit, is_descending=False, **query):
@@ -267,8 +350,14 @@ class Author(Caller):
     def do_read(self):
         ledger, seq = self.any_message()
         local = {"consistency": "local", "min_index": ledger.index} if self.random.random() < 0.4 else {}
-        self.read(ledger, max(1, seq - self.random.randint(0, 60)), seq + self.random.randint(0, 60),
-                  self.random.randint(1, 50), self.random.random() < 0.3, **local)
+        self.read(
+            ledger,
+            max(1, seq - self.random.randint(0, 60)),
+            seq + self.random.randint(0, 60),
+            self.random.randint(1, 50),
+            self.random.random() < 0.3,
+            **local,
+        )
         if local:
             self.world.did("local read")
 
@@ -287,9 +376,11 @@ class Author(Caller):
 
     def export(self, method, path, body=None):
         """The messages of a complete export."""
+
         def lines():
             reply = self.ask(method, path, body)
             return reply.body.endswith(b"\n") and reply.lines[-1].get("done") and reply.lines
+
         *found, last = self.until(lines, f"{path} is complete")
         messages = [line for line in found if "payload" in line]
         check(last["messages"] == len(messages), f"{path} has {len(messages)} messages, and ends with {last}")
@@ -301,8 +392,10 @@ class Author(Caller):
 
     def sync(self, phone):
         def is_complete():
-            items = [{"channel_type": one.channel[0], "channel_id": one.channel[1], **phone.positions.get(one.channel, {})}
-                     for one in self.ledgers]
+            items = [
+                {"channel_type": one.channel[0], "channel_id": one.channel[1], **phone.positions.get(one.channel, {})}
+                for one in self.ledgers
+            ]
             reply = self.ask("POST", "/v1/channels:sync", {"channels": items}).json
             for one in reply["channels"]:
                 check(one["status"] in (200, *self.world.refusals()), f"a sync of {items}: {one}")
@@ -311,6 +404,7 @@ class Author(Caller):
                     apply_changes(phone.copies[channel], one.get("edited", ()), one["deleted"], one["messages"])
                     phone.positions[channel] = {"position": one["position"]}
             return not reply["more"] and all(one["status"] == 200 for one in reply["channels"])
+
         self.until(is_complete, "a sync of all channels")
         for ledger in self.ledgers:
             ledger.check(phone.copies[ledger.channel].values(), "the copy of a phone")
@@ -323,11 +417,13 @@ class Author(Caller):
 
     def compare(self, ledger):
         """Waits until the readers that follow the channel have all changes."""
+
         def are_equal():
             ledger.check(self.world.feed.of(ledger.channel), "the copy of the feed")
             if self.tail and ledger.channel == self.tail.channel:
                 ledger.check(list(self.tail.copy.values()), "the copy of a tail")
             return True
+
         self.until(are_equal, "the copies of the readers are right", ignore=Failure)
 
     def do_compare(self):
@@ -360,11 +456,14 @@ class Author(Caller):
                     path = "/v1/jobs/" + reply.expect(202).json["id"]
                 return False
             reply = self.ask("GET", path, wanted=(200, 404))
-            if (reply.status == 404 or b"no record of the job" in reply.body) and self.step_begun < self.world.collects_until:
+            if (
+                reply.status == 404 or b"no record of the job" in reply.body
+            ) and self.step_begun < self.world.collects_until:
                 path = None  # its outcome is unknown
                 return False
             check(reply.expect(200).json["state"] in ("queued", "running", "done"), f"a job: {reply.json}")
             return reply.json["state"] == "done"
+
         self.until(is_done, f"a job for {selector} is done", 0.5)
         return path, attempts == 1
 
@@ -390,7 +489,9 @@ class Author(Caller):
     def do_channel_job(self):
         prefix = self.new_number() + "/"
         ledger = self.new_channel(prefix)
-        ledger.check_count(self.ask("POST", "/v1/messages:count", {"channel_prefix": prefix}).json["messages"], "a count")
+        ledger.check_count(
+            self.ask("POST", "/v1/messages:count", {"channel_prefix": prefix}).json["messages"], "a count"
+        )
         ledger.check(self.export("POST", "/v1/messages:export", {"channel_prefix": prefix}), "the export of a selector")
         self.forget(ledger, channel_type=1, channel_prefix=prefix)
         self.do_retry()
@@ -402,11 +503,14 @@ class Author(Caller):
         for ledger in self.room, self.brief:
             self.fill(ledger, 5, user)
             self.fill(ledger, 2, self.name)  # so that the room is not forgotten
-        written = {one: [seq for seq, entry in one.entries.items() if entry.known["from_uid"] == user]
-                   for one in self.ledgers}
+        written = {
+            one: [seq for seq, entry in one.entries.items() if entry.known["from_uid"] == user] for one in self.ledgers
+        }
         exported = self.export("POST", "/v1/messages:export", {"from_uid": user})
         for ledger, seqs in written.items():
-            ledger.check([one for one in exported if one["channel_id"] == ledger.channel[1]], "the export of a user", seqs)
+            ledger.check(
+                [one for one in exported if one["channel_id"] == ledger.channel[1]], "the export of a user", seqs
+            )
         self.do_sync()
         path, is_sure = self.job({"from_uid": user, "forget_channels": True, "block": True, "erase": True})
         self.report_erased(path, direct, direct.entries)
@@ -429,8 +533,13 @@ class Author(Caller):
         seqs = sorted(ledger.entries)
         for seq in seqs:
             entry = ledger.entries[seq]
-            entry.due = entry.known["timestamp"] / 1000 + 4 if kind in ("max_age", "max_idle") else \
-                time.time() if seq in seqs[:-5] else entry.due
+            entry.due = (
+                entry.known["timestamp"] / 1000 + 4
+                if kind in ("max_age", "max_idle")
+                else time.time()
+                if seq in seqs[:-5]
+                else entry.due
+            )
         limit = {kind: "4s"} if kind in ("max_age", "max_idle") else {"max_messages": 5}
         if kind == "own limit":
             doubts = self.doubts
@@ -442,6 +551,7 @@ class Author(Caller):
             page = self.ask("GET", channel_path(ledger.channel) + "/messages?limit=1000").json
             ledger.delete(ledger.check(page["messages"], f"a page under {kind}"))
             return len(ledger.entries) == limit.get("max_messages", 0)
+
         self.until(has_expired, f"{kind} is applied to {ledger.channel}", 0.5)
         if kind != "own limit":
             self.ask("DELETE", "/v1/retention/" + name, wanted=(200, 404))
@@ -466,6 +576,7 @@ class Author(Caller):
             self.world.record(client=self.name, request=f"import {ledger.channel}", reply=f"{code} {out} {err[:400]}")
             check(" 0 failed" in out + err or "seq_skipped" in err, f"lethectl import: {code} {out} {err}")
             return out + err
+
         if "seq_skipped" in self.until(imported, "an import", 1, Failure):  # a forgotten name had the same hash
             return
         ledger.entries, ledger.first, ledger.last = new, 1, 24
@@ -478,14 +589,17 @@ class Author(Caller):
     # ---- the end ---------------------------------------------------------------------------------
     def finish(self):
         """After the thread has ended: waits for the last ttl, and checks all copies. Returns the marks that are live."""
+
         def has_expired():
             self.read_all(self.brief)
             return not any(entry.known["expires_at"] for entry in self.brief.entries.values())
+
         self.until(has_expired, "all messages with a ttl have expired", 1)
         for phone in self.phones:
             self.sync(phone)
         for ledger in self.ledgers:
             self.read_all(ledger)
             self.compare(ledger)
-        return {entry.mark() for ledger in self.ledgers for entry in ledger.entries.values()} | \
-            {ledger.channel[1].rpartition("/")[2] for ledger in self.ledgers[3:]}
+        return {entry.mark() for ledger in self.ledgers for entry in ledger.entries.values()} | {
+            ledger.channel[1].rpartition("/")[2] for ledger in self.ledgers[3:]
+        }

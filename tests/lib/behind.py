@@ -59,11 +59,14 @@ class Behind:
         for number, channel in enumerate(self.channels):
             self.batch(channel, 30)
             last = self.batch(channel, 5)["seqs"][-1]
-            form = [{"start_seq": max(1, last - 60), "end_seq": last - 10},
-                    {"seqs": [last - 7, last - 5, last - 3]},
-                    {"ranges": [[last - 20, last - 15], [last - 12, last - 11]]},
-                    {"start_seq": last, "end_seq": last}, {"start_seq": 1, "end_seq": last - before},
-                    {}][number % 6]
+            form = [
+                {"start_seq": max(1, last - 60), "end_seq": last - 10},
+                {"seqs": [last - 7, last - 5, last - 3]},
+                {"ranges": [[last - 20, last - 15], [last - 12, last - 11]]},
+                {"start_seq": last, "end_seq": last},
+                {"start_seq": 1, "end_seq": last - before},
+                {},
+            ][number % 6]
             record = self.delete(channel, form)
             if record["delete_id"] is None:
                 continue
@@ -82,8 +85,7 @@ class Behind:
 
     def is_collected(self):
         """Collects the delete logs. A slot that the absent node led may have no leader yet."""
-        failed = self.cluster.admin("/v1/admin/delete-log:collect", {"force_floor": True},
-                                    among=self.staying)["failed"]
+        failed = self.cluster.admin("/v1/admin/delete-log:collect", {"force_floor": True}, among=self.staying)["failed"]
         expect(all(f["code"] == "no_leader" for f in failed), f"the collection failed: {failed}")
         return not failed
 
@@ -94,10 +96,8 @@ class Behind:
         for slot in range(self.cluster.slot_count):
             for node in self.staying:
                 state = self.cluster.slot(node, slot)
-                index = max([i for c, (i, _) in self.gone.items()
-                             if self.slot_of(c) == slot], default=0)
-                if state is None or (state["replica_state"] not in ABSENT and
-                                     state["first_index"] <= index):
+                index = max([i for c, (i, _) in self.gone.items() if self.slot_of(c) == slot], default=0)
+                if state is None or (state["replica_state"] not in ABSENT and state["first_index"] <= index):
                     return False
         return True
 
@@ -117,12 +117,13 @@ class Behind:
                 held.add(slot)
             if state["replica_state"] not in ("normal", *ABSENT):
                 normal = False
-                expect(state["leader"] != self.third.id,
-                       f"node {self.third.id} leads slot {slot} while {state['replica_state']}")
+                expect(
+                    state["leader"] != self.third.id,
+                    f"node {self.third.id} leads slot {slot} while {state['replica_state']}",
+                )
         for channel, (index, seqs) in self.gone.items():
             consistency = "local" if self.slot_of(channel) in held else "linearizable"
-            record = self.client.read(self.third, channel, 1, None, 1000, consistency=consistency,
-                                      min_index=index)
+            record = self.client.read(self.third, channel, 1, None, 1000, consistency=consistency, min_index=index)
             if record["status"] != 200:
                 normal = False
                 continue
@@ -137,11 +138,16 @@ class Behind:
 
     def modes(self, starts=1):
         """How the slots of the node caught up since its last starts: ["full", "delta", ...]."""
-        return [line.split(" mode=")[1].split()[0]
-                for line in self.third.log_text(starts=starts).splitlines()
-                if "catch-up done" in line]
+        return [
+            line.split(" mode=")[1].split()[0]
+            for line in self.third.log_text(starts=starts).splitlines()
+            if "catch-up done" in line
+        ]
 
     def offered(self):
         """The same for catch-ups that began, whether they ended or not."""
-        return [line.split(" mode=")[1].split()[0]
-                for line in self.third.log_text(starts=1).splitlines() if "catch-up accepted" in line]
+        return [
+            line.split(" mode=")[1].split()[0]
+            for line in self.third.log_text(starts=1).splitlines()
+            if "catch-up accepted" in line
+        ]

@@ -24,16 +24,43 @@ class Bench:
         self.errors = open(os.path.join(context.directory, f"bench-{name}.err"), "w+b")
         self.result = None
         self.process = subprocess.Popen(
-            [LETHE_BENCH, "mixed", "--mix", MIX, "--numbers", "--json", "--quiet", "--target",
-             ",".join(f"127.0.0.1:{node.port}" for node in nodes), "--rate", str(rate), "--clients",
-             "24", "--channels", str(CHANNELS), "--preload", str(PRELOAD), "--prefix", f"{name}-",
-             "--duration", "3600s", "--timeout", "10s", "--journal", self.journal],
-            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=self.errors,
-            preexec_fn=die_with_parent)
+            [
+                LETHE_BENCH,
+                "mixed",
+                "--mix",
+                MIX,
+                "--numbers",
+                "--json",
+                "--quiet",
+                "--target",
+                ",".join(f"127.0.0.1:{node.port}" for node in nodes),
+                "--rate",
+                str(rate),
+                "--clients",
+                "24",
+                "--channels",
+                str(CHANNELS),
+                "--preload",
+                str(PRELOAD),
+                "--prefix",
+                f"{name}-",
+                "--duration",
+                "3600s",
+                "--timeout",
+                "10s",
+                "--journal",
+                self.journal,
+            ],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=self.errors,
+            preexec_fn=die_with_parent,
+        )
         context.undo.append(self.close)
 
     def begun(self):
         """Waits until the preload is stored and the load runs."""
+
         def is_loaded():
             expect(self.process.poll() is None, "lethe-bench has stopped: " + self.words())
             try:
@@ -41,6 +68,7 @@ class Bench:
                     return file.read().count(b"\nA ") > CHANNELS * PRELOAD
             except OSError:
                 return False
+
         wait_until(is_loaded, 60, "lethe-bench has stored its first messages")
         return self
 
@@ -52,8 +80,7 @@ class Bench:
         """Ends the load and returns its results (lethe-bench --json)."""
         self.process.send_signal(signal.SIGINT)
         text, _ = self.process.communicate(timeout=40)
-        expect(self.process.returncode in (0, 1), f"lethe-bench exited with {self.process.returncode}: "
-               + self.words())
+        expect(self.process.returncode in (0, 1), f"lethe-bench exited with {self.process.returncode}: " + self.words())
         self.result = json.loads(text)
         expect(self.result["requests"] > 0, f"lethe-bench sent no requests: {self.result}")
         return self.result
@@ -64,8 +91,20 @@ class Bench:
     def verify(self, nodes):
         """Verifies that each acknowledged message is stored once and that deleted messages are gone, also
         in the store of each node. Returns the number of messages checked."""
-        out = run([LETHE_BENCH, "verify", "--journal", self.journal, "--verify-local", "--json", "--quiet",
-                   "--target", ",".join(node.address for node in nodes)], 300)[1]
+        out = run(
+            [
+                LETHE_BENCH,
+                "verify",
+                "--journal",
+                self.journal,
+                "--verify-local",
+                "--json",
+                "--quiet",
+                "--target",
+                ",".join(node.address for node in nodes),
+            ],
+            300,
+        )[1]
         return json.loads(out.splitlines()[0])
 
     def close(self):

@@ -34,8 +34,7 @@ from . import asked, counters, floors, model
 from .history import outcome
 
 POSITION_BITS, INDEX_BITS = 11, 40
-ALLOWED = {"append": {200, 201, 412, 503, 504, 507}, "delete": {200, 412, 422, 503, 504, 507},
-           "read": {200, 503}}
+ALLOWED = {"append": {200, 201, 412, 503, 504, 507}, "delete": {200, 412, 422, 503, 504, 507}, "read": {200, 503}}
 FINDINGS_MAX = 200
 
 
@@ -51,11 +50,11 @@ class Checker:
     def __init__(self, records, dumps, collected=(), counted=None):
         self.records, self.dumps, self.collected, self.counted = records, dumps, collected, counted
         self.findings = []
-        self.events = {}    # channel -> [Message | Delete] in log order
+        self.events = {}  # channel -> [Message | Delete] in log order
         self.messages = {}  # (channel, sender, number) -> [Message]
-        self.deletes = {}   # reason -> [(channel, Delete, row)]
-        self.slots = {}     # channel -> its slot, from the rows
-        self.stored = 0     # number of messages, including deleted ones
+        self.deletes = {}  # reason -> [(channel, Delete, row)]
+        self.slots = {}  # channel -> its slot, from the rows
+        self.stored = 0  # number of messages, including deleted ones
 
     def found(self, rule, text):
         if len(self.findings) < FINDINGS_MAX:
@@ -109,8 +108,7 @@ class Checker:
 
     def add_message(self, seen, row, index, position):
         channel = channel_of(row)
-        event = model.Message(row["seq"], index, position, row["from_uid"], row["client_msg_no"],
-                              row["timestamp"])
+        event = model.Message(row["seq"], index, position, row["from_uid"], row["client_msg_no"], row["timestamp"])
         if (channel, event) in seen:
             return
         seen[channel, event] = True
@@ -129,12 +127,14 @@ class Checker:
                     if event.index in commands:
                         self.found("C5", f"{channel}: two commands at index {event.index}")
                     commands[event.index] = event
-                    row = next(r for c, e, r in self.deletes[event.name]
-                               if e == event and c == channel)
+                    row = next(r for c, e, r in self.deletes[event.name] if e == event and c == channel)
                     fresh, before, wrong = state.delete(event)
                     if (fresh, before) != (row["deleted_count"], row["already_deleted"]):
-                        self.found("C2", f"{channel}: {event} has deleted_count {row['deleted_count']} and "
-                                   f"already_deleted {row['already_deleted']}, the model {fresh} and {before}")
+                        self.found(
+                            "C2",
+                            f"{channel}: {event} has deleted_count {row['deleted_count']} and "
+                            f"already_deleted {row['already_deleted']}, the model {fresh} and {before}",
+                        )
                 if wrong:
                     self.found("C5", f"{channel}: {wrong}")
             self.stored += state.last_seq
@@ -149,13 +149,18 @@ class Checker:
             for slot, summary in dump.slots.items():
                 where = f"node {dump.node} slot {slot} at {summary['applied_index']}"
                 if summary["digest"] != summary["recomputed"] or not summary["fits"]:
-                    self.found("D", f"{where}: digest {summary['digest']} differs from the recomputed "
-                               f"{summary['recomputed']}, or the counts are wrong")
+                    self.found(
+                        "D",
+                        f"{where}: digest {summary['digest']} differs from the recomputed "
+                        f"{summary['recomputed']}, or the counts are wrong",
+                    )
                 key = (slot, summary["applied_index"])
                 other = digests.setdefault(key, (dump, summary))
                 if other[1]["digest"] != summary["digest"]:
-                    self.found("D", f"{where}: digest {summary['digest']}, but node {other[0].node} has "
-                               f"{other[1]['digest']}")
+                    self.found(
+                        "D",
+                        f"{where}: digest {summary['digest']}, but node {other[0].node} has " f"{other[1]['digest']}",
+                    )
                 elif other[0] is not dump and other[0].rows.get(slot) != dump.rows.get(slot):
                     self.found("D", f"{where}: rows differ from those of node {other[0].node}")
                 self.check_rows(dump, slot, summary["applied_index"], where)
@@ -180,13 +185,15 @@ class Checker:
             for seq in sorted(set(stored) - visible)[:3]:
                 self.found("C1", f"{where}: {channel} seq {seq} is stored although it was deleted")
             if sorted(holes.get(channel, [])) != state.deleted.pairs():
-                self.found("D", f"{where}: {channel} deleted intervals {holes.get(channel, [])}, "
-                           f"the model has {state.deleted.pairs()}")
+                self.found(
+                    "D",
+                    f"{where}: {channel} deleted intervals {holes.get(channel, [])}, "
+                    f"the model has {state.deleted.pairs()}",
+                )
             # Deletes write the channel row. Later messages are found by their own rows.
             last = max([heads[channel]["last_seq"] if channel in heads else 0, *stored])
             if last != state.last_seq:
-                self.found("C5", f"{where}: {channel} last_seq is {last}, the model's "
-                           f"{state.last_seq}")
+                self.found("C5", f"{where}: {channel} last_seq is {last}, the model's " f"{state.last_seq}")
 
     def state_at(self, channel, index):
         state = model.Channel()
@@ -222,29 +229,39 @@ class Checker:
         if who != item:
             self.found("C5", f"{channel} seq {result['seq']} was assigned to {who} and to {item}")
         stored = self.messages.get((channel, *item), [])
-        fits = [m for m in stored if m.seq == result["seq"] and
-                (result["duplicate"] or m.index == result["log_index"]) and
-                result.get("timestamp", m.timestamp) == m.timestamp and
-                result["message_id"] == str(message_id(record["slot"], m))]
+        fits = [
+            m
+            for m in stored
+            if m.seq == result["seq"]
+            and (result["duplicate"] or m.index == result["log_index"])
+            and result.get("timestamp", m.timestamp) == m.timestamp
+            and result["message_id"] == str(message_id(record["slot"], m))
+        ]
         if not fits:
-            self.found("C6", f"{name_of(record)}: {item} was acknowledged as {result}, the witness "
-                       f"has {stored or 'nothing'}")
+            self.found(
+                "C6",
+                f"{name_of(record)}: {item} was acknowledged as {result}, the witness " f"has {stored or 'nothing'}",
+            )
 
     def check_delete(self, record):
         if record["delete_id"] is None:
             if record["deleted_count"] != 0:
-                self.found("C6", f"{name_of(record)}: no delete_id, but deleted_count "
-                           f"{record['deleted_count']}")
+                self.found("C6", f"{name_of(record)}: no delete_id, but deleted_count " f"{record['deleted_count']}")
             return
         expected = f"{record['slot']}-{record['log_index']}"
         ranges = tuple(map(tuple, record["ranges"]))
-        fits = [e for c, e, _ in self.deletes.get(record["args"]["reason"], [])
-                if c == tuple(record["channel"]) and e.index == record["log_index"]
-                and e.ranges == ranges]
+        fits = [
+            e
+            for c, e, _ in self.deletes.get(record["args"]["reason"], [])
+            if c == tuple(record["channel"]) and e.index == record["log_index"] and e.ranges == ranges
+        ]
         if not fits or record["delete_id"] != expected:
-            self.found("C6", f"{name_of(record)}: delete {record['delete_id']} {ranges} was "
-                       f"acknowledged, the witness has "
-                       f"{self.deletes.get(record['args']['reason'], 'nothing')}")
+            self.found(
+                "C6",
+                f"{name_of(record)}: delete {record['delete_id']} {ranges} was "
+                f"acknowledged, the witness has "
+                f"{self.deletes.get(record['args']['reason'], 'nothing')}",
+            )
 
     def check_results(self):
         """The counts and the first and last seq in the reply to a delete are those right after it."""
@@ -262,11 +279,13 @@ class Checker:
                 record = replies.get((channel, event.index))
                 if record is None:
                     continue
-                said = [record[f] for f in ("deleted_count", "already_deleted", "first_seq",
-                                            "last_seq")]
+                said = [record[f] for f in ("deleted_count", "already_deleted", "first_seq", "last_seq")]
                 if said != [fresh, before, state.first_seq(), state.last_seq]:
-                    self.found("C6", f"{name_of(record)}: reports {said}, the model has "
-                               f"{[fresh, before, state.first_seq(), state.last_seq]}")
+                    self.found(
+                        "C6",
+                        f"{name_of(record)}: reports {said}, the model has "
+                        f"{[fresh, before, state.first_seq(), state.last_seq]}",
+                    )
 
     def check_asked(self):
         """C2: a delete covers what was requested. C8: expected_last_seq is compared when the message gets
@@ -303,15 +322,18 @@ class Checker:
             elif record["op"] == "delete":
                 traces = self.deletes.get(record["args"]["reason"], [])
                 if traces and (ended == "refused" or record["args"]["dry_run"]):
-                    self.found("C7", f"{name_of(record)}: {record['status']} {record['code']}, but "
-                               f"the witness has {traces[0][1]}")
+                    self.found(
+                        "C7",
+                        f"{name_of(record)}: {record['status']} {record['code']}, but "
+                        f"the witness has {traces[0][1]}",
+                    )
                 if len(traces) > 1:
-                    self.found("C4", f"{name_of(record)}: applied {len(traces)} times: "
-                               f"{[trace[1] for trace in traces]}")
+                    self.found(
+                        "C4", f"{name_of(record)}: applied {len(traces)} times: " f"{[trace[1] for trace in traces]}"
+                    )
         for key, may_be in numbers.items():
             if not may_be and key in self.messages:
-                self.found("C7", f"{key}: every attempt was refused, but the witness has "
-                           f"{self.messages[key]}")
+                self.found("C7", f"{key}: every attempt was refused, but the witness has " f"{self.messages[key]}")
         for key, events in self.messages.items():
             if key not in numbers:
                 self.found("C7", f"{events[0]} in {key[0]} was never sent")
@@ -342,24 +364,30 @@ class Checker:
                     self.check_duplicate(record, key, result)
 
     def check_duplicate(self, record, key, result):
-        covering = [event for event in self.events.get(key[0], [])
-                    if isinstance(event, model.Delete)
-                    and any(a <= result["seq"] <= b for a, b in event.ranges)]
+        covering = [
+            event
+            for event in self.events.get(key[0], [])
+            if isinstance(event, model.Delete) and any(a <= result["seq"] <= b for a, b in event.ranges)
+        ]
         if result["deleted"] and not covering:
             self.found("C9", f"{name_of(record)}: reports the message as deleted, but no delete covers {result['seq']}")
         acknowledged = self.acknowledged_deletes()
-        before = [event for event in covering
-                  if acknowledged.get((key[0], event.index), record["start"]) < record["start"]]
+        before = [
+            event for event in covering if acknowledged.get((key[0], event.index), record["start"]) < record["start"]
+        ]
         if before and not result["deleted"]:
-            self.found("C1", f"{name_of(record)}: retry of {key} does not report that it was deleted "
-                       f"by {before[0]}")
+            self.found(
+                "C1", f"{name_of(record)}: retry of {key} does not report that it was deleted " f"by {before[0]}"
+            )
 
     def acknowledged_deletes(self):
         """(channel, index) -> time of the acknowledgement"""
         if not hasattr(self, "acknowledged"):
-            self.acknowledged = {(tuple(r["channel"]), r["log_index"]): r["end"]
-                                 for r in self.records
-                                 if r["op"] == "delete" and r.get("delete_id") is not None}
+            self.acknowledged = {
+                (tuple(r["channel"]), r["log_index"]): r["end"]
+                for r in self.records
+                if r["op"] == "delete" and r.get("delete_id") is not None
+            }
         return self.acknowledged
 
     # ---- reads -----------------------------------------------------------------------------------
@@ -389,13 +417,15 @@ class Checker:
     def check_figures(self, record, state):
         said = [record[field] for field in model.FIGURES]
         if said != state.figures():
-            self.found("R", f"{name_of(record)}: {dict(zip(model.FIGURES, said))} at "
-                       f"{record['applied_index']}, the model has {state.figures()}")
+            self.found(
+                "R",
+                f"{name_of(record)}: {dict(zip(model.FIGURES, said))} at "
+                f"{record['applied_index']}, the model has {state.figures()}",
+            )
 
     def check_page(self, record, state, events):
         args, where = record["args"], name_of(record)
-        seqs, deleted, more = state.page(args["start_seq"], args["end_seq"], args["limit"],
-                                         args["descending"])
+        seqs, deleted, more = state.page(args["start_seq"], args["end_seq"], args["limit"], args["descending"])
         shown = [message[0] for message in record["messages"]]
         for seq, sender, number, is_whole in record["messages"]:
             known = state.messages.get(seq)
@@ -403,14 +433,21 @@ class Checker:
                 self.found("C5", f"{where}: seq {seq} is {number} of {sender}, not {known}")
             elif not is_whole:
                 self.found("C5", f"{where}: the payload of seq {seq} does not belong to {number}")
-        if shown == seqs and record["deleted"] == deleted and record["more"] == more and \
-                (record["first_seq"], record["last_seq"]) == (state.first_seq(), state.last_seq):
+        if (
+            shown == seqs
+            and record["deleted"] == deleted
+            and record["more"] == more
+            and (record["first_seq"], record["last_seq"]) == (state.first_seq(), state.last_seq)
+        ):
             return
         self.explain_page(record, state, events, set(shown), set(seqs))
         if set(shown) == set(seqs):
-            self.found("C2", f"{where}: deleted {record['deleted']} more {record['more']} first "
-                       f"{record['first_seq']} last {record['last_seq']} order {shown[:3]}, the "
-                       f"model has {deleted} {more} {state.first_seq()} {state.last_seq} {seqs[:3]}")
+            self.found(
+                "C2",
+                f"{where}: deleted {record['deleted']} more {record['more']} first "
+                f"{record['first_seq']} last {record['last_seq']} order {shown[:3]}, the "
+                f"model has {deleted} {more} {state.first_seq()} {state.last_seq} {seqs[:3]}",
+            )
 
     def explain_page(self, record, state, events, shown, expected):
         where = name_of(record)
@@ -429,12 +466,15 @@ class Checker:
         listed = model.Ranges(record["deleted"])
         for event in events:
             if isinstance(event, model.Delete):
-                covered = [seq for start, end in event.ranges
-                           for seq in range(max(start, edges[0]), min(end, edges[1]) + 1)]
+                covered = [
+                    seq for start, end in event.ranges for seq in range(max(start, edges[0]), min(end, edges[1]) + 1)
+                ]
                 hidden = [seq for seq in covered if seq in listed or seq not in shown]
                 if covered and 0 < len(hidden) < len(covered) and set(covered) & (shown ^ expected):
-                    self.found("C3", f"{where}: shows {len(covered) - len(hidden)} of the "
-                               f"{len(covered)} messages of {event}")
+                    self.found(
+                        "C3",
+                        f"{where}: shows {len(covered) - len(hidden)} of the " f"{len(covered)} messages of {event}",
+                    )
                     return
 
     # ---- real time -------------------------------------------------------------------------------
@@ -465,15 +505,16 @@ class Checker:
                 elif record["args"]["consistency"] == "linearizable":
                     again = [m[0] for m in record["messages"] if m[0] in gone]
                     if again:
-                        self.found("C4", f"{name_of(record)}: seq {again[0]} is visible again after a "
-                                   "reply showed it as deleted")
+                        self.found(
+                            "C4",
+                            f"{name_of(record)}: seq {again[0]} is visible again after a " "reply showed it as deleted",
+                        )
 
     # ---- counters --------------------------------------------------------------------------------
     def check_counters(self):
         if self.counted is None:
             return
-        deletes = [(self.slots[channel], row) for traces in self.deletes.values()
-                   for channel, _, row in traces]
+        deletes = [(self.slots[channel], row) for traces in self.deletes.values() for channel, _, row in traces]
         held = {dump.node: set(dump.slots) for dump in self.dumps}
         for wrong in counters.mismatches(self.counted, self.records, self.stored, deletes, held):
             self.found("M", wrong)
@@ -482,14 +523,25 @@ class Checker:
 def dedup_id(channel, sender, number):
     """The id of a dedup record in a dump."""
     name, sender = channel[1].encode(), sender.encode()
-    return hashlib.sha256(struct.pack("<3Q", channel[0], len(name), len(sender)) + name + sender + number.encode()).hexdigest()[:32]
+    return hashlib.sha256(
+        struct.pack("<3Q", channel[0], len(name), len(sender)) + name + sender + number.encode()
+    ).hexdigest()[:32]
 
 
 def names_by_id(records, dumps):
     """Dedup records have no names. Returns {id: (sender, number)} of all messages that were sent or are stored."""
-    sent = {(tuple(record["channel"]), *item) for record in records if record["op"] == "append" for item in record["args"]["items"]}
-    stored = {(channel_of(row), row["from_uid"], row["client_msg_no"])
-              for dump in dumps for rows in dump.rows.values() for row in rows.get("message", [])}
+    sent = {
+        (tuple(record["channel"]), *item)
+        for record in records
+        if record["op"] == "append"
+        for item in record["args"]["items"]
+    }
+    stored = {
+        (channel_of(row), row["from_uid"], row["client_msg_no"])
+        for dump in dumps
+        for rows in dump.rows.values()
+        for row in rows.get("message", [])
+    }
     return {dedup_id(*message): message[1:] for message in sent | stored}
 
 
@@ -502,8 +554,7 @@ def name_of(record):
 
 
 def message_id(slot, message):
-    return (slot << (POSITION_BITS + INDEX_BITS)) | (message.index << POSITION_BITS) | \
-        message.position
+    return (slot << (POSITION_BITS + INDEX_BITS)) | (message.index << POSITION_BITS) | message.position
 
 
 def check(records, dumps, collected=(), counted=None):

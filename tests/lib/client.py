@@ -29,12 +29,15 @@ def answered(call, *arguments, **options):
 
     def text():
         last = records[-1]
-        return f"{last['op']} {last['args']} of {last['channel']} at node {last['node']}: {last['status']} {last['code']}"
+        return (
+            f"{last['op']} {last['args']} of {last['channel']} at node {last['node']}: {last['status']} {last['code']}"
+        )
 
     def is_answered():
         records.append(call(*arguments, **options))
         check(records[-1]["status"] not in (503, 504) and records[-1]["code"] != "timeout", text())
         return True
+
     wait_until(is_answered, PATIENCE, "a call is answered", pause=0.2, ignore=Failure)
     check(records[-1]["status"] in (200, 201), text())
     return records[-1]
@@ -70,8 +73,7 @@ class Client:
             self.connections[key] = connection
         try:
             headers = {"Content-Type": "application/json"} if body is not None else {}
-            connection.request(method, path, body=json.dumps(body) if body is not None else None,
-                               headers=headers)
+            connection.request(method, path, body=json.dumps(body) if body is not None else None, headers=headers)
             self.sent_at = hist.now()
             response = connection.getresponse()
             data = response.read()
@@ -93,8 +95,16 @@ class Client:
     def call(self, node, op, channel, args, method, path, body=None, fill=None):
         """Makes a call and records it. fill(record, reply) adds the fields of a successful reply."""
         slot = hist.slot_of(channel[1], self.slot_count)
-        record = {"op": op, "client": self.name, "node": node.id, "boot": node.boot,
-                  "channel": list(channel), "slot": slot, "args": args, "start": hist.now()}
+        record = {
+            "op": op,
+            "client": self.name,
+            "node": node.id,
+            "boot": node.boot,
+            "channel": list(channel),
+            "slot": slot,
+            "args": args,
+            "start": hist.now(),
+        }
         self.sent_at = None
         status, code, reply, headers = self.exchange(node, method, path, body)
         record["end"] = hist.now()
@@ -134,10 +144,14 @@ class Client:
         args = {"items": [[body["from_uid"], number]], "expected": expected}
 
         def fill(record, reply):
-            record.update(slot=reply["slot"], log_index=reply["log_index"],
-                          seqs=[reply["message_seq"]], results=[result_of(record["status"], reply)])
-        return self.call(node, "append", channel, args, "POST",
-                         channel_path(channel) + "/messages", body, fill)
+            record.update(
+                slot=reply["slot"],
+                log_index=reply["log_index"],
+                seqs=[reply["message_seq"]],
+                results=[result_of(record["status"], reply)],
+            )
+
+        return self.call(node, "append", channel, args, "POST", channel_path(channel) + "/messages", body, fill)
 
     def batch(self, node, channel, count, atomic, numbers=None):
         """numbers: those of an earlier batch, to retry it."""
@@ -147,11 +161,22 @@ class Client:
         def fill(record, reply):
             results = [result_of(item["status"], item) for item in reply["results"]]
             stored = [r for r in results if r["seq"]]
-            record.update(results=results, seqs=[r["seq"] for r in stored],
-                          log_index=max((r["log_index"] for r in stored), default=None))
-        return self.call(node, "append", channel, args, "POST",
-                         channel_path(channel) + "/messages:batch" + ("?atomic=1" if atomic else ""),
-                         {"messages": [self.item(number) for number in numbers]}, fill)
+            record.update(
+                results=results,
+                seqs=[r["seq"] for r in stored],
+                log_index=max((r["log_index"] for r in stored), default=None),
+            )
+
+        return self.call(
+            node,
+            "append",
+            channel,
+            args,
+            "POST",
+            channel_path(channel) + "/messages:batch" + ("?atomic=1" if atomic else ""),
+            {"messages": [self.item(number) for number in numbers]},
+            fill,
+        )
 
     def delete(self, node, channel, form, reason, clamp=True, dry_run=False):
         """form: what to delete, as in the body of POST .../deletes, but with ranges as pairs; {} deletes the whole channel."""
@@ -166,12 +191,18 @@ class Client:
             path = channel_path(channel) + "?" + urlencode({"reason": reason, "dry_run": int(dry_run)})
 
         def fill(record, reply):
-            record.update(slot=reply["slot"], log_index=reply["log_index"],
-                          delete_id=reply["delete_id"], ranges=pairs_of(reply["ranges"]),
-                          deleted_count=reply["deleted_count"],
-                          already_deleted=reply["already_deleted"],
-                          first_seq=reply["first_seq"], last_seq=reply["last_seq"],
-                          replicas=reply.get("replicas"))
+            record.update(
+                slot=reply["slot"],
+                log_index=reply["log_index"],
+                delete_id=reply["delete_id"],
+                ranges=pairs_of(reply["ranges"]),
+                deleted_count=reply["deleted_count"],
+                already_deleted=reply["already_deleted"],
+                first_seq=reply["first_seq"],
+                last_seq=reply["last_seq"],
+                replicas=reply.get("replicas"),
+            )
+
         return self.call(node, "delete", channel, args, method, path, body, fill)
 
     def must_append(self, node, channel):
@@ -186,25 +217,53 @@ class Client:
         """Each attempt has a reason of its own, by which the checkers find it."""
         return answered(lambda: self.delete(node, channel, form, self.new_number()))
 
-    def read(self, node, channel, start_seq=None, end_seq=None, limit=50, descending=False,
-             consistency="linearizable", min_index=None):
+    def read(
+        self,
+        node,
+        channel,
+        start_seq=None,
+        end_seq=None,
+        limit=50,
+        descending=False,
+        consistency="linearizable",
+        min_index=None,
+    ):
         """Reads one page. Always sends start_seq, because the server returns the newest page without it."""
-        args = {"start_seq": start_seq or 1, "end_seq": end_seq, "limit": limit,
-                "descending": descending, "consistency": consistency, "min_index": min_index}
-        query = {"start_seq": args["start_seq"], "end_seq": end_seq, "limit": limit,
-                 "order": "desc" if descending else None, "consistency": consistency,
-                 "min_index": min_index}
+        args = {
+            "start_seq": start_seq or 1,
+            "end_seq": end_seq,
+            "limit": limit,
+            "descending": descending,
+            "consistency": consistency,
+            "min_index": min_index,
+        }
+        query = {
+            "start_seq": args["start_seq"],
+            "end_seq": end_seq,
+            "limit": limit,
+            "order": "desc" if descending else None,
+            "consistency": consistency,
+            "min_index": min_index,
+        }
         query = {key: value for key, value in query.items() if value is not None}
 
         def fill(record, reply):
             read = reply["read"]
-            record.update(slot=read["slot"], applied_index=read["applied_index"],
-                          served_by=read["served_by"], leader=read["leader"],
-                          first_seq=reply["first_seq"], last_seq=reply["last_seq"], more=reply["more"],
-                          deleted=pairs_of(reply["deleted"]),
-                          messages=[message_of(m) for m in reply["messages"]])
-        return self.call(node, "read", channel, args, "GET",
-                         channel_path(channel) + "/messages?" + urlencode(query), None, fill)
+            record.update(
+                slot=read["slot"],
+                applied_index=read["applied_index"],
+                served_by=read["served_by"],
+                leader=read["leader"],
+                first_seq=reply["first_seq"],
+                last_seq=reply["last_seq"],
+                more=reply["more"],
+                deleted=pairs_of(reply["deleted"]),
+                messages=[message_of(m) for m in reply["messages"]],
+            )
+
+        return self.call(
+            node, "read", channel, args, "GET", channel_path(channel) + "/messages?" + urlencode(query), None, fill
+        )
 
     def figures(self, node, channel, consistency="linearizable", min_index=None):
         """Reads the counters of a channel. The record has no messages."""
@@ -213,19 +272,29 @@ class Client:
 
         def fill(record, reply):
             # The reply does not name the serving node. A local read is always served by the node itself.
-            record.update({field: reply[field] for field in model.FIGURES}, slot=reply["slot"],
-                          leader=reply["leader"], served_by=node.id if consistency == "local" else None)
+            record.update(
+                {field: reply[field] for field in model.FIGURES},
+                slot=reply["slot"],
+                leader=reply["leader"],
+                served_by=node.id if consistency == "local" else None,
+            )
             record.setdefault("applied_index", 0)  # the header is missing when it is 0
-        return self.call(node, "read", channel, args, "GET",
-                         channel_path(channel) + "?" + urlencode(query), None, fill)
+
+        return self.call(node, "read", channel, args, "GET", channel_path(channel) + "?" + urlencode(query), None, fill)
 
 
 def result_of(status, reply):
     """The result of one message, from a single reply or from an item of a batch."""
-    return {"status": status, "code": reply.get("code"), "seq": reply.get("message_seq"),
-            "message_id": reply.get("message_id"), "log_index": reply.get("log_index"),
-            "timestamp": reply.get("timestamp"),
-            "duplicate": reply.get("duplicate", False), "deleted": reply.get("deleted", False)}
+    return {
+        "status": status,
+        "code": reply.get("code"),
+        "seq": reply.get("message_seq"),
+        "message_id": reply.get("message_id"),
+        "log_index": reply.get("log_index"),
+        "timestamp": reply.get("timestamp"),
+        "duplicate": reply.get("duplicate", False),
+        "deleted": reply.get("deleted", False),
+    }
 
 
 def message_of(message):

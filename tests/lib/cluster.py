@@ -24,8 +24,17 @@ class Cluster:
     the fault proxy. `spares` are the ids of nodes that may join; all other nodes reach a spare through
     one link, whose source is 0. The founders have such a link too, for when they join again."""
 
-    def __init__(self, directory, count=3, slot_count=4, proxied=False, settings=None,
-                 cluster_id="test", spares=(), defaults=FOR_FAULTS):
+    def __init__(
+        self,
+        directory,
+        count=3,
+        slot_count=4,
+        proxied=False,
+        settings=None,
+        cluster_id="test",
+        spares=(),
+        defaults=FOR_FAULTS,
+    ):
         self.slot_count = slot_count
         self.replica_count = ((settings or {}).get("cluster") or {}).get("replica_count", 3)
         self.defaults = defaults
@@ -42,12 +51,13 @@ class Cluster:
             self.settings.setdefault(section, {}).update(values)
         self.nodes = []
         for i in peer_ports:
-            members = [f"{j}@127.0.0.1:{self.proxy.ports[i, j] if proxied and j != i else port}"
-                       for j, port in peer_ports.items()]
+            members = [
+                f"{j}@127.0.0.1:{self.proxy.ports[i, j] if proxied and j != i else port}"
+                for j, port in peer_ports.items()
+            ]
             own = copy.deepcopy(self.settings)
             if count > 1:
-                own["cluster"] = {"listen": f"127.0.0.1:{peer_ports[i]}", "members": members,
-                                  **own["cluster"]}
+                own["cluster"] = {"listen": f"127.0.0.1:{peer_ports[i]}", "members": members, **own["cluster"]}
             self.nodes.append(Node(os.path.join(directory, f"node{i}"), i, own, defaults))
 
     def node(self, node_id):
@@ -98,34 +108,45 @@ class Cluster:
     def leader(self, slot, timeout=PATIENCE, among=None):
         """Waits for a leader and returns it: of the nodes that report to lead, the one with the highest
         term."""
+
         def best():
-            terms = {node: state["term"] for node in self.awake(among)
-                     if (state := self.slot(node, slot)) and state["leader"] == node.id}
+            terms = {
+                node: state["term"]
+                for node in self.awake(among)
+                if (state := self.slot(node, slot)) and state["leader"] == node.id
+            }
             return max(terms, key=terms.get, default=None)
+
         return wait_until(best, timeout, f"slot {slot} has a leader", pause=0.1)
 
     def lead(self, slot, node):
         """Makes the node the leader of the slot."""
+
         def leads():
             self.admin(f"/v1/admin/slots/{slot}:transfer-leader", {"to": node.id})
             return self.leader(slot) is node
+
         wait_until(leads, PATIENCE, f"node {node.id} leads slot {slot}")
 
     def settle(self, timeout=PATIENCE):
         """Waits until every slot has its full number of replicas, all normal, with equal digests at equal
         applied indexes."""
+
         def settled():
             wrong = self.unsettled()
             check(wrong is None, wrong)
             return self
+
         return wait_until(settled, timeout, "all replicas are normal and equal", pause=0.15, ignore=Failure)
 
     @staticmethod
     def wait_saved(node, timeout=PATIENCE):
         """Has the node write its rows to tables: after a kill, a dump has everything that it applied. No writes may
         run."""
+
         def compact():  # each compaction begins with it; another one may be running
             return node.ask("POST", "/v1/admin/compactions", {"family": "default"}, expect=202).json
+
         job = wait_until(compact, timeout, f"node {node.id} starts a compaction", ignore=Failure)
         job = wait_job(node, f"/v1/jobs/{job['id']}", timeout)
         check(job["state"] == "done", f"node {node.id} has not written its rows: {job}")
@@ -136,8 +157,9 @@ class Cluster:
             for node_id, state in states.items():
                 if state is None:
                     return f"node {node_id} does not report slot {slot}"
-            wrong = self.unsettled_slot(slot, {node_id: state for node_id, state in states.items()
-                                               if state["replica_state"] not in ABSENT})
+            wrong = self.unsettled_slot(
+                slot, {node_id: state for node_id, state in states.items() if state["replica_state"] not in ABSENT}
+            )
             if wrong:
                 return wrong
         return None
@@ -160,8 +182,7 @@ class Cluster:
     def holders(self, slot):
         """The nodes that report to hold a replica of the slot."""
         states = {node: self.slot(node, slot) for node in self.nodes}
-        return [node for node, state in states.items()
-                if state and state["replica_state"] not in ABSENT]
+        return [node for node, state in states.items() if state and state["replica_state"] not in ABSENT]
 
     def deletes(self, node):
         """All records of the delete log of all slots, from GET /v1/deletes. Their ranges are pairs, as in a dump."""
@@ -176,6 +197,7 @@ class Cluster:
 
     def admin(self, path, body, wanted=(200, 202), timeout=PATIENCE, among=None):
         """Sends an admin request to one node after the other until one of them executes it."""
+
         def executed():
             last = "no node runs"
             for node in self.awake(among):
@@ -186,18 +208,25 @@ class Cluster:
                 except NO_REPLY as problem:
                     last = problem
             raise Failure(repr(last))
+
         return wait_until(executed, timeout, f"a node executes POST {path}", pause=0.2, ignore=Failure).json
 
     def tails(self, lines):
         """The end of the log of each node."""
-        return "\n".join(f"--- node {node.id} ({node.log_path})\n{node.log_tail(lines)}"
-                         for node in self.nodes if os.path.exists(node.log_path))
+        return "\n".join(
+            f"--- node {node.id} ({node.log_path})\n{node.log_tail(lines)}"
+            for node in self.nodes
+            if os.path.exists(node.log_path)
+        )
 
     def metric(self, node, name):
         """Sum of all series with this name (without prefix) in a node's /metrics."""
         _, _, body = node.get("/metrics")
-        values = [float(line.rsplit(" ", 1)[1]) for line in body.decode().splitlines()
-                  if line.split("{")[0].split(" ")[0] == "lethe_" + name]
+        values = [
+            float(line.rsplit(" ", 1)[1])
+            for line in body.decode().splitlines()
+            if line.split("{")[0].split(" ")[0] == "lethe_" + name
+        ]
         if not values:
             raise Failure(f"node {node.id} has no metric lethe_{name}")
         return sum(values)

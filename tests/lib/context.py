@@ -6,7 +6,9 @@ import shutil
 import tempfile
 
 from . import checkers, counters
-from .checks import PATIENCE, Failure, check as expect, seconds_until, wait_until
+from .checks import PATIENCE, Failure
+from .checks import check as expect
+from .checks import seconds_until, wait_until
 from .client import Client, answered
 from .cluster import ABSENT, Cluster
 from .daemon import FOR_FAULTS, Node
@@ -59,9 +61,15 @@ class Context:
         return node
 
     def load(self, cluster, kinds, **options):
-        made = Load(options.pop("nodes", cluster.nodes), self.history,
-                    f"{self.seed}/{self.loads_made}", kinds, slot_count=cluster.slot_count,
-                    name=f"load{self.loads_made}", **options)
+        made = Load(
+            options.pop("nodes", cluster.nodes),
+            self.history,
+            f"{self.seed}/{self.loads_made}",
+            kinds,
+            slot_count=cluster.slot_count,
+            name=f"load{self.loads_made}",
+            **options,
+        )
         self.loads.append(made)
         self.loads_made += 1
         return made.start()
@@ -85,8 +93,7 @@ class Context:
         for channel in self.channels():
             for node in nodes or holders[slot_of(channel[1], cluster.slot_count)]:
                 self.read_whole(client, node, channel, "local")
-            self.read_whole(client, self.random.choice(nodes or cluster.nodes), channel,
-                            "linearizable")
+            self.read_whole(client, self.random.choice(nodes or cluster.nodes), channel, "linearizable")
         client.close()
 
     @staticmethod
@@ -94,8 +101,7 @@ class Context:
         start, record = 1, None
         while record is None or record.get("more"):
             record = answered(client.read, node, channel, start, None, limit=1000, consistency=consistency)
-            start = max([start] + [m[0] for m in record["messages"]] +
-                        [end for _, end in record["deleted"]]) + 1
+            start = max([start] + [m[0] for m in record["messages"]] + [end for _, end in record["deleted"]]) + 1
         answered(client.figures, node, channel, consistency)
 
     def finish(self, cluster, stop="mixed", settle=PATIENCE):
@@ -117,16 +123,23 @@ class Context:
         provoked = ("slow_disk", *getattr(self.test, "ALARMS", ()))
 
         def are_clear():
-            left = [f"node {node.id}: {alarm['kind']}: {alarm['detail']}" for node in cluster.nodes
-                    for alarm in node.alarms() if alarm["kind"] not in provoked]
+            left = [
+                f"node {node.id}: {alarm['kind']}: {alarm['detail']}"
+                for node in cluster.nodes
+                for alarm in node.alarms()
+                if alarm["kind"] not in provoked
+            ]
             expect(not left, "unexpected alarms: " + "; ".join(left))
             return True
+
         wait_until(are_clear, PATIENCE, "no alarm", pause=0.5, ignore=Failure)
 
     def stop_and_dump(self, cluster, stop="mixed"):
         """Stops all nodes and returns dumps of the slots that they hold."""
-        states = {node.id: {slot: (cluster.slot(node, slot) or {}).get("replica_state")
-                            for slot in range(cluster.slot_count)} for node in cluster.nodes}
+        states = {
+            node.id: {slot: (cluster.slot(node, slot) or {}).get("replica_state") for slot in range(cluster.slot_count)}
+            for node in cluster.nodes
+        }
         for node in cluster.nodes:
             if stop == "kill" or (stop == "mixed" and self.random.random() < 0.5):
                 cluster.wait_saved(node)
@@ -142,8 +155,10 @@ class Context:
         empty."""
         whole = dump(node)
         for slot in (s for s, state in states.items() if state == "left"):
-            expect(not any(whole.rows.get(slot, {}).values()),
-                   f"node {node.id} no longer holds slot {slot}, but still has rows of it")
+            expect(
+                not any(whole.rows.get(slot, {}).values()),
+                f"node {node.id} no longer holds slot {slot}, but still has rows of it",
+            )
         return whole.only({slot for slot, state in states.items() if state not in ABSENT})
 
     def forgive_read_errors(self, ops=("read",)):
@@ -164,17 +179,23 @@ class Context:
         if findings:
             texts = [str(finding) for finding in findings]
             more = len(texts) - FINDINGS_SHOWN
-            raise Failure(f"{len(texts)} findings\n  " + "\n  ".join(texts[:FINDINGS_SHOWN]) +
-                          (f"\n  and {more} more" if more > 0 else ""))
+            raise Failure(
+                f"{len(texts)} findings\n  "
+                + "\n  ".join(texts[:FINDINGS_SHOWN])
+                + (f"\n  and {more} more" if more > 0 else "")
+            )
 
     def summary(self, dumps):
         counts = self.history.counts()
         done = {op: counts.get(op + " done", 0) for op in ("append", "delete", "read")}
-        rest = sum(n for key, n in counts.items() if key.endswith("refused")), \
-            sum(n for key, n in counts.items() if key.endswith("unknown"))
+        rest = sum(n for key, n in counts.items() if key.endswith("refused")), sum(
+            n for key, n in counts.items() if key.endswith("unknown")
+        )
         messages = max((sum(s["messages"] for s in d.slots.values()) for d in dumps), default=0)
-        return (f"{done['append']} sends, {done['delete']} deletes, {done['read']} reads, "
-                f"{rest[0]} refused, {rest[1]} unknown; {messages} messages remain")
+        return (
+            f"{done['append']} sends, {done['delete']} deletes, {done['read']} reads, "
+            f"{rest[0]} refused, {rest[1]} unknown; {messages} messages remain"
+        )
 
     # ---- end -------------------------------------------------------------------------------------
     def close(self, keep_in=None):
@@ -192,10 +213,11 @@ class Context:
                 for name in files:
                     if name in ("history.jsonl", "log", "lethe.yaml") and "/data" not in folder:
                         inside = os.path.relpath(os.path.join(folder, name), self.directory)
-                        shutil.copy(os.path.join(folder, name),
-                                    os.path.join(keep_in, inside.replace("/", "-")))
+                        shutil.copy(os.path.join(folder, name), os.path.join(keep_in, inside.replace("/", "-")))
             if self.keeps_data:
-                for node in (node for cluster in self.clusters for node in cluster.nodes if os.path.isdir(node.data_dir)):
+                for node in (
+                    node for cluster in self.clusters for node in cluster.nodes if os.path.isdir(node.data_dir)
+                ):
                     shutil.copytree(node.data_dir, os.path.join(keep_in, f"data{node.id}"), dirs_exist_ok=True)
         shutil.rmtree(self.directory, ignore_errors=True)
 

@@ -19,9 +19,11 @@ Figures = namedtuple("Figures", "node boot moment values")
 # All nodes of a cluster. is_whole: no node was added, removed or drained, so no replica has moved.
 Counted = namedtuple("Counted", "nodes is_whole")
 
-DELETES = {"message_delete_total": lambda row: 1,
-           "message_delete_range_total": lambda row: row["deleted_count"] + row["already_deleted"] > 1,
-           "messages_deleted_total": lambda row: row["deleted_count"]}
+DELETES = {
+    "message_delete_total": lambda row: 1,
+    "message_delete_range_total": lambda row: row["deleted_count"] + row["already_deleted"] > 1,
+    "messages_deleted_total": lambda row: row["deleted_count"],
+}
 ANSWERED_S = 1  # a reply is counted after its last byte was sent
 
 
@@ -47,18 +49,27 @@ def mismatches(counted, records, stored, deletes, held):
 
 
 def mismatches_of_sends(counted, records, stored):
-    results = [result for record in records if record["op"] == "append"
-               for result in record.get("results") or [] if outcome(result["status"]) == "done"]
+    results = [
+        result
+        for record in records
+        if record["op"] == "append"
+        for result in record.get("results") or []
+        if outcome(result["status"]) == "done"
+    ]
     again = sum(result["duplicate"] for result in results)
-    appended, duplicates = (sum(figures.values[name] for figures in counted.nodes)
-                            for name in ("messages_appended_total", "duplicates_total"))
+    appended, duplicates = (
+        sum(figures.values[name] for figures in counted.nodes)
+        for name in ("messages_appended_total", "duplicates_total")
+    )
     if appended > stored:
         return [f"the nodes counted {appended:.0f} appended messages, {stored} were stored"]
     if not counted.is_whole or any(figures.boot > 1 for figures in counted.nodes):
         return []
     if appended < len(results) - again or duplicates < again:
-        return [f"the nodes counted {appended:.0f} appended messages and {duplicates:.0f} retries, clients "
-                f"received {len(results) - again} and {again}"]
+        return [
+            f"the nodes counted {appended:.0f} appended messages and {duplicates:.0f} retries, clients "
+            f"received {len(results) - again} and {again}"
+        ]
     return []
 
 
@@ -87,9 +98,15 @@ def route_of(record):
 def mismatches_of_answers(figures, records):
     answers = {}
     for record in records:
-        if (record["node"], record["boot"]) == (figures.node, figures.boot) and record["status"] and \
-                record["end"] < figures.moment - ANSWERED_S:
+        if (
+            (record["node"], record["boot"]) == (figures.node, figures.boot)
+            and record["status"]
+            and record["end"] < figures.moment - ANSWERED_S
+        ):
             name = f'http_requests_total{{route="{route_of(record)}",code="{record["status"] // 100}xx"}}'
             answers[name] = answers.get(name, 0) + 1
-    return [f"node {figures.node} has {name} {figures.values[name]:.0f}, but clients received {count} replies"
-            for name, count in answers.items() if figures.values[name] < count]
+    return [
+        f"node {figures.node} has {name} {figures.values[name]:.0f}, but clients received {count} replies"
+        for name, count in answers.items()
+        if figures.values[name] < count
+    ]

@@ -28,7 +28,9 @@ class Shared:
         still_live = self.snapshot()[0]
         lost = [seq for seq, number in live.items() if seq in still_live and payloads.get(seq) != text_of(number)]
         check(not lost, f"{what} of {self.channel} lacks the messages {lost}")
-        check(not deleted & set(payloads), f"{what} of {self.channel} has the deleted messages {deleted & set(payloads)}")
+        check(
+            not deleted & set(payloads), f"{what} of {self.channel} has the deleted messages {deleted & set(payloads)}"
+        )
 
     def marks(self):
         return {mark_of(number) for number in self.live.values()}
@@ -54,7 +56,9 @@ class Writer(Caller):
         item = {"payload": text_of(number), "client_msg_no": number, "from_uid": self.name}
         seq = self.ask("POST", path, item, wanted=(200, 201)).json["message_seq"]
         with shared.lock:
-            check(seq > last and seq not in shared.seqs, f"{number} has the seq {seq}, but {last} was acknowledged before")
+            check(
+                seq > last and seq not in shared.seqs, f"{number} has the seq {seq}, but {last} was acknowledged before"
+            )
             shared.seqs.add(seq)
             shared.live[seq], shared.last = number, max(shared.last, seq)
 

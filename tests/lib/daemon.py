@@ -70,8 +70,11 @@ class Node:
         # Set it to another build to use that from the next start on.
         self.program = os.environ.get(f"LETHED_{self.id}", LETHED)
         os.makedirs(directory, exist_ok=True)
-        self.settings = {"node": {"name": str(node_id), "data_dir": self.data_dir}, "http": {"listen": self.address},
-                         "storage": {"memory_bytes": "256MiB"}}
+        self.settings = {
+            "node": {"name": str(node_id), "data_dir": self.data_dir},
+            "http": {"listen": self.address},
+            "storage": {"memory_bytes": "256MiB"},
+        }
         for section, values in (*defaults.items(), *(settings or {}).items()):
             self.settings.setdefault(section, {}).update(values)
         self.write_config()
@@ -98,8 +101,12 @@ class Node:
             with self.network:
                 self.process = subprocess.Popen(
                     [*wrapper, program, *self.arguments, *extra],
-                    stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment,
-                    preexec_fn=die_with_parent)
+                    stdin=subprocess.DEVNULL,
+                    stdout=log,
+                    stderr=log,
+                    env=environment,
+                    preexec_fn=die_with_parent,
+                )
         return self
 
     def is_running(self):
@@ -117,9 +124,11 @@ class Node:
 
     def wait_ready(self, timeout=PATIENCE, path=SERVES):
         """Waits until the node serves, or until another probe succeeds. Fails if the process exits."""
+
         def is_ready():
             check(self.is_running(), f"node {self.id} exited with {self.process.returncode} while starting")
             return self.is_ready(path)
+
         wait_until(is_ready, timeout, f"node {self.id} is ready", pause=0.03)
         return self
 
@@ -136,10 +145,12 @@ class Node:
 
     def insist(self, method, path, body=None, headers=None, expect=None):
         """ask for a request that can be repeated. Repeats it if an election or a pause has prevented its answer."""
+
         def answer():
             reply = self.ask(method, path, body, headers)
             check(reply.status not in (503, 504), reply)
             return reply
+
         return wait_until(answer, PATIENCE, f"node {self.id} answers", pause=0.1, ignore=Failure).expect(expect)
 
     def get(self, path, timeout=PATIENCE, method="GET", body=None, headers=None):
@@ -180,12 +191,14 @@ class Node:
 
     def pause(self):
         """Returns when the process has stopped. Until one of its threads has taken the signal, the others run."""
+
         def has_stopped():
             for path in glob.glob(f"/proc/{self.process.pid}/task/*/stat"):
                 with contextlib.suppress(OSError), open(path, encoding="utf-8") as file:  # a thread may end
                     if file.read().rpartition(")")[2].split()[0] in "Tt":
                         return True
             return not self.is_running()
+
         self.is_paused = True
         self.process.send_signal(signal.SIGSTOP)
         wait_until(has_stopped, PATIENCE, f"node {self.id} stops", pause=0.001)

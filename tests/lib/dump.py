@@ -17,8 +17,11 @@ class Dump:
 
     def only(self, slots):
         """Keeps only these slots."""
-        return Dump(self.node, {slot: summary for slot, summary in self.slots.items() if slot in slots},
-                    {slot: rows for slot, rows in self.rows.items() if slot in slots})
+        return Dump(
+            self.node,
+            {slot: summary for slot, summary in self.slots.items() if slot in slots},
+            {slot: rows for slot, rows in self.rows.items() if slot in slots},
+        )
 
 
 def parse(node, lines):
@@ -38,8 +41,13 @@ def parse(node, lines):
 
 def dump(node):
     """Dumps a stopped daemon.Node. Wrong digests are reported by the checkers, not here."""
-    done = subprocess.run([LETHED, "dump", "--data-dir", node.data_dir, "--rows"], timeout=120,
-                          capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        [LETHED, "dump", "--data-dir", node.data_dir, "--rows"],
+        timeout=120,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     is_complete = '"fits":' in done.stdout[-100:]  # 1: a digest differs, or an error
     if done.returncode not in (0, 1) or not is_complete:
         raise Failure(f"lethed dump of node {node.id}: {done.returncode}: {done.stderr.strip()}")

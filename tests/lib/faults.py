@@ -58,20 +58,38 @@ class Strace:
         only_paths = [only_path] if isinstance(only_path, str) else only_path or []
         paths = [word for path in only_paths for word in ("-P", path)]
         self.process = subprocess.Popen(
-            ["strace", "-f", "-qq", "-o", self.report, *paths, "-e", "trace=" + inject.split(":")[0],
-             "-e", "inject=" + inject, "-p", str(node.process.pid)],
-            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+            [
+                "strace",
+                "-f",
+                "-qq",
+                "-o",
+                self.report,
+                *paths,
+                "-e",
+                "trace=" + inject.split(":")[0],
+                "-e",
+                "inject=" + inject,
+                "-p",
+                str(node.process.pid),
+            ],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+            text=True,
+        )
         self.node = node
         self.wait_attached()
 
     def wait_attached(self):
         """Waits until all threads are traced. Skips the test if strace cannot attach."""
+
         def is_attached():
             if self.process.poll() is None:
                 return all(map(self.has_tracer, glob.glob(f"/proc/{self.node.process.pid}/task/*/status")))
             if self.injected() == 0:
                 raise Skip("strace cannot attach: " + self.process.stderr.read().strip()[:200])
             return True  # the node has already exited
+
         wait_until(is_attached, 60, "strace has attached", pause=0.02)
 
     @staticmethod
@@ -110,8 +128,12 @@ class SmallDisk:
             raise Skip("a tmpfs needs root")
         os.makedirs(directory, exist_ok=True)
         self.directory, self.balloon = directory, os.path.join(directory, "balloon")
-        done = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m", "lethe-test",
-                               directory], capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            ["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m", "lethe-test", directory],
+            capture_output=True,
+            text=True,
+            check=False,
+        )
         if done.returncode != 0:
             raise Skip("no tmpfs: " + done.stderr.strip())
         context.undo.append(self.unmount)
@@ -149,7 +171,8 @@ CLONE_NEWNS = 0x20000
 @functools.cache
 def keep_mounts_private():
     """Gives the main thread, and what it starts from now on, mounts of its own. Otherwise another program that creates a
-    mount namespace gets a copy of a disk. That copy outlives a power cut, and the next mount gets the dead file system."""
+    mount namespace gets a copy of a disk. That copy outlives a power cut, and the next mount gets the dead file system.
+    """
     if LIBC.unshare(CLONE_NEWNS) != 0 or run(["mount", "--make-rprivate", "/"], may_fail=True)[0] != 0:
         raise Skip("no mount namespace")
 
@@ -169,15 +192,19 @@ class PowerDisk:
         self.directory, self.image = directory, directory.rstrip("/") + ".img"
         with open(self.image, "wb") as file:
             file.truncate(mebibytes << 20)
-        subprocess.run(["mkfs.ext4", "-q", "-F", "-E", "lazy_itable_init=0,lazy_journal_init=0",
-                        self.image], check=True, capture_output=True)
+        subprocess.run(
+            ["mkfs.ext4", "-q", "-F", "-E", "lazy_itable_init=0,lazy_journal_init=0", self.image],
+            check=True,
+            capture_output=True,
+        )
         self.is_mounted = False
         self.mount()
         context.undo.append(self.close)
 
     def mount(self):
-        done = subprocess.run(["mount", "-o", "loop", self.image, self.directory],
-                              capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            ["mount", "-o", "loop", self.image, self.directory], capture_output=True, text=True, check=False
+        )
         if done.returncode != 0:
             raise Skip("no loop mount: " + done.stderr.strip())
         self.is_mounted = True

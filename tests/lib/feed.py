@@ -32,12 +32,18 @@ class Copy:
         elif kind == "delete":
             for start, end in pairs_of(data["ranges"]):
                 self.deleted.setdefault(channel, Ranges()).add(start, end)
-            self.drop(lambda one: (one["channel_type"], one["channel_id"]) == channel and
-                      any(a <= one["message_seq"] <= b for a, b in pairs_of(data["ranges"])))
+            self.drop(
+                lambda one: (one["channel_type"], one["channel_id"]) == channel
+                and any(a <= one["message_seq"] <= b for a, b in pairs_of(data["ranges"]))
+            )
         elif kind == "forget":
-            self.drop(lambda one: one["slot"] == data["slot"] and
-                      any(span["start_number"] <= one["channel_number"] <= span["end_number"]
-                          for span in data["channel_numbers"]))
+            self.drop(
+                lambda one: one["slot"] == data["slot"]
+                and any(
+                    span["start_number"] <= one["channel_number"] <= span["end_number"]
+                    for span in data["channel_numbers"]
+                )
+            )
         else:
             expect(kind == "cursor", f"an unknown event: {kind}")
             self.state = data
@@ -47,7 +53,10 @@ class Copy:
 
     def follow(self, node, until=lambda state: state["caught_up"], seconds=30):
         """Reads one stream, and calls until() after each cursor. False: the stream or the time ended first."""
-        connection, end = http.client.HTTPConnection("127.0.0.1", node.port, timeout=seconds), time.monotonic() + seconds
+        connection, end = (
+            http.client.HTTPConnection("127.0.0.1", node.port, timeout=seconds),
+            time.monotonic() + seconds,
+        )
         try:
             connection.request("GET", self.target())
             reply = connection.getresponse()
@@ -65,4 +74,8 @@ class Copy:
 
     def of(self, channel):
         """{seq: (message id, payload)}"""
-        return {key[2]: (one["message_id"], one["payload"]) for key, one in self.messages.items() if key[:2] == tuple(channel)}
+        return {
+            key[2]: (one["message_id"], one["payload"])
+            for key, one in self.messages.items()
+            if key[:2] == tuple(channel)
+        }

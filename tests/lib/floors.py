@@ -11,8 +11,7 @@ from .history import Highest, outcome
 def indexes_of(record):
     """Log indexes that this call created."""
     if record["op"] == "append":
-        return [r["log_index"] for r in record["results"]
-                if outcome(r["status"]) == "done" and not r["duplicate"]]
+        return [r["log_index"] for r in record["results"] if outcome(r["status"]) == "done" and not r["duplicate"]]
     return [record["log_index"]] if record.get("delete_id") is not None else []
 
 

@@ -80,8 +80,7 @@ class History:
 
 def in_flight(records, node, moment):
     """Calls at this node that were sent and had no reply at this moment."""
-    return [r for r in records if r["node"] == node.id and r.get("sent") is not None
-            and r["sent"] < moment < r["end"]]
+    return [r for r in records if r["node"] == node.id and r.get("sent") is not None and r["sent"] < moment < r["end"]]
 
 
 def now():

@@ -58,16 +58,20 @@ class Ledger:
         """new: [(seq, entry)] in the order of the request. A new name can begin above the seqs of a forgotten one."""
         seqs = [seq for seq, _ in new]
         start = self.last + 1 if self.last else min(seqs)
-        self.expect((seqs if is_ordered else sorted(seqs)) == list(range(start, start + len(seqs))),
-                    f"new messages got the seqs {seqs} after {self.last}")
+        self.expect(
+            (seqs if is_ordered else sorted(seqs)) == list(range(start, start + len(seqs))),
+            f"new messages got the seqs {seqs} after {self.last}",
+        )
         self.entries.update(new)
         self.first, self.last = self.first or start, max(seqs)
 
     def delete(self, seqs, count=None):
         """count: how many messages the reply says it has deleted."""
         gone = [self.entries.pop(seq) for seq in seqs]
-        self.expect(count is None or sum(not one.may_be_gone() for one in gone) <= count <= len(gone),
-                    f"a delete of the messages {seqs} has counted {count}")
+        self.expect(
+            count is None or sum(not one.may_be_gone() for one in gone) <= count <= len(gone),
+            f"a delete of the messages {seqs} has counted {count}",
+        )
 
     def between(self, start, end):
         return sorted(seq for seq in self.entries if start <= seq <= end)
@@ -78,8 +82,10 @@ class Ledger:
     # ---- reads -----------------------------------------------------------------------------------
     def check_count(self, count, what, after=0):
         seqs = self.between(after + 1, self.last)
-        self.expect(sum(not self.may_lack(seq) for seq in seqs) <= count <= len(seqs),
-                    f"{what} is {count}, but there are {len(seqs)} messages")
+        self.expect(
+            sum(not self.may_lack(seq) for seq in seqs) <= count <= len(seqs),
+            f"{what} is {count}, but there are {len(seqs)} messages",
+        )
 
     def check(self, shown, what, seqs=None):
         """shown must be the messages with these seqs; by default all. Returns the seqs of those that have expired."""
@@ -90,8 +96,11 @@ class Ledger:
             self.expect(seq in wanted, f"{what} has message {seq} twice, or without being asked for it")
             wanted.remove(seq)
             entry = self.entries[seq]
-            fields = {**entry.known, "payload": text_of(entry.number, entry.version),
-                      "version": entry.version if entry.version > 1 else None}
+            fields = {
+                **entry.known,
+                "payload": text_of(entry.number, entry.version),
+                "version": entry.version if entry.version > 1 else None,
+            }
             wrong = {key: (message.get(key), value) for key, value in fields.items() if message.get(key) != value}
             self.expect(not wrong, f"{what} has another message {seq}; (got, wanted): {wrong}")
             self.expect(time.time() < entry.due + LIMIT_S, f"{what} has message {seq} {LIMIT_S} s after it was due")
@@ -111,8 +120,10 @@ class Ledger:
         self.delete(self.check(page["messages"], what, self.between(start, end)))
         start, end = max(start, self.first or 1), min(end, self.last)
         wrong = [seq for seq in self.entries if seq in deleted and (seq in seqs or not self.may_lack(seq))]
-        self.expect(not wrong and (start > end or deleted.count(start, end) + len(seqs) == end - start + 1),
-                    f"{what} has the seqs {seqs} from {start} to {end}, and lists {deleted.pairs()} as deleted")
+        self.expect(
+            not wrong and (start > end or deleted.count(start, end) + len(seqs) == end - start + 1),
+            f"{what} has the seqs {seqs} from {start} to {end}, and lists {deleted.pairs()} as deleted",
+        )
         self.index = max(self.index, page["read"]["applied_index"])
 
 
@@ -149,4 +160,6 @@ def check_marks(found, live, copies=0):
     dead = [f"{mark} in {path}" for marks in found for mark, path in marks.items() if mark not in live]
     check(not dead, f"files have {len(dead)} payloads or names that are gone: " + ", ".join(dead[:8]))
     missed = [mark for mark in live if sum(mark in marks for marks in found) < copies]
-    check(live and not missed, f"{len(missed)} of {len(live)} live marks are on fewer than {copies} nodes: {missed[:8]}")
+    check(
+        live and not missed, f"{len(missed)} of {len(live)} live marks are on fewer than {copies} nodes: {missed[:8]}"
+    )

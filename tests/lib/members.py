@@ -19,12 +19,13 @@ def make_joiner(context, cluster, node_id):
     cluster.nodes."""
     port = cluster.spare_ports.get(node_id) or free_port()
     proxy = cluster.proxy
-    founders = [f"{i}@127.0.0.1:{proxy.ports[node_id, i] if proxy else founder}"
-                for i, founder in cluster.founder_ports.items()]
-    own = copy.deepcopy({key: value for key, value in cluster.settings.items()
-                         if key not in ("node", "http", "storage")})
-    own["cluster"].update(listen=f"127.0.0.1:{port}",
-                          members=founders + [f"{node_id}@127.0.0.1:{port}"])
+    founders = [
+        f"{i}@127.0.0.1:{proxy.ports[node_id, i] if proxy else founder}" for i, founder in cluster.founder_ports.items()
+    ]
+    own = copy.deepcopy(
+        {key: value for key, value in cluster.settings.items() if key not in ("node", "http", "storage")}
+    )
+    own["cluster"].update(listen=f"127.0.0.1:{port}", members=founders + [f"{node_id}@127.0.0.1:{port}"])
     folder = f"c{context.clusters.index(cluster)}-joiner{node_id}"
     node = Node(os.path.join(context.directory, folder), node_id, own, cluster.defaults)
     node.peer_address = f"127.0.0.1:{proxy.ports[0, node_id] if proxy else port}"
@@ -35,8 +36,9 @@ def add(context, cluster, node, **more):
     """Starts a node and adds it through another node that is ready. A node that was just added may not be
     ready yet."""
     body = {"name": str(node.id), "address": node.peer_address, **more}
-    others = wait_until(lambda: [other for other in cluster.nodes if other.is_ready()], PATIENCE,
-                        "a node is ready to add another")
+    others = wait_until(
+        lambda: [other for other in cluster.nodes if other.is_ready()], PATIENCE, "a node is ready to add another"
+    )
     node.start()
     may_be_made = False
 
@@ -70,14 +72,17 @@ def wait_placement(nodes):
 
 def is_done(node):
     document = placement(node)
-    return document is not None and document["done"] and \
-        all(item["state"] != "leaving" for item in document["nodes"])
+    return document is not None and document["done"] and all(item["state"] != "leaving" for item in document["nodes"])
 
 
 def wait_done(nodes, timeout=90):
     """Waits until the membership change has ended, as reported by the first of `nodes` that replies."""
-    return seconds_until(lambda: any(is_done(node) for node in nodes if node.is_running()), timeout,
-                         f"the membership change has ended; placement: {[placement(n) for n in nodes[:1]]}", pause=0.3)
+    return seconds_until(
+        lambda: any(is_done(node) for node in nodes if node.is_running()),
+        timeout,
+        f"the membership change has ended; placement: {[placement(n) for n in nodes[:1]]}",
+        pause=0.3,
+    )
 
 
 def remove(cluster, node, by):
@@ -129,13 +134,20 @@ def wait_shares(cluster, replicas, timeout=PATIENCE):
     two slots more than another replica of its slot."""
     document = wait_placement(cluster.nodes)
     slots = [item["slots_after"] for item in document["nodes"]]
-    expect(len(slots) == len(cluster.nodes) and max(slots) - min(slots) <= 1 and
-           sum(slots) == replicas * cluster.slot_count, f"slots of the nodes: {slots}")
+    expect(
+        len(slots) == len(cluster.nodes)
+        and max(slots) - min(slots) <= 1
+        and sum(slots) == replicas * cluster.slot_count,
+        f"slots of the nodes: {slots}",
+    )
 
     def is_even():
         states = [cluster.slot(cluster.nodes[0], slot, local=False) for slot in range(cluster.slot_count)]
         leaders = [state and state["leader"] for state in states]
         return set(leaders) <= {node.id for node in cluster.nodes} and all(
             leaders.count(leader) - leaders.count(node.id) <= 1
-            for slot, leader in enumerate(leaders) for node in cluster.holders(slot))
+            for slot, leader in enumerate(leaders)
+            for node in cluster.holders(slot)
+        )
+
     return seconds_until(is_even, timeout, "leaders are balanced", pause=0.5)

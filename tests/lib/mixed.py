@@ -23,10 +23,14 @@ class World:
         self.context, self.cluster, self.watch = context, cluster, watch
         self.counts, self.lock = collections.Counter(), threading.Lock()
         self.recent = collections.deque(maxlen=20000)  # the last calls and faults: the history of a failed run
-        self.erased = {}  # for the auditors: "deletes" or "jobs" -> (path, channel, marks, when it began) of the newest erasure
+        self.erased = (
+            {}
+        )  # for the auditors: "deletes" or "jobs" -> (path, channel, marks, when it began) of the newest erasure
         self.keys = os.path.join(context.directory, "keys")
         self.disk_fails_until = 0
-        self.collects_until = 0  # the test removes records of the delete log by force, and those of ended jobs with them
+        self.collects_until = (
+            0  # the test removes records of the delete log by force, and those of ended jobs with them
+        )
         self.shared = []  # the channels with several writers (crowd.py)
         self.is_over = False
         self.feed = Feed(self)
@@ -67,6 +71,7 @@ class Caller(threading.Thread):
             if self.world.is_over:
                 raise SystemExit  # ends this thread
             return condition()
+
         try:
             return wait_until(unless_over, limit, text, pause, ignore)
         except Timeout as fault:
@@ -86,18 +91,25 @@ class Caller(threading.Thread):
             ended, said = "refused" if isinstance(problem, ConnectionRefusedError) else "unknown", repr(problem)
         self.doubts += ended == "unknown"
         self.world.watch.call(method, ended, time.monotonic() - begun)
-        self.world.record(client=self.name, node=node.id, seconds=round(time.monotonic() - begun, 3),
-                          request=f"{method} {path[:200]} {str(body or '')[:300]}", reply=said)
+        self.world.record(
+            client=self.name,
+            node=node.id,
+            seconds=round(time.monotonic() - begun, 3),
+            request=f"{method} {path[:200]} {str(body or '')[:300]}",
+            reply=said,
+        )
         self.said = f"node {node.id}: {said}"
         return reply if ended == "done" else None
 
     def ask(self, method, path, body=None, headers=None, wanted=(200,)):
         """Repeats a request until it is answered. An earlier attempt can arrive at any later time, so it must do no harm
         then."""
+
         def answer():
             reply = self.attempt(method, path, body, headers)
             check(reply, self.said)
             return reply
+
         reply = self.until(answer, f"an answer to {method} {path}", ignore=Failure)
         check(reply.status in wanted, f"wanted {wanted} for {str(body)[:300]}: {reply}")
         return reply
@@ -134,8 +146,11 @@ class Feed(Caller):
         if not self.copy.state:
             self.copy.state = self.ask("PUT", CONSUMER, {}).json
         end = time.monotonic() + 2
-        if self.copy.follow(self.random.choice(list(self.world.cluster.nodes)),
-                            lambda state: state["unavailable_slots"] or time.monotonic() > end, 4):
+        if self.copy.follow(
+            self.random.choice(list(self.world.cluster.nodes)),
+            lambda state: state["unavailable_slots"] or time.monotonic() > end,
+            4,
+        ):
             self.world.did("feed")
         if reply := self.attempt("PUT", CONSUMER, {"cursor": self.copy.state["cursor"]}):
             reply.expect(200)
@@ -162,8 +177,11 @@ class Auditor(Caller):
             is_collected = reply.status == 404 or b"did not begin in all slots" in reply.body
             check(reply.status != 404 or begun < self.world.collects_until, reply)
             return (reply.status == 200 or is_collected and begun < self.world.collects_until) and reply
+
         # Each move of a replica delays the certificate of a job by a minute, and moves can follow each other.
-        reply = self.until(certificate, f"{path} has a certificate", 0.5, limit=LIMIT_S * (4 if self.name == "jobs" else 1))
+        reply = self.until(
+            certificate, f"{path} has a certificate", 0.5, limit=LIMIT_S * (4 if self.name == "jobs" else 1)
+        )
         if reply.status != 200:
             return
         if "job" in reply.json:
@@ -183,6 +201,10 @@ class Auditor(Caller):
         file_name = os.path.join(self.world.context.directory, "certificate-of-" + self.name)
         with open(file_name, "wb") as file:
             file.write(reply.body)
-        self.until(lambda: self.world.lethectl("certificate", "verify", file_name, "--keys", self.world.keys),
-                   f"the certificate of {path} is valid", 2, Failure)  # the key of a new node is saved a little later
+        self.until(
+            lambda: self.world.lethectl("certificate", "verify", file_name, "--keys", self.world.keys),
+            f"the certificate of {path} is valid",
+            2,
+            Failure,
+        )  # the key of a new node is saved a little later
         self.world.did("certificates of " + self.name)

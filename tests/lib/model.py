@@ -117,8 +117,14 @@ class Channel:
 
     def figures(self):
         """The values in the order of FIGURES."""
-        return [self.first_seq(), self.last_seq, self.last_seq - self.deleted_count, self.deleted_count,
-                self.delete_version, self.last_timestamp()]
+        return [
+            self.first_seq(),
+            self.last_seq,
+            self.last_seq - self.deleted_count,
+            self.deleted_count,
+            self.delete_version,
+            self.last_timestamp(),
+        ]
 
     def is_visible(self, seq):
         return 1 <= seq <= self.last_seq and seq not in self.deleted

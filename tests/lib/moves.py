@@ -59,8 +59,7 @@ class Moves(threading.Thread):
     def wait_moved(self, seconds):
         """Waits until the replicas have moved, or for `seconds`, or until stop()."""
         for _ in range(int(seconds / 0.3)):
-            documents = [placement(node) for node in self.cluster.nodes
-                         if node.is_running() and not node.is_paused]
+            documents = [placement(node) for node in self.cluster.nodes if node.is_running() and not node.is_paused]
             if any(document and document["done"] for document in documents) or self.stopping.wait(0.3):
                 return
 

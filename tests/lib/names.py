@@ -14,6 +14,10 @@ def name_nodes(cluster, *names):
 
 
 def wait_id(node, node_id):
-    wait_until(lambda: node.ask("GET", "/livez").headers["Lethe-Node"] == str(node_id), PATIENCE,
-               f"node {node.id} has the id {node_id}", ignore=NO_REPLY)
+    wait_until(
+        lambda: node.ask("GET", "/livez").headers["Lethe-Node"] == str(node_id),
+        PATIENCE,
+        f"node {node.id} has the id {node_id}",
+        ignore=NO_REPLY,
+    )
     node.id = node_id

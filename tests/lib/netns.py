@@ -105,8 +105,9 @@ class Network:
         """Connects node i to the bridge. By default the kernel sends up to 64 KiB as one packet; here
         packets have the size of real ones, so that losing one loses no more than that."""
         space = self.spaces[i]
-        self.switch.run(f"ip link add node{i} gso_max_segs 1 type veth "
-                        f"peer name eth0 gso_max_segs 1 netns {space.path}")
+        self.switch.run(
+            f"ip link add node{i} gso_max_segs 1 type veth " f"peer name eth0 gso_max_segs 1 netns {space.path}"
+        )
         self.switch.run(f"ip link set node{i} master bridge up")
         space.run("ip link set lo up")
         space.run(f"ip address add {PREFIX}{i}/24 dev eth0")
@@ -116,10 +117,14 @@ class Network:
     def fault(self, a, b, what=None):
         """Sets the nft statement for packets from a to b. Without one, packets arrive normally."""
         self.rules[a, b] = what
-        rules = "".join(f"ip saddr {PREFIX}{source} {rule}\n" for (source, to), rule in self.rules.items()
-                        if to == b and rule)
-        self.spaces[b].run("nft -f -", "table inet faults\ndelete table inet faults\ntable inet faults {\n"
-                           "chain arriving {\ntype filter hook input priority 0\n" + rules + "}\n}\n")
+        rules = "".join(
+            f"ip saddr {PREFIX}{source} {rule}\n" for (source, to), rule in self.rules.items() if to == b and rule
+        )
+        self.spaces[b].run(
+            "nft -f -",
+            "table inet faults\ndelete table inet faults\ntable inet faults {\n"
+            "chain arriving {\ntype filter hook input priority 0\n" + rules + "}\n}\n",
+        )
 
     def split(self, left, right, what=DROP):
         """Applies a fault to all links between two groups of node ids, in both directions."""

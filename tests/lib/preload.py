@@ -24,11 +24,13 @@ class Preload:
         with open(path, "r+b") as file:
             self.memory = mmap.mmap(file.fileno(), SIZE)
         # AddressSanitizer wants to be the first library. This one passes the calls on to it, `new` as malloc.
-        asan = "ASAN_OPTIONS=" + os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0:alloc_dealloc_mismatch=0"
+        asan = (
+            "ASAN_OPTIONS=" + os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0:alloc_dealloc_mismatch=0"
+        )
         self.wrapper = ("env", asan, "LD_PRELOAD=" + os.path.abspath(LIBRARY), "PRELOAD_CONTROL=" + path)
 
     def put(self, at, value):
-        self.memory[at:at + 8] = struct.pack("<q", value)
+        self.memory[at : at + 8] = struct.pack("<q", value)
 
     def clock(self, seconds):
         """Sets the difference between the node's wall clock and the real one."""
@@ -36,7 +38,7 @@ class Preload:
 
     def calls(self, kind):
         at = 8 + 24 * KINDS.index(kind)
-        return struct.unpack("<q", self.memory[at:at + 8])[0]
+        return struct.unpack("<q", self.memory[at : at + 8])[0]
 
     def forget(self):
         """Resets the counters; no call fails."""

@@ -43,10 +43,20 @@ def run(words, timeout=60, may_fail=False, cwd=None, **environment):
     """Runs a program to its end, with additional environment variables. Returns (exit code, standard output, standard
     error). Fails if the exit code is not 0, unless may_fail."""
     words = [str(word) for word in words]
-    done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout, cwd=cwd,
-                          env=dict(os.environ, **environment), check=False)
-    check(may_fail or done.returncode == 0,
-          f"{' '.join(words)} exited with {done.returncode}:\n{done.stdout[-3000:]}{done.stderr[-3000:]}")
+    done = subprocess.run(
+        words,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=timeout,
+        cwd=cwd,
+        env=dict(os.environ, **environment),
+        check=False,
+    )
+    check(
+        may_fail or done.returncode == 0,
+        f"{' '.join(words)} exited with {done.returncode}:\n{done.stdout[-3000:]}{done.stderr[-3000:]}",
+    )
     return done.returncode, done.stdout, done.stderr
 
 
@@ -60,8 +70,16 @@ def background(words, log_path=os.devnull, cwd=None, **environment):
     """Runs a server other than lethed during a block, and then stops it with its children. Yields the process."""
     # Not in a session of its own: Linux shares the processors between sessions, whatever the priorities of threads are.
     with open(log_path, "ab") as log:
-        process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=cwd, process_group=0,
-                                   env=dict(os.environ, **environment), preexec_fn=die_with_parent)
+        process = subprocess.Popen(
+            words,
+            stdin=subprocess.DEVNULL,
+            stdout=log,
+            stderr=log,
+            cwd=cwd,
+            process_group=0,
+            env=dict(os.environ, **environment),
+            preexec_fn=die_with_parent,
+        )
     try:
         yield process
     finally:

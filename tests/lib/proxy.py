@@ -28,8 +28,9 @@ class Proxy:
     """Controls the proxy. targets: {(a, b): port of b's peer listener}."""
 
     def __init__(self, targets):
-        self.process = subprocess.Popen([sys.executable, __file__], stdin=subprocess.PIPE,
-                                        stdout=subprocess.PIPE, text=True)
+        self.process = subprocess.Popen(
+            [sys.executable, __file__], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        )
         answer = self.ask({"listen": [[a, b, port] for (a, b), port in targets.items()]})
         self.ports = {(a, b): port for a, b, port in answer["ports"]}
 

@@ -40,8 +40,11 @@ class Connection:
 
     def __init__(self, port, timeout=PATIENCE, trust=None, network=contextlib.nullcontext()):
         self.network = network
-        self.http = http.client.HTTPConnection("127.0.0.1", port, timeout=timeout) if trust is None else \
-            http.client.HTTPSConnection("127.0.0.1", port, timeout=timeout, context=trust)
+        self.http = (
+            http.client.HTTPConnection("127.0.0.1", port, timeout=timeout)
+            if trust is None
+            else http.client.HTTPSConnection("127.0.0.1", port, timeout=timeout, context=trust)
+        )
 
     def exchange(self, method, target, body, headers):
         """Sends exactly this body and these headers."""
@@ -76,7 +79,9 @@ def ask(port, method, target, body=None, headers=None, expect=None, **options):
 
 def wait_job(server, path, timeout=PATIENCE):
     """Waits until the job at this path has ended, and returns it. server: a Node or a Connection."""
+
     def ended():
         job = server.ask("GET", path, expect=200).json
         return job["state"] not in ("queued", "running") and job
+
     return wait_until(ended, timeout, f"{path} has ended")

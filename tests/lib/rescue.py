@@ -44,7 +44,9 @@ def restore(context, name, sources, slot_count, *flags, address=None):
     into = os.path.join(context.directory, name + "-data")
     _, text = lethed("restore", "--from", *sources, "--data-dir", into, "--yes", *flags, code=0)
     node = new_node(context, name, 1, into, address or f"127.0.0.1:{free_port()}", "test", slot_count)
-    node.known_until = datetime.datetime.fromisoformat(re.search(r"The restore .* up to (\S+)\.\s", text)[1]).timestamp()
+    node.known_until = datetime.datetime.fromisoformat(
+        re.search(r"The restore .* up to (\S+)\.\s", text)[1]
+    ).timestamp()
     return node
 
 
@@ -52,22 +54,31 @@ def whole_channel(node, channel, consistency="linearizable"):
     """Returns {seq: (message id, payload)} of all readable messages, and the last seq."""
     found, start = {}, 1
     while True:
-        page = served(node, "GET", f"{channel_path(channel)}/messages?start_seq={start}&limit=1000"
-                                   f"&consistency={consistency}")
+        page = served(
+            node, "GET", f"{channel_path(channel)}/messages?start_seq={start}&limit=1000" f"&consistency={consistency}"
+        )
         for one in page["messages"]:
             found[one["message_seq"]] = (one["message_id"], one["payload"])
         if not page["more"]:
             return found, page["last_seq"]
-        start = max([one["message_seq"] for one in page["messages"]] +
-                    [one["end_seq"] for one in page["deleted"]]) + 1
+        start = max([one["message_seq"] for one in page["messages"]] + [one["end_seq"] for one in page["deleted"]]) + 1
 
 
 def new_node(context, name, node_id, data_dir, address, cluster_id, slot_count):
     """Creates a node for a data directory that was made from others. It is the only member; others reach it
     at address."""
-    node = context.extra_node(name, node_id, {"cluster": {
-        "id": cluster_id, "slot_count": slot_count, "listen": address,
-        "members": [f"{node_id}@{address}"]}})
+    node = context.extra_node(
+        name,
+        node_id,
+        {
+            "cluster": {
+                "id": cluster_id,
+                "slot_count": slot_count,
+                "listen": address,
+                "members": [f"{node_id}@{address}"],
+            }
+        },
+    )
     node.settings["node"]["data_dir"] = node.data_dir = data_dir
     node.write_config()
     return node
@@ -77,8 +88,9 @@ def joiner(context, name, node_id, first):
     """Creates a node with an empty folder that can join the cluster of `first`."""
     port = free_port()
     own = dict(first.settings["cluster"])
-    own.update(listen=f"127.0.0.1:{port}",
-               members=first.settings["cluster"]["members"] + [f"{node_id}@127.0.0.1:{port}"])
+    own.update(
+        listen=f"127.0.0.1:{port}", members=first.settings["cluster"]["members"] + [f"{node_id}@127.0.0.1:{port}"]
+    )
     node = context.extra_node(name, node_id, {"cluster": own})
     node.peer_address = f"127.0.0.1:{port}"
     return node

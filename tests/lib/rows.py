@@ -14,12 +14,10 @@ def edit(node, slot_count, what, family, channel, number, copy_to=None):
     stay in the slot of `channel`."""
     if not os.access(EDIT_ROWS, os.X_OK):
         raise Skip(f"no {EDIT_ROWS}: make cluster-tools")
-    words = [EDIT_ROWS, node.data_dir, what, slot_of(channel[1], slot_count), family, channel[0],
-             channel[1], number]
+    words = [EDIT_ROWS, node.data_dir, what, slot_of(channel[1], slot_count), family, channel[0], channel[1], number]
     if copy_to is not None:
         words += [copy_to[0][1], copy_to[1]]
-    done = subprocess.run([str(word) for word in words], capture_output=True, text=True, timeout=60,
-                          check=False)
+    done = subprocess.run([str(word) for word in words], capture_output=True, text=True, timeout=60, check=False)
     if done.returncode != 0:
         raise Failure(f"edit-rows {what} {family} {channel} {number}: {done.stderr.strip()}")
 

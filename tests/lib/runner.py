@@ -19,7 +19,7 @@ def shorten(text, lines=20, width=200):
     """Returns at most a screen of text: the start and the end of long lines, and the first and the last lines."""
     ret = [line if len(line) <= width else f"{line[:width - 55]} ... {line[-50:]}" for line in text.split("\n")]
     if len(ret) > lines:
-        ret[lines // 2:-(lines // 2)] = [f"... ({len(ret) - lines} more lines)"]
+        ret[lines // 2 : -(lines // 2)] = [f"... ({len(ret) - lines} more lines)"]
     return "\n".join(ret)
 
 
@@ -84,6 +84,7 @@ class Runner:
                 shared.clear()
                 with stack:  # the fixture ends, and may add its logs to the exception
                     raise
+
         try:
             with stack:
                 for number, name in enumerate(names, 1):

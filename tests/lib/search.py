@@ -10,7 +10,10 @@ import tempfile
 from .checks import Skip
 from .programs import run
 
-PAYLOAD_SEEDS = (0x4c53564c4c544802, 0x4c65746865536c63)  # of the hashes that Lethe computes: to compare retries, and rows
+PAYLOAD_SEEDS = (
+    0x4C53564C4C544802,
+    0x4C65746865536C63,
+)  # of the hashes that Lethe computes: to compare retries, and rows
 
 
 class Hash128(ctypes.Structure):
@@ -23,8 +26,12 @@ def hashes_of(payload):
     xxh3.restype, xxh3.argtypes = Hash128, [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64]
     sums = [xxh3(payload, len(payload), seed) for seed in PAYLOAD_SEEDS]
     halves = [half for one in sums for half in (one.low, one.high)]
-    leb128 = [bytes(half >> 7 * i & 0x7f | 0x80 for i in range(8)) for half in halves]
-    return leb128 + [half.to_bytes(8, order) for half in halves for order in ("little", "big")] + [hashlib.sha256(payload).digest()[:8]]
+    leb128 = [bytes(half >> 7 * i & 0x7F | 0x80 for i in range(8)) for half in halves]
+    return (
+        leb128
+        + [half.to_bytes(8, order) for half in halves for order in ("little", "big")]
+        + [hashlib.sha256(payload).digest()[:8]]
+    )
 
 
 def dump_of(table):

@@ -116,8 +116,9 @@ def judge(tail, events):
             told.add(start, end)
     for event in events:
         if isinstance(event, model.Delete):
-            if event.index not in indexes and any(seq in seen for start, end in event.ranges
-                                                  for seq in range(start, end + 1)):
+            if event.index not in indexes and any(
+                seq in seen for start, end in event.ranges for seq in range(start, end + 1)
+            ):
                 faults.append(f"delete {event.index} was not reported, although its messages were")
         elif event.seq not in seen and event.seq not in told:
             faults.append(f"message {event.seq} was reported neither as stored nor as deleted")

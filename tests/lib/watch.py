@@ -42,10 +42,12 @@ def measure(node):
         root = f"/proc/{node.process.pid}"
         with open(root + "/status", encoding="ascii", errors="replace") as file:
             fields = dict(line.split(":", 1) for line in file if ":" in line)
-        return {"memory": int(fields["VmRSS"].split()[0]) << 10,
-                "threads": int(fields["Threads"]),
-                "descriptors": len(os.listdir(root + "/fd")),
-                "disk": folder_bytes(node.data_dir)}
+        return {
+            "memory": int(fields["VmRSS"].split()[0]) << 10,
+            "threads": int(fields["Threads"]),
+            "descriptors": len(os.listdir(root + "/fd")),
+            "disk": folder_bytes(node.data_dir),
+        }
     except (OSError, KeyError):
         return None
 
@@ -62,11 +64,11 @@ class Watch:
         self.nodes, self.begun = nodes, time.monotonic()
         self.window_s = max(1.0, seconds / WINDOWS)
         self.samples = {node.id: {} for node in nodes}  # node -> window -> [figures]
-        self.boots = {node.id: {} for node in nodes}    # node -> window -> starts seen in it
-        self.used = {}                                  # node -> (its start, time, processor time) of the last sample
-        self.calls = {}                                 # (kind, window) -> [seconds]
-        self.load = collections.Counter()               # window -> calls
-        self.outcomes = {}                              # (kind, outcome) -> count
+        self.boots = {node.id: {} for node in nodes}  # node -> window -> starts seen in it
+        self.used = {}  # node -> (its start, time, processor time) of the last sample
+        self.calls = {}  # (kind, window) -> [seconds]
+        self.load = collections.Counter()  # window -> calls
+        self.outcomes = {}  # (kind, outcome) -> count
 
     def window(self):
         return int((time.monotonic() - self.begun) / self.window_s)
@@ -79,8 +81,9 @@ class Watch:
             if figures:
                 before, now = self.used.get(node.id), (node.boot, time.monotonic(), processor_seconds(node.process.pid))
                 self.used[node.id] = now
-                figures["processor"] = 1000 * (now[2] - before[2]) / (now[1] - before[1]) \
-                    if before and before[0] == node.boot else 0
+                figures["processor"] = (
+                    1000 * (now[2] - before[2]) / (now[1] - before[1]) if before and before[0] == node.boot else 0
+                )
                 self.samples[node.id].setdefault(at, []).append(figures)
 
     def call(self, kind, outcome, seconds):
@@ -110,7 +113,7 @@ class Watch:
         third = len(values) // 3
         if third < 2:
             return None
-        return statistics.median(values[third:2 * third]), statistics.median(values[2 * third:])
+        return statistics.median(values[third : 2 * third]), statistics.median(values[2 * third :])
 
     def drifted(self):
         """A sentence for each value that grew beyond its limit."""
@@ -121,24 +124,35 @@ class Watch:
                 if figure == "processor" and load:  # there are more calls when the machine is less busy
                     factor *= max(1, load[1] / load[0])
                 if pair and pair[1] > pair[0] * factor and pair[1] - pair[0] > least:
-                    found.append(f"{figure} of node {node.id} grew from {pair[0] / divisor:.0f} to "
-                                 f"{pair[1] / divisor:.0f} {unit}".rstrip())
+                    found.append(
+                        f"{figure} of node {node.id} grew from {pair[0] / divisor:.0f} to "
+                        f"{pair[1] / divisor:.0f} {unit}".rstrip()
+                    )
         return found
 
     def report(self):
         """A readable report: numbers of calls, and the measured values of each window."""
         lines = [f"{time.monotonic() - self.begun:.0f} s in windows of {self.window_s:.0f} s"]
         for kind in sorted({k for k, _ in self.outcomes}):
-            lines.append(f"{kind:8} " + ", ".join(
-                f"{n} {outcome}" for (k, outcome), n in sorted(self.outcomes.items()) if k == kind))
+            lines.append(
+                f"{kind:8} "
+                + ", ".join(f"{n} {outcome}" for (k, outcome), n in sorted(self.outcomes.items()) if k == kind)
+            )
         for kind in sorted({k for k, _ in self.calls}):
-            lines.append(f"{kind:8} p50/p99 ms by window: " + " ".join(
-                f"{statistics.median(v) * 1000:.1f}/{sorted(v)[int(len(v) * .99)] * 1000:.0f}"
-                for (k, _), v in sorted(self.calls.items()) if k == kind))
+            lines.append(
+                f"{kind:8} p50/p99 ms by window: "
+                + " ".join(
+                    f"{statistics.median(v) * 1000:.1f}/{sorted(v)[int(len(v) * .99)] * 1000:.0f}"
+                    for (k, _), v in sorted(self.calls.items())
+                    if k == kind
+                )
+            )
         for node in self.nodes:
             for figure, (unit, divisor, _, _) in FIGURES.items():
                 series = self.series(node.id, figure)
-                lines.append(f"node {node.id} {figure:11} " + " ".join(
-                    f"{series[at] / divisor:.0f}" if at in series else "-"
-                    for at in range(WINDOWS)) + f" {unit}".rstrip())
+                lines.append(
+                    f"node {node.id} {figure:11} "
+                    + " ".join(f"{series[at] / divisor:.0f}" if at in series else "-" for at in range(WINDOWS))
+                    + f" {unit}".rstrip()
+                )
         return "\n".join("    " + line for line in lines)

@@ -34,8 +34,9 @@ class Shared:
     def saw(self, channel, record):
         seqs = record.get("seqs") or [record.get("last_seq") or 0]
         self.last_seq[channel] = max(self.last_seq[channel], *seqs)
-        self.timestamps[channel].extend(result["timestamp"] for result in record.get("results") or []
-                                        if result["timestamp"])
+        self.timestamps[channel].extend(
+            result["timestamp"] for result in record.get("results") or [] if result["timestamp"]
+        )
 
 
 class Driver(threading.Thread):
@@ -49,8 +50,7 @@ class Driver(threading.Thread):
         self.pending = []  # W6: (channel, sender, number, seq) that may be retried
 
     def run(self):
-        step = {"W1": self.step_log, "W2": self.step_delete, "W6": self.step_retry,
-                "W7": self.step_churn}[self.kind]
+        step = {"W1": self.step_log, "W2": self.step_delete, "W6": self.step_retry, "W7": self.step_churn}[self.kind]
         try:
             while not self.load.stopping.is_set():
                 begun = time.monotonic()
@@ -94,8 +94,9 @@ class Driver(threading.Thread):
             expected = self.last(channel) if self.random.random() < 0.05 else None
             self.saw(channel, self.client.append(self.node(), channel, expected=expected))
         elif dice < 0.65:
-            self.saw(channel, self.client.batch(self.node(), channel, self.random.randint(2, 12),
-                                                self.random.random() < 0.5))
+            self.saw(
+                channel, self.client.batch(self.node(), channel, self.random.randint(2, 12), self.random.random() < 0.5)
+            )
         else:
             self.read(channel)
 
@@ -107,8 +108,7 @@ class Driver(threading.Thread):
 
     def read(self, channel):
         last = self.last(channel)
-        window = self.random.choice([(1, None), (max(1, last - 60), None), (1, last or 1),
-                                     self.some_range(last)])
+        window = self.random.choice([(1, None), (max(1, last - 60), None), (1, last or 1), self.some_range(last)])
         consistency = self.random.choices(["linearizable", "local"], [7, 3])[0]
         slot = hist.slot_of(channel[1], self.load.shared.slot_count)
         min_index = None
@@ -117,9 +117,18 @@ class Driver(threading.Thread):
         if self.random.random() < 0.2:
             self.saw(channel, self.client.figures(self.node(), channel, consistency, min_index))
             return
-        self.saw(channel, self.client.read(
-            self.node(), channel, *window, limit=self.random.choice([5, 50, 200]),
-            descending=self.random.random() < 0.4, consistency=consistency, min_index=min_index))
+        self.saw(
+            channel,
+            self.client.read(
+                self.node(),
+                channel,
+                *window,
+                limit=self.random.choice([5, 50, 200]),
+                descending=self.random.random() < 0.4,
+                consistency=consistency,
+                min_index=min_index,
+            ),
+        )
 
     def some_range(self, last):
         start = self.random.randint(1, max(1, last))
@@ -153,17 +162,19 @@ class Driver(threading.Thread):
         else:
             form = dict(zip(("start_seq", "end_seq"), self.some_range(last)))
         is_bounded = self.random.random() < 0.3 and bool(form)
-        self.saw(channel, self.client.delete(self.node(), channel, form, self.reason(),
-                                             clamp=not is_bounded,
-                                             dry_run=self.random.random() < 0.15))
+        self.saw(
+            channel,
+            self.client.delete(
+                self.node(), channel, form, self.reason(), clamp=not is_bounded, dry_run=self.random.random() < 0.15
+            ),
+        )
 
     # ---- W6 --------------------------------------------------------------------------------------
     def step_retry(self):
         if self.pending and self.random.random() < 0.6:
             channel, sender, number, seq = self.random.choice(self.pending)
             if seq and self.random.random() < 0.3:
-                self.saw(channel, self.client.delete(self.node(), channel, {"seqs": [seq]},
-                                                     self.reason()))
+                self.saw(channel, self.client.delete(self.node(), channel, {"seqs": [seq]}, self.reason()))
             self.send_again(channel, sender, number)
             if len(self.pending) > 40:
                 self.pending.pop(0)
@@ -191,8 +202,7 @@ class Driver(threading.Thread):
 class Load:
     """A running set of drivers. `kinds`: number of drivers of each kind, as in {"W1": 2, "W2": 4}."""
 
-    def __init__(self, nodes, history, seed, kinds, rate=300, channels=10, slot_count=4, name="c",
-                 pinned=None):
+    def __init__(self, nodes, history, seed, kinds, rate=300, channels=10, slot_count=4, name="c", pinned=None):
         self.nodes, self.history, self.pinned = nodes, history, pinned
         self.stopping = threading.Event()
         count = sum(kinds.values())

@@ -60,11 +60,11 @@ def locate(edit, tokens):
         return [token[0] for token in tokens_of("\n".join(text for marker, text in lines if marker != "+"))]
 
     wanted, source = words(edit.lines), [token[0] for token in tokens]
-    starts = [i for i, word in enumerate(source) if [word] == wanted[:1] and source[i:i + len(wanted)] == wanted]
+    starts = [i for i, word in enumerate(source) if [word] == wanted[:1] and source[i : i + len(wanted)] == wanted]
     if len(starts) != 1:
         raise CatalogError(f"{edit.where}: the old text must occur once in {edit.source}, not {len(starts)} times")
-    first = starts[0] + len(words(edit.lines[:found.end(1)]))
-    end = starts[0] + len(words(edit.lines[:found.end(2)]))
+    first = starts[0] + len(words(edit.lines[: found.end(1)]))
+    end = starts[0] + len(words(edit.lines[: found.end(2)]))
     if first == end:
         return (tokens[first - 1].end(),) * 2
     return tokens[first].start(), tokens[end - 1].end()

@@ -6,9 +6,9 @@ import hashlib
 import json
 from collections.abc import Iterator
 
-from lethe import Conflict
-
 from conversations import Refused, lethe
+
+from lethe import Conflict
 
 
 def export(user: str) -> Iterator[str]:

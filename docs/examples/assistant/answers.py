@@ -18,10 +18,10 @@ import queue
 import threading
 import time
 
-from lethe import Conflict, Denied, Held, LetheError, Message
-
 import model
 from conversations import ROOT, Conversation, Refused, Tree, lethe
+
+from lethe import Conflict, Denied, Held, LetheError, Message
 
 # In seconds
 PART_INTERVAL = 0.1  # words that come faster share a part

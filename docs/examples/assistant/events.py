@@ -10,10 +10,10 @@
 import contextlib
 from collections.abc import Iterator
 
-from lethe import Denied, messages_of
-
 import answers
 from conversations import Conversation, Tree, lethe
+
+from lethe import Denied, messages_of
 
 QUIET_SECONDS = 5  # between two looks at the lease of a draft, and at the connection of the browser
 

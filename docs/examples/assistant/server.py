@@ -12,14 +12,14 @@ import signal
 import sys
 from collections.abc import Callable, Iterable
 
-from lethe import Conflict, Held, Invalid, LetheError, NotFound
-
 import accounts
 import answers
 import conversations
 import events
 from conversations import Conversation, Refused
 from web import QuietHandler, Reply, Request, Server, json_reply, stream_reply
+
+from lethe import Conflict, Held, Invalid, LetheError, NotFound
 
 PAGE_FILES = {path.name: path for path in pathlib.Path(__file__).with_name("page").iterdir()}
 
@@ -61,7 +61,9 @@ def get_titles(request: Request, user: str) -> Reply:
 
 def get_events(request: Request, user: str) -> Reply:
     found = events.follow(conversation_of(request, user))
-    return stream_reply((f"data: {json.dumps(event)}\n\n" if event else ":\n\n" for event in found), "text/event-stream")
+    return stream_reply(
+        (f"data: {json.dumps(event)}\n\n" if event else ":\n\n" for event in found), "text/event-stream"
+    )
 
 
 def post_ask(request: Request, user: str) -> Reply:

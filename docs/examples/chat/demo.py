@@ -5,30 +5,39 @@ import subprocess
 import sys
 import time
 
-from lethe import Client, Unavailable
-
 from gateway import MESSAGES, REACTIONS
 from server import argument_parser, open_team, serve
 from team import new_id
+
+from lethe import Client, Unavailable
 
 PASSWORD = "lethe"
 USERS = ["Ann", "Bob", "Chen", "Dara"]
 # The members of each room, with the owner first, and its messages as (sender, text, reactions).
 ROOMS = {
-    "General": (USERS, [
-        *((USERS[day % 4], f"Stand-up note {day}: nothing blocks me today.", {}) for day in range(1, 121)),
-        ("Dara", "Lunch is at the noodle place today.", {"Bob": "👍"}),
-    ]),
-    "Design": (["Chen", "Ann", "Dara"], [
-        ("Dara", "I have tried the dark theme on my phone.", {}),
-        ("Chen", "The new icons are ready for a look.", {}),
-    ]),
-    "Launch": (["Ann", "Bob", "Chen"], [
-        ("Ann", "Good morning! Are we still on for Thursday?", {}),
-        ("Bob", "Yes. The migration ran last night, and all checks have passed.", {"Ann": "🎉", "Chen": "🎉"}),
-        ("Bob", "Only the announcement is left.", {}),
-        ("Chen", "I will have a draft by noon. Who wants to read it?", {"Ann": "👀", "Bob": "👍"}),
-    ]),
+    "General": (
+        USERS,
+        [
+            *((USERS[day % 4], f"Stand-up note {day}: nothing blocks me today.", {}) for day in range(1, 121)),
+            ("Dara", "Lunch is at the noodle place today.", {"Bob": "👍"}),
+        ],
+    ),
+    "Design": (
+        ["Chen", "Ann", "Dara"],
+        [
+            ("Dara", "I have tried the dark theme on my phone.", {}),
+            ("Chen", "The new icons are ready for a look.", {}),
+        ],
+    ),
+    "Launch": (
+        ["Ann", "Bob", "Chen"],
+        [
+            ("Ann", "Good morning! Are we still on for Thursday?", {}),
+            ("Bob", "Yes. The migration ran last night, and all checks have passed.", {"Ann": "🎉", "Chen": "🎉"}),
+            ("Bob", "Only the announcement is left.", {}),
+            ("Chen", "I will have a draft by noon. Who wants to read it?", {"Ann": "👀", "Bob": "👍"}),
+        ],
+    ),
 }
 
 

@@ -11,11 +11,11 @@ keep that safe:
 import logging
 import re
 
-from lethe import Held, LetheError, OutcomeUnknown, Unavailable
-from lethe.files import channel_of_object
-
 from team import SESSION_SECONDS, new_id
 from web import MAX_BODY, MAX_JSON, Refusal, Reply, json_reply, require, route
+
+from lethe import Held, LetheError, OutcomeUnknown, Unavailable
+from lethe.files import channel_of_object
 
 # A room has two channels: 2/ROOM and 3/ROOM. Reactions have their own, so that they do not count as unread.
 MESSAGES, REACTIONS = 2, 3
@@ -199,7 +199,10 @@ class Gateway:
         channels, names = [], []
         for asked in body["channels"]:
             require(isinstance(asked, dict), "A channel must be an object.")
-            channel = {"channel_type": number_in(asked, "channel_type"), "channel_id": text_in(asked, "channel_id", 255)}
+            channel = {
+                "channel_type": number_in(asked, "channel_type"),
+                "channel_id": text_in(asked, "channel_id", 255),
+            }
             names.append("{channel_type}/{channel_id}".format(**channel))
             room_of(request, names[-1])
             if "position" in asked:

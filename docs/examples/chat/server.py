@@ -13,13 +13,13 @@ import sys
 import threading
 import time
 
-from lethe import Client, LetheError
-from lethe.files import sweep_files
-
 import web
 from gateway import Gateway
 from objects import Folder
 from team import Team
+
+from lethe import Client, LetheError
+from lethe.files import sweep_files
 
 HERE = pathlib.Path(__file__).resolve().parent
 SWEEP_SECONDS = 6 * 3600

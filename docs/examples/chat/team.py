@@ -75,8 +75,11 @@ class Team:
 
     def user_of(self, session):
         """The join ends the sessions of a user whom a program without foreign keys has deleted, such as sqlite3."""
-        rows = self.query("SELECT user FROM sessions JOIN users ON user = id WHERE hash = ? AND ends_at > ?",
-                          session_hash(session), time.time())
+        rows = self.query(
+            "SELECT user FROM sessions JOIN users ON user = id WHERE hash = ? AND ends_at > ?",
+            session_hash(session),
+            time.time(),
+        )
         return rows[0]["user"] if rows else None
 
     # Rooms
@@ -85,8 +88,9 @@ class Team:
         """Creates a room, or changes its name and members. The owner is always a member."""
         members = {owner, *members}
         with self.transaction() as database:
-            database.execute("INSERT INTO rooms VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET name = excluded.name",
-                             (room, name, owner))
+            database.execute(
+                "INSERT INTO rooms VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET name = excluded.name", (room, name, owner)
+            )
             old = {row["user"] for row in database.execute("SELECT user FROM members WHERE room = ?", (room,))}
             for user in old - members:
                 database.execute("DELETE FROM members WHERE room = ? AND user = ?", (room, user))

@@ -19,8 +19,10 @@ LEFT = ("none", "left")
 
 def ends_there(node, name, timeout):
     """The node was started with this failpoint and aborts there."""
-    expect(node.wait_end(timeout) == -9 and node.failed_at() == name,
-           f"{name}: exited with {node.process.returncode}\n{node.log_tail(12)}")
+    expect(
+        node.wait_end(timeout) == -9 and node.failed_at() == name,
+        f"{name}: exited with {node.process.returncode}\n{node.log_tail(12)}",
+    )
 
 
 def overwritten(context, cluster):
@@ -64,6 +66,7 @@ def gives_up(context, cluster, node):
         def has_left():
             states = [cluster.slot(node, slot) for slot in range(cluster.slot_count)]
             return all(state and state["replica_state"] in LEFT for state in states)
+
         wait_until(has_left, 60, f"{name}: node {node.id} has deleted all its slots", pause=0.2)
         insist(context, cluster, "POST", f"/v1/admin/nodes/{node.id}:undrain", {})
         wait_done(cluster.nodes)

@@ -22,8 +22,10 @@ def make_certs(directory, *words):
 
 def use_certs(node, directory):
     """Configures a node to use the certificates in this directory for nodes and clients."""
-    own = {"certificate": os.path.join(directory, f"node-{node.id}.crt"),
-           "key": os.path.join(directory, f"node-{node.id}.key")}
+    own = {
+        "certificate": os.path.join(directory, f"node-{node.id}.crt"),
+        "key": os.path.join(directory, f"node-{node.id}.key"),
+    }
     node.settings["http"]["tls"] = dict(own)
     node.settings["cluster"]["tls"] = dict(own, authority=os.path.join(directory, "ca.crt"))
     node.write_config()
@@ -32,8 +34,9 @@ def use_certs(node, directory):
 def secure(cluster, certs):
     tokens = os.path.join(certs, "tokens")
     make_token = [LETHED, "token", "--file", tokens, "--name"]
-    token = subprocess.run([*make_token, "gdpr", "--roles", "read,write,delete,admin,metrics"],
-                           check=True, capture_output=True, text=True).stdout.strip()
+    token = subprocess.run(
+        [*make_token, "gdpr", "--roles", "read,write,delete,admin,metrics"], check=True, capture_output=True, text=True
+    ).stdout.strip()
     for node in cluster.nodes:
         node.trust = ssl.create_default_context(cafile=os.path.join(certs, "ca.crt"))
         node.token = token
@@ -50,26 +53,36 @@ def check_stranger(context, cluster, victim):
     """Starts a process that claims to be a member, with a certificate of another authority."""
     foreign = os.path.join(context.directory, "foreign")
     make_certs(foreign, "test", str(victim.id))
-    stranger = Node(os.path.join(context.directory, "stranger"), victim.id,
-                    {"cluster": dict(victim.settings["cluster"],
-                                     listen=f"127.0.0.1:{free_port()}")})
+    stranger = Node(
+        os.path.join(context.directory, "stranger"),
+        victim.id,
+        {"cluster": dict(victim.settings["cluster"], listen=f"127.0.0.1:{free_port()}")},
+    )
     use_certs(stranger, foreign)
     stranger.settings["http"].pop("tls")
     stranger.write_config()
-    before = {n.id: cluster.metric(n, "peer_certificate_refused_total")
-              for n in cluster.others(victim)}
+    before = {n.id: cluster.metric(n, "peer_certificate_refused_total") for n in cluster.others(victim)}
     stranger.start()
     try:
-        wait_until(lambda: all(cluster.metric(n, "peer_certificate_refused_total") > before[n.id]
-                               for n in cluster.others(victim)), PATIENCE, "the foreign node is refused")
-        wait_until(lambda: "without a valid certificate" in cluster.others(victim)[0].log_text(), PATIENCE,
-                   "the refusal is logged")
+        wait_until(
+            lambda: all(
+                cluster.metric(n, "peer_certificate_refused_total") > before[n.id] for n in cluster.others(victim)
+            ),
+            PATIENCE,
+            "the foreign node is refused",
+        )
+        wait_until(
+            lambda: "without a valid certificate" in cluster.others(victim)[0].log_text(),
+            PATIENCE,
+            "the refusal is logged",
+        )
     finally:
         stranger.kill()
 
 
 def check_new_certs(cluster, certs):
     """Replaces the certificate authority on all nodes. New links use the new certificates."""
+
     def expiry(node):
         return cluster.metric(node, "certificate_expiry_timestamp_seconds")  # for nodes and for clients
 
@@ -77,8 +90,9 @@ def check_new_certs(cluster, certs):
     for name in ("ca.crt", "ca.key"):
         os.unlink(os.path.join(certs, name))
     make_certs(certs, "test", "1", "2", "3")  # files with the same names
-    subprocess.run(["scripts/make-certs", "--days", "30", certs, "test", "1", "2", "3"], check=True,
-                   capture_output=True)
+    subprocess.run(
+        ["scripts/make-certs", "--days", "30", certs, "test", "1", "2", "3"], check=True, capture_output=True
+    )
     for node in cluster.nodes:
         node.trust = ssl.create_default_context(cafile=os.path.join(certs, "ca.crt"))
         node.process.send_signal(signal.SIGHUP)
@@ -88,6 +102,7 @@ def check_new_certs(cluster, certs):
             return expiry(node) < before[node.id]
         except ssl.SSLError:
             return False  # still the previous certificate
+
     wait_until(lambda: all(is_new(node) for node in cluster.nodes), PATIENCE, "the new certificates are in use")
 
 
@@ -104,8 +119,13 @@ def run(context):
     third.kill()
     for i in range(20):
         ask(cluster.nodes[i % 2], "POST", path, {"payload": "hi"}, 201)
-    ask(second, "POST", "/v1/channels/2/secret/deletes",
-        {"start_seq": 5, "end_seq": 30, "operator": "another operator"}, 200)
+    ask(
+        second,
+        "POST",
+        "/v1/channels/2/secret/deletes",
+        {"start_seq": 5, "end_seq": 30, "operator": "another operator"},
+        200,
+    )
     check_stranger(context, cluster, third)
     third.start().wait_ready()
     cluster.settle()

@@ -9,8 +9,16 @@ TITLE = "blocked, slow, lossy and half-open links"
 CI_SECONDS = 0
 SECONDS = 120
 BALANCES = True
-RULES = [{"clog": True}, {"half": True}, {"deaf": True}, {"delay": 0.4}, {"delay": 2.0},
-         {"drop": 0.02}, {"drop": 0.3}, {"refuse": True}]
+RULES = [
+    {"clog": True},
+    {"half": True},
+    {"deaf": True},
+    {"delay": 0.4},
+    {"delay": 2.0},
+    {"drop": 0.02},
+    {"drop": 0.3},
+    {"refuse": True},
+]
 MEMORY_MAX_KIB = 400 * 1024
 
 
@@ -31,12 +39,16 @@ def run(context):
         time.sleep(context.random.uniform(2, 6))
         for node in cluster.nodes:
             expect(node.get("/livez")[0] == 200, f"node {node.id} does not reply with {rules}")
-            expect(resident_kib(node) < MEMORY_MAX_KIB, f"node {node.id} uses "
-                   f"{resident_kib(node)} KiB with {rules}")
+            expect(
+                resident_kib(node) < MEMORY_MAX_KIB, f"node {node.id} uses " f"{resident_kib(node)} KiB with {rules}"
+            )
         cluster.proxy.heal()
         for node in cluster.nodes:
-            wait_until(lambda n=node: client.append(n, (2, "links"))["status"] == 201, 20,
-                       f"node {node.id} accepts sends after {rules}")
+            wait_until(
+                lambda n=node: client.append(n, (2, "links"))["status"] == 201,
+                20,
+                f"node {node.id} accepts sends after {rules}",
+            )
         turns += 1
     context.note(f"{turns} faults, at most {max(map(resident_kib, cluster.nodes)) // 1024} MiB")
     context.finish(cluster)

@@ -20,8 +20,25 @@ def run(context):
         file.write('Good "morning".\nSee you.\n')
 
     def chat(*flags):
-        words = [LETHE_BENCH, "chat", "-t", node.address, "-c", 4, "--channels", ROOMS, "--prefix", "room-",
-                 "--sentences", sentences, "--timeout", "60s", "--json", "-q", *flags]
+        words = [
+            LETHE_BENCH,
+            "chat",
+            "-t",
+            node.address,
+            "-c",
+            4,
+            "--channels",
+            ROOMS,
+            "--prefix",
+            "room-",
+            "--sentences",
+            sentences,
+            "--timeout",
+            "60s",
+            "--json",
+            "-q",
+            *flags,
+        ]
         return json.loads(programs.run(words, 120)[1])
 
     def messages_in(room):

@@ -42,8 +42,8 @@ def run(context):
 
     def compacted():
         client.append(cluster.node(1), CHANNEL)
-        return min(first_index(cluster, n, slot) for n in cluster.nodes[:2]) > \
-            max(before, gone["log_index"])
+        return min(first_index(cluster, n, slot) for n in cluster.nodes[:2]) > max(before, gone["log_index"])
+
     wait_until(compacted, 60, "the log entry of the delete is removed", pause=0.01)
     context.load(cluster, {"W1": 2, "W2": 2}, rate=100)
     time.sleep(context.seconds / 8)
@@ -51,9 +51,9 @@ def run(context):
     reads = []
 
     def reads_there():  # refused while it catches up
-        reads.append(client.read(third, CHANNEL, 90, 210, 200, consistency="local",
-                                 min_index=gone["log_index"]))
+        reads.append(client.read(third, CHANNEL, 90, 210, 200, consistency="local", min_index=gone["log_index"]))
         return reads[-1]["status"] == 200
+
     spent = seconds_until(reads_there, PATIENCE, "node 3 serves reads at the index of the delete")
     mine = reads[-1]
     shown = [m[0] for m in mine["messages"]]
@@ -63,6 +63,7 @@ def run(context):
     expect(full == 0, f"{full:.0f} full copies were made")
     text = "".join(node.log_text() for node in cluster.nodes)
     expect("mode=delta" in text, "no catch-up by a delta")
-    context.note(f"node 3 served reads {spent:.1f} s after it was ready, {text.count('catch-up started')} "
-                 "catch-ups started")
+    context.note(
+        f"node 3 served reads {spent:.1f} s after it was ready, {text.count('catch-up started')} " "catch-ups started"
+    )
     context.finish(cluster)

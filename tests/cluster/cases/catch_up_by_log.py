@@ -30,8 +30,11 @@ def run(context):
     mine = answered(client.read, third, CHANNEL, 90, 210, 200, consistency="local", min_index=gone["log_index"])
     shown = [m[0] for m in mine["messages"]]
     expect(not [seq for seq in shown if 100 <= seq <= 200], f"node 3 shows deleted messages: {shown}")
-    spent = seconds_until(lambda: applied_everywhere(cluster, gone["delete_id"]), PATIENCE,
-                          "the delete is reported as applied on all nodes")
+    spent = seconds_until(
+        lambda: applied_everywhere(cluster, gone["delete_id"]),
+        PATIENCE,
+        "the delete is reported as applied on all nodes",
+    )
     time.sleep(context.seconds / 4)
     expect("catch-up accepted" not in third.log_text(starts=1), "it did not catch up by the log")
     context.note(f"applied on all nodes {spent:.1f} s after the return")

@@ -13,8 +13,10 @@ SECONDS = 60
 MIB = 1 << 20
 STUCK_SECONDS = 13  # a sender gives up after 10 s; a stuck disk stops the node after 30 s
 GIVEN_UP = "the peer fetched nothing for too long"
-SETTINGS = {"cluster": dict(SNAP, catchup_bytes_per_second="500KiB"),
-            "storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}}
+SETTINGS = {
+    "cluster": dict(SNAP, catchup_bytes_per_second="500KiB"),
+    "storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"},
+}
 
 
 def one_round(context, cluster, behind, disk):
@@ -29,8 +31,10 @@ def one_round(context, cluster, behind, disk):
     end = time.monotonic() + 12
     while time.monotonic() < end and not was_whole:
         if not third.is_running():
-            expect(third.process.returncode in (70, 71, 1), f"node 3 ended with "
-                   f"{third.process.returncode}\n{third.log_tail(15)}")
+            expect(
+                third.process.returncode in (70, 71, 1),
+                f"node 3 ended with " f"{third.process.returncode}\n{third.log_tail(15)}",
+            )
             stops += 1
             third.start()
             time.sleep(1)
@@ -66,8 +70,7 @@ def out_of_time(context, cluster, behind):
     wait_until(lambda: given_up(behind) > before, 20, "the sender gives up")
     stuck.close()  # first: the node answers no request while its loop is in a sync
     behind.wait_whole(60)
-    expect("has diverged" not in third.log_text(starts=1),
-           f"node 3 used an incomplete copy\n{third.log_tail(15)}")
+    expect("has diverged" not in third.log_text(starts=1), f"node 3 used an incomplete copy\n{third.log_tail(15)}")
     expect(third.is_running(), "node 3 stopped because its disk stalled for a while")
 
 

@@ -64,6 +64,7 @@ def by_age_alone(context, cluster, behind):
     def collected():
         reply = cluster.admin("/v1/admin/delete-log:collect", {}, among=behind.staying)
         return all(item["code"] != "no_leader" for item in reply["failed"]) and reply
+
     reply = wait_until(collected, PATIENCE, "each slot has a leader")
     missed = {}
     for channel, (index, _) in behind.gone.items():
@@ -72,8 +73,10 @@ def by_age_alone(context, cluster, behind):
     expect(not reply["failed"] and missed, f"the collection returned {reply}, node 3 missed {missed}")
     for item in reply["items"]:
         if item["slot"] in missed:
-            expect(item["floor_after"] < missed[item["slot"]] and item["held_by"] == [3],
-                   f"{item}, but node 3 needs the record {missed[item['slot']]}")
+            expect(
+                item["floor_after"] < missed[item["slot"]] and item["held_by"] == [3],
+                f"{item}, but node 3 needs the record {missed[item['slot']]}",
+            )
     behind.third.start().wait_ready()
     behind.wait_whole()
     expect("full" not in behind.modes() and "delta" in behind.modes(), f"it caught up by {behind.modes()}")

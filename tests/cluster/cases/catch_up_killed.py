@@ -30,8 +30,12 @@ def start_alone(behind):
     for node in behind.staying:
         node.pause()
     third.start()
-    states = [wait_until(lambda slot=slot: cluster.slot(third, slot), PATIENCE, f"node {third.id} shows slot {slot}")
-              ["replica_state"] for slot in range(cluster.slot_count)]
+    states = [
+        wait_until(lambda slot=slot: cluster.slot(third, slot), PATIENCE, f"node {third.id} shows slot {slot}")[
+            "replica_state"
+        ]
+        for slot in range(cluster.slot_count)
+    ]
     for node in behind.staying:
         node.resume()
     expect("installing" in states, f"node {third.id} has forgotten its open catch-up: {states}")
@@ -47,8 +51,11 @@ def one_point(behind, name, nth, full):
     if third.is_running():
         return False
     third.start(fail=f"{name}:abort:{nth}")
-    wait_until(lambda: not third.is_running() or behind.is_caught_up(), PATIENCE,
-               f"{name} is reached or the node has caught up")
+    wait_until(
+        lambda: not third.is_running() or behind.is_caught_up(),
+        PATIENCE,
+        f"{name} is reached or the node has caught up",
+    )
     was_reached = not third.is_running()
     if was_reached:
         expect(third.failed_at() == name, f"the node stopped for another reason\n{third.log_tail(15)}")

@@ -11,6 +11,7 @@ from tests.lib import rows
 from tests.lib.behind import SNAP, Behind
 from tests.lib.client import answered, channel_path
 from tests.lib.context import PATIENCE, expect, seconds_until, wait_until
+
 from .check import check_all
 
 TITLE = "damaged rows on one node are found and repaired"
@@ -105,8 +106,9 @@ class Planted:
         """Reads what the checkers compare with the model at the end. The damaged node is asked as well; it
         forwards reads that it cannot serve."""
         for node in self.sound:
-            self.client.read(node, channel, 1, None, 200,
-                             consistency=self.context.random.choice(["local", "linearizable"]))
+            self.client.read(
+                node, channel, 1, None, 200, consistency=self.context.random.choice(["local", "linearizable"])
+            )
 
     def named(self, items, channel):
         """The check reports node 3 in this slot, and no other replica."""
@@ -119,8 +121,9 @@ class Planted:
                 expect(bool(one.get("reason")) or not is_third, f"slot {slot} without a reason: {item}")
 
     def alarms(self):
-        return [alarm for node in self.cluster.nodes for alarm in node.alarms()
-                if alarm["kind"] != "slow_disk"]  # the machine may be slow
+        return [
+            alarm for node in self.cluster.nodes for alarm in node.alarms() if alarm["kind"] != "slow_disk"
+        ]  # the machine may be slow
 
     def clear(self):
         for alarm in self.alarms():
@@ -145,8 +148,12 @@ class Planted:
                 self.cluster.lead(self.slot(channel), self.third)
             self.named(check_all(self.sound[0]), channel)
         else:
-            wait_until(lambda: self.is_up() and self.copies() + self.unfit(channel) > 0, PATIENCE,
-                       f"a {kind} is found by the {found_by}", pause=0.02)
+            wait_until(
+                lambda: self.is_up() and self.copies() + self.unfit(channel) > 0,
+                PATIENCE,
+                f"a {kind} is found by the {found_by}",
+                pause=0.02,
+            )
         spent = seconds_until(lambda: self.is_repaired(channel), PATIENCE, f"{kind}: node 3 is repaired", pause=0.05)
         self.cluster.settle()
         self.client.read(self.third, channel, 1, None, 1000, consistency="local")
@@ -175,8 +182,16 @@ class Planted:
         return state is not None and state["replica_state"] != "normal"
 
 
-BY_CHECK = ["changed payload", "message that was deleted", "missing interval", "rotten message",
-            "missing message", "foreign channel", "foreign delete record", "rotten interval"]
+BY_CHECK = [
+    "changed payload",
+    "message that was deleted",
+    "missing interval",
+    "rotten message",
+    "missing message",
+    "foreign channel",
+    "foreign delete record",
+    "rotten interval",
+]
 
 
 def run(context):
@@ -192,12 +207,15 @@ def run(context):
             return True
         planted.one_round("message too many", "next write")
         return False
+
     wait_until(was_watched, PATIENCE, "during a repair, a local read is refused and an alarm names the slot")
     equal = check_all(planted.third)
     expect(all(item["result"] == "ok" for item in equal.values()), f"repaired, but still different: {equal}")
     planted.restart(OFTEN)
     alone = planted.one_round(BY_CHECK[0], "regular check")
     slowest = max(spent, key=spent.get)
-    context.note(f"{len(spent)} kinds of damage repaired within {spent[slowest]:.1f} s ({slowest}), one by a "
-                 f"regular check within {alone:.1f} s; local reads during the repair: {sorted(planted.refusals)}")
+    context.note(
+        f"{len(spent)} kinds of damage repaired within {spent[slowest]:.1f} s ({slowest}), one by a "
+        f"regular check within {alone:.1f} s; local reads during the repair: {sorted(planted.refusals)}"
+    )
     context.finish(planted.cluster)

@@ -31,6 +31,7 @@ def check_all(node, down=()):
             if item["result"] != "unchecked" or len(reached) >= 3 - len(down):
                 found.setdefault(slot, item)
         return len(found) == len(last)
+
     expect(happens(is_complete, PATIENCE, pause=0.5), f"replicas remain unchecked: {last}")
     return found
 
@@ -49,14 +50,19 @@ def run(context):
     time.sleep(3)  # until the others have noticed and lead its slots
     for slot, item in check_all(cluster.node(1), [third]).items():
         away = [one for one in item["nodes"] if one["node"] == 3]
-        expect(item["result"] == "unchecked" and away and away[0]["result"] == "unchecked"
-               and away[0]["reason"], f"with node 3 down, slot {slot}: {item}")
-        expect(all(one["result"] == "ok" for one in item["nodes"] if one["node"] != 3),
-               f"with node 3 down, slot {slot}: {item}")
+        expect(
+            item["result"] == "unchecked" and away and away[0]["result"] == "unchecked" and away[0]["reason"],
+            f"with node 3 down, slot {slot}: {item}",
+        )
+        expect(
+            all(one["result"] == "ok" for one in item["nodes"] if one["node"] != 3),
+            f"with node 3 down, slot {slot}: {item}",
+        )
     third.start().wait_ready()
 
     def equal_again():
         return all(item["result"] == "ok" for item in run_check(third).values())
+
     wait_until(equal_again, 60, "all replicas are equal with node 3 back", pause=0.5)
     checked = sum(cluster.metric(node, "slot_checks_total") for node in cluster.nodes)
     context.note(f"{checked:.0f} checks of slots")

@@ -43,24 +43,29 @@ class Strobe(threading.Thread):
 
 
 def terms(cluster):
-    return [max(cluster.slot(node, slot)["term"] for node in cluster.nodes)
-            for slot in range(cluster.slot_count)]
+    return [max(cluster.slot(node, slot)["term"] for node in cluster.nodes) for slot in range(cluster.slot_count)]
 
 
 def set_age(cluster, channel, age):
     """Sets the retention of a channel through the first node."""
     status, _, body = cluster.nodes[0].get(
-        f"/v1/channels/{channel[0]}/{channel[1]}/retention", method="PUT",
-        body=json.dumps({"max_age": age}), headers={"Content-Type": "application/json"})
+        f"/v1/channels/{channel[0]}/{channel[1]}/retention",
+        method="PUT",
+        body=json.dumps({"max_age": age}),
+        headers={"Content-Type": "application/json"},
+    )
     expect(status == 200, f"setting the retention returned {status} {body[:200]}")
 
 
 def lying(context, cluster, preloads):
     """In turn: one node's clock is wrong, all clocks are wrong, one clock jumps, all clocks jump."""
     jumps, end = 0, time.monotonic() + context.seconds
-    cases = [lambda: [context.random.choice(preloads).clock(context.random.choice([HOUR, -HOUR]))],
-             lambda: [p.clock(HOUR) for p in preloads], lambda: [p.clock(-HOUR) for p in preloads],
-             lambda: [p.clock(context.random.choice([HOUR, -HOUR, 0])) for p in preloads]]
+    cases = [
+        lambda: [context.random.choice(preloads).clock(context.random.choice([HOUR, -HOUR]))],
+        lambda: [p.clock(HOUR) for p in preloads],
+        lambda: [p.clock(-HOUR) for p in preloads],
+        lambda: [p.clock(context.random.choice([HOUR, -HOUR, 0])) for p in preloads],
+    ]
     rounds = 0
     while rounds < 6 or time.monotonic() < end:
         if rounds % 3 == 2:
@@ -93,8 +98,10 @@ def young_stay(context, cluster, preloads, client):
             time.sleep(LOOKED_S)
             record = client.read(leader, YOUNG, limit=100)
             shown = [m[0] for m in record["messages"]]
-            expect(shown == young, f"of {len(young)} young messages node {leader.id} shows {len(shown)}: "
-                   f"{record['deleted']}")
+            expect(
+                shown == young,
+                f"of {len(young)} young messages node {leader.id} shows {len(shown)}: " f"{record['deleted']}",
+            )
         preloads[wrong.id - 1].clock(0)
         cluster.admin(f"/v1/admin/slots/{slot}:transfer-leader", {"to": right.id})
     return len(young)
@@ -143,6 +150,8 @@ def run(context):
     # then.
     expect(elections < rounds, f"{elections} elections with {rounds} wrong clocks and {jumps} jumps")
     sent = long_sleep(context, cluster, clients)
-    context.note(f"{rounds} wrong clocks, {jumps} jumps, {elections} elections; {sent} sends while a leader was "
-                 f"paused for {SLEEP_S} s; {young} young messages remain")
+    context.note(
+        f"{rounds} wrong clocks, {jumps} jumps, {elections} elections; {sent} sends while a leader was "
+        f"paused for {SLEEP_S} s; {young} young messages remain"
+    )
     context.finish(cluster)

@@ -26,7 +26,11 @@ def run(context):
     for node in name_nodes(cluster, "b", "c"):
         node.start()
     for node in cluster.nodes:
-        wait_until(lambda node=node: "copies of one data directory" in str(node.alarms()), PATIENCE,
-                   "the alarm names the copy", ignore=NO_REPLY)
+        wait_until(
+            lambda node=node: "copies of one data directory" in str(node.alarms()),
+            PATIENCE,
+            "the alarm names the copy",
+            ignore=NO_REPLY,
+        )
         status = node.ask("POST", "/v1/channels/2/room/messages", {"payload": "x"}).status
         expect(status == 503, f"a copy answers a send with {status}")

@@ -30,18 +30,22 @@ def refused(client, node, channel, stored, seq):
     for consistency in ("local", "linearizable"):
         for window in ((seq, seq), (1, None), (max(1, seq - 3), seq), (seq, seq + 3)):
             for descending in (False, True):
-                record = client.read(node, channel, *window, limit=200, descending=descending,
-                                     consistency=consistency)
-                expect(record["status"] == 503, f"seq {seq} of {channel} at node {node.id}, {consistency}: "
-                       f"{record['status']} {record.get('messages')}")
+                record = client.read(node, channel, *window, limit=200, descending=descending, consistency=consistency)
+                expect(
+                    record["status"] == 503,
+                    f"seq {seq} of {channel} at node {node.id}, {consistency}: "
+                    f"{record['status']} {record.get('messages')}",
+                )
         for window in ((1, seq - 1), (seq + 1, COUNT)):
             if window[0] > window[1]:
                 continue
             record = client.read(node, channel, *window, limit=200, consistency=consistency)
             shown = {m[0]: m[2] for m in record.get("messages") or []}
             wanted = {s: n for s, n in stored.items() if window[0] <= s <= window[1]}
-            expect(record["status"] == 200 and shown == wanted, f"around seq {seq} of {channel} node "
-                   f"{node.id} shows {record['status']} {sorted(shown)}")
+            expect(
+                record["status"] == 200 and shown == wanted,
+                f"around seq {seq} of {channel} node " f"{node.id} shows {record['status']} {sorted(shown)}",
+            )
     status, _, body = node.get(f"/v1/channels/{channel[0]}/{channel[1]}/messages/{seq}")
     expect(status == 503, f"seq {seq} of {channel} at node {node.id} alone: {status} {body[:200]}")
 
@@ -55,12 +59,13 @@ def checked(cluster, slot):
         replies.append(ask(cluster.nodes[0], "POST", "/v1/admin/checks", {"slot": slot}))
         expect(replies[-1][0] in (202, 409), f"a check returned {replies[-1]}")
         return replies[-1][0] == 202
+
     wait_until(begun, 60, "the check starts", pause=0.2)
     job = replies[-1][1]
 
     def ended():
-        return ask(cluster.nodes[0], "GET", "/v1/jobs/" + job["id"])[1]["state"] not in (
-            "queued", "running")
+        return ask(cluster.nodes[0], "GET", "/v1/jobs/" + job["id"])[1]["state"] not in ("queued", "running")
+
     wait_until(ended, 60, "the check has ended", pause=0.2)
     return ask(cluster.nodes[0], "GET", "/v1/jobs/" + job["id"])[1]
 
@@ -82,12 +87,16 @@ def one_round(context, cluster, client, number):
         expect(client.append(node, channel)["status"] == 201, "the channel does not accept sends any more")
         for other in channels[1:]:
             record = client.read(node, other, limit=200)
-            expect(record["status"] == 200 and len(record["messages"]) == COUNT,
-                   f"{other} at node {node.id}: {record['status']}")
+            expect(
+                record["status"] == 200 and len(record["messages"]) == COUNT,
+                f"{other} at node {node.id}: {record['status']}",
+            )
     slot = client.append(cluster.nodes[0], channel)["slot"]
     job = checked(cluster, slot)
-    expect("diverged" in json.dumps(job) or "damaged" in json.dumps(job) or "corrupt" in json.dumps(job),
-           f"the check found nothing: {job}")
+    expect(
+        "diverged" in json.dumps(job) or "damaged" in json.dumps(job) or "corrupt" in json.dumps(job),
+        f"the check found nothing: {job}",
+    )
     alarms = [node.alarms() for node in cluster.nodes]
     expect(all(any(alarm["kind"] == "corrupt" for alarm in own) for own in alarms), f"alarms: {alarms}")
     for node in cluster.nodes:

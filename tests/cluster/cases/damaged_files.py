@@ -48,9 +48,14 @@ def put_block_back(random, path, old):
 
 def damage(context, node, old):
     """Damages one to three files and returns what was done to each."""
-    names = [path for path in glob.glob(node.data_dir + "/**", recursive=True)
-             if os.path.isfile(path) and os.path.getsize(path) > 0
-             and os.path.basename(path) not in ("LOG", "LOCK") and ".old" not in path]
+    names = [
+        path
+        for path in glob.glob(node.data_dir + "/**", recursive=True)
+        if os.path.isfile(path)
+        and os.path.getsize(path) > 0
+        and os.path.basename(path) not in ("LOG", "LOCK")
+        and ".old" not in path
+    ]
     done = []
     for path in context.random.sample(names, context.random.choice([1, 1, 2, 3])):
         how = context.random.choice([flip_some, cut_some, put_block_back])
@@ -71,8 +76,7 @@ def start_damaged(node, title):
 
 
 def ended_well(node, title):
-    expect(node.process.returncode > 0, f"{title}: exited with {node.process.returncode}\n"
-           f"{node.log_tail(15)}")
+    expect(node.process.returncode > 0, f"{title}: exited with {node.process.returncode}\n" f"{node.log_tail(15)}")
 
 
 def check_all_replicas(node):
@@ -82,6 +86,7 @@ def check_all_replicas(node):
     def ended():
         state = ask(node, "GET", "/v1/jobs/" + job["id"])[1]["state"]
         return state not in ("queued", "running")
+
     wait_until(ended, 90, "the check has ended", pause=0.2)
 
 
@@ -139,8 +144,7 @@ def one_round(context, cluster, copies, old):
 
 
 def run(context):
-    cluster = context.cluster(3, settings={"storage": {"memory_bytes": "8MiB",
-                                                       "soft_free_bytes": "1MiB"}}).start()
+    cluster = context.cluster(3, settings={"storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}}).start()
     third = cluster.node(3)
     load = context.load(cluster, {"W1": 3, "W2": 2}, rate=300)
     time.sleep(4)
@@ -162,5 +166,4 @@ def run(context):
         fate, said = one_round(context, cluster, copies, old)
         fates[fate], told = fates.get(fate, 0) + 1, told + said
         context.history.records = list(base)  # remove the records of this round
-    context.note(", ".join(f"{n} {fate}" for fate, n in sorted(fates.items())) +
-                 f"; {told} reads returned the error")
+    context.note(", ".join(f"{n} {fate}" for fate, n in sorted(fates.items())) + f"; {told} reads returned the error")

@@ -29,9 +29,14 @@ def fill(context, cluster, node):
 
     def press(logs):
         while len(faults.files_of(node.data_dir, LOGS)) < logs:
-            status, _, _ = node.get("/v1/channels/2/bulk/messages", method="POST", body="A" * 600000,
-                                    headers={"Content-Type": "application/octet-stream"})
+            status, _, _ = node.get(
+                "/v1/channels/2/bulk/messages",
+                method="POST",
+                body="A" * 600000,
+                headers={"Content-Type": "application/octet-stream"},
+            )
             expect(status == 201, f"a large send returned {status}")
+
     send(CHANNEL, 40)
     press(2)
     send(MIDDLE, 9)
@@ -52,14 +57,16 @@ def read_channel(node, channel):
     if status != 200:
         return f"{status} {body[:200]}"
     reply = json.loads(body)
-    return {"seqs": [m["message_seq"] for m in reply["messages"]], "last_seq": reply["last_seq"],
-            "deleted": [[d["start_seq"], d["end_seq"]] for d in reply["deleted"]]}
+    return {
+        "seqs": [m["message_seq"] for m in reply["messages"]],
+        "last_seq": reply["last_seq"],
+        "deleted": [[d["start_seq"], d["end_seq"]] for d in reply["deleted"]],
+    }
 
 
 def damages(context, data_dir, copy, seconds):
     """Generates (title, function): first the fixed cases, then random ones without end."""
-    sizes = {path.replace(copy, data_dir): faults.content_bytes(path)
-             for path in faults.files_of(copy, LOGS)}
+    sizes = {path.replace(copy, data_dir): faults.content_bytes(path) for path in faults.files_of(copy, LOGS)}
     *older_logs, newest = sizes
     size = sizes[newest]
     expect(size > TAIL_BYTES, f"the newest log has {size} bytes")
@@ -93,19 +100,22 @@ def starts_whole_or_refuses(node, title, held):
         code, text = node.process.returncode, node.log_text(starts=1)
         expect(code > 0, f"{title}: killed by signal {-code}\n{node.log_tail(15)}")
         line = next((l for l in text.splitlines() if " error " in l), "")
-        expect("detail=" in line and len(line.split("detail=")[1]) > 30,
-               f"{title}: refused without advice: {line or text}")
+        expect(
+            "detail=" in line and len(line.split("detail=")[1]) > 30, f"{title}: refused without advice: {line or text}"
+        )
         return "refused"
     for channel, acknowledged in held.items():
         found = read_channel(node, channel)
-        expect(found == acknowledged, f"{title}: started with {found} in {channel}, acknowledged were "
-               f"{acknowledged}")
+        expect(
+            found == acknowledged, f"{title}: started with {found} in {channel}, acknowledged were " f"{acknowledged}"
+        )
     return "whole"
 
 
 def run(context):
-    cluster, node = context.single(slot_count=2, settings={
-        "storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}})
+    cluster, node = context.single(
+        slot_count=2, settings={"storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}}
+    )
     held = fill(context, cluster, node)
     expect([len(held[channel]["seqs"]) for channel in (CHANNEL, MIDDLE)] == [41, 7], f"wrong setup: {held}")
     copy = node.data_dir + "-copy"

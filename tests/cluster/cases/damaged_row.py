@@ -59,7 +59,9 @@ class Rotted:
         return self.copies() > copies and is_normal and self.local(channel)[0] == 200
 
     def healed(self, channel, copies, gone):
-        spent = seconds_until(lambda: self.is_repaired(channel, copies), 60, f"slot 0 is repaired ({channel})", pause=0.05)
+        spent = seconds_until(
+            lambda: self.is_repaired(channel, copies), 60, f"slot 0 is repaired ({channel})", pause=0.05
+        )
         self.cluster.settle()
         record = self.client.read(self.node, channel, 1, None, 200, consistency="local")
         expect(record["status"] == 200, f"a local read after the repair: {record}")
@@ -104,15 +106,20 @@ def alone(context):
         expect(rotted.client.append(rotted.node, channel)["status"] == 201, "the channel accepts no sends")
         status, _, body = rotted.local(channel)
         damaged = json.loads(body).get("damaged")
-        expect(status == 200 and damaged == [{"start_seq": START - 1, "end_seq": START - 1}],
-               f"a read of the channel returned {status} {body[:200]}")
+        expect(
+            status == 200 and damaged == [{"start_seq": START - 1, "end_seq": START - 1}],
+            f"a read of the channel returned {status} {body[:200]}",
+        )
         expect("corrupt" in [alarm["kind"] for alarm in rotted.node.alarms()], "no alarm")
         expect(rotted.local(channel, 1)[0] == 200, "an undamaged message cannot be read")
         if attempt == 0:
             expect(rotted.node.stop() == 0, "the node did not exit cleanly")
             rotted.node.start()
-            wait_until(lambda: rotted.client.append(rotted.node, rotted.other)["status"] == 201, PATIENCE,
-                       "the other slot accepts sends after a restart")
+            wait_until(
+                lambda: rotted.client.append(rotted.node, rotted.other)["status"] == 201,
+                PATIENCE,
+                "the other slot accepts sends after a restart",
+            )
     form["start_seq"] -= 1
     status = rotted.client.delete(rotted.node, channel, form, "alone/damaged")["status"]
     expect(status == 200, f"a delete of the damaged message returned {status}")
@@ -122,8 +129,11 @@ def alone(context):
 
 def run(context):
     rotted = Rotted(context, 3)
-    spent = {"read": by_reader(rotted), "delete": by_delete(rotted, False),
-             "delete of its leader": by_delete(rotted, True)}
+    spent = {
+        "read": by_reader(rotted),
+        "delete": by_delete(rotted, False),
+        "delete of its leader": by_delete(rotted, True),
+    }
     context.note(", ".join(f"by a {what} repaired within {seconds:.1f} s" for what, seconds in spent.items()))
     context.finish(rotted.cluster)
     alone(context)

@@ -63,6 +63,7 @@ class Spoilt:
 
     def compact(self):
         """Compacts all messages. Returns the state of the job, or None if the node restarted meanwhile."""
+
         def ended():
             reply = ask(self.node, "GET", "/v1/jobs/" + job["id"])[1]
             return reply.get("state") not in ("queued", "running") and reply
@@ -77,7 +78,9 @@ class Spoilt:
 def asks_for_replacement(node):
     """Returns the id of the alarm, or None."""
     alarms = node.alarms()
-    return next((one["id"] for one in alarms if one["kind"] == "corrupt" and "replace this node" in one["detail"]), None)
+    return next(
+        (one["id"] for one in alarms if one["kind"] == "corrupt" and "replace this node" in one["detail"]), None
+    )
 
 
 def met_by(context, how):
@@ -92,14 +95,24 @@ def met_by(context, how):
     else:
         spoilt.compact()
     wait_until(lambda: asks_for_replacement(node), 60, f"the alarm after a {how}", ignore=NO_REPLY)
-    wait_until(lambda: ask(node, "POST", f"/v1/alarms/{asks_for_replacement(node)}:clear", {})[0] == 409, PATIENCE,
-               "the alarm cannot be cleared", ignore=NO_REPLY)  # a compaction that was running can restart the process
-    wait_until(lambda: all(slot["leader"] not in (None, 0, node.id) for slot in ask(healthy, "GET", "/v1/slots")[1]["slots"]),
-               60, "other nodes lead")
+    wait_until(
+        lambda: ask(node, "POST", f"/v1/alarms/{asks_for_replacement(node)}:clear", {})[0] == 409,
+        PATIENCE,
+        "the alarm cannot be cleared",
+        ignore=NO_REPLY,
+    )  # a compaction that was running can restart the process
+    wait_until(
+        lambda: all(slot["leader"] not in (None, 0, node.id) for slot in ask(healthy, "GET", "/v1/slots")[1]["slots"]),
+        60,
+        "other nodes lead",
+    )
     for seq in range(COUNT // 2 - 4, COUNT // 2 + 4, 2):  # in the block
         wait_until(lambda: spoilt.client.append(node, first)["status"] == 201, PATIENCE, "a send")
-        wait_until(lambda at=seq: spoilt.client.delete(node, first, {"seqs": [at, at + 1]}, "test")["status"] == 200, PATIENCE,
-                   "a delete")
+        wait_until(
+            lambda at=seq: spoilt.client.delete(node, first, {"seqs": [at, at + 1]}, "test")["status"] == 200,
+            PATIENCE,
+            "a delete",
+        )
         wait_until(lambda: spoilt.read(first, "linearizable")["status"] == 200, PATIENCE, "a read")
     expect(spoilt.compact() != "done", "the damaged table was compacted")
     expect(node.process.pid == process and node.is_running(), "the node stopped")
@@ -111,9 +124,16 @@ def met_by(context, how):
     shutil.rmtree(node.data_dir)
     node.start()
     node.wait_ready(60)
-    wait_until(lambda: spoilt.is_whole(spoilt.channels[1]) and spoilt.compact() == "done", 60, "the new node is sound", pause=0.5)
+    wait_until(
+        lambda: spoilt.is_whole(spoilt.channels[1]) and spoilt.compact() == "done",
+        60,
+        "the new node is sound",
+        pause=0.5,
+    )
     expect(not asks_for_replacement(node), "the new node has the alarm")
-    gone = ask(healthy, "DELETE", channel_path(first) + "/messages?start_seq=1&end_seq=1&erase=1", expect_status=200)[1]["delete_id"]
+    gone = ask(healthy, "DELETE", channel_path(first) + "/messages?start_seq=1&end_seq=1&erase=1", expect_status=200)[
+        1
+    ]["delete_id"]
     wait_until(lambda: ask(healthy, "GET", f"/v1/deletes/{gone}")[1].get("purged_everywhere"), 60, "a purge", pause=0.2)
     for each in spoilt.cluster.nodes:
         each.stop()
@@ -130,8 +150,13 @@ def lists_damaged(node, channel):
     expect(damaged and sorted(seqs + damaged) == list(range(1, COUNT + 1)), f"messages {seqs}, damaged {damaged}")
     status, _, body = node.get(channel_path(channel) + "/messages:export")
     lines = [json.loads(line) for line in body.splitlines()]
-    expect(status == 200 and lines[-1]["done"] and lines[-1]["messages"] == len(seqs)
-           and lines[-1]["damaged"] == len(damaged), f"an export gives {status}, and ends with {lines[-1]}")
+    expect(
+        status == 200
+        and lines[-1]["done"]
+        and lines[-1]["messages"] == len(seqs)
+        and lines[-1]["damaged"] == len(damaged),
+        f"an export gives {status}, and ends with {lines[-1]}",
+    )
     return damaged
 
 
@@ -144,8 +169,7 @@ def alone(context):
     for _ in range(2):
         spoilt.compact()
         spoilt.node.wait_ready()
-        wait_until(lambda: spoilt.client.append(spoilt.node, second)["status"] == 201, PATIENCE,
-                   "sends are accepted")
+        wait_until(lambda: spoilt.client.append(spoilt.node, second)["status"] == 201, PATIENCE, "sends are accepted")
         expect(spoilt.read(second)["status"] == 200, "another slot is not served")
         status, _, body = spoilt.node.get(channel_path(first) + "/messages/1")
         expect(status == 200, f"an undamaged message returned {status} {body[:200]}")
@@ -164,21 +188,27 @@ def grows(context, spoilt):
     ask(node, "POST", "/v1/admin/log:compact", {})
     expect(node.stop() == 0, "the node did not exit cleanly")
     for each in (other, node):
-        each.settings["cluster"].update(listen=f"127.0.0.1:{ports[each.id]}",
-                                        members=[f"{i}@127.0.0.1:{port}" for i, port in ports.items()])
+        each.settings["cluster"].update(
+            listen=f"127.0.0.1:{ports[each.id]}", members=[f"{i}@127.0.0.1:{port}" for i, port in ports.items()]
+        )
         each.write_config()
         each.start()
     node.wait_ready()
     wait_until(lambda: b"cannot be copied" in node.get("/readyz")[2], 60, "/readyz names the slot", pause=0.5)
     damaged = lists_damaged(node, first)
-    status, _, body = node.get(channel_path(first) + "/deletes", method="POST", body=json.dumps({"seqs": damaged}),
-                               headers={"Content-Type": "application/json"})
+    status, _, body = node.get(
+        channel_path(first) + "/deletes",
+        method="POST",
+        body=json.dumps({"seqs": damaged}),
+        headers={"Content-Type": "application/json"},
+    )
     expect(status == 200, f"damaged messages cannot be deleted: {status} {body}")
     wait_done([node])
 
     def is_copied():
         status, _, body = other.get(channel_path(first) + "/messages?start_seq=1&limit=500&consistency=local")
         return status == 200 and len(json.loads(body)["messages"]) == COUNT - len(damaged)
+
     wait_until(is_copied, 60, "the second node has all other messages", pause=0.5)
 
 

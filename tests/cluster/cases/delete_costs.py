@@ -39,14 +39,16 @@ def pages(context, client, node, first, last, count=READS):
         read = client.read(node, CHANNEL, context.random.randint(first, last), None, 100)
         times.append((time.monotonic() - begun) * 1000)
         expect(read["status"] == 200 and len(read["messages"]) == 100, f"a page returned {read}")
-    return (percentile(times, .5), percentile(times, .99),
-            (cpu_seconds(node) - before) * 1000 / count)
+    return (percentile(times, 0.5), percentile(times, 0.99), (cpu_seconds(node) - before) * 1000 / count)
 
 
 def batches(client, node, channel, count, size=1000):
     for _ in range(count // size):
-        wait_until(lambda: client.batch(node, channel, size, True)["status"] in (200, 201), 20,
-                   f"a batch for {channel} is stored")
+        wait_until(
+            lambda: client.batch(node, channel, size, True)["status"] in (200, 201),
+            20,
+            f"a batch for {channel} is stored",
+        )
 
 
 def reads_beside_deletes(context):
@@ -61,11 +63,16 @@ def reads_beside_deletes(context):
         gone = client.delete(node, CHANNEL, {"seqs": [2 * i + 1]}, f"figures/{i}")
         expect(gone["status"] == 200, f"delete {i} returned {gone['status']}")
     after = [pages(context, client, node, *where) for where in (among, beside)]
-    for title, old, new in zip(("in the same channel", "where every second message is deleted and "
-                                "listed as such"), before[::-1], after[::-1]):
-        context.note(f"reads {title}: p50 {old[0]:.2f} -> {new[0]:.2f} ms ({new[0] / old[0]:.2f}x), "
-                     f"p99 {old[1]:.2f} -> {new[1]:.2f} ms, processor {old[2]:.3f} -> {new[2]:.3f} "
-                     f"ms ({new[2] / max(old[2], 1e-9):.2f}x)")
+    for title, old, new in zip(
+        ("in the same channel", "where every second message is deleted and " "listed as such"),
+        before[::-1],
+        after[::-1],
+    ):
+        context.note(
+            f"reads {title}: p50 {old[0]:.2f} -> {new[0]:.2f} ms ({new[0] / old[0]:.2f}x), "
+            f"p99 {old[1]:.2f} -> {new[1]:.2f} ms, processor {old[2]:.3f} -> {new[2]:.3f} "
+            f"ms ({new[2] / max(old[2], 1e-9):.2f}x)"
+        )
     node.stop()
 
 
@@ -84,16 +91,21 @@ def big_deletes(context):
         times.append((time.monotonic() - begun) * 1000)
         expect(gone["status"] == 200 and gone["deleted_count"] == BIG, f"a delete returned {gone}")
     spent = (sum(cpu_seconds(n) for n in cluster.nodes) - before) * 1000 / len(channels)
-    context.note(f"deletes of {BIG}: p50 {percentile(times, .5):.1f} ms, worst {max(times):.1f} ms, "
-                 f"processor of all three {spent:.1f} ms a delete with its two look-ups")
+    context.note(
+        f"deletes of {BIG}: p50 {percentile(times, .5):.1f} ms, worst {max(times):.1f} ms, "
+        f"processor of all three {spent:.1f} ms a delete with its two look-ups"
+    )
     for node in cluster.nodes:
         node.stop()
 
 
 def calls_since(context, begun):
-    times = [r["end"] - r["start"] for r in context.history.records[begun:]
-             if r["status"] in (200, 201) and r["client"].startswith("load")]
-    return percentile(times, .5) * 1000, percentile(times, .99) * 1000
+    times = [
+        r["end"] - r["start"]
+        for r in context.history.records[begun:]
+        if r["status"] in (200, 201) and r["client"].startswith("load")
+    ]
+    return percentile(times, 0.5) * 1000, percentile(times, 0.99) * 1000
 
 
 def beside_a_transfer(context):
@@ -115,9 +127,11 @@ def beside_a_transfer(context):
     beside = calls_since(context, begun)
     load.stop()
     received = cluster.metric(third, "catchup_received_bytes_total")
-    context.note(f"during a full copy of {received / 1e6:.1f} MB so far at 256 KiB/s: calls p50 "
-                 f"{without[0]:.1f} -> {beside[0]:.1f} ms, p99 {without[1]:.1f} -> {beside[1]:.1f} ms "
-                 f"({beside[1] / without[1]:.2f}x)")
+    context.note(
+        f"during a full copy of {received / 1e6:.1f} MB so far at 256 KiB/s: calls p50 "
+        f"{without[0]:.1f} -> {beside[0]:.1f} ms, p99 {without[1]:.1f} -> {beside[1]:.1f} ms "
+        f"({beside[1] / without[1]:.2f}x)"
+    )
     behind.wait_whole(120)
     context.finish(cluster)
 

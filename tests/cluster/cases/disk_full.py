@@ -13,22 +13,23 @@ TITLE = "a single node with a full disk"
 CI_SECONDS = 0
 SECONDS = 60
 MIB = 1 << 20
-STORAGE = {"memory_bytes": "8MiB", "soft_free_bytes": "24MiB", "hard_free_bytes": "8MiB",
-           "ballast_bytes": "24MiB"}
+STORAGE = {"memory_bytes": "8MiB", "soft_free_bytes": "24MiB", "hard_free_bytes": "8MiB", "ballast_bytes": "24MiB"}
 
 
 def below_the_soft_mark(context, cluster, client, node, disk, channels):
     disk.fill(16 * MIB)
-    spent = seconds_until(lambda: client.append(node, (2, "full"))["status"] == 507, 10,
-                          "sends get 507 when free space is below the soft limit")
+    spent = seconds_until(
+        lambda: client.append(node, (2, "full"))["status"] == 507,
+        10,
+        "sends get 507 when free space is below the soft limit",
+    )
     before = client.read(node, (2, channels[0][1]), limit=20)
     expect(before["status"] == 200, f"reads give {before['status']} on a full disk")
     gone = client.delete(node, channels[0], {"keep": 1}, "while full")
     expect(gone["status"] == 200, f"deletes give {gone['status']} {gone['code']} on a full disk")
     time.sleep(min(5, context.seconds / 4))
     disk.empty()
-    wait_until(lambda: client.append(node, (2, "full"))["status"] == 201, 15,
-               "sends work after space was freed")
+    wait_until(lambda: client.append(node, (2, "full"))["status"] == 201, 15, "sends work after space was freed")
     context.note(f"507 after {spent:.1f} s")
 
 
@@ -38,8 +39,11 @@ def without_a_byte(context, client, node, disk, channels):
     ballast = os.path.join(node.data_dir, "ballast")
     expect(os.path.getsize(ballast) == 24 * MIB, "the ballast file does not have 24 MiB")
     disk.fill(0)
-    wait_until(lambda: not os.path.exists(ballast) or not node.is_running(), 10,
-               "the ballast is removed, or a write has failed")
+    wait_until(
+        lambda: not os.path.exists(ballast) or not node.is_running(),
+        10,
+        "the ballast is removed, or a write has failed",
+    )
     time.sleep(min(5, context.seconds / 4))
     if not node.is_running():
         expect(node.wait_end(5) > 0, f"killed by a signal: {node.process.returncode}")
@@ -55,11 +59,11 @@ def without_a_byte(context, client, node, disk, channels):
 
 def comes_back(client, node, disk):
     disk.empty()
-    wait_until(lambda: client.append(node, (2, "full"))["status"] == 201, 15,
-               "sends work after space was freed")
+    wait_until(lambda: client.append(node, (2, "full"))["status"] == 201, 15, "sends work after space was freed")
     ballast = os.path.join(node.data_dir, "ballast")
-    wait_until(lambda: os.path.exists(ballast) and os.path.getsize(ballast) == 24 * MIB, 10,
-               "the ballast is created again")
+    wait_until(
+        lambda: os.path.exists(ballast) and os.path.getsize(ballast) == 24 * MIB, 10, "the ballast is created again"
+    )
     expect(node.alarms() == [], "the alarm was not cleared")
 
 

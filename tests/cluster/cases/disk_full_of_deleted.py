@@ -19,8 +19,9 @@ STORAGE = {"memory_bytes": "8MiB", "soft_free_bytes": "256MiB", "hard_free_bytes
 def send(node, channel):
     payload = base64.b64encode(os.urandom(192 * 1024)).decode()  # random, so that it is not compressed
     body = json.dumps({"payload": payload, "payload_encoding": "base64"})
-    status, _, _ = node.get(f"/v1/channels/2/big{channel}/messages", method="POST", body=body,
-                            headers={"Content-Type": "application/json"})
+    status, _, _ = node.get(
+        f"/v1/channels/2/big{channel}/messages", method="POST", body=body, headers={"Content-Type": "application/json"}
+    )
     return status
 
 
@@ -39,5 +40,7 @@ def run(context):
         expect(status == 200, f"a delete gives {status}: {body}")
     began = time.monotonic()
     wait_until(lambda: send(node, 0) == 201, 60, "sends work again after all messages were deleted")
-    context.note(f"full after {sent} messages with {free_bytes >> 20} MiB free; sends work {time.monotonic() - began:.1f} s "
-                 f"after the deletes, with {disk.free_bytes() >> 20} MiB free")
+    context.note(
+        f"full after {sent} messages with {free_bytes >> 20} MiB free; sends work {time.monotonic() - began:.1f} s "
+        f"after the deletes, with {disk.free_bytes() >> 20} MiB free"
+    )

@@ -13,8 +13,9 @@ CI_SECONDS = 0
 SECONDS = 40
 MIB = 1 << 20
 CHANNEL = (2, "full-three")
-SETTINGS = {"storage": {"memory_bytes": "8MiB", "soft_free_bytes": "24MiB",
-                        "hard_free_bytes": "4MiB", "ballast_bytes": "16MiB"}}
+SETTINGS = {
+    "storage": {"memory_bytes": "8MiB", "soft_free_bytes": "24MiB", "hard_free_bytes": "4MiB", "ballast_bytes": "16MiB"}
+}
 
 
 def one_round(context, cluster, client, disks, which):
@@ -27,28 +28,42 @@ def one_round(context, cluster, client, disks, which):
         for node in low:  # again and again, because a purge frees space
             disks[node.id].fill(16 * MIB)
         return all(n.log_text().count("nearly full") > before[n] for n in low)
+
     wait_until(is_noticed, 15, "the nodes notice it")
     if which == "all":
         wait_until(lambda: client.append(low[0], CHANNEL)["status"] == 507, 15, "507 everywhere")
     else:
         for node in cluster.nodes:
-            wait_until(lambda n=node: client.append(n, CHANNEL)["status"] == 201, 30,
-                       f"node {node.id} accepts sends, because others have space ({which})")
+            wait_until(
+                lambda n=node: client.append(n, CHANNEL)["status"] == 201,
+                30,
+                f"node {node.id} accepts sends, because others have space ({which})",
+            )
     for node in cluster.nodes:
         read = client.read(node, CHANNEL, limit=50)
         expect(read["status"] == 200, f"reads give {read['status']} at node {node.id} ({which})")
     last = read["last_seq"]
-    wait_until(lambda: client.delete(low[0], CHANNEL, {"seqs": [max(1, last)]},
-                                     f"full/{which}/{len(context.history.records)}")["status"] == 200,
-               15, f"deletes work on a full disk ({which})")
+    wait_until(
+        lambda: client.delete(
+            low[0], CHANNEL, {"seqs": [max(1, last)]}, f"full/{which}/{len(context.history.records)}"
+        )["status"]
+        == 200,
+        15,
+        f"deletes work on a full disk ({which})",
+    )
     for node in low:
         disks[node.id].empty()
-    wait_until(lambda: all(n.log_text().count("has free space again") ==
-                           n.log_text().count("nearly full") for n in low), 15,
-               "the nodes notice the free space")
+    wait_until(
+        lambda: all(n.log_text().count("has free space again") == n.log_text().count("nearly full") for n in low),
+        15,
+        "the nodes notice the free space",
+    )
     for node in cluster.nodes:
-        wait_until(lambda n=node: client.append(n, CHANNEL)["status"] == 201, 15,
-                   f"node {node.id} accepts sends after space was freed ({which})")
+        wait_until(
+            lambda n=node: client.append(n, CHANNEL)["status"] == 201,
+            15,
+            f"node {node.id} accepts sends after space was freed ({which})",
+        )
 
 
 def run(context):

@@ -18,8 +18,9 @@ import resource
 import shutil
 import time
 
-from tests.lib import NO_REPLY, Failure, Skip, crowd, members
+from tests.lib import NO_REPLY, Failure, Skip, crowd
 from tests.lib import faults as disk_faults
+from tests.lib import members
 from tests.lib.author import CHAT, CLERK, KINDS, Author
 from tests.lib.behind import SNAP
 from tests.lib.client import channel_path
@@ -39,12 +40,31 @@ BALANCES = True
 ALARMS = ("node_replaced",)
 JUDGED_FROM_S = 900  # shorter runs only report what grew or never happened: caches still fill up
 SLOTS, REPLICAS = 8, 3
-SETTINGS = {"cluster": {"raft_log_retention": dict(SNAP["raft_log_retention"], max_bytes="4MiB")},
-            "delete_log": {"max_records": 2000}, "dedup": {"window_hours": 1}, "erasure": {"deadline": "60s"},
-            "storage": {"memory_bytes": "16MiB"}}
+SETTINGS = {
+    "cluster": {"raft_log_retention": dict(SNAP["raft_log_retention"], max_bytes="4MiB")},
+    "delete_log": {"max_records": 2000},
+    "dedup": {"window_hours": 1},
+    "erasure": {"deadline": "60s"},
+    "storage": {"memory_bytes": "16MiB"},
+}
 READERS = ("tail event", "feed", "confirm", "certificates of deletes", "certificates of jobs")
-FAULTS = ["kill", "restore", "lost volume", "members", "term", "pause", "cut", "lag", "left behind", "full sync", "check",
-          "transfer", "drain", "compact", "collect"]
+FAULTS = [
+    "kill",
+    "restore",
+    "lost volume",
+    "members",
+    "term",
+    "pause",
+    "cut",
+    "lag",
+    "left behind",
+    "full sync",
+    "check",
+    "transfer",
+    "drain",
+    "compact",
+    "collect",
+]
 DISK_FAULTS = ["failed sync", "failed read", "slow disk"]
 
 
@@ -55,7 +75,11 @@ class Faults:
     def __init__(self, world, spare, watch):
         self.world, self.cluster, self.random = world, world.cluster, world.context.random
         self.spare, self.watch, self.steady = spare, watch, world.cluster.nodes[0]
-        self.kinds, self.counts, self.losses = FAULTS + DISK_FAULTS, collections.Counter(), collections.defaultdict(list)
+        self.kinds, self.counts, self.losses = (
+            FAULTS + DISK_FAULTS,
+            collections.Counter(),
+            collections.defaultdict(list),
+        )
         self.may_end = None  # the node that need not run
         try:
             disk_faults.Strace(self.steady, "fsync:delay_enter=1").close()
@@ -82,8 +106,11 @@ class Faults:
     def refuse_damage(self):
         """A replica that differs is repaired, so the end of the run would not show it."""
         for node in self.cluster.nodes:
-            alarms = [one for one in node.alarms()
-                      if one["kind"] not in ("slow_disk", "clock_wrong", "clock_unconfirmed", *ALARMS)]
+            alarms = [
+                one
+                for one in node.alarms()
+                if one["kind"] not in ("slow_disk", "clock_wrong", "clock_unconfirmed", *ALARMS)
+            ]
             expect(not alarms, f"node {node.id} has the alarms {alarms}")
 
     def until(self, condition, text, pause=0.5):
@@ -98,6 +125,7 @@ class Faults:
             except (Failure, *NO_REPLY) as problem:
                 last = problem
                 return None
+
         try:
             return wait_until(holds, LIMIT_S, text, pause)
         except Failure as fault:
@@ -174,8 +202,9 @@ class Faults:
         self.break_disk(node, f"pread64:error=EIO:when={self.random.randint(1, 30)}+")
 
     def do_slow_disk(self, _):
-        strace = disk_faults.Strace(self.random.choice(self.cluster.nodes),
-                                    f"fdatasync,fsync:delay_enter={self.random.randint(50, 3000)}000")
+        strace = disk_faults.Strace(
+            self.random.choice(self.cluster.nodes), f"fdatasync,fsync:delay_enter={self.random.randint(50, 3000)}000"
+        )
         try:
             self.pause(2, 8)
         finally:
@@ -184,12 +213,19 @@ class Faults:
     # ---- members ---------------------------------------------------------------------------------
     def wait_members(self, new=None):
         """Waits until the members are the nodes of the test, and saves their keys. new: a node with a new data directory."""
+
         def are_members():
             listed = self.steady.ask("GET", "/v1/cluster", expect=200).json["nodes"]
             ids = {int(one["name"]): one["id"] for one in listed}
-            expect(len(listed) == len(ids) and set(ids) == {node.id for node in self.cluster.nodes} and
-                   (new is None or ids[new.id] != new.member) and members.is_done(self.steady), f"the members: {listed}")
+            expect(
+                len(listed) == len(ids)
+                and set(ids) == {node.id for node in self.cluster.nodes}
+                and (new is None or ids[new.id] != new.member)
+                and members.is_done(self.steady),
+                f"the members: {listed}",
+            )
             return ids
+
         ids = self.until(are_members, "the change of members has ended")
         for node in self.cluster.nodes:
             node.member = ids[node.id]
@@ -199,8 +235,10 @@ class Faults:
 
     def do_lost_volume(self, _):
         """A node replaces itself only five times in an hour."""
+
         def recent(node):
             return sum(at > time.monotonic() - 3700 for at in self.losses[node.id])
+
         node = min(self.cluster.others(self.steady), key=lambda node: (recent(node), self.random.random()))
         self.kill(node)
         if is_lost := recent(node) < 4:
@@ -219,8 +257,10 @@ class Faults:
         members.insist(self.world.context, self.cluster, "DELETE", f"/v1/admin/nodes/{node.member}", timeout=LIMIT_S)
         if not is_early:
             self.do_kill(self.random.choice((joiner, node)))
-        self.until(lambda: node.member not in [one["id"] for one in self.steady.ask("GET", "/v1/cluster").json["nodes"]],
-                   f"node {node.id} has left")
+        self.until(
+            lambda: node.member not in [one["id"] for one in self.steady.ask("GET", "/v1/cluster").json["nodes"]],
+            f"node {node.id} has left",
+        )
         self.cluster.nodes.remove(node)
         self.spare = node
         self.wait_members()
@@ -229,7 +269,9 @@ class Faults:
 
     def do_drain(self, node):
         for verb in "drain", "undrain":
-            members.insist(self.world.context, self.cluster, "POST", f"/v1/admin/nodes/{node.member}:{verb}", {}, LIMIT_S)
+            members.insist(
+                self.world.context, self.cluster, "POST", f"/v1/admin/nodes/{node.member}:{verb}", {}, LIMIT_S
+            )
             self.pause(2, 3)
             self.until(lambda: members.is_done(self.steady), f"the replicas have moved after {verb}")
 
@@ -273,6 +315,7 @@ class Faults:
             reply = self.steady.ask("POST", f"/v1/admin/slots/{slot}:{verb}", {member: self.random.choice(followers)})
             expect(reply.status in (200, 202), reply)
             return True
+
         self.until(is_accepted, f"{verb} is accepted")
 
     def do_transfer(self, _):
@@ -296,11 +339,16 @@ class Run:
         self.watch = Watch([*cluster.nodes, spare], context.seconds)
         cluster.start()
         self.world = world = World(context, cluster, self.watch)
-        self.authors = [Author(world, f"chat{i}", CHAT, 0.08) for i in range(3)] + \
-            [Author(world, f"clerk{i}", CLERK, 2) for i in range(2)]
+        self.authors = [Author(world, f"chat{i}", CHAT, 0.08) for i in range(3)] + [
+            Author(world, f"clerk{i}", CLERK, 2) for i in range(2)
+        ]
         self.auditors = [Auditor(world, kind) for kind in ("deletes", "jobs")]
         world.shared = [crowd.Shared(f"shared{i}") for i in range(2)]
-        self.drivers = [*self.authors, *self.auditors, *(crowd.Writer(world, f"writer{i}", world.shared) for i in range(4))]
+        self.drivers = [
+            *self.authors,
+            *self.auditors,
+            *(crowd.Writer(world, f"writer{i}", world.shared) for i in range(4)),
+        ]
         self.threads = [*self.drivers, world.feed, *(one.tail for one in self.authors if one.tail)]
         self.faults = Faults(world, spare, self.look)
         self.sampled = self.printed = self.begun = time.monotonic()
@@ -312,17 +360,23 @@ class Run:
                 thread.problem.add_note(f"found by {thread.name} after {time.monotonic() - self.begun:.0f} s")
                 raise thread.problem
         for node in self.cluster.nodes:
-            expect(node.is_running() or node is self.faults.may_end, f"node {node.id} exited with {node.process.returncode}")
+            expect(
+                node.is_running() or node is self.faults.may_end,
+                f"node {node.id} exited with {node.process.returncode}",
+            )
         if time.monotonic() > self.sampled + 2 and time.monotonic() < self.begun + self.context.seconds:
             self.sampled = time.monotonic()
             self.watch.sample()
         if time.monotonic() > self.printed + 60:
             self.printed += 60
             counts, own = self.world.counts, resource.getrusage(resource.RUSAGE_SELF)
-            print(f"     drift: {self.printed - self.begun:.0f} s, {sum(self.watch.outcomes.values())} requests, "
-                  f"{sum(counts[name] for name in CLERK)} jobs and rules, {sum(counts[name] for name in READERS[3:])} "
-                  f"certificates, {sum(self.faults.counts.values())} faults; the test has used "
-                  f"{own.ru_utime + own.ru_stime:.0f} s and {own.ru_maxrss >> 10} MiB", flush=True)
+            print(
+                f"     drift: {self.printed - self.begun:.0f} s, {sum(self.watch.outcomes.values())} requests, "
+                f"{sum(counts[name] for name in CLERK)} jobs and rules, {sum(counts[name] for name in READERS[3:])} "
+                f"certificates, {sum(self.faults.counts.values())} faults; the test has used "
+                f"{own.ru_utime + own.ru_stime:.0f} s and {own.ru_maxrss >> 10} MiB",
+                flush=True,
+            )
 
     def live(self):
         self.faults.wait_members()
@@ -348,7 +402,9 @@ class Run:
         holders = [self.cluster.holders(slot) for slot in range(SLOTS)]
         for ledger in (ledger for author in self.authors for ledger in author.ledgers):
             for node in holders[slot_of(ledger.channel[1], SLOTS)]:
-                page = node.insist("GET", channel_path(ledger.channel) + "/messages?limit=1000&consistency=local", expect=200)
+                page = node.insist(
+                    "GET", channel_path(ledger.channel) + "/messages?limit=1000&consistency=local", expect=200
+                )
                 ledger.check(page.json["messages"], f"the replica of node {node.id}")
         self.context.refuse_alarms(self.cluster)
         for node in self.cluster.nodes:
@@ -359,14 +415,19 @@ class Run:
             for slot, summary in held.slots.items():
                 expect(summary["fits"], f"node {node.id}: slot {slot} does not match its digest")
                 rows[slot, summary["applied_index"]].add(hashlib.sha256(repr(held.rows.get(slot)).encode()).digest())
-        expect(all(len(sums) == 1 for sums in rows.values()),
-               f"replicas have other rows at the same (slot, index): {[key for key in rows if len(rows[key]) > 1]}")
+        expect(
+            all(len(sums) == 1 for sums in rows.values()),
+            f"replicas have other rows at the same (slot, index): {[key for key in rows if len(rows[key]) > 1]}",
+        )
 
     def finish(self):
         """No request asks for the last purge: erasure.deadline must bring it."""
         live = self.end_load()
-        self.faults.until(lambda: check_marks([marks_in(node.data_dir) for node in self.cluster.nodes], live)
-                          is None, "the nodes have purged their files", 8)
+        self.faults.until(
+            lambda: check_marks([marks_in(node.data_dir) for node in self.cluster.nodes], live) is None,
+            "the nodes have purged their files",
+            8,
+        )
         self.check_replicas()
         check_marks([marks_in(node.data_dir) for node in self.cluster.nodes], live, REPLICAS)
         for node in self.watch.nodes:
@@ -391,11 +452,17 @@ def run(context):
             thread.stopping.set()
         for record in list(world.recent):
             context.history.add(record)
-        print(f"drift report:\n    steps: {listed(world.counts)}\n    faults: {listed(faults.counts)}\n"
-              f"{mixed.watch.report()}", flush=True)
-    never = [name for name in (*KINDS, *crowd.KINDS, *READERS) if not world.counts[name]] + \
-        [name for name in faults.kinds if not faults.counts[name]]
+        print(
+            f"drift report:\n    steps: {listed(world.counts)}\n    faults: {listed(faults.counts)}\n"
+            f"{mixed.watch.report()}",
+            flush=True,
+        )
+    never = [name for name in (*KINDS, *crowd.KINDS, *READERS) if not world.counts[name]] + [
+        name for name in faults.kinds if not faults.counts[name]
+    ]
     found = mixed.watch.drifted() + ["never happened: " + ", ".join(never)] * bool(never)
     expect(not found or context.seconds < JUDGED_FROM_S, "; ".join(found))
-    context.note(f"{sum(mixed.watch.outcomes.values())} requests, {sum(faults.counts.values())} faults; the files have the "
-                 f"{len(live)} live payloads and no other; " + ("; ".join(found) or "nothing grows"))
+    context.note(
+        f"{sum(mixed.watch.outcomes.values())} requests, {sum(faults.counts.values())} faults; the files have the "
+        f"{len(live)} live payloads and no other; " + ("; ".join(found) or "nothing grows")
+    )

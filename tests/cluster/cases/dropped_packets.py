@@ -6,6 +6,7 @@ import time
 
 from tests.lib.context import PATIENCE, expect, wait_until
 from tests.lib.netns import DROP, RESET, Network
+
 from .partitions import terms, writes_within
 
 TITLE = "leaders isolated by dropped or rejected packets, also in one direction only"
@@ -61,16 +62,21 @@ def one_cut(context, cluster, client, net, way):
     title = f"node {leader.id} {way.__name__}"
     way(net, leader.id, [node.id for node in rest])
     spent = writes_within(cluster, client, rest, title, PATIENCE)
-    wait_until(lambda: all(state["leader"] != leader.id for state in own_views(cluster, leader)),
-               PATIENCE, f"{title}: it has stepped down in all slots")
+    wait_until(
+        lambda: all(state["leader"] != leader.id for state in own_views(cluster, leader)),
+        PATIENCE,
+        f"{title}: it has stepped down in all slots",
+    )
     calm = [state["term"] for state in own_views(cluster, leader)]
     time.sleep(HOLD_S)
     later = [state["term"] for state in own_views(cluster, leader)]
     # A node whose messages are lost still learns of the others' elections.
     theirs = [max(views) for views in zip(*([state["term"] for state in own_views(cluster, node)] for node in rest))]
     known = [max(pair) for pair in zip(calm, theirs)] if way is unheard else calm
-    expect(all(term <= most for term, most in zip(later, known)),
-           f"{title}: it starts elections that it cannot win: terms {calm} became {later}, others have {theirs}")
+    expect(
+        all(term <= most for term, most in zip(later, known)),
+        f"{title}: it starts elections that it cannot win: terms {calm} became {later}, others have {theirs}",
+    )
     net.heal()
     writes_within(cluster, client, cluster.nodes, f"{title}, healed", PATIENCE)
     after = terms(cluster)

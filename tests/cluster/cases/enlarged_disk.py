@@ -18,8 +18,9 @@ def send_until_full(node):
     payload = os.urandom(MIB)
     for number in range(1000):
         expect(node.is_running(), "the node has ended")
-        status, _, _ = node.get(f"/v1/channels/2/c{number % 8}/messages", 30, "POST", payload,
-                                {"Content-Type": "application/octet-stream"})
+        status, _, _ = node.get(
+            f"/v1/channels/2/c{number % 8}/messages", 30, "POST", payload, {"Content-Type": "application/octet-stream"}
+        )
         if status == 507:
             return
         time.sleep(0.02)  # the node looks at its disk once a second
@@ -28,11 +29,13 @@ def send_until_full(node):
 
 def wait_for_compactions(cluster, node):
     """They have a low priority, so on a busy machine they need long to fill the disk."""
+
     def have_ended():
         expect(node.is_running(), "the node has ended")
         running = cluster.metric(node, "rocksdb_running_compactions")
         expect(cluster.metric(node, "rocksdb_background_errors") == 0, "a compaction has failed")
         return running == 0
+
     wait_until(have_ended, 5 * PATIENCE, "the compactions end", pause=0.5, ignore=NO_REPLY)
 
 

@@ -16,8 +16,18 @@ ROOM = "/v1/channels/2/room/messages"
 
 
 def line(number, user, text):
-    return json.dumps({"channel_type": 2, "channel_id": "room", "from_uid": user, "payload": text,
-                       "timestamp": 1700000000000 + number}) + "\n"
+    return (
+        json.dumps(
+            {
+                "channel_type": 2,
+                "channel_id": "room",
+                "from_uid": user,
+                "payload": text,
+                "timestamp": 1700000000000 + number,
+            }
+        )
+        + "\n"
+    )
 
 
 def run(context):
@@ -25,14 +35,24 @@ def run(context):
     node = cluster.node(2)
 
     def lethectl(*words, data="", exit_code=0):
-        done = subprocess.run([LETHECTL, *words, "-s", cluster.servers()], input=data, cwd=os.path.dirname(node.data_dir),
-                              capture_output=True, text=True, timeout=PATIENCE, check=False)
+        done = subprocess.run(
+            [LETHECTL, *words, "-s", cluster.servers()],
+            input=data,
+            cwd=os.path.dirname(node.data_dir),
+            capture_output=True,
+            text=True,
+            timeout=PATIENCE,
+            check=False,
+        )
         expect(done.returncode == exit_code, f"lethectl {words[0]}: {done.stdout} {done.stderr}")
         return done.stdout
 
     def nodes_with(text):
-        return [one.id for one in cluster.nodes
-                if subprocess.run(["grep", "-rqaF", text, one.data_dir], check=False).returncode == 0]
+        return [
+            one.id
+            for one in cluster.nodes
+            if subprocess.run(["grep", "-rqaF", text, one.data_dir], check=False).returncode == 0
+        ]
 
     blocked, erased, news = (secrets.token_hex(24) for _ in range(3))
     lines = line(1, "ann", blocked) + line(2, "eve", erased) + line(3, "bob", "stays")

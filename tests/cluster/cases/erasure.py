@@ -20,28 +20,42 @@ SECONDS = 20
 PER_CHANNEL = 42
 MARK = os.urandom(16)
 LAST = PER_CHANNEL
-FORMS = [("DELETE", f"/messages?start_seq=1&end_seq={LAST}", None), ("DELETE", "?", None),
-         ("POST", "/deletes", {"start_seq": 1, "end_seq": LAST}),
-         ("POST", "/deletes", {"ranges": [{"start_seq": 1, "end_seq": 9}, {"start_seq": 10, "end_seq": LAST}]}),
-         ("POST", "/deletes", {"seqs": list(range(1, LAST + 1))}),
-         ("POST", "/deletes", {"start_seq": 1, "end_seq": LAST}), ("POST", "/deletes", {"keep": 0}),
-         ("POST", "/deletes", {"before": int(time.time() + 12 * 3600) * 1000})]
+FORMS = [
+    ("DELETE", f"/messages?start_seq=1&end_seq={LAST}", None),
+    ("DELETE", "?", None),
+    ("POST", "/deletes", {"start_seq": 1, "end_seq": LAST}),
+    ("POST", "/deletes", {"ranges": [{"start_seq": 1, "end_seq": 9}, {"start_seq": 10, "end_seq": LAST}]}),
+    ("POST", "/deletes", {"seqs": list(range(1, LAST + 1))}),
+    ("POST", "/deletes", {"start_seq": 1, "end_seq": LAST}),
+    ("POST", "/deletes", {"keep": 0}),
+    ("POST", "/deletes", {"before": int(time.time() + 12 * 3600) * 1000}),
+]
 
 
 def ask(node, method, path, body=None):
     """Sends a request until a slot has a leader. Returns the reply."""
+
     def done():
         reply = node.ask(method, path, body)
         expect(reply.status in (200, 201), reply)
         return reply
+
     return wait_until(done, PATIENCE, f"{method} {path} succeeds", pause=0.1, ignore=Failure).json
 
 
 def plant(node, channel):
     payloads = [base64.b64encode(MARK + os.urandom(100) + MARK).decode() for _ in range(PER_CHANNEL)]
-    ask(node, "POST", channel_path(channel) + "/messages:batch?atomic=1",
-        {"messages": [{"payload": payload, "payload_encoding": "base64", "client_msg_no": str(number)}
-                      for number, payload in enumerate(payloads)]})
+    ask(
+        node,
+        "POST",
+        channel_path(channel) + "/messages:batch?atomic=1",
+        {
+            "messages": [
+                {"payload": payload, "payload_encoding": "base64", "client_msg_no": str(number)}
+                for number, payload in enumerate(payloads)
+            ]
+        },
+    )
 
 
 def delete(node, channel, number, erase):
@@ -79,14 +93,23 @@ def erase_later(node, channels):
 
 def wait_purged(node, deletes):
     for gone in deletes:
-        wait_until(lambda gone=gone: ask(node, "GET", f"/v1/deletes/{gone}?wait_for=purged&wait=4s")
-                   ["purged_everywhere"], 60, f"delete {gone} is purged")
+        wait_until(
+            lambda gone=gone: ask(node, "GET", f"/v1/deletes/{gone}?wait_for=purged&wait=4s")["purged_everywhere"],
+            60,
+            f"delete {gone} is purged",
+        )
 
 
 def lethectl(behind, *words):
     servers = ",".join(f"127.0.0.1:{node.port}" for node in behind.cluster.nodes)
-    done = subprocess.run([LETHECTL, *words], env=dict(os.environ, LETHE_SERVER=servers), capture_output=True,
-                          stdin=subprocess.DEVNULL, timeout=60, check=False)
+    done = subprocess.run(
+        [LETHECTL, *words],
+        env=dict(os.environ, LETHE_SERVER=servers),
+        capture_output=True,
+        stdin=subprocess.DEVNULL,
+        timeout=60,
+        check=False,
+    )
     expect(done.returncode == 0, f"lethectl {words}: {done.returncode} {done.stderr}")
     return done.stdout
 
@@ -100,7 +123,9 @@ def check_certificates(context, behind, deletes):
         with open(file_name, "wb") as file:
             file.write(lethectl(behind, "certificate", "get", gone))
         said = lethectl(behind, "certificate", "verify", file_name, "--keys", keys).decode()
-        expect(said.startswith(f"VALID: {PER_CHANNEL} messages") and f" {gone}\n" in said and "of 3 nodes" in said, said)
+        expect(
+            said.startswith(f"VALID: {PER_CHANNEL} messages") and f" {gone}\n" in said and "of 3 nodes" in said, said
+        )
 
 
 def run(context):
@@ -120,8 +145,10 @@ def run(context):
         if mode != "log":
             behind.miss(full=mode == "full")
             reply = first.insist("GET", f"/v1/deletes/{deletes[0]}/certificate")
-            expect(reply.json.get("code") == ("collected" if mode == "full" else "conflict"),
-                   f"a certificate without node 3: {reply}")
+            expect(
+                reply.json.get("code") == ("collected" if mode == "full" else "conflict"),
+                f"a certificate without node 3: {reply}",
+            )
         behind.third.start().wait_ready()
         behind.wait_whole()
         modes = behind.modes()
@@ -131,8 +158,12 @@ def run(context):
             expect(reply.status == 409, f"a certificate before the purge: {reply}")
             erase_later(first, channels)
         # No request reminds node 3 of the deletes that it got with a copy.
-        wait_until(lambda: not any(files_with_marks(node) for node in cluster.nodes), 90,
-                   f"{mode}: the data files have no deleted messages", pause=0.5)
+        wait_until(
+            lambda: not any(files_with_marks(node) for node in cluster.nodes),
+            90,
+            f"{mode}: the data files have no deleted messages",
+            pause=0.5,
+        )
         if mode != "full":  # then the delete log has no records of them
             wait_purged(first, deletes)
             check_certificates(context, behind, deletes)

@@ -7,7 +7,8 @@ payload, a hash of one, or the name of the channel. Her name goes with the block
 from the oldest backup, and from the one that has her messages."""
 import os
 
-from tests.lib import LETHECTL, retry, run as run_program
+from tests.lib import LETHECTL, retry
+from tests.lib import run as run_program
 from tests.lib.context import expect, wait_until
 from tests.lib.members import insist, wait_done
 from tests.lib.rescue import back_up, back_up_since, restore
@@ -23,9 +24,11 @@ DIRECT = "/v1/channels/1/" + channel_of(1, SLOTS, f"{ANN}@{FRIEND}")[1]
 ROOM = "/v1/channels/2/" + channel_of(2, SLOTS, "room")[1]
 # Repeated, so that only a decompressed table has a whole payload.
 PAYLOADS = {path: os.urandom(8).hex() * 20 for path in (DIRECT, ROOM, "refused")}
-WANTED = {"a payload": [text[:16].encode() for text in PAYLOADS.values()],
-          "a hash of a payload": [piece for text in PAYLOADS.values() for piece in hashes_of(text.encode())],
-          "the name of the channel": [FRIEND.encode()]}
+WANTED = {
+    "a payload": [text[:16].encode() for text in PAYLOADS.values()],
+    "a hash of a payload": [piece for text in PAYLOADS.values() for piece in hashes_of(text.encode())],
+    "the name of the channel": [FRIEND.encode()],
+}
 
 
 def ask(node, method, path, body=None, statuses=(200, 201, 202)):
@@ -33,11 +36,14 @@ def ask(node, method, path, body=None, statuses=(200, 201, 202)):
         reply = node.ask(method, path, body, timeout=20)
         expect(reply.status in statuses, reply)
         return reply
+
     return retry(answered, 90, f"{method} {path} is answered with one of {statuses}")
 
 
 def send(node, path, user, payload, number, statuses=(200, 201)):
-    return ask(node, "POST", path + "/messages", {"payload": payload, "from_uid": user, "client_msg_no": number}, statuses)
+    return ask(
+        node, "POST", path + "/messages", {"payload": payload, "from_uid": user, "client_msg_no": number}, statuses
+    )
 
 
 def lethectl(nodes, *words):
@@ -54,8 +60,12 @@ def search(node, wanted):
     """Searches its data, its configuration and its log."""
     node.pause()
     try:  # a file can vanish before the signal has arrived
-        files = wait_until(lambda: {**read_files(node.directory), **read_files(node.data_dir)}, 60,
-                           "the node has stopped", ignore=FileNotFoundError)
+        files = wait_until(
+            lambda: {**read_files(node.directory), **read_files(node.data_dir)},
+            60,
+            "the node has stopped",
+            ignore=FileNotFoundError,
+        )
     finally:
         node.resume()
     return find(files, wanted)
@@ -121,8 +131,9 @@ def run(context):
     wait_done(nodes, 180)
     down = next(node for node in cluster.holders(1) if node not in (first, drained))
     down.stop()
-    job = ask(first, "POST", "/v1/messages:delete",
-              {"from_uid": ANN, "forget_channels": True, "block": True, "erase": True}).json
+    job = ask(
+        first, "POST", "/v1/messages:delete", {"from_uid": ANN, "forget_channels": True, "block": True, "erase": True}
+    ).json
     retry(lambda: ask(first, "GET", DIRECT + "/messages").json["last_seq"] == 0, 90, "the channel is forgotten")
     try_again(first)
     expect(find(read_files(down.data_dir), WANTED), "the search finds nothing on the node that is down")

@@ -10,7 +10,8 @@ import sqlite3
 
 from tests.lib import ROOT, Skip, equal, retry
 from tests.lib.context import expect
-from tests.lib.programs import CLIENT_PYTHON, LETHECTL, background, run as run_program
+from tests.lib.programs import CLIENT_PYTHON, LETHECTL, background
+from tests.lib.programs import run as run_program
 from tests.lib.rescue import back_up, back_up_since, restore
 
 TITLE = "the example index and cache equal an export after kills and a restore"
@@ -18,18 +19,28 @@ CI_SECONDS = 2
 SECONDS = 20
 ROOMS = [f"room-{number}" for number in range(6)]
 ODD_PAYLOADS = [
-    '{"n":%s}' % ("1" * 5000), '{"text":-%s}' % ("1" * 5000), '[1e99999,-0,0.%s]' % ("1" * 5000), '{"text":null}',
-    '{"text":%s}' % ("[" * 63 + "]" * 63), 'null,"payload_encoding":"json"', '"/wCA7aCA","payload_encoding":"base64"',
-    '""', r'"odd \u0000 \n\r\u2028\uffff"', r'"odd \ud83d\ude00 %s"']
+    '{"n":%s}' % ("1" * 5000),
+    '{"text":-%s}' % ("1" * 5000),
+    "[1e99999,-0,0.%s]" % ("1" * 5000),
+    '{"text":null}',
+    '{"text":%s}' % ("[" * 63 + "]" * 63),
+    'null,"payload_encoding":"json"',
+    '"/wCA7aCA","payload_encoding":"base64"',
+    '""',
+    r'"odd \u0000 \n\r\u2028\uffff"',
+    r'"odd \ud83d\ude00 %s"',
+]
 REFUSED_PAYLOADS = [r'"\ud800"', r'{"text":"\udc00"}', r'{"\ud800":1}', "[" * 65 + "]" * 65]
 
 
 def insist(node, method, path, body=None):
     """All requests of this test can be repeated."""
+
     def is_taken():
         reply = node.ask(method, path, body, timeout=50)
         expect(reply.status < 300, repr(reply))
         return reply
+
     return retry(is_taken, 90, f"{method} {path}").json
 
 
@@ -53,32 +64,62 @@ class Copies:
         def stored():
             reply = insist(self.nodes[0], "POST", f"/v1/channels/2/{room}/messages:batch", body)
             return reply["failed"] == 0 and [result["message_seq"] for result in reply["results"]]
+
         return retry(stored, 90, "a batch is stored")
 
     def change(self):
         """Returns the id of a delete."""
         for room in ROOMS[1:]:
             seqs = self.send(room)
-            gone = insist(self.nodes[0], "POST", f"/v1/channels/2/{room}/deletes",
-                          {"seqs": [self.context.random.randint(1, seqs[-1]) for _ in range(3)] + [seqs[0]]})
+            gone = insist(
+                self.nodes[0],
+                "POST",
+                f"/v1/channels/2/{room}/deletes",
+                {"seqs": [self.context.random.randint(1, seqs[-1]) for _ in range(3)] + [seqs[0]]},
+            )
         return gone["delete_id"]
 
     def compare(self):
         run_program(self.words("search_index.py", self.index, "update"), 120, LETHE_SERVER=self.servers())
-        retry(lambda: run_program(self.words("offline_cache.py", self.cache, "sync", *(f"2/{room}" for room in ROOMS)),
-                                  120, may_fail=True, LETHE_SERVER=self.servers())[0] == 0, 120, "a complete sync")
+        retry(
+            lambda: run_program(
+                self.words("offline_cache.py", self.cache, "sync", *(f"2/{room}" for room in ROOMS)),
+                120,
+                may_fail=True,
+                LETHE_SERVER=self.servers(),
+            )[0]
+            == 0,
+            120,
+            "a complete sync",
+        )
         path = os.path.join(self.context.directory, "export")
-        retry(lambda: run_program([LETHECTL, "export", "--all", "--file", path], 120, may_fail=True,
-                                  LETHE_SERVER=self.servers())[0] == 0, 120, "an export")
+        retry(
+            lambda: run_program(
+                [LETHECTL, "export", "--all", "--file", path], 120, may_fail=True, LETHE_SERVER=self.servers()
+            )[0]
+            == 0,
+            120,
+            "an export",
+        )
         with open(path, encoding="utf-8") as file:
-            stored = {(one["channel_id"], one["message_seq"], one["payload"]) for one in map(json.loads, file)
-                      if "payload" in one}
+            stored = {
+                (one["channel_id"], one["message_seq"], one["payload"])
+                for one in map(json.loads, file)
+                if "payload" in one
+            }
         with contextlib.closing(sqlite3.connect(self.index)) as db:
             db.execute("INSERT INTO words (words, rank) VALUES ('integrity-check', 1)")
-            equal(set(db.execute("SELECT substr(channel, 3), seq, text FROM messages")) ^ stored, set(), "index and export")
+            equal(
+                set(db.execute("SELECT substr(channel, 3), seq, text FROM messages")) ^ stored,
+                set(),
+                "index and export",
+            )
         with contextlib.closing(sqlite3.connect(self.cache)) as db:
-            cached = {(channel[2:], one["message_seq"], one["payload"]) for channel, copy in db.execute("SELECT * FROM copies")
-                      for one in json.loads(copy)["messages"]}
+            cached = {
+                (channel[2:], one["message_seq"], one["payload"])
+                for channel, copy in db.execute("SELECT * FROM copies")
+                for one in json.loads(copy)["messages"]
+            }
         newest = {row for room in ROOMS for row in sorted(row for row in stored if row[0] == room)[-8:]}
         equal((cached - stored, newest - cached), (set(), set()), "deleted and missing messages of the cache")
         gone = set(self.sent) - {row[2] for row in stored}
@@ -98,8 +139,11 @@ def with_kills(context, cluster, copies):
         words = copies.words("search_index.py", copies.index, "follow")
         with background(words, LETHE_SERVER=copies.servers()) as follower:
             gone = copies.change()
-            retry(lambda one=gone: state_of(cluster.node(1), one, "?wait_for=confirmed") == [("search", "confirmed")], 120,
-                  "the index confirms")
+            retry(
+                lambda one=gone: state_of(cluster.node(1), one, "?wait_for=confirmed") == [("search", "confirmed")],
+                120,
+                "the index confirms",
+            )
             victim = context.random.choice(cluster.nodes[1:])
             victim.kill()
             copies.change()
@@ -114,13 +158,21 @@ def with_kills(context, cluster, copies):
 
 def with_odd_payloads(node, copies):
     """Both programs store and show them, also on a terminal that has only ASCII. Then they drop them."""
+
     def post(payload):
-        return node.get("/v1/channels/2/odd/messages", method="POST", body='{"payload":%s}' % payload,
-                        headers={"Content-Type": "application/json"})[0]
+        return node.get(
+            "/v1/channels/2/odd/messages",
+            method="POST",
+            body='{"payload":%s}' % payload,
+            headers={"Content-Type": "application/json"},
+        )[0]
 
     def example(*words):
-        return retry(lambda: run_program(copies.words(*words), 120, LETHE_SERVER=copies.servers(),
-                                         PYTHONIOENCODING="ascii"), 60, words[0])[1]
+        return retry(
+            lambda: run_program(copies.words(*words), 120, LETHE_SERVER=copies.servers(), PYTHONIOENCODING="ascii"),
+            60,
+            words[0],
+        )[1]
 
     for payload in ODD_PAYLOADS:
         retry(lambda one=payload: post(one) == 201, 90, f"{payload[:40]} is stored")
@@ -135,15 +187,27 @@ def with_odd_payloads(node, copies):
 
 def with_a_ttl(node, copies):
     """Both programs remove the message by its time, although the server still has it."""
+
     def example(*words):
         return retry(lambda: run_program(copies.words(*words), 120, LETHE_SERVER=copies.servers()), 60, words[0])[1]
+
     insist(node, "POST", "/v1/channels/2/brief/messages", {"payload": "fleeting", "ttl": "1h", "client_msg_no": "1"})
     example("search_index.py", copies.index, "update")
     example("offline_cache.py", copies.cache, "sync", "2/brief")
     for name, path, words, expire in (
-            ("search_index.py", copies.index, ("search", "fleeting"), "UPDATE messages SET expires_at = expires_at - 3600000"),
-            ("offline_cache.py", copies.cache, ("read", "2/brief"),
-             "UPDATE copies SET copy = json_replace(copy, '$.messages[0].expires_at', 1) WHERE channel = '2/brief'")):
+        (
+            "search_index.py",
+            copies.index,
+            ("search", "fleeting"),
+            "UPDATE messages SET expires_at = expires_at - 3600000",
+        ),
+        (
+            "offline_cache.py",
+            copies.cache,
+            ("read", "2/brief"),
+            "UPDATE copies SET copy = json_replace(copy, '$.messages[0].expires_at', 1) WHERE channel = '2/brief'",
+        ),
+    ):
         expect("fleeting" in example(name, path, *words), f"{name} has the message")
         with contextlib.closing(sqlite3.connect(path)) as db, db:
             db.execute(expire)
@@ -161,8 +225,12 @@ def run(context):
     copies.send(ROOMS[0])
     copies.change()
     copies.compare()
-    job = insist(cluster.node(1), "POST", "/v1/messages:delete",
-                 {"channel_type": 2, "channel_id": ROOMS[0], "forget_channels": True})["id"]
+    job = insist(
+        cluster.node(1),
+        "POST",
+        "/v1/messages:delete",
+        {"channel_type": 2, "channel_id": ROOMS[0], "forget_channels": True},
+    )["id"]
     retry(lambda: insist(cluster.node(1), "GET", f"/v1/jobs/{job}")["state"] == "done", 120, "a forgotten channel")
     confirmed = with_kills(context, cluster, copies)
 

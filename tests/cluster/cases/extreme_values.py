@@ -12,8 +12,8 @@ from tests.lib import happens
 from tests.lib.behind import SNAP
 from tests.lib.client import channel_path
 from tests.lib.context import PATIENCE, expect, wait_until
-from tests.lib.programs import LETHECTL
 from tests.lib.members import ask
+from tests.lib.programs import LETHECTL
 from tests.lib.rescue import back_up, back_up_since, restore
 
 TITLE = "the largest and the smallest legal values, through all formats"
@@ -21,8 +21,7 @@ CI_SECONDS = 1
 SECONDS = 1
 SLOTS = 2
 RANGES_MAX = 10000
-SEQ_MAX = 2 ** 63 - 1
-
+SEQ_MAX = 2**63 - 1
 
 
 def filled(text, size):
@@ -33,7 +32,7 @@ def filled(text, size):
 LONG = (255, filled("\u00e4/%2F \"\\'?#&+;", 255))
 SHORT = (0, "0")
 WIDE = (2, "wide")  # for the delete with the most ranges
-TEXT = filled("\\\"\u20ac\U0001f600", 256)
+TEXT = filled('\\"\u20ac\U0001f600', 256)
 
 
 def write(node, method, path, body, expected=200):
@@ -53,15 +52,34 @@ def send_limits(node):
     for channel in (LONG, SHORT):
         data = os.urandom(1024 * 1024)
         send(node, channel, payload="")
-        send(node, channel, payload=base64.b64encode(data).decode(), payload_encoding="base64",
-             from_uid="\u00fc" * 127 + "u", client_msg_no="n" * 128, expected_last_seq=1)
-        send(node, channel, payload="\u0000\u001f\"\\\u20ac", from_uid="u", client_msg_no="1")
+        send(
+            node,
+            channel,
+            payload=base64.b64encode(data).decode(),
+            payload_encoding="base64",
+            from_uid="\u00fc" * 127 + "u",
+            client_msg_no="n" * 128,
+            expected_last_seq=1,
+        )
+        send(node, channel, payload='\u0000\u001f"\\\u20ac', from_uid="u", client_msg_no="1")
         send(node, channel, payload=None, payload_encoding="json")
         send(node, channel, payload=[{"": [-1.5e-300, SEQ_MAX, "\u0001"]}], payload_encoding="json")
-    write(node, "POST", "/message/send",
-        {"channel_id": LONG[1], "channel_type": LONG[0], "from_uid": "w" * 255, "client_msg_no": "w" * 128,
-         "topic": "t" * 255, "expire": 2 ** 32 - 1, "setting": 255, "payload": "eA==",
-         "header": {"red_dot": 255}})
+    write(
+        node,
+        "POST",
+        "/message/send",
+        {
+            "channel_id": LONG[1],
+            "channel_type": LONG[0],
+            "from_uid": "w" * 255,
+            "client_msg_no": "w" * 128,
+            "topic": "t" * 255,
+            "expire": 2**32 - 1,
+            "setting": 255,
+            "payload": "eA==",
+            "header": {"red_dot": 255},
+        },
+    )
     for number in range(6):  # unchanged later, so that a delta is smaller than a full copy
         send(node, (2, f"bulk{number}"), payload="x" * 1024 * 1024)
     for _ in range(2 * RANGES_MAX // 1000):
@@ -76,8 +94,12 @@ def set_limits(node):
 
 def delete_limits(node):
     """The delete with the most ranges, one of a single message, and one up to the highest seq."""
-    reply = write(node, "POST", channel_path(WIDE) + "/deletes",
-                {"seqs": list(range(1, 2 * RANGES_MAX, 2)), "reason": TEXT, "operator": TEXT})
+    reply = write(
+        node,
+        "POST",
+        channel_path(WIDE) + "/deletes",
+        {"seqs": list(range(1, 2 * RANGES_MAX, 2)), "reason": TEXT, "operator": TEXT},
+    )
     expect(len(reply["ranges"]) == RANGES_MAX == reply["deleted_count"], "the delete with the most ranges")
     write(node, "POST", channel_path(LONG) + "/deletes", {"start_seq": 1, "end_seq": 1, "reason": ""})
     write(node, "POST", channel_path(LONG) + "/deletes", {"start_seq": 5, "end_seq": SEQ_MAX, "clamp": True})
@@ -93,6 +115,7 @@ def read(node, path):
         except OSError as problem:
             replies.append((None, repr(problem)))
         return replies[-1][0] == 200
+
     wait_until(is_answered, 60, f"node {node.id} answers {path[:60]}", pause=0.2)
     return replies[-1][1]
 
@@ -117,18 +140,29 @@ def content(node, consistency):
         messages, deleted = read_messages(node, path, consistency)
         figures = read(node, f"{path}?consistency={consistency}")
         records = read(node, f"{path}/deletes?consistency={consistency}")["deletes"]
-        found[channel] = {"messages": messages, "deleted": deleted,
-                          "retention": read(node, f"{path}/retention"),
-                          "counts": [figures[name] for name in ("first_seq", "message_count", "deleted_count")],
-                          "records": [{name: record[name] for name in (
-                              "log_index", "ranges", "deleted_count", "operator", "reason", "deleted_at")}
-                                      for record in records]}
+        found[channel] = {
+            "messages": messages,
+            "deleted": deleted,
+            "retention": read(node, f"{path}/retention"),
+            "counts": [figures[name] for name in ("first_seq", "message_count", "deleted_count")],
+            "records": [
+                {
+                    name: record[name]
+                    for name in ("log_index", "ranges", "deleted_count", "operator", "reason", "deleted_at")
+                }
+                for record in records
+            ],
+        }
     return found
 
 
 def differences(expected, found):
-    return [(channel[1][:10], name, str(expected[channel][name])[:200], str(found[channel][name])[:200])
-            for channel in expected for name in expected[channel] if expected[channel][name] != found[channel][name]]
+    return [
+        (channel[1][:10], name, str(expected[channel][name])[:200], str(found[channel][name])[:200])
+        for channel in expected
+        for name in expected[channel]
+        if expected[channel][name] != found[channel][name]
+    ]
 
 
 def expect_equal(expected, found, where):
@@ -146,11 +180,13 @@ def catch_up(cluster, expected):
         cluster.admin("/v1/admin/log:compact", {}, among=others)
         states = [cluster.slot(node, slot) for node in others for slot in range(SLOTS)]
         return all(state and state["first_index"] > state["applied_index"] - 2 for state in states)
+
     wait_until(is_compacted, PATIENCE, "the logs are compacted", pause=0.3)
     third.start().wait_ready()
     wait_until(is_whole, 60, "node 3 has everything", pause=0.3)
     expect("mode=delta" in third.log_text(1), "node 3 did not receive a delta")
     for slot in range(SLOTS):
+
         def is_copied(slot=slot):
             return re.search(rf"catch-up done.* slot={slot} mode=full", third.log_text(1))
 
@@ -159,6 +195,7 @@ def catch_up(cluster, expected):
                 cluster.lead(slot, others[0])
             cluster.admin(f"/v1/admin/slots/{slot}:full-sync", {"node": 3})
             return happens(is_copied, 15)
+
         wait_until(order, PATIENCE, f"a full copy of slot {slot} has arrived")
     wait_until(is_whole, 60, "node 3 has everything after a full copy", pause=0.3)
 
@@ -167,8 +204,15 @@ def tail(node, channel, last_seq):
     """The messages that a stream shows from the beginning."""
     found = []
     process = subprocess.Popen(
-        ["curl", "-sN", f"http://127.0.0.1:{node.port}{channel_path(channel)}/messages:tail?after_seq=0",
-         "-H", "Accept: application/x-ndjson"], stdout=subprocess.PIPE)
+        [
+            "curl",
+            "-sN",
+            f"http://127.0.0.1:{node.port}{channel_path(channel)}/messages:tail?after_seq=0",
+            "-H",
+            "Accept: application/x-ndjson",
+        ],
+        stdout=subprocess.PIPE,
+    )
     try:
         while not found or found[-1]["message_seq"] < last_seq:
             event = json.loads(process.stdout.readline())
@@ -186,15 +230,18 @@ def copy(context, cluster, expected):
     names = ("message_seq", "payload", "payload_encoding", "from_uid", "client_msg_no")
     for channel in (LONG, SHORT):
         file = os.path.join(context.directory, "export")
-        for words in (["export", f"{channel[0]}/{channel[1]}", "--file", file, "--server",
-                       f"127.0.0.1:{cluster.node(1).port}"],
-                      ["import", file, "--server", f"127.0.0.1:{other.port}"]):
+        for words in (
+            ["export", f"{channel[0]}/{channel[1]}", "--file", file, "--server", f"127.0.0.1:{cluster.node(1).port}"],
+            ["import", file, "--server", f"127.0.0.1:{other.port}"],
+        ):
             done = subprocess.run([LETHECTL, *words], capture_output=True, text=True, timeout=60)
             expect(done.returncode == 0, f"lethectl {words[0]}: {done.stderr}")
         page, _ = read_messages(other, channel_path(channel))
-        expect([[one[name] for name in names] for one in page] ==
-               [[one[name] for name in names] for one in expected[channel]["messages"]],
-               f"an import of {channel[1][:10]} differs: {str(page)[:500]}")
+        expect(
+            [[one[name] for name in names] for one in page]
+            == [[one[name] for name in names] for one in expected[channel]["messages"]],
+            f"an import of {channel[1][:10]} differs: {str(page)[:500]}",
+        )
 
 
 def run(context):
@@ -215,8 +262,14 @@ def run(context):
     for channel in (LONG, SHORT):
         messages = expected[channel]["messages"]
         shown = tail(cluster.node(2), channel, messages[-1]["message_seq"])
-        expect([one["payload"] for one in shown] == [one["payload"] for one in messages], f"a tail of {channel[1][:10]}")
+        expect(
+            [one["payload"] for one in shown] == [one["payload"] for one in messages], f"a tail of {channel[1][:10]}"
+        )
     copy(context, cluster, expected)
-    node = restore(context, "restored", [backup, back_up_since(context, cluster.nodes, backup)], SLOTS).start().wait_ready()
+    node = (
+        restore(context, "restored", [backup, back_up_since(context, cluster.nodes, backup)], SLOTS)
+        .start()
+        .wait_ready()
+    )
     expect_equal(expected, content(node, "linearizable"), "after a restore")
     node.stop()

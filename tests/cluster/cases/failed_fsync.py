@@ -20,9 +20,11 @@ BATCH = 500
 
 def next_tables(folder):
     """Paths that the next files of the database will have, whatever their type."""
-    numbers = [int(re.search(r"\d+", os.path.basename(name)).group())
-               for kind in ("*.sst", "*.log", "MANIFEST-*", "OPTIONS-*")
-               for name in glob.glob(os.path.join(folder, kind))]
+    numbers = [
+        int(re.search(r"\d+", os.path.basename(name)).group())
+        for kind in ("*.sst", "*.log", "MANIFEST-*", "OPTIONS-*")
+        for name in glob.glob(os.path.join(folder, kind))
+    ]
     return [os.path.join(folder, f"{max(numbers) + i:06d}.sst") for i in range(1, 60)]
 
 
@@ -31,8 +33,9 @@ def aim(context, node, what):
     if what == "log":
         nth = context.random.choice([1, 2, 5, 20])
         return faults.Strace(node, f"fdatasync,fsync:error=EIO:when={nth}")
-    return faults.Strace(node, "fdatasync,fsync:error=EIO:when=1",
-                         only_path=next_tables(folder) if what == "table" else folder)
+    return faults.Strace(
+        node, "fdatasync,fsync:error=EIO:when=1", only_path=next_tables(folder) if what == "table" else folder
+    )
 
 
 def press(context, client, node):
@@ -51,8 +54,11 @@ def acknowledges_nothing(context):
     wait_until(lambda: client.append(leader, (2, "fsync"))["status"] == 201, 15, "the first send succeeds")
     cluster.settle()
     away.kill()
-    strace = faults.Strace(follower, "fdatasync,fsync:error=EIO:when=1",
-                           only_path=[os.path.realpath(path) for path in faults.files_of(follower.data_dir, "log/*.log")])
+    strace = faults.Strace(
+        follower,
+        "fdatasync,fsync:error=EIO:when=1",
+        only_path=[os.path.realpath(path) for path in faults.files_of(follower.data_dir, "log/*.log")],
+    )
     context.undo.append(strace.close)
     sent = client.append(leader, (2, "fsync"))
     code = follower.wait_end(20)

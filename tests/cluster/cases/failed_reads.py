@@ -21,8 +21,15 @@ def read_pages(context, client, node):
     for i in range(FULL):
         for start in (1, 1500, 2800):
             if node.is_running():
-                read = client.read(node, (2, f"eio-{i}"), start, None, 500, consistency="local",
-                                   descending=context.random.random() < 0.5)
+                read = client.read(
+                    node,
+                    (2, f"eio-{i}"),
+                    start,
+                    None,
+                    500,
+                    consistency="local",
+                    descending=context.random.random() < 0.5,
+                )
                 codes += [read["code"]] if read["status"] in (500, None) else []
     return codes
 
@@ -47,13 +54,11 @@ def list_channels(node):
 
 
 def run(context):
-    cluster, node = context.single(settings={"storage": {
-        "memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}})
+    cluster, node = context.single(settings={"storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}})
     node.start().wait_ready()
     client = context.client(cluster)
     for i in range(120):
-        expect(client.batch(node, (2, f"eio-{i % FULL}"), 200, True)["status"] in (200, 201),
-               "a batch fails")
+        expect(client.batch(node, (2, f"eio-{i % FULL}"), 200, True)["status"] in (200, 201), "a batch fails")
     for i in range(SMALL):
         expect(client.append(node, (2, f"small-{i}"))["status"] == 201, "a send fails")
     end, stops, rounds, codes, met = time.monotonic() + context.seconds, 0, 0, [], 0

@@ -20,8 +20,12 @@ CHANNELS, BATCHES, BATCH = 16, 12, 400
 def fill(context, cluster):
     client = context.client(cluster, "fill")
     for number, _ in itertools.product(range(CHANNELS), range(BATCHES)):
-        wait_until(lambda c=(2, f"inside-{number}"): client.batch(
-            cluster.nodes[number % 3], c, BATCH, True)["status"] in (200, 201), 20, "a batch is stored")
+        wait_until(
+            lambda c=(2, f"inside-{number}"): client.batch(cluster.nodes[number % 3], c, BATCH, True)["status"]
+            in (200, 201),
+            20,
+            "a batch is stored",
+        )
     cluster.settle()
 
 
@@ -39,8 +43,13 @@ def begin(context, cluster, what):
     victim = cluster.leader(slot) if what == "transfer" else context.random.choice(cluster.nodes)
     if what == "transfer":
         to = context.random.choice(cluster.others(victim))
-        return victim, lambda: victim.get(f"/v1/admin/slots/{slot}:full-sync", 10, "POST",
-                                          f'{{"node": {to.id}}}', {"Content-Type": "application/json"})
+        return victim, lambda: victim.get(
+            f"/v1/admin/slots/{slot}:full-sync",
+            10,
+            "POST",
+            f'{{"node": {to.id}}}',
+            {"Content-Type": "application/json"},
+        )
     path = "/v1/admin/checks" if what == "check" else "/v1/admin/compactions"
     return victim, lambda: victim.get(path, 10, "POST", "{}", {"Content-Type": "application/json"})
 
@@ -56,10 +65,17 @@ def one_round(context, cluster, what):
     has_met = strace.injected() > 0
     strace.close()
     if has_met:
-        expect(victim.wait_end(10) == EXIT_FATAL, f"{what}: node {victim.id} ended with "
-               f"{victim.process.returncode}\n{victim.log_tail(12)}")
-        expect(any("cannot continue, exiting" in line and "detail=" in line
-                   for line in victim.log_text(starts=1).splitlines()), f"{what}: the log does not say why")
+        expect(
+            victim.wait_end(10) == EXIT_FATAL,
+            f"{what}: node {victim.id} ended with " f"{victim.process.returncode}\n{victim.log_tail(12)}",
+        )
+        expect(
+            any(
+                "cannot continue, exiting" in line and "detail=" in line
+                for line in victim.log_text(starts=1).splitlines()
+            ),
+            f"{what}: the log does not say why",
+        )
         victim.start()
     for node in cluster.nodes:
         expect(node.is_running(), f"{what}: node {node.id} stopped without a fault\n{node.log_tail(12)}")

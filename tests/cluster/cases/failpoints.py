@@ -7,6 +7,7 @@ import time
 from tests.lib import daemon
 from tests.lib.behind import SNAP, Behind
 from tests.lib.context import expect, wait_until
+
 from . import abort_in_jobs
 
 TITLE = "a node is stopped at every failpoint, as leader and as follower"
@@ -24,11 +25,14 @@ def cases(context):
     for name, can_fail in sorted(daemon.failpoints().items()):
         if name in abort_in_jobs.PLACES:
             continue
-        nth = context.random.randint(1, 200) if name.startswith(OFTEN) and name != "promise.synced" \
-            else 1
-        roles = {"sender": ["leader"], "receiver": ["third"], "install": ["third"],
-                 "collect": ["leader"], "store": ["third"]}.get(name.split(".")[0],
-                                                                ["leader", "third"])
+        nth = context.random.randint(1, 200) if name.startswith(OFTEN) and name != "promise.synced" else 1
+        roles = {
+            "sender": ["leader"],
+            "receiver": ["third"],
+            "install": ["third"],
+            "collect": ["leader"],
+            "store": ["third"],
+        }.get(name.split(".")[0], ["leader", "third"])
         found += [(name, "error" if can_fail else "abort", nth, role) for role in roles]
     context.random.shuffle(found)
     return found
@@ -69,8 +73,11 @@ def one_case(context, cluster, behind, case):
         for node in behind.staying:
             node.kill()
             node.start(fail=text)
-            wait_until(lambda n=node: n.is_ready() or
-                       not all(m.is_running() for m in behind.staying), 30, "the node serves or has stopped")
+            wait_until(
+                lambda n=node: n.is_ready() or not all(m.is_running() for m in behind.staying),
+                30,
+                "the node serves or has stopped",
+            )
             if not all(m.is_running() for m in behind.staying):
                 break
     if kind == "collect":
@@ -90,12 +97,13 @@ def one_case(context, cluster, behind, case):
         was_reached = True
         code = node.wait_end(20)
         wanted = -9 if action == "abort" else EXIT_FATAL
-        expect(code == wanted, f"{text}: node {node.id} exited with {code}, not {wanted}\n"
-               f"{node.log_tail(12)}")
+        expect(code == wanted, f"{text}: node {node.id} exited with {code}, not {wanted}\n" f"{node.log_tail(12)}")
     for node in cluster.nodes:  # includes nodes that did not reach the failpoint
         if not node.is_running():
-            expect(node.failed_at() is not None, f"{text}: node {node.id} stopped for another reason\n"
-                   f"{node.log_tail(12)}")
+            expect(
+                node.failed_at() is not None,
+                f"{text}: node {node.id} stopped for another reason\n" f"{node.log_tail(12)}",
+            )
             node.start()
         elif node in armed:  # remove the failpoint, or the node would stop there later
             node.kill()
@@ -129,8 +137,7 @@ def between_batches(context, cluster, behind):
 
 
 def run(context):
-    cluster = context.cluster(3, settings={"cluster": SNAP,
-                                           "storage": {"soft_free_bytes": "1MiB"}}).start()
+    cluster = context.cluster(3, settings={"cluster": SNAP, "storage": {"soft_free_bytes": "1MiB"}}).start()
     behind = Behind(context, cluster).fill()
     between_batches(context, cluster, behind)
     end, reached, missed = time.monotonic() + context.seconds, 0, []

@@ -22,8 +22,12 @@ SLOTS = 8
 
 
 def send(node, channel, text):
-    wait_until(lambda: node.get(channel_path(channel) + "/messages", 15, "POST", json.dumps({"payload": text}), JSON)[0] == 201,
-               60, f"a send to {channel}")
+    wait_until(
+        lambda: node.get(channel_path(channel) + "/messages", 15, "POST", json.dumps({"payload": text}), JSON)[0]
+        == 201,
+        60,
+        f"a send to {channel}",
+    )
 
 
 def catch_up(copy, node):
@@ -41,9 +45,14 @@ def roam(copy, nodes, choices, stopping, problems):
 def with_kills(context, cluster):
     load = context.load(cluster, {"W1": 2, "W2": 2}, rate=150, channels=8)
     copies, stopping, problems = [Copy(), Copy("slots=0-2,7&"), Copy("slots=3-6&")], threading.Event(), []
-    threads = [threading.Thread(target=roam, daemon=True,
-                                args=(copy, cluster.nodes, random.Random(f"{context.seed}/{i}"), stopping, problems))
-               for i, copy in enumerate(copies)]
+    threads = [
+        threading.Thread(
+            target=roam,
+            daemon=True,
+            args=(copy, cluster.nodes, random.Random(f"{context.seed}/{i}"), stopping, problems),
+        )
+        for i, copy in enumerate(copies)
+    ]
     for thread in threads:
         thread.start()
     end, kills = time.monotonic() + context.seconds, 0
@@ -63,8 +72,9 @@ def with_kills(context, cluster):
     for copy, node in zip(copies, cluster.nodes):
         catch_up(copy, node)
     for channel in load.shared.channels:
-        stored = wait_until(lambda channel=channel: rescue.whole_channel(cluster.node(1), channel), 60, "a read",
-                            ignore=Failure)[0]
+        stored = wait_until(
+            lambda channel=channel: rescue.whole_channel(cluster.node(1), channel), 60, "a read", ignore=Failure
+        )[0]
         expect(copies[0].of(channel) == stored, f"the copy of {channel} differs")
         expect({**copies[1].of(channel), **copies[2].of(channel)} == stored, f"the workers' copy of {channel} differs")
     expect(not copies[1].messages.keys() & copies[2].messages.keys(), "two workers got the same message")
@@ -74,8 +84,11 @@ def with_kills(context, cluster):
 
 def open_tail(node, channel):
     connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=30)
-    connection.request("GET", channel_path(channel) + "/messages:tail",
-                       headers={"Accept": "application/x-ndjson", "Connection": "close"})
+    connection.request(
+        "GET",
+        channel_path(channel) + "/messages:tail",
+        headers={"Accept": "application/x-ndjson", "Connection": "close"},
+    )
     reply = connection.getresponse()
     expect(reply.status == 200, f"a tail returned {reply.status}")
     return reply
@@ -88,9 +101,11 @@ def has_leader(tail):
 
 def without_a_majority(cluster, copy):
     """Stops two of the three nodes of slot 0. Some other slot has only one of them."""
+
     def placement():
         found = [cluster.holders(slot) for slot in range(SLOTS)]
         return all(len(nodes) == 3 for nodes in found) and found
+
     holders = wait_until(placement, 60, "each slot has three replicas")
     down = holders[0][:2]
     node = next(node for node in cluster.nodes if node not in down)
@@ -101,8 +116,11 @@ def without_a_majority(cluster, copy):
     for one in down:
         one.kill()
     send(node, channel, "goes on")
-    wait_until(lambda: copy.follow(node, lambda state: 0 in state["unavailable_slots"] and copy.of(channel)), 60,
-               "slot 0 is reported, and another slot continues")
+    wait_until(
+        lambda: copy.follow(node, lambda state: 0 in state["unavailable_slots"] and copy.of(channel)),
+        60,
+        "slot 0 is reported, and another slot continues",
+    )
     expect(not copy.state["caught_up"], "a feed with an unavailable slot has caught up")
     with tail:
         wait_until(lambda: not has_leader(tail), 60, "a tail reports it too")
@@ -123,8 +141,12 @@ def after_a_restore(context):
     old.start().wait_ready(60)
     send(old, (2, "known"), "kept")
     catch_up(copy, old)
-    wait_until(lambda: old.ask("PUT", "/v1/consumers/search", {"cursor": copy.state["cursor"]},
-                               timeout=50).json.get("state") == "confirmed", 60, "a consumer")
+    wait_until(
+        lambda: old.ask("PUT", "/v1/consumers/search", {"cursor": copy.state["cursor"]}, timeout=50).json.get("state")
+        == "confirmed",
+        60,
+        "a consumer",
+    )
     backup = rescue.back_up(context, [old])
     send(old, (2, "known"), "later")
     send(old, (2, "unknown"), "later")
@@ -134,20 +156,34 @@ def after_a_restore(context):
     old.stop()
     new = rescue.restore(context, "new", [backup, differential], 2).start().wait_ready(60)
     send(new, (2, "known"), "new")
-    stored = wait_until(lambda: new.ask("GET", "/v1/consumers/search", timeout=50, expect=200).json, 60, "the consumer",
-                        ignore=Failure)
+    stored = wait_until(
+        lambda: new.ask("GET", "/v1/consumers/search", timeout=50, expect=200).json, 60, "the consumer", ignore=Failure
+    )
     expect(stored["state"] == "pending", f"after the restore: {stored}")
     new.ask("PUT", "/v1/consumers/search", {"cursor": stored["cursor"]}, timeout=50, expect=410)
     from_start = Copy()
     expect(status_of_feed(new, copy) == 410, "the new cluster accepts a cursor of the old one")
     catch_up(from_start, new)
-    expect([payload for _, payload in from_start.of((2, "known")).values()] == ["kept", "later", "new"] and
-           len(from_start.of((2, "unknown"))) == 1, f"after the restore: {from_start.messages}")
-    wait_until(lambda: new.ask("PUT", "/v1/consumers/search", {"cursor": from_start.state["cursor"]},
-                               timeout=50).json.get("state") == "confirmed", 60, "the consumer starts again")
+    expect(
+        [payload for _, payload in from_start.of((2, "known")).values()] == ["kept", "later", "new"]
+        and len(from_start.of((2, "unknown"))) == 1,
+        f"after the restore: {from_start.messages}",
+    )
+    wait_until(
+        lambda: new.ask("PUT", "/v1/consumers/search", {"cursor": from_start.state["cursor"]}, timeout=50).json.get(
+            "state"
+        )
+        == "confirmed",
+        60,
+        "the consumer starts again",
+    )
     old.start().wait_ready(60)
-    wait_until(lambda: status_of_feed(old, from_start) == 410, 60, "the old cluster refuses the cursor of the new one",
-               ignore=OSError)
+    wait_until(
+        lambda: status_of_feed(old, from_start) == 410,
+        60,
+        "the old cluster refuses the cursor of the new one",
+        ignore=OSError,
+    )
 
 
 def run(context):

@@ -4,7 +4,8 @@ nodes stops some slots, and the other nodes stay ready. With five, all slots ser
 the nodes that gave up its slot have purged it too. Nothing that was acknowledged is lost."""
 import time
 
-from tests.lib import LETHECTL, run as run_program
+from tests.lib import LETHECTL
+from tests.lib import run as run_program
 from tests.lib.context import PATIENCE, expect, wait_until
 from tests.lib.members import wait_done
 from tests.lib.rescue import served
@@ -18,7 +19,9 @@ ELECTION_S = 7  # for this long, a slot without a leader makes no node unready
 
 
 def set_replicas(cluster, count, losses):
-    _, out, err = run_program([LETHECTL, "replicas", "set", count, "--yes"], 3 * PATIENCE, LETHE_SERVER=cluster.servers())
+    _, out, err = run_program(
+        [LETHECTL, "replicas", "set", count, "--yes"], 3 * PATIENCE, LETHE_SERVER=cluster.servers()
+    )
     expect(f"survives the loss of {losses}" in out + err, out + err)
     return wait_done(cluster.nodes)
 
@@ -28,8 +31,12 @@ def placement_text(node):
 
 
 def send(client, node, slot):
-    wait_until(lambda: client.append(node, channel_of(slot, SLOTS, "five"))["status"] == 201, PATIENCE,
-               f"node {node.id} serves slot {slot}", pause=0.2)
+    wait_until(
+        lambda: client.append(node, channel_of(slot, SLOTS, "five"))["status"] == 201,
+        PATIENCE,
+        f"node {node.id} serves slot {slot}",
+        pause=0.2,
+    )
 
 
 def wait_ready(nodes):
@@ -55,8 +62,12 @@ def wait_purged(cluster, client, slot):
     node = cluster.nodes[0]
     delete = client.delete(node, channel_of(slot, SLOTS, "five"), {"ranges": [(1, 2)], "erase": True}, "five")
     expect(delete["status"] == 200, delete)
-    wait_until(lambda: served(node, "GET", f"/v1/deletes/{delete['delete_id']}")["purged_everywhere"], 3 * PATIENCE,
-               "the delete is purged", pause=0.2)
+    wait_until(
+        lambda: served(node, "GET", f"/v1/deletes/{delete['delete_id']}")["purged_everywhere"],
+        3 * PATIENCE,
+        "the delete is purged",
+        pause=0.2,
+    )
     states = [cluster.slot(other, slot)["replica_state"] for other in cluster.nodes]
     expect(states.count("left") == 2, f"the delete counts as purged, but the replicas are {states}")
     certificate = served(node, "GET", f"/v1/deletes/{delete['delete_id']}/certificate?wait=30s")
@@ -82,8 +93,12 @@ def run(context):
     for node in lose(cluster, load, victims):
         for slot in range(SLOTS):
             send(client, node, slot)
-    wait_until(lambda: "only 3 up, the cluster survives the loss of no node" in placement_text(load.nodes[0]), PATIENCE,
-               "the placement counts the replicas that are up", pause=0.2)
+    wait_until(
+        lambda: "only 3 up, the cluster survives the loss of no node" in placement_text(load.nodes[0]),
+        PATIENCE,
+        "the placement counts the replicas that are up",
+        pause=0.2,
+    )
     bring_back(cluster, load, victims)
 
     begun = time.monotonic()

@@ -25,14 +25,19 @@ def run(context):
     disk = faults.SmallDisk(context, node.data_dir, 200)
     node.start().wait_ready()
     for _ in range(20):
-        status, _, _ = node.get(MESSAGES, 30, "POST", os.urandom(MIB // 2), {"Content-Type": "application/octet-stream"})
+        status, _, _ = node.get(
+            MESSAGES, 30, "POST", os.urandom(MIB // 2), {"Content-Type": "application/octet-stream"}
+        )
         expect(status == 201, f"a send gives {status}")
     before = tables(node)
     disk.fill(4 * MIB)
     with contextlib.suppress(OSError):  # the checks below say whether the node has ended
         ask(node, "POST", "/v1/admin/log:compact", {})
-    wait_until(lambda: "cannot write the rows in memory" in node.log_text() or not node.is_running(), PATIENCE,
-               "the node tries a flush")
+    wait_until(
+        lambda: "cannot write the rows in memory" in node.log_text() or not node.is_running(),
+        PATIENCE,
+        "the node tries a flush",
+    )
     expect(node.is_running(), "the node has ended")
     expect(disk.free_bytes() > 2 * MIB, f"only {disk.free_bytes()} bytes are free")
     ask(node, "DELETE", f"{MESSAGES}?start_seq=1&end_seq=1", expect_status=200)

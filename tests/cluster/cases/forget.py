@@ -19,10 +19,12 @@ DIRECT, ROOM = f"/v1/channels/1/ann@{SECRET}", "/v1/channels/2/room"
 
 def ask(node, method, path, body=None):
     """Sends a request until it succeeds. Returns the reply."""
+
     def done():
         reply = node.ask(method, path, body)
         expect(reply.status in (200, 201, 202), reply)
         return reply
+
     return wait_until(done, 60, f"{method} {path} succeeds", pause=0.2, ignore=Failure).json
 
 
@@ -44,7 +46,9 @@ def files_with_name(node):
 
 def check_forgotten(nodes):
     for node in nodes:
-        wait_until(lambda node=node: not files_with_name(node), 90, f"no file of node {node.id} has the name", pause=0.5)
+        wait_until(
+            lambda node=node: not files_with_name(node), 90, f"no file of node {node.id} has the name", pause=0.5
+        )
     room = ask(nodes[-1], "GET", ROOM + "/messages")
     expect([one["from_uid"] for one in room["messages"]] == ["bob"], f"the room: {room}")
     retry = send(nodes[-1], DIRECT, "ann", 2)

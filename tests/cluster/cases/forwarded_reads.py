@@ -46,9 +46,7 @@ def bare(document):
 
 
 def send(node, text):
-    status, _, reply = ask(node, PATH + "/messages", "POST",
-                           {"payload": text, "from_uid": "u1",
-                            "client_msg_no": text})
+    status, _, reply = ask(node, PATH + "/messages", "POST", {"payload": text, "from_uid": "u1", "client_msg_no": text})
     expect(status in (200, 201), f"a send at node {node.id}: {status} {reply}")
     return reply
 
@@ -63,6 +61,7 @@ def events(node, after, count, meanwhile=lambda: None):
         connection.request("GET", f"{PATH}/messages:tail?after_seq={after}", headers=NDJSON)
         reply = connection.getresponse()
         return reply.status != 503 and reply
+
     try:
         reply = wait_until(begun, PATIENCE, f"node {node.id} begins a tail")
         expect(reply.status == 200, f"a tail at node {node.id}: {reply.status}")
@@ -85,6 +84,7 @@ def in_background(call):
             result.append(call())
         except Exception as problem:  # pylint: disable=broad-except
             result.append(problem)
+
     thread = threading.Thread(target=run, daemon=True)
     thread.start()
 
@@ -92,6 +92,7 @@ def in_background(call):
         thread.join(2 * PATIENCE)
         expect(result and not isinstance(result[0], Exception), f"a waiting read returned {result}")
         return result[0]
+
     return wait
 
 
@@ -107,38 +108,63 @@ def holders(cluster, slot):
 
 def every_read(slot, last, delete_id):
     """(path, headers) of each route that reads, in all its forms."""
-    kinds = [PATH + "/messages", PATH + "/messages?start_seq=1&limit=5", PATH + "/messages?order=desc&limit=7",
-             PATH + f"/messages?before_seq={last}&limit=3",
-             PATH + "/messages?seqs=1,2,5,9", PATH + f"/messages/{last}", PATH + "/messages/2",
-             PATH + "/messages/99999", PATH + "/messages?client_msg_no=m7",
-             PATH + "/messages?client_msg_no=m7&from_uid=u1", PATH + "/messages?client_msg_no=none", PATH,
-             channel_path((2, "nobody")), PATH + "/deletes", PATH + "/deletes?limit=1", PATH + "/retention",
-             "/v1/channels", f"/v1/channels?slot={slot}", "/v1/channels?channel_prefix=else", "/v1/channels?limit=2",
-             "/v1/channels?channel_prefix=else&order=recent&include_empty=0", "/v1/channels?include_first_message=1",
-             "/v1/deletes", f"/v1/deletes?slot={slot}", "/v1/deletes?limit=1", f"/v1/deletes/{delete_id}",
-             f"/channel/max_message_seq?channel_id={CHANNEL[1]}&channel_type=2&login_uid=u1"]
+    kinds = [
+        PATH + "/messages",
+        PATH + "/messages?start_seq=1&limit=5",
+        PATH + "/messages?order=desc&limit=7",
+        PATH + f"/messages?before_seq={last}&limit=3",
+        PATH + "/messages?seqs=1,2,5,9",
+        PATH + f"/messages/{last}",
+        PATH + "/messages/2",
+        PATH + "/messages/99999",
+        PATH + "/messages?client_msg_no=m7",
+        PATH + "/messages?client_msg_no=m7&from_uid=u1",
+        PATH + "/messages?client_msg_no=none",
+        PATH,
+        channel_path((2, "nobody")),
+        PATH + "/deletes",
+        PATH + "/deletes?limit=1",
+        PATH + "/retention",
+        "/v1/channels",
+        f"/v1/channels?slot={slot}",
+        "/v1/channels?channel_prefix=else",
+        "/v1/channels?limit=2",
+        "/v1/channels?channel_prefix=else&order=recent&include_empty=0",
+        "/v1/channels?include_first_message=1",
+        "/v1/deletes",
+        f"/v1/deletes?slot={slot}",
+        "/v1/deletes?limit=1",
+        f"/v1/deletes/{delete_id}",
+        f"/channel/max_message_seq?channel_id={CHANNEL[1]}&channel_type=2&login_uid=u1",
+    ]
     return [(path, {}) for path in kinds] + [
-        (PATH + "/messages:export", NDJSON), (PATH + "/messages:export?start_seq=3&end_seq=9", NDJSON)]
+        (PATH + "/messages:export", NDJSON),
+        (PATH + "/messages:export?start_seq=3&end_seq=9", NDJSON),
+    ]
 
 
 def every_question(last):
     """(path, body) of reads with POST and of deletes that delete nothing."""
     sync = {"login_uid": "u1", "channel_id": CHANNEL[1], "channel_type": 2, "limit": 5}
-    return [("/channel/messagesync", {**sync, "pull_mode": 1, "start_message_seq": 1}),
-            ("/channel/messagesync", {**sync, "pull_mode": 0, "start_message_seq": last}),
-            ("/channel/messagesync", sync),
-            (PATH + "/deletes", {"keep": 4, "dry_run": True}),
-            (PATH + "/deletes", {"before": SOON_MS, "dry_run": True}),
-            (PATH + "/deletes", {"start_seq": 1, "end_seq": 6, "dry_run": True}),
-            (PATH + "/deletes", {"start_seq": 3, "end_seq": 8, "dry_run": True, "reason": "why"})]
+    return [
+        ("/channel/messagesync", {**sync, "pull_mode": 1, "start_message_seq": 1}),
+        ("/channel/messagesync", {**sync, "pull_mode": 0, "start_message_seq": last}),
+        ("/channel/messagesync", sync),
+        (PATH + "/deletes", {"keep": 4, "dry_run": True}),
+        (PATH + "/deletes", {"before": SOON_MS, "dry_run": True}),
+        (PATH + "/deletes", {"start_seq": 1, "end_seq": 6, "dry_run": True}),
+        (PATH + "/deletes", {"start_seq": 3, "end_seq": 8, "dry_run": True, "reason": "why"}),
+    ]
 
 
 def ask_both(leader, stranger, *request):
     """The replies of both nodes. Some replies describe the replicas, so the leader's must be the same before and
     after."""
+
     def replies():
         before, other, after = (ask(node, *request) for node in (leader, stranger, leader))
         return bare(before[2]) == bare(after[2]) and (before, other)
+
     return wait_until(replies, PATIENCE, f"the leader gives the same reply twice to {request}")
 
 
@@ -149,13 +175,17 @@ def expect_same(leader, stranger, last, slot, delete_id):
         same = (status, bare(mine)) == (other_status, bare(other))
         expect(same, f"GET {path}: the leader returned {status} {mine}, the other {other_status} {other}")
         if isinstance(other, dict) and "read" in other:
-            expect(other["read"]["served_by"] != stranger.id and other["read"]["slot"] == slot,
-                   f"GET {path} is served by {other['read']}")
+            expect(
+                other["read"]["served_by"] != stranger.id and other["read"]["slot"] == slot,
+                f"GET {path} is served by {other['read']}",
+            )
         asked += 1
     for path, body in every_question(last):
         (status, _, mine), (other_status, _, other) = ask_both(leader, stranger, path, "POST", body)
-        expect(status == 200 and (status, bare(mine)) == (other_status, bare(other)),
-               f"POST {path} {body}: the leader returned {status} {mine}, the other {other_status} {other}")
+        expect(
+            status == 200 and (status, bare(mine)) == (other_status, bare(other)),
+            f"POST {path} {body}: the leader returned {status} {mine}, the other {other_status} {other}",
+        )
         asked += 1
     mine, other = events(leader, 2, 6), events(stranger, 2, 6)
     expect(mine == other, f"a tail returns {mine} at the leader, {other} at the other node")
@@ -166,13 +196,24 @@ def expect_refusals(stranger, slot):
     """With consistency=local the reply explains the refusal."""
     status, _, reply = ask(stranger, PATH + "/messages:tail?after_seq=1&consistency=local", once=True)
     expect(status == 503 and reply["code"] == "unready", f"a local tail returned {status} {reply}")
-    for path in (PATH + "/messages?", PATH + "/messages/3?", PATH + "/messages?seqs=1&", PATH + "?",
-                 PATH + "/messages?client_msg_no=m7&", PATH + "/deletes?", PATH + "/messages:export?",
-                 f"/v1/channels?slot={slot}&", f"/v1/deletes?slot={slot}&"):
+    for path in (
+        PATH + "/messages?",
+        PATH + "/messages/3?",
+        PATH + "/messages?seqs=1&",
+        PATH + "?",
+        PATH + "/messages?client_msg_no=m7&",
+        PATH + "/deletes?",
+        PATH + "/messages:export?",
+        f"/v1/channels?slot={slot}&",
+        f"/v1/deletes?slot={slot}&",
+    ):
         status, _, reply = ask(stranger, path + "consistency=local", once=True)
-        expect(status == 503 and reply["code"] == "unready" and
-               f"node {stranger.id} holds no replica of slot {slot}" in reply["detail"],
-               f"a local read {path} returned {status} {reply}")
+        expect(
+            status == 503
+            and reply["code"] == "unready"
+            and f"node {stranger.id} holds no replica of slot {slot}" in reply["detail"],
+            f"a local read {path} returned {status} {reply}",
+        )
         status, _, reply = ask(stranger, path)
         expect(status == 200, f"{path} returned {status} {reply}")
 
@@ -180,30 +221,41 @@ def expect_refusals(stranger, slot):
 def expect_waiting(cluster, leader, stranger, last):
     """A sync and a tail at the node without a replica return what is sent and deleted after they
     started. Until then they do not poll."""
-    known = {"channel_type": CHANNEL[0], "channel_id": CHANNEL[1], "position": ask(leader, PATH + "/messages")[2]["position"]}
+    known = {
+        "channel_type": CHANNEL[0],
+        "channel_id": CHANNEL[1],
+        "position": ask(leader, PATH + "/messages")[2]["position"],
+    }
 
     def first_change():
         while True:  # a reply without channels can come early
             for change in ask(stranger, "/v1/channels:sync?wait=30s", "POST", {"channels": [known]})[2]["channels"]:
                 if change["status"] != 503:
                     return change
+
     waiting = in_background(first_change)
     sent = {}
 
     def reads_nothing():
         before = cluster.metric(stranger, "reads_forwarded_total")
         time.sleep(0.6)
-        return cluster.metric(stranger, "http_readers") >= 2 and cluster.metric(stranger, "reads_forwarded_total") == before
+        return (
+            cluster.metric(stranger, "http_readers") >= 2
+            and cluster.metric(stranger, "reads_forwarded_total") == before
+        )
 
     def change():
         wait_until(reads_nothing, PATIENCE, "the sync and the tail wait without reads at other nodes")
         sent.update(send(leader, "live"))
         status, _, reply = ask(leader, PATH + "/deletes", "POST", {"seqs": [last], "reason": "live"})
         expect(status == 200 and reply["deleted_count"] == 1, f"a delete returned {status} {reply}")
+
     told = events(stranger, last, 2, change)
     synced = waiting()
-    expect([(m["message_seq"], m["payload"]) for m in synced.get("messages", [])] == [(sent["message_seq"], "live")],
-           f"a sync after {last} returned {synced}")
+    expect(
+        [(m["message_seq"], m["payload"]) for m in synced.get("messages", [])] == [(sent["message_seq"], "live")],
+        f"a sync after {last} returned {synced}",
+    )
     expect(sorted(name for name, _ in told) == ["delete", "message"], f"a tail after {last}: {told}")
     return sent["message_seq"]
 
@@ -215,8 +267,10 @@ def expect_deletes(leader, stranger):
     seqs = [m["message_seq"] for m in ask(leader, PATH + "/messages?start_seq=1&limit=100")[2]["messages"]]
     expect(len(seqs) == 6, f"keep 6 leaves {seqs}")
     status, _, reply = ask(stranger, f"/v1/deletes/{kept['delete_id']}")
-    expect(status == 200 and reply["deleted_count"] == kept["deleted_count"],
-           f"the delete's status is {status} {reply}, expected {kept}")
+    expect(
+        status == 200 and reply["deleted_count"] == kept["deleted_count"],
+        f"the delete's status is {status} {reply}, expected {kept}",
+    )
     status, _, gone = ask(stranger, PATH + "/deletes", "POST", {"before": SOON_MS})
     expect(status == 200 and gone["deleted_count"] == 6, f"a delete by before returned {status} {gone}")
     page = ask(stranger, PATH + "/messages?start_seq=1")[2]
@@ -230,18 +284,22 @@ def expect_after_kill(cluster, leader, stranger, slot):
     waiting = [in_background(lambda: ask(stranger, PATH + "/messages?start_seq=1&limit=100")) for _ in range(8)]
     answers = [wait() for wait in waiting]
     expect(all(status == 200 for status, _, _ in answers), f"with all up a read returned {answers}")
-    waiting = [in_background(lambda: ask(stranger, PATH + "/messages?start_seq=1&limit=100", once=True))
-               for _ in range(12)]
+    waiting = [
+        in_background(lambda: ask(stranger, PATH + "/messages?start_seq=1&limit=100", once=True)) for _ in range(12)
+    ]
     leader.kill()
     answers, refused = [wait() for wait in waiting], 0
 
     def is_served():
         answers.append(ask(stranger, PATH + "/messages?start_seq=1&limit=100", once=True))
         return answers[-1][0] == 200 and answers[-1][2]["read"]["served_by"] != leader.id
+
     wait_until(is_served, PATIENCE, f"slot {slot} is served by another member")
     for status, _, reply in answers:
-        expect((status == 200 and bare(reply) == wanted) or (status == 503 and reply["detail"]),
-               f"with node {leader.id} killed a read returned {status} {reply}, not {wanted}")
+        expect(
+            (status == 200 and bare(reply) == wanted) or (status == 503 and reply["detail"]),
+            f"with node {leader.id} killed a read returned {status} {reply}, not {wanted}",
+        )
         refused += status != 200
     leader.start().wait_ready()
     return refused, len(answers)
@@ -254,8 +312,7 @@ def without_replica(context, cluster):
     for i in range(12):
         last = send(cluster.nodes[i % 4], f"m{i}")["message_seq"]
     for i in range(6):
-        status, _, reply = ask(others[0], channel_path((2, f"other{i}")) + "/messages", "POST",
-                               {"payload": "x"})
+        status, _, reply = ask(others[0], channel_path((2, f"other{i}")) + "/messages", "POST", {"payload": "x"})
         expect(status == 201, f"a send returned {status} {reply}")
     status, _, gone = ask(stranger, PATH + "/deletes", "POST", {"seqs": [2, 4, 5], "reason": "three"})
     expect(status == 200 and gone["deleted_count"] == 3, f"a delete returned {status} {gone}")
@@ -266,8 +323,10 @@ def without_replica(context, cluster):
     refused, reads = expect_after_kill(cluster, cluster.leader(slot), stranger, slot)
     expect_deletes(cluster.leader(slot), stranger)
     served = cluster.metric(stranger, "reads_forwarded_total")
-    context.note(f"{asked} reads without a replica are equal, {served:.0f} served by other nodes, "
-                 f"{refused} of {reads} refused around a kill")
+    context.note(
+        f"{asked} reads without a replica are equal, {served:.0f} served by other nodes, "
+        f"{refused} of {reads} refused around a kill"
+    )
     cluster.close()
 
 
@@ -298,12 +357,14 @@ class Installed:
 
     def install(self):
         """Starts the full copy and waits until the replica no longer serves."""
+
         def has_begun():  # an order ends with the term of its leader
             self.cluster.settle()
             self.leader = self.cluster.leader(self.slot)
             self.away = self.cluster.others(self.leader)[0]
             self.leader.ask("POST", f"/v1/admin/slots/{self.slot}:full-sync", {"node": self.away.id})
             return happens(lambda: not self.is_normal(), 10, pause=0.01)
+
         wait_until(has_begun, PATIENCE, "a follower receives a full copy")
 
     def write(self):
@@ -322,9 +383,11 @@ class Installed:
         if record["status"] == 200:
             wanted = [seq for seq in range(start, self.last + 1) if seq not in self.deleted]
             shown = [message[0] for message in record["messages"]]
-            expect(shown == wanted and record["last_seq"] == self.last,
-                   f"a {consistency} read through node {self.away.id}, served by "
-                   f"{record['served_by']}, shows {shown}, not {wanted}")
+            expect(
+                shown == wanted and record["last_seq"] == self.last,
+                f"a {consistency} read through node {self.away.id}, served by "
+                f"{record['served_by']}, shows {shown}, not {wanted}",
+            )
         return record
 
     def expect_fresh(self):
@@ -336,16 +399,17 @@ class Installed:
         if record["served_by"] == self.away.id or status == 200:
             wait_until(self.is_normal, PATIENCE, f"node {self.away.id} serves itself and is normal")
             return False
-        expect(status == 503 and reply["code"] == "unready" and "brought up to date" in reply["detail"],
-               f"during a full copy a local read returned {status} {reply}")
+        expect(
+            status == 503 and reply["code"] == "unready" and "brought up to date" in reply["detail"],
+            f"during a full copy a local read returned {status} {reply}",
+        )
         return True
 
     def expect_own(self):
         """After the full copy the node serves reads itself."""
         for consistency in ("local", "linearizable"):
             record = answered(self.client.read, self.away, CHANNEL, 1, None, 10, consistency=consistency)
-            expect(record["served_by"] == self.away.id,
-                   f"after the full copy a {consistency} read returned {record}")
+            expect(record["served_by"] == self.away.id, f"after the full copy a {consistency} read returned {record}")
 
     def expect_after_kill(self):
         """Kills the serving member. Reads are up to date or get 503. Returns (served, refused)."""
@@ -371,13 +435,15 @@ def in_install(context, cluster):
         while installed.expect_fresh():
             during += 1
         return during >= 5
+
     wait_until(has_read_enough, PATIENCE, "five rounds of reads during a full copy")
     installed.expect_own()
     installed.install()
     served, refused = installed.expect_after_kill()
     wait_until(installed.is_normal, PATIENCE, "the second full copy ends")
-    context.note(f"{during} rounds of reads during a full copy; its server killed: "
-                 f"{served} served, {refused} refused")
+    context.note(
+        f"{during} rounds of reads during a full copy; its server killed: " f"{served} served, {refused} refused"
+    )
     context.finish(cluster)
 
 

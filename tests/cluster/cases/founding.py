@@ -26,8 +26,10 @@ class Group:
         for i in ids:
             cluster = {"slot_count": 4}
             if not is_alone:
-                cluster.update(listen=f"127.0.0.1:{self.ports[i]}",
-                               members=[f"{j}@127.0.0.1:{port}" for j, port in self.ports.items()])
+                cluster.update(
+                    listen=f"127.0.0.1:{self.ports[i]}",
+                    members=[f"{j}@127.0.0.1:{port}" for j, port in self.ports.items()],
+                )
             self.nodes[i].settings["cluster"] = cluster
             self.nodes[i].write_config()
             self.nodes[i].start()
@@ -40,8 +42,12 @@ class Group:
 
 def send(node, channel, text):
     body = json.dumps({"payload": text})
-    return node.get(f"/v1/channels/{channel[0]}/{channel[1]}/messages", method="POST", body=body,
-                    headers={"Content-Type": "application/json"})[0]
+    return node.get(
+        f"/v1/channels/{channel[0]}/{channel[1]}/messages",
+        method="POST",
+        body=body,
+        headers={"Content-Type": "application/json"},
+    )[0]
 
 
 def accepts(node, text):
@@ -51,9 +57,11 @@ def accepts(node, text):
 
 def payloads(node, channel):
     """Repeats the read for a while: leaders move after a cluster has begun or grown."""
+
     def answer():
         reply = node.ask("GET", f"/v1/channels/{channel[0]}/{channel[1]}/messages?limit=1000")
         return reply.status != 503 and reply
+
     page = wait_until(answer, PATIENCE, f"node {node.id} serves a read of {channel}", pause=0.1).expect(200).json
     return [message["payload"] for message in page["messages"]]
 
@@ -69,14 +77,16 @@ def reason(node):
 def one_node_grows(context):
     """The two empty nodes start first. They begin no cluster without the node that has the messages."""
     group = Group(context, "grows")
-    one, = group.start([1], is_alone=True)
+    (one,) = group.start([1], is_alone=True)
     one.wait_ready()
     for channel in CHANNELS:
         expect(send(one, channel, "old") == 201, "a send to the single node fails")
     one.stop()
     empty = group.start([2, 3])
     for node in empty:
-        wait_until(lambda one=node: "waits for node 1" in reason(one), PATIENCE, f"node {node.id} names the missing node")
+        wait_until(
+            lambda one=node: "waits for node 1" in reason(one), PATIENCE, f"node {node.id} names the missing node"
+        )
         expect(node.get("/readyz")[0] == 503, f"node {node.id} is ready")
     group.start([1])
     for node in group.nodes.values():
@@ -97,7 +107,9 @@ def lone_nodes_stay_apart(context):
         expect(send(node, CHANNELS[0], f"of {node.id}") == 201, "a send to a single node fails")
     group.stop()
     for node in group.start([1, 2, 3]):
-        wait_until(lambda one=node: "has data of the cluster" in reason(one), PATIENCE, f"node {node.id} names the other")
+        wait_until(
+            lambda one=node: "has data of the cluster" in reason(one), PATIENCE, f"node {node.id} names the other"
+        )
     for node in group.nodes.values():
         expect(node.get("/readyz")[0] == 503, f"node {node.id} is ready")
         expect(send(node, CHANNELS[0], "refused") == 503, f"node {node.id} accepts a message")

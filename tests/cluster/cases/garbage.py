@@ -21,8 +21,13 @@ def talk_garbage(context, cluster):
     held = []
     for node in cluster.nodes:
         port = int(node.settings["cluster"]["listen"].split(":")[1])
-        for data in (os.urandom(4096), b"LETH\x01\x03\x00\x00\xff\xff\xff\xff" + bytes(64),
-                     b"GET / HTTP/1.1\r\n\r\n", b"LETH\x01", b""):
+        for data in (
+            os.urandom(4096),
+            b"LETH\x01\x03\x00\x00\xff\xff\xff\xff" + bytes(64),
+            b"GET / HTTP/1.1\r\n\r\n",
+            b"LETH\x01",
+            b"",
+        ):
             stranger = socket.create_connection(("127.0.0.1", port), timeout=2)
             stranger.sendall(data)
             held.append(stranger)
@@ -47,7 +52,10 @@ def run(context):
     dropped = garbage(cluster) - before
     expect(dropped > 0, "no link was ever dropped for damage")
     for node in cluster.nodes:
-        wait_until(lambda n=node: client.append(n, (2, "after"))["status"] == 201, 15,
-                   f"node {node.id} accepts sends after the faults have ended")
+        wait_until(
+            lambda n=node: client.append(n, (2, "after"))["status"] == 201,
+            15,
+            f"node {node.id} accepts sends after the faults have ended",
+        )
     context.note(f"{dropped:.0f} links dropped for damage")
     context.finish(cluster)

@@ -12,10 +12,10 @@ from tests.lib.netns import NO_RESETS, Network
 TITLE = "half-open connections while a node catches up"
 CI_SECONDS = 0
 SECONDS = 90
-RATE = "8mbit"        # slow enough that a full copy is interrupted several times
-UNPLUGGED_MAX_S = 3   # shorter than the silence after which a node closes a connection
+RATE = "8mbit"  # slow enough that a full copy is interrupted several times
+UNPLUGGED_MAX_S = 3  # shorter than the silence after which a node closes a connection
 NOTICED_S = 12
-LINKS_MAX = 8         # of a node: connections to and from two others, for packets and for catch-ups
+LINKS_MAX = 8  # of a node: connections to and from two others, for packets and for catch-ups
 BREAKS = 3
 
 
@@ -35,8 +35,12 @@ def forget_links(context, cluster, net, is_told):
 
 def expect_whole_links(cluster, net):
     """Half-open connections are soon closed, and no node has more connections than it needs."""
-    wait_until(lambda: not any(net.half_open(node.id) for node in cluster.nodes), NOTICED_S,
-               "half-open connections are closed", pause=0.3)
+    wait_until(
+        lambda: not any(net.half_open(node.id) for node in cluster.nodes),
+        NOTICED_S,
+        "half-open connections are closed",
+        pause=0.3,
+    )
     for node in cluster.nodes:
         count = len(net.connections(node.id))
         expect(count <= LINKS_MAX, f"node {node.id} has {count} connections to two others")
@@ -56,8 +60,9 @@ def one_round(context, cluster, net, behind, full):
     expect_whole_links(cluster, net)
     net.heal()
     for node in cluster.nodes:
-        wait_until(lambda n=node: behind.client.append(n, (2, "links"))["status"] == 201, 15,
-                   f"node {node.id} accepts sends")
+        wait_until(
+            lambda n=node: behind.client.append(n, (2, "links"))["status"] == 201, 15, f"node {node.id} accepts sends"
+        )
     load.stop()
     return left, spent
 

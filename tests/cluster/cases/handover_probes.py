@@ -55,8 +55,11 @@ def hand_over(context, cluster):
     transfers, end = 0, time.monotonic() + context.seconds
     try:
         while (transfers < TRANSFERS_MIN or time.monotonic() < end or not answers) and not any(answers):
-            timed(cluster.admin, f"/v1/admin/slots/{transfers % SLOTS}:transfer-leader",
-                  {"to": transfers // SLOTS % 3 + 1})
+            timed(
+                cluster.admin,
+                f"/v1/admin/slots/{transfers % SLOTS}:transfer-leader",
+                {"to": transfers // SLOTS % 3 + 1},
+            )
             transfers += 1
     finally:
         done.set()
@@ -73,8 +76,10 @@ def run(context):
         faults = [answer for answer in answers if answer]
         if not faults:
             break
-        expect(slowest > PAUSE_S and time.monotonic() < end,
-               f"after {transfers} transfers, with steps of up to {slowest:.1f} s: {faults[:3]}")
+        expect(
+            slowest > PAUSE_S and time.monotonic() < end,
+            f"after {transfers} transfers, with steps of up to {slowest:.1f} s: {faults[:3]}",
+        )
         context.note(f"began again after a pause of {slowest:.1f} s")
     survivor = cluster.node(1)
     for node in cluster.others(survivor):

@@ -43,5 +43,8 @@ def run(context):
     second.stop()
     third.stop()
     start(third)
-    wait_until(lambda: first.ask("POST", "/v1/channels/2/room/messages", {"payload": ""}).status == 201, PATIENCE,
-               "node 1 stores a message together with node 3")
+    wait_until(
+        lambda: first.ask("POST", "/v1/channels/2/room/messages", {"payload": ""}).status == 201,
+        PATIENCE,
+        "node 1 stores a message together with node 3",
+    )

@@ -27,6 +27,7 @@ def run(context):
 
     def has_noticed():  # after a slow read at the start, a read thread hangs in place of the loop
         return any(words in node.log_text(1) for words in ("no progress for 30 s", "the disk is slow"))
+
     wait_until(has_noticed, 90, "the node notices the read", pause=0.5)
     strace.close()
     node.kill()

@@ -37,8 +37,13 @@ class Channel:
         for _ in range(self.random.randrange(8)):
             self.count += 1
             step = 1000 if self.needs_time or self.count == 2 else self.random.choice([1, 1000, 1000, 0, 0, -500, None])
-            line = {"channel_type": 2, "channel_id": self.address[1], "from_uid": self.random.choice("abc"),
-                    "payload": f"{self.count}", "timestamp": None if step is None else self.latest + step}
+            line = {
+                "channel_type": 2,
+                "channel_id": self.address[1],
+                "from_uid": self.random.choice("abc"),
+                "payload": f"{self.count}",
+                "timestamp": None if step is None else self.latest + step,
+            }
             if self.has_ids:
                 line["client_msg_no"] = f"{self.count}"
             is_first = step is not None and step > 0
@@ -60,7 +65,7 @@ class Channel:
 
     def export(self, blocked):
         known = sum(one.is_exported for one in self.source)
-        start = self.random.choice([0] + [at for at, one in enumerate(self.source[:known + 1]) if one.is_first])
+        start = self.random.choice([0] + [at for at, one in enumerate(self.source[: known + 1]) if one.is_first])
         for one in self.source[known:]:
             one.is_exported = True
             self.wanted += [one.line["payload"]] * (one.line["from_uid"] not in blocked)
@@ -68,8 +73,14 @@ class Channel:
 
 
 def ctl(node, *words, text=""):
-    done = subprocess.run([LETHECTL, *words, "-q", "-s", node.address], input=text, text=True, capture_output=True,
-                          timeout=120, check=False)
+    done = subprocess.run(
+        [LETHECTL, *words, "-q", "-s", node.address],
+        input=text,
+        text=True,
+        capture_output=True,
+        timeout=120,
+        check=False,
+    )
     expect(done.returncode in (0, 1) and done.stdout, f"lethectl {words}: {done.stderr}")
     return done.stdout
 
@@ -100,8 +111,10 @@ class Story:
 
     def load(self, text):
         flags = "-o", "json", "--batch", str(self.random.choice([1, 7, 500]))
-        foreseen, counts = (json.loads(ctl(self.node, "import", *flags, *more, text=text)) | {"elapsed_ms": 0}
-                            for more in (["--dry-run"], []))
+        foreseen, counts = (
+            json.loads(ctl(self.node, "import", *flags, *more, text=text)) | {"elapsed_ms": 0}
+            for more in (["--dry-run"], [])
+        )
         expect(counts == foreseen and counts["failed"] == 0, f"foreseen: {foreseen}, but: {counts}")
         for channel in self.channels:
             stored = [payload for _, payload in whole_channel(self.node, channel.address)[0].values()]
@@ -122,7 +135,9 @@ class Story:
                 self.node.ask("POST", path, {"payload": channel.wanted[-1]}, expect=201)
             stored = list(whole_channel(self.node, channel.address)[0].items())
             count = self.random.choice([0, 1, 2, len(stored)])
-            for seq, (_, payload) in self.random.choice([stored[len(stored) - count:], self.random.sample(stored, len(stored))[:count]]):
+            for seq, (_, payload) in self.random.choice(
+                [stored[len(stored) - count :], self.random.sample(stored, len(stored))[:count]]
+            ):
                 served(self.node, "DELETE", f"{path}/{seq}")
                 channel.wanted.remove(payload)
 
@@ -135,6 +150,7 @@ class Story:
             self.hours += 2
             self.start(self.node)
             return happens(lambda: self.node.ask("POST", path, probe).status == 201, 2)
+
         wait_until(is_forgotten, 4 * PATIENCE, "the retries are forgotten")
 
     def copy(self):

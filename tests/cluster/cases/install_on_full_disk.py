@@ -28,15 +28,25 @@ def run(context):
     small.stop()
     for number in range(COUNT):
         headers = {"Content-Type": "application/octet-stream"}
-        wait_until(lambda: first.get(f"{MESSAGES}?client_msg_no={number}&from_uid=u", PATIENCE, "POST",
-                                     context.random.randbytes(MIB // 2), headers)[0] in (200, 201, 409),
-                   PATIENCE, "a message is stored")
+        wait_until(
+            lambda: first.get(
+                f"{MESSAGES}?client_msg_no={number}&from_uid=u",
+                PATIENCE,
+                "POST",
+                context.random.randbytes(MIB // 2),
+                headers,
+            )[0]
+            in (200, 201, 409),
+            PATIENCE,
+            "a message is stored",
+        )
     wait_until(lambda: is_compacted(cluster), PATIENCE, "the logs are compacted", pause=0.2)
     disk.fill(24 * MIB)
     for _ in range(2):
         small.start()
-        wait_until(lambda: "the copy would leave less" in small.log_text(1) or not small.is_running(), 60,
-                   "the copy stops")
+        wait_until(
+            lambda: "the copy would leave less" in small.log_text(1) or not small.is_running(), 60, "the copy stops"
+        )
         expect(small.is_running(), "the node has ended")
         expect(disk.free_bytes() > 4 * MIB, f"only {disk.free_bytes()} bytes are free")
         small.kill()

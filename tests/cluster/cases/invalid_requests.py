@@ -18,10 +18,13 @@ def refuse(node, method, path, body, statuses, words):
         """A request gets 503 while the previous change is being written."""
         reply = ask(node, method, path, body)
         return reply if reply[1].get("code") != "config_pending" or reply[0] != 503 else None
+
     status, document = wait_until(final_reply, 20, f"a reply to {method} {path}")
     text = document.get("detail", "")
-    expect(status in statuses and all(word in text for word in words),
-           f"{method} {path} {body}: {status} {document}, not {statuses} with {words}")
+    expect(
+        status in statuses and all(word in text for word in words),
+        f"{method} {path} {body}: {status} {document}, not {statuses} with {words}",
+    )
 
 
 def foreign(context, cluster, node_id, **own):
@@ -54,8 +57,11 @@ def without_quorum(cluster):
     """With node 3 down, neither of the others can be removed."""
     third = cluster.node(3)
     third.kill()
-    wait_until(lambda: ask(cluster.nodes[0], "DELETE", "/v1/admin/nodes/2?dry_run=1")[0] == 409, 20,
-               "node 1 knows that node 3 is down")
+    wait_until(
+        lambda: ask(cluster.nodes[0], "DELETE", "/v1/admin/nodes/2?dry_run=1")[0] == 409,
+        20,
+        "node 1 knows that node 3 is down",
+    )
     refuse(cluster.nodes[0], "DELETE", "/v1/admin/nodes/2", None, (409,), ["replicas up"])
     third.start().wait_ready()
 
@@ -70,8 +76,10 @@ def run(context):
     begun = placement(cluster.nodes[0])
     senseless(cluster)
     without_quorum(cluster)
-    others = [foreign(context, cluster, 7, id="another"),
-              foreign(context, cluster, 8, slot_count=cluster.slot_count * 2)]
+    others = [
+        foreign(context, cluster, 7, id="another"),
+        foreign(context, cluster, 8, slot_count=cluster.slot_count * 2),
+    ]
     time.sleep(context.seconds / 3)
     for node in others:
         expect(not node.is_ready(), f"node {node.id} is ready, but does not belong to this cluster")
@@ -79,8 +87,9 @@ def run(context):
         node.kill()
     wait_until(lambda: placement(cluster.nodes[0]) is not None, 20, "the placement is available")
     now = placement(cluster.nodes[0])
-    expect((now["revision"], now["nodes"]) == (begun["revision"], begun["nodes"]),
-           f"something was changed: {begun} {now}")
+    expect(
+        (now["revision"], now["nodes"]) == (begun["revision"], begun["nodes"]), f"something was changed: {begun} {now}"
+    )
     add(context, cluster, make_joiner(context, cluster, 4))
     refuse(cluster.nodes[0], "DELETE", "/v1/admin/nodes/2", None, (409,), ["in progress"])
     refuse(cluster.nodes[0], "POST", "/v1/admin/nodes/2:drain", {}, (409,), ["in progress"])
@@ -89,6 +98,12 @@ def run(context):
     leaver = cluster.nodes.pop()
     wait_done(cluster.nodes)
     leaver.kill()
-    refuse(cluster.nodes[0], "POST", "/v1/admin/nodes", {"name": "4", "address": "127.0.0.1:1"}, (409,),
-           ["no node answers"])
+    refuse(
+        cluster.nodes[0],
+        "POST",
+        "/v1/admin/nodes",
+        {"name": "4", "address": "127.0.0.1:1"},
+        (409,),
+        ["no node answers"],
+    )
     context.finish(cluster)

@@ -17,9 +17,11 @@ def check_digests(node, round_number):
     """Checks the data of the killed node before it starts again."""
     held = dump(node)
     for slot, summary in held.slots.items():
-        expect(summary["fits"] and summary["digest"] == summary["recomputed"],
-               f"after kill {round_number} slot {slot} has digest {summary['digest']}, its rows "
-               f"{summary['recomputed']}")
+        expect(
+            summary["fits"] and summary["digest"] == summary["recomputed"],
+            f"after kill {round_number} slot {slot} has digest {summary['digest']}, its rows "
+            f"{summary['recomputed']}",
+        )
 
 
 def run(context):

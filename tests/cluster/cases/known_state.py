@@ -27,12 +27,15 @@ def check_applied_index(cluster, client, slots):
                 if round_ == 3 and seq > 1:
                     sent = client.must_delete(node, channel, {"seqs": [seq]})
                 reader = next(n for n in slots[sent["slot"]] if n is not node)
-                read = answered(client.read, reader, channel, start_seq=seq, consistency="local",
-                                min_index=sent["applied_index"])
+                read = answered(
+                    client.read, reader, channel, start_seq=seq, consistency="local", min_index=sent["applied_index"]
+                )
                 shown = [message[0] for message in read["messages"]]
-                expect(shown == ([] if sent["op"] == "delete" else [seq]),
-                       f"node {node.id} answers with index {sent['applied_index']}, and the read at node "
-                       f"{reader.id} with that min_index shows {shown}, not the {sent['op']} of {seq}")
+                expect(
+                    shown == ([] if sent["op"] == "delete" else [seq]),
+                    f"node {node.id} answers with index {sent['applied_index']}, and the read at node "
+                    f"{reader.id} with that min_index shows {shown}, not the {sent['op']} of {seq}",
+                )
                 reads += 1
     return reads
 
@@ -52,17 +55,23 @@ def check_replicas(cluster, client, slots):
             gone = client.must_delete(node, channel, {"seqs": sent["seqs"]})
             holders = sorted(n.id for n in slots[gone["slot"]])
             applied, pending = gone["replicas"]["applied"], gone["replicas"]["pending"]
-            expect(sorted(applied + pending) == holders,
-                   f"node {node.id} says {gone['replicas']}, the slot has replicas on {holders}")
-            expect(applied and down.id not in applied, f"node {node.id} says {gone['replicas']}, "
-                   f"but node {down.id} is down")
+            expect(
+                sorted(applied + pending) == holders,
+                f"node {node.id} says {gone['replicas']}, the slot has replicas on {holders}",
+            )
+            expect(
+                applied and down.id not in applied,
+                f"node {node.id} says {gone['replicas']}, " f"but node {down.id} is down",
+            )
             for other in cluster.others(down):
                 state = ask(other, "/v1/deletes/" + gone["delete_id"])
                 known = [replica["node"] for replica in state["replicas"] if replica["state"] != "pending"]
                 # A new leader does not know the state of a node that pauses.
-                expect(set(applied) <= set(known) or newest_term(cluster, sent["slot"]) > term,
-                       f"node {node.id} says that {applied} have applied a delete, "
-                       f"and then node {other.id} says {state['replicas']}")
+                expect(
+                    set(applied) <= set(known) or newest_term(cluster, sent["slot"]) > term,
+                    f"node {node.id} says that {applied} have applied a delete, "
+                    f"and then node {other.id} says {state['replicas']}",
+                )
             missed = gone if down.id in holders else missed
     return missed, down
 
@@ -86,14 +95,17 @@ def check_new_leader(cluster, gone, down):
     def knows_the_others(node):
         state = ask(node, "/v1/deletes/" + gone["delete_id"])
         states = {replica["node"]: (replica["state"], *replica["blocked_by"]) for replica in state["replicas"]}
-        expect(states.pop(down.id) == ("unknown", "node_down") and not state["applied_everywhere"],
-               f"node {node.id} says {state} after {moved}")
+        expect(
+            states.pop(down.id) == ("unknown", "node_down") and not state["applied_everywhere"],
+            f"node {node.id} says {state} after {moved}",
+        )
         view = ask(node, f"/v1/slots/{slot}")
         if view["view"] != "leader":
             return False
         lag = {replica["node"]: replica["lag"] for replica in view["replicas"]}
         expect(lag[down.id] is None, f"lag of the replicas: {lag}")
         return set(states.values()) == {("applied",)} and lag[leader.id] is not None
+
     for node in cluster.others(down):
         wait_until(lambda at=node: knows_the_others(at), PATIENCE, f"node {node.id} reports the replicas that are up")
 
@@ -113,8 +125,10 @@ def check_effects(cluster, client):
         transfer_leader(cluster, node, slot, to)
         known = ask(node, f"/v1/slots/{slot}/local")["leader"]
         if node in cluster.holders(slot):  # others hear of leaders once a second
-            expect(known == to.id or cluster.leader(slot) is not to,
-                   f"node {node.id} moved the leader to {to.id}, and then says {known}")
+            expect(
+                known == to.id or cluster.leader(slot) is not to,
+                f"node {node.id} moved the leader to {to.id}, and then says {known}",
+            )
         items = retry(lambda at=node, number=slot: compact_log(at, number), PATIENCE, "all replicas compact their logs")
         after = {item["node"]: item["first_index_after"] for item in items}
         for holder in cluster.holders(slot):
@@ -139,14 +153,18 @@ def check_restart(cluster):
     first.start().wait_ready(path="/livez")
     contacts = {n["id"]: n["last_contact_ms"] for n in ask(first, "/v1/cluster")["nodes"]}
     others = cluster.others(first)
-    expect(contacts == {first.id: 0, **{node.id: None for node in others}},
-           f"contacts of a node that is alone: {contacts}")
+    expect(
+        contacts == {first.id: 0, **{node.id: None for node in others}}, f"contacts of a node that is alone: {contacts}"
+    )
     wait_until(lambda: "lost their majority" in first.log_text(starts=1), PATIENCE, "the outage is logged")
     line = next(line for line in first.log_text(starts=1).splitlines() if "lost their majority" in line)
-    expect(all(re.search(rf"down=.*\b{node.id}\b", line) for node in others), f"the log does not name the nodes: {line}")
+    expect(
+        all(re.search(rf"down=.*\b{node.id}\b", line) for node in others), f"the log does not name the nodes: {line}"
+    )
     detail = json.loads(first.get("/readyz")[2])["detail"]
-    expect(", ".join(str(node.id) for node in others) in detail,
-           f"/readyz does not name the nodes that are down: {detail}")
+    expect(
+        ", ".join(str(node.id) for node in others) in detail, f"/readyz does not name the nodes that are down: {detail}"
+    )
     status = first.get("/v1/channels/2/room/messages:tail?after_seq=0")[0]
     expect(status == 503, f"a tail began with status {status} at a node that cannot know what is newest")
     cluster.start(others)
@@ -156,8 +174,11 @@ def check_restart(cluster):
     expect(told == 1, f"the outage is logged {told} times")
     right = {node.id: f"127.0.0.1:{node.port}" for node in cluster.nodes}
     for node in cluster.nodes:  # a node is ready before it has met all others
-        wait_until(lambda at=node: {n["id"]: n["http_address"] for n in ask(at, "/v1/cluster")["nodes"]} == right,
-                   PATIENCE, f"node {node.id} shows the addresses {right}")
+        wait_until(
+            lambda at=node: {n["id"]: n["http_address"] for n in ask(at, "/v1/cluster")["nodes"]} == right,
+            PATIENCE,
+            f"node {node.id} shows the addresses {right}",
+        )
 
 
 def run(context):

@@ -15,10 +15,10 @@ def one_round(context, cluster, client):
     for channel in [(2, f"tail-{i}") for i in range(4)]:
         for _ in range(context.random.randint(1, 4)):
             last = client.append(context.random.choice(cluster.nodes), channel)["seqs"][0]
-        form = context.random.choice([{"start_seq": last, "end_seq": last}, {"keep": 0}, {},
-                                      {"start_seq": 1, "end_seq": last}])
-        gone = client.delete(context.random.choice(cluster.nodes), channel, form,
-                             f"tail/{channel[1]}/{last}")
+        form = context.random.choice(
+            [{"start_seq": last, "end_seq": last}, {"keep": 0}, {}, {"start_seq": 1, "end_seq": last}]
+        )
+        gone = client.delete(context.random.choice(cluster.nodes), channel, form, f"tail/{channel[1]}/{last}")
         expect(gone["status"] == 200 and gone["last_seq"] == last, f"the delete returned {gone}")
         expected[channel] = last + 1
     for node in cluster.nodes:
@@ -32,10 +32,10 @@ def one_round(context, cluster, client):
         def sent():
             replies.append(client.append(context.random.choice(cluster.nodes), channel))
             return replies[-1]["status"] == 201
+
         wait_until(sent, 15, "sends succeed after all nodes restarted")
         lost = [r for r in replies if r["status"] not in (201, 503)]
-        expect(lost or replies[-1]["seqs"] == [seq],
-               f"{channel} continues with {replies[-1]['seqs']}, not {seq}")
+        expect(lost or replies[-1]["seqs"] == [seq], f"{channel} continues with {replies[-1]['seqs']}, not {seq}")
 
 
 def run(context):

@@ -7,6 +7,7 @@ import time
 from tests.lib.behind import BULK_CHANNELS, SNAP, Behind
 from tests.lib.context import expect, wait_until
 from tests.lib.moves import Moves
+
 from .late_end import is_up, sending
 
 TITLE = "chunks of an ended catch-up arrive late and are refused"
@@ -28,8 +29,9 @@ def cut_the_front(behind, slot):
 
 
 def expect_apart(third):
-    expect("ended with another state" not in third.log_text(starts=1),
-           "rows of one session were written in another one")
+    expect(
+        "ended with another state" not in third.log_text(starts=1), "rows of one session were written in another one"
+    )
 
 
 def one_round(context, cluster, behind, full, moving=False):
@@ -43,6 +45,7 @@ def one_round(context, cluster, behind, full, moving=False):
     def begun():
         found[:] = [sending(cluster, behind)]
         return found[0] is not None
+
     wait_until(begun, 30, "a transfer is in progress", pause=0.02)
     slot, sender = found[0]
     other = next(n for n in cluster.holders(slot) if n not in (sender, third))
@@ -109,6 +112,8 @@ def run(context):
     expect(behind.is_caught_up(), "node 3 is not up to date at the end")
     expect(sum(refused) > 0, "no late chunk came")
     expect(named, "no late chunk was refused because of its session")
-    context.note(f"{len(refused)} transfers held for {HELD_SECONDS} s, frames refused {refused}; {held:.1f} s "
-                 "into the next session")
+    context.note(
+        f"{len(refused)} transfers held for {HELD_SECONDS} s, frames refused {refused}; {held:.1f} s "
+        "into the next session"
+    )
     context.finish(cluster)

@@ -22,8 +22,12 @@ def sending(cluster, behind):
     """(slot, its leader) of a catch-up in progress, or None."""
     for slot in range(cluster.slot_count):
         state = cluster.slot(behind.third, slot)
-        if state and state["replica_state"] == "installing" and state["leader"] and \
-                cluster.metric(behind.third, "catchup_received_bytes_total") > 0:
+        if (
+            state
+            and state["replica_state"] == "installing"
+            and state["leader"]
+            and cluster.metric(behind.third, "catchup_received_bytes_total") > 0
+        ):
             return slot, cluster.node(state["leader"])
     return None
 
@@ -38,6 +42,7 @@ def one_round(context, cluster, behind, full):
     def begun():
         found[:] = [sending(cluster, behind)]
         return found[0] is not None
+
     wait_until(begun, 30, "a transfer is in progress", pause=0.02)
     _, leader = found[0]
     leader.pause()
@@ -66,8 +71,10 @@ def end_without_digest(cluster, behind):
     behind.miss().third.start().wait_ready(40)
     behind.wait_whole()
     cluster.settle()
-    expect("a catch-up ended with another state than its leader's" in third.log_text(starts=1),
-           "the wrong result of the delta was not noticed")
+    expect(
+        "a catch-up ended with another state than its leader's" in third.log_text(starts=1),
+        "the wrong result of the delta was not noticed",
+    )
     expect("full" in behind.modes(), f"it caught up by {behind.modes()}")
 
 
@@ -85,6 +92,8 @@ def run(context):
     while not rounds or time.monotonic() < end:
         rounds.append(one_round(context, cluster, behind, True))
     end_without_digest(cluster, behind)
-    context.note(f"{len(rounds)} leaders paused {[r[0] for r in rounds]}, up to date by another one after at most "
-                 f"{max(r[1] for r in rounds):.1f} s")
+    context.note(
+        f"{len(rounds)} leaders paused {[r[0] for r in rounds]}, up to date by another one after at most "
+        f"{max(r[1] for r in rounds):.1f} s"
+    )
     context.finish(cluster)

@@ -27,14 +27,15 @@ def one_round(context, cluster, client, number):
         interrupts one of them and half a delete would be visible."""
         while not replies or (replies[-1]["status"] == 200 and len(replies) < 1000):
             at = first + 1 + len(replies)
-            replies.append(client.delete(leader, CHANNEL, {"seqs": [at, at + 1000]},
-                                         f"cut/{number}/{len(replies)}"))
+            replies.append(client.delete(leader, CHANNEL, {"seqs": [at, at + 1000]}, f"cut/{number}/{len(replies)}"))
+
     worker = threading.Thread(target=propose)
     worker.start()
     time.sleep(context.random.uniform(0.05, 0.3))
     cluster.proxy.split([leader.id], [n.id for n in rest])
-    spent = seconds_until(lambda: others_client.append(rest[0], CHANNEL)["status"] == 201, 15,
-                          "the majority accepts sends")
+    spent = seconds_until(
+        lambda: others_client.append(rest[0], CHANNEL)["status"] == 201, 15, "the majority accepts sends"
+    )
     time.sleep(context.random.uniform(0, 2))
     worker.join(20)
     expect(not worker.is_alive(), "the isolated leader does not reply within its deadline")
@@ -60,6 +61,8 @@ def run(context):
         spent, status = one_round(context, cluster, client, number)
         statuses.append(status)
         slowest, number = max(slowest, spent), number + 1
-    context.note(f"{number} isolations, the leader replied {sorted(set(statuses))}, majority available after at most "
-                 f"{slowest:.1f} s")
+    context.note(
+        f"{number} isolations, the leader replied {sorted(set(statuses))}, majority available after at most "
+        f"{slowest:.1f} s"
+    )
     context.finish(cluster)

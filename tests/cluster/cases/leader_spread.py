@@ -26,8 +26,7 @@ def leaders(node):
 
 def is_even(cluster):
     counts = leaders(cluster.node(1))
-    return all(abs(counts.get(node.id, 0) - SLOTS / len(cluster.nodes)) <= 1
-               for node in cluster.nodes)
+    return all(abs(counts.get(node.id, 0) - SLOTS / len(cluster.nodes)) <= 1 for node in cluster.nodes)
 
 
 def appended(node):
@@ -38,8 +37,12 @@ def appended(node):
 def forwarded(node, *flags):
     """Sends 200 messages to the node. Returns how many of them it left to other leaders."""
     before = appended(node)
-    subprocess.run([bench.LETHE_BENCH, "single", "-q", "-c", "4", "-n", "200", "-t", f"127.0.0.1:{node.port}", *flags],
-                   check=True, stdout=subprocess.DEVNULL, timeout=60)
+    subprocess.run(
+        [bench.LETHE_BENCH, "single", "-q", "-c", "4", "-n", "200", "-t", f"127.0.0.1:{node.port}", *flags],
+        check=True,
+        stdout=subprocess.DEVNULL,
+        timeout=60,
+    )
     return 200 - (appended(node) - before)
 
 
@@ -49,15 +52,16 @@ def run(context):
     context.load(cluster, {"W1": 2, "W2": 2}, rate=150)
     away = context.random.choice(cluster.nodes[1:])
     away.kill()
-    spent = seconds_until(lambda: sum(n for i, n in leaders(cluster.node(1)).items()
-                                      if i not in (0, away.id)) == SLOTS, 15,
-                          "the others lead all slots")
+    spent = seconds_until(
+        lambda: sum(n for i, n in leaders(cluster.node(1)).items() if i not in (0, away.id)) == SLOTS,
+        15,
+        "the others lead all slots",
+    )
     time.sleep(context.seconds / 4)
     away.start().wait_ready()
     again = seconds_until(lambda: is_even(cluster), 60, "leaders are balanced after the return")
     expect(cluster.node(1).is_running(), "node 1 has stopped")
-    context.note(f"balanced after {first:.1f} s, replaced after {spent:.1f} s, balanced again after "
-                 f"{again:.1f} s")
+    context.note(f"balanced after {first:.1f} s, replaced after {spent:.1f} s, balanced again after " f"{again:.1f} s")
     context.finish(cluster)
     cluster.start([node for node in cluster.nodes if not node.is_running()])
     wait_until(lambda: is_even(cluster), 60, "leaders are balanced at the end")

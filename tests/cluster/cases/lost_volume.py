@@ -8,6 +8,7 @@ from tests.lib.context import PATIENCE, expect, wait_until
 from tests.lib.members import ask, wait_done
 from tests.lib.names import name_nodes, wait_id
 from tests.lib.rescue import served
+
 from .access import make_certs
 
 TITLE = "a node that lost its volume replaces itself"
@@ -32,8 +33,11 @@ def run(context):
     certs = os.path.join(context.directory, "certs")
     make_certs(certs, "test", "a+b+c")
     for node in cluster.nodes:
-        node.settings["cluster"]["tls"] = {"authority": f"{certs}/ca.crt", "certificate": f"{certs}/node-a.crt",
-                                           "key": f"{certs}/node-a.key"}
+        node.settings["cluster"]["tls"] = {
+            "authority": f"{certs}/ca.crt",
+            "certificate": f"{certs}/node-a.crt",
+            "key": f"{certs}/node-a.key",
+        }
         node.write_config()
     cluster.start([third, first, second])
     client = context.client(cluster)
@@ -51,8 +55,11 @@ def run(context):
     def certificate():
         status, document = ask(second, "GET", f"/v1/deletes/{erased}/certificate")
         return document if status == 200 else None
-    expect(wait_until(certificate, PATIENCE, "the delete has a certificate")["remains"]["removed_nodes"] == [1],
-           "the certificate does not list the old data directory")
+
+    expect(
+        wait_until(certificate, PATIENCE, "the delete has a certificate")["remains"]["removed_nodes"] == [1],
+        "the certificate does not list the old data directory",
+    )
 
     first.kill()
     shutil.rmtree(first.data_dir)

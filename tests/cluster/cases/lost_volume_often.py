@@ -25,5 +25,9 @@ def run(context):
     for new_id in range(4, 9):
         wait_id(lose_store(first), new_id)
     lose_store(first)
-    wait_until(lambda: b"that happened too often" in first.get("/readyz")[2], PATIENCE,
-               "/readyz says why the node waits", ignore=NO_REPLY)
+    wait_until(
+        lambda: b"that happened too often" in first.get("/readyz")[2],
+        PATIENCE,
+        "/readyz says why the node waits",
+        ignore=NO_REPLY,
+    )

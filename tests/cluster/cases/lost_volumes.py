@@ -31,12 +31,20 @@ def run(context):
     for node in lost:
         node.start()
     for node in lost:
-        wait_until(lambda node=node: REASON in node.ask("GET", "/readyz").json["detail"], PATIENCE,
-                   "/readyz says why the node waits", ignore=NO_REPLY)
+        wait_until(
+            lambda node=node: REASON in node.ask("GET", "/readyz").json["detail"],
+            PATIENCE,
+            "/readyz says why the node waits",
+            ignore=NO_REPLY,
+        )
         expect(node.get("/livez")[0] == 200, "a node that waits is not alive")
         wait_until(lambda node=node: REASON in node.log_text(1), PATIENCE, "the log says why the node waits")
-    wait_until(lambda: REASON in subprocess.run([LETHECTL, "-s", kept.address, "status"], capture_output=True,
-                                                text=True, check=False).stdout, PATIENCE, "lethectl says why")
+    wait_until(
+        lambda: REASON
+        in subprocess.run([LETHECTL, "-s", kept.address, "status"], capture_output=True, text=True, check=False).stdout,
+        PATIENCE,
+        "lethectl says why",
+    )
 
     kept.stop()
     old = kept.data_dir + "-old"
@@ -53,4 +61,7 @@ def run(context):
     kept.stop()
     kept.settings["node"]["name"] = "a"
     kept.write_config()
-    expect(kept.start().wait_end() == 1 and "belongs to node 'c'" in kept.log_text(1), "a node starts with the data of another")
+    expect(
+        kept.start().wait_end() == 1 and "belongs to node 'c'" in kept.log_text(1),
+        "a node starts with the data of another",
+    )

@@ -13,8 +13,7 @@ CI_SECONDS = 0
 SECONDS = 180
 BALANCES = True
 SLOTS, SPARES = 8, 24
-SETTINGS = {"cluster": {"raft_log_retention": {
-    "keep_applied_logs": 50, "min_keep_logs": 50, "keep_hours": 0}}}
+SETTINGS = {"cluster": {"raft_log_retention": {"keep_applied_logs": 50, "min_keep_logs": 50, "keep_hours": 0}}}
 
 
 class Life:
@@ -23,8 +22,9 @@ class Life:
     def __init__(self, context, count):
         self.context, self.random, self.count = context, context.random, count
         self.ids = iter(range(count + 1, count + 1 + SPARES))
-        self.cluster = context.cluster(count, slot_count=SLOTS, proxied=True, settings=SETTINGS,
-                                       spares=range(count + 1, count + 1 + SPARES)).start()
+        self.cluster = context.cluster(
+            count, slot_count=SLOTS, proxied=True, settings=SETTINGS, spares=range(count + 1, count + 1 + SPARES)
+        ).start()
         self.load = context.load(self.cluster, {"W1": 2, "W2": 3, "W6": 1}, rate=120)
         self.told, self.gone = {}, []
 
@@ -103,8 +103,7 @@ class Life:
         while time.monotonic() < end:
             node = self.random.choice(self.nodes())
             try:
-                jobs = [job for job in ask(node, "GET", "/v1/jobs")[1]["jobs"]
-                        if job["kind"] == "remove_node"]
+                jobs = [job for job in ask(node, "GET", "/v1/jobs")[1]["jobs"] if job["kind"] == "remove_node"]
                 job = jobs[0]  # newest first
                 if job["state"] != "running":
                     return job["state"] == "cancelled"
@@ -118,8 +117,7 @@ class Life:
 
     def one_change(self):
         few, many = len(self.nodes()) < self.count, len(self.nodes()) > self.count
-        names = ["replace", "drain", "take_back"] + ([] if many else ["add", "promote"]) + \
-            ([] if few else ["remove"])
+        names = ["replace", "drain", "take_back"] + ([] if many else ["add", "promote"]) + ([] if few else ["remove"])
         name = self.random.choice(names)
         self.told[name] = self.told.get(name, 0) + 1
         getattr(self, name)()
@@ -162,15 +160,16 @@ class Life:
         self.cluster.proxy.heal()
 
     def pause(self):
-        node, = self.victims(1)
+        (node,) = self.victims(1)
         node.pause()
         time.sleep(self.random.uniform(0.5, 2.5))
         node.resume()
 
     # ---- the end of a change ----------------------------------------------------------------------
     def wait_done(self, name):
-        return seconds_until(lambda: any(is_done(n) for n in self.nodes() if n.is_running()), 120,
-                             f"{name} has ended", pause=0.3)
+        return seconds_until(
+            lambda: any(is_done(n) for n in self.nodes() if n.is_running()), 120, f"{name} has ended", pause=0.3
+        )
 
 
 def run(context):

@@ -32,13 +32,16 @@ def new_ones_alone(context, cluster, joiners, slot):
     client, channel = context.client(cluster, "half", timeout=1), channel_of(slot, cluster.slot_count, "half")
 
     def has_begun():
-        return any(f"changing the members of a slot slot={slot} voters=3 learners=0" in node.log_text()
-                   for node in cluster.nodes)
+        return any(
+            f"changing the members of a slot slot={slot} voters=3 learners=0" in node.log_text()
+            for node in cluster.nodes
+        )
 
     def leader_of_learners():
         node = cluster.leader(slot)
         replicas = (cluster.slot(node, slot) or {"replicas": []})["replicas"]
         return (sum(replica["role"] == "learner" for replica in replicas) == len(joiners) or has_begun()) and node
+
     leader = wait_until(leader_of_learners, PATIENCE, f"the new nodes are learners of slot {slot}", pause=0.02)
     old = [node for node in cluster.others(leader) if node not in joiners]
     for node in old:
@@ -46,8 +49,10 @@ def new_ones_alone(context, cluster, joiners, slot):
     is_in_time, end = not has_begun(), time.monotonic() + HALF_S
     while is_in_time and time.monotonic() < end:
         for node in (leader, *joiners):
-            expect(client.append(node, channel)["status"] != 201,
-                   f"node {node.id} accepts a send for slot {slot} without a majority of its old members")
+            expect(
+                client.append(node, channel)["status"] != 201,
+                f"node {node.id} accepts a send for slot {slot} without a majority of its old members",
+            )
     for node in old:
         node.resume()
     return is_in_time and has_begun()
@@ -73,8 +78,11 @@ def expect_even(cluster, count):
 
 
 def run(context):
-    cluster = context.cluster(3, slot_count=8, settings={"cluster": {"raft_log_retention": {
-        "keep_applied_logs": 50, "min_keep_logs": 50, "keep_hours": 0}}}).start()
+    cluster = context.cluster(
+        3,
+        slot_count=8,
+        settings={"cluster": {"raft_log_retention": {"keep_applied_logs": 50, "min_keep_logs": 50, "keep_hours": 0}}},
+    ).start()
     load = context.load(cluster, {"W1": 2, "W2": 3, "W6": 1}, rate=150)
     time.sleep(context.seconds / 8)
     joiners = [make_joiner(context, cluster, 4), make_joiner(context, cluster, 5)]
@@ -94,7 +102,9 @@ def run(context):
         kill_one_of_each(context, cluster.nodes)
         spent = wait_done(cluster.nodes)
         context.note(f"node {node.id} left {spent:.1f} s after a kill")
-        wait_until(lambda gone=node: gone.get("/readyz")[0] == 503, PATIENCE, f"the removed node {node.id} is not ready")
+        wait_until(
+            lambda gone=node: gone.get("/readyz")[0] == 503, PATIENCE, f"the removed node {node.id} is not ready"
+        )
         node.stop()
     expect_even(cluster, 3)
     time.sleep(context.seconds / 8)

@@ -27,9 +27,15 @@ def make_group(context, name):
     with open("/proc/self/cgroup", encoding="ascii") as file:
         groups = dict(line.strip().split(":", 2)[1:] for line in file)
     if "memory" in groups:
-        parent, limits = "/sys/fs/cgroup/memory" + groups["memory"], {"memory.limit_in_bytes": LIMIT, "memory.swappiness": 0}
+        parent, limits = "/sys/fs/cgroup/memory" + groups["memory"], {
+            "memory.limit_in_bytes": LIMIT,
+            "memory.swappiness": 0,
+        }
     else:
-        parent, limits = "/sys/fs/cgroup" + os.path.dirname(groups.get("", "/")), {"memory.max": LIMIT, "memory.swap.max": 0}
+        parent, limits = "/sys/fs/cgroup" + os.path.dirname(groups.get("", "/")), {
+            "memory.max": LIMIT,
+            "memory.swap.max": 0,
+        }
     path = f"{parent}/lethe-test-{os.getpid()}-{name}"
     try:
         os.mkdir(path)
@@ -63,6 +69,7 @@ def crowd(context, nodes, name, method, target_of, body=None, headers=None):
                 done.append(number)
             else:
                 time.sleep(context.random.uniform(0.1, 0.5))
+
     with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
         clients = [pool.submit(client, number) for number in range(CLIENTS)]
         while concurrent.futures.wait(clients, 0.05).not_done:
@@ -76,7 +83,9 @@ def crowd(context, nodes, name, method, target_of, body=None, headers=None):
 
 
 def run(context):
-    cluster = context.cluster(3, slot_count=64, settings={"storage": {"memory_bytes": 0}, "http": {"request_timeout": "60s"}})
+    cluster = context.cluster(
+        3, slot_count=64, settings={"storage": {"memory_bytes": 0}, "http": {"request_timeout": "60s"}}
+    )
     for node in cluster.nodes:
         node.start(["sh", "-c", 'echo $$ > "$0" && exec "$@"', make_group(context, node.id) + "/cgroup.procs"])
     for node in cluster.nodes:
@@ -86,20 +95,37 @@ def run(context):
 
     def post(among, name, target_of, value):
         crowd(context, among, name, "POST", target_of, json.dumps(value).encode(), JSON)
+
     post(nodes, "sends", lambda n: ROOMS[n] + "/messages", {"payload": text})
     post(nodes, "batches", lambda n: ROOMS[n] + "/messages:batch", {"messages": [{"payload": text}] * 8})
     nodes[2].pause()  # the others keep entries for it, and then it gets all of them at once
-    post(nodes[:2], "batches for all slots", lambda _: "/v1/messages:batch",
-         {"messages": [{**place, "channel_id": f"room-{n % CLIENTS}", "payload": text[n * 900:][:8000]} for n in range(1000)]})
+    post(
+        nodes[:2],
+        "batches for all slots",
+        lambda _: "/v1/messages:batch",
+        {
+            "messages": [
+                {**place, "channel_id": f"room-{n % CLIENTS}", "payload": text[n * 900 :][:8000]} for n in range(1000)
+            ]
+        },
+    )
     nodes[2].resume()
     nodes[0].insist("POST", ROOMS[0] + "/messages:batch", {"messages": [{"payload": text}] * 8})
     crowd(context, nodes[:1], "pages", "GET", lambda _: ROOMS[0] + "/messages?limit=1000")
-    post(nodes[:1], "syncs", lambda _: "/v1/channels:sync",
-         {"newest": 100, "channels": [{**place, "channel_id": f"room-{n}"} for n in range(1000)]})
+    post(
+        nodes[:1],
+        "syncs",
+        lambda _: "/v1/channels:sync",
+        {"newest": 100, "channels": [{**place, "channel_id": f"room-{n}"} for n in range(1000)]},
+    )
     with contextlib.ExitStack() as stack:
         for _ in range(4 * CLIENTS):  # exports that are not read
             unread = stack.enter_context(socket.create_connection(("127.0.0.1", nodes[0].port)))
             unread.sendall(f"GET {ROOMS[0]}/messages:export HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
         crowd(context, nodes, "exports", "GET", lambda _: ROOMS[0] + "/messages:export?end_seq=4")
-    wait_until(lambda: not all(node.is_running() for node in nodes) or not cluster.unsettled(), 2 * PATIENCE, "the replicas are equal")
+    wait_until(
+        lambda: not all(node.is_running() for node in nodes) or not cluster.unsettled(),
+        2 * PATIENCE,
+        "the replicas are equal",
+    )
     check(all(node.is_running() for node in nodes), "a node ended while it caught up")

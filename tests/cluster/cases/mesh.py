@@ -49,8 +49,10 @@ def kept(groups):
 
 
 def terms(cluster):
-    return {slot: max((s["term"] for s in (cluster.slot(n, slot) for n in cluster.nodes) if s), default=0)
-            for slot in range(cluster.slot_count)}
+    return {
+        slot: max((s["term"] for s in (cluster.slot(n, slot) for n in cluster.nodes) if s), default=0)
+        for slot in range(cluster.slot_count)
+    }
 
 
 def one_net(cluster, client, shape, shuffled):
@@ -64,10 +66,14 @@ def one_net(cluster, client, shape, shuffled):
     expect(wide, "a network without a majority")
     begun = time.monotonic()
     for slot in range(cluster.slot_count):
-        channel = next((2, name) for name in map("net-{}".format, itertools.count())
-                       if slot_of(name, cluster.slot_count) == slot)
-        wait_until(lambda c=channel: any(client.append(n, c)["status"] == 201 for n in wide),
-                   ELECTIONS_BOUND_S, f"{shape.__name__} {shuffled}: slot {slot} accepts sends")
+        channel = next(
+            (2, name) for name in map("net-{}".format, itertools.count()) if slot_of(name, cluster.slot_count) == slot
+        )
+        wait_until(
+            lambda c=channel: any(client.append(n, c)["status"] == 201 for n in wide),
+            ELECTIONS_BOUND_S,
+            f"{shape.__name__} {shuffled}: slot {slot} accepts sends",
+        )
     spent = time.monotonic() - begun
     time.sleep(SETTLE_S)  # until leaders are balanced as far as possible
     before = terms(cluster)
@@ -77,8 +83,11 @@ def one_net(cluster, client, shape, shuffled):
     expect(worst <= TERMS_RISE, f"{shape.__name__} {shuffled}: a term increased by {worst} in {CALM_S} s")
     cluster.proxy.heal()
     for node in cluster.nodes:
-        wait_until(lambda n=node: client.append(n, (2, "healed"))["status"] == 201, 15,
-                   f"after {shape.__name__}: node {node.id} accepts sends")
+        wait_until(
+            lambda n=node: client.append(n, (2, "healed"))["status"] == 201,
+            15,
+            f"after {shape.__name__}: node {node.id} accepts sends",
+        )
     return spent, worst
 
 
@@ -95,6 +104,7 @@ def run(context):
         if time.monotonic() > end:
             break
     expect(done >= len(shapes) or context.seconds < SECONDS, f"only {done} networks")
-    context.note(f"{done} networks, sends accepted again after at most {slowest:.1f} s, "
-                 f"terms increased by at most {calmest}")
+    context.note(
+        f"{done} networks, sends accepted again after at most {slowest:.1f} s, " f"terms increased by at most {calmest}"
+    )
     context.finish(cluster)

@@ -3,8 +3,8 @@
 data."""
 import time
 
-from tests.lib.context import PATIENCE, expect
 from tests.lib import history as hist
+from tests.lib.context import PATIENCE, expect
 
 TITLE = "reads with min_index at nodes that lag behind"
 CI_SECONDS = 0
@@ -27,13 +27,13 @@ def run(context):
         for i in range(20):
             sent = writer.append(leader, CHANNEL)
             if sent["status"] == 201 and i % 4 == 3:
-                sent = writer.delete(leader, CHANNEL, {"seqs": [sent["seqs"][0] - 1]},
-                                     f"lag/{reads}/{i}")
+                sent = writer.delete(leader, CHANNEL, {"seqs": [sent["seqs"][0] - 1]}, f"lag/{reads}/{i}")
             if sent["status"] not in (200, 201):
                 continue
             session = sessions[lagging.id - 1]
-            read = session.read(lagging, CHANNEL, consistency="local",
-                                min_index=max(sent["log_index"], session.seen.get(slot, 0)))
+            read = session.read(
+                lagging, CHANNEL, consistency="local", min_index=max(sent["log_index"], session.seen.get(slot, 0))
+            )
             if read["status"] == 200:
                 reads += 1
                 waited = max(waited, read["end"] - read["start"])

@@ -14,8 +14,12 @@ CHANNELS = [(2, f"c{i}") for i in range(16)]
 
 
 def send(node, channel, count):
-    served(node, "POST", f"/v1/channels/2/{channel[1]}/messages:batch?atomic=1",
-           {"messages": [{"payload": "x", "client_msg_no": str(number)} for number in range(count)]})
+    served(
+        node,
+        "POST",
+        f"/v1/channels/2/{channel[1]}/messages:batch?atomic=1",
+        {"messages": [{"payload": "x", "client_msg_no": str(number)} for number in range(count)]},
+    )
 
 
 def judge(context, name, sources, expected):
@@ -33,8 +37,12 @@ def judge(context, name, sources, expected):
 
 def moved_away(cluster):
     """The slots that a node has given away, with the node."""
-    return [(node.id, slot) for node in cluster.nodes for slot in range(SLOTS)
-            if (cluster.slot(node, slot) or {}).get("replica_state") == "left"]
+    return [
+        (node.id, slot)
+        for node in cluster.nodes
+        for slot in range(SLOTS)
+        if (cluster.slot(node, slot) or {}).get("replica_state") == "left"
+    ]
 
 
 def run(context):
@@ -46,8 +54,13 @@ def run(context):
     wait_until(lambda: len(moved_away(cluster)) == SLOTS - 2, 60, "the moved slots are removed", pause=0.5)
     backup = back_up(context, [context.random.choice(cluster.nodes)])
     for number, channel in enumerate(CHANNELS):
-        served(cluster.nodes[number % 4], "POST", f"/v1/channels/2/{channel[1]}/deletes",
-               {"start_seq": 3, "end_seq": 5}, 200)
+        served(
+            cluster.nodes[number % 4],
+            "POST",
+            f"/v1/channels/2/{channel[1]}/deletes",
+            {"start_seq": 3, "end_seq": 5},
+            200,
+        )
     differential = back_up_since(context, [context.random.choice(cluster.nodes)], backup)
     expected = {channel: whole_channel(cluster.node(1), channel) for channel in CHANNELS}
     expect(all(len(found) == 7 for found, _ in expected.values()), f"after the deletes: {expected}")
@@ -55,7 +68,16 @@ def run(context):
     for node in cluster.nodes:
         node.stop()
     folders = [node.data_dir for node in cluster.nodes[:2]]
-    lethed("restore", "--from", folders[0], "--data-dir", folders[0] + "-new", "--yes", code=1, text="--accept-missing-slots")
+    lethed(
+        "restore",
+        "--from",
+        folders[0],
+        "--data-dir",
+        folders[0] + "-new",
+        "--yes",
+        code=1,
+        text="--accept-missing-slots",
+    )
     restore(context, "in-part", folders[:1], SLOTS, "--accept-missing-slots").start().wait_ready().stop()
     judge(context, "from-files", [backup, differential], expected)
     judge(context, "from-folders", folders, expected)

@@ -8,7 +8,8 @@ from tests.lib.behind import SNAP, Behind
 from tests.lib.context import expect, wait_until
 from tests.lib.members import insist, make_joiner, wait_done
 from tests.lib.moves import Moves
-from . import same_shape, late_chunks
+
+from . import late_chunks, same_shape
 
 TITLE = "deleted messages stay deleted while replicas move"
 CI_SECONDS = 0
@@ -18,8 +19,9 @@ AWAY_S, BACK_S = 3, 5
 
 
 def made(context, slot_count=4, settings=None, spares=()):
-    return context.cluster(4, slot_count=slot_count, proxied=True, spares=spares,
-                           settings={"cluster": settings or SNAP}).start()
+    return context.cluster(
+        4, slot_count=slot_count, proxied=True, spares=spares, settings={"cluster": settings or SNAP}
+    ).start()
 
 
 def judge(context, cluster):
@@ -68,8 +70,7 @@ def returns(context):
         one_moved, spent = one_return(context, cluster, behind, logs)
         moved, slowest, rounds = moved + one_moved, max(slowest, spent), rounds + 1
     expect(moved > 0, "no replica was moved")
-    context.note(f"{rounds} returns, {moved} nodes drained, up to date at most {slowest:.1f} s after the "
-                 f"last move")
+    context.note(f"{rounds} returns, {moved} nodes drained, up to date at most {slowest:.1f} s after the " f"last move")
     judge(context, cluster)
 
 
@@ -82,8 +83,7 @@ def other_members(context):
         behind.leave()
         joiner = make_joiner(context, cluster, number)
         joiner.start()
-        insist(context, cluster, "POST", "/v1/admin/nodes",
-               {"name": str(number), "address": joiner.peer_address})
+        insist(context, cluster, "POST", "/v1/admin/nodes", {"name": str(number), "address": joiner.peer_address})
         cluster.nodes.append(joiner)
         behind.miss_deletes()
         wait_done(behind.staying, 90)
@@ -110,16 +110,16 @@ def same_shapes(context):
         moves = Moves(cluster, f"{context.seed}/{number}")
         _, spent = same_shape.one_change(context, cluster, clients, channels, number, moves)
         moved, slowest = moved + moves.moved, max(slowest, spent)
-    context.note(f"{same_shape.ROUNDS} leader changes, {moved} nodes drained, equal again after at most "
-                 f"{slowest:.1f} s")
+    context.note(
+        f"{same_shape.ROUNDS} leader changes, {moved} nodes drained, equal again after at most " f"{slowest:.1f} s"
+    )
     judge(context, cluster)
 
 
 def chunks_come_late(context):
     cluster = made(context, 2, late_chunks.SLOW)
     behind = Behind(context, cluster).fill()
-    refused = [late_chunks.one_round(context, cluster, behind, full, moving=True)
-               for full in (True, True)]
+    refused = [late_chunks.one_round(context, cluster, behind, full, moving=True) for full in (True, True)]
     expect(sum(refused) > 0, "no late chunk came")
     context.note(f"late frames refused {refused}")
     judge(context, cluster)

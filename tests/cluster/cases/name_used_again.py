@@ -13,8 +13,7 @@ SECONDS = 50
 
 def one_round(context, cluster, behind, full):
     third = behind.third
-    lasts = {c: behind.client.batch(behind.staying[0], c, 40, True)["seqs"][-1]
-             for c in behind.channels}
+    lasts = {c: behind.client.batch(behind.staying[0], c, 40, True)["seqs"][-1] for c in behind.channels}
     cluster.settle()
     behind.leave()
     load = context.load(cluster, {"W7": 3, "W2": 1}, rate=120, nodes=behind.staying)
@@ -38,6 +37,7 @@ def one_round(context, cluster, behind, full):
         def done():
             sent.append(behind.client.append(third, channel))
             return sent[-1]["status"] == 201
+
         wait_until(done, 15, "the returned node accepts sends")
     return behind.modes()
 
@@ -47,6 +47,6 @@ def run(context):
     behind = Behind(context, cluster).fill()
     end, modes = time.monotonic() + context.seconds, []
     while not modes or time.monotonic() < end:
-        modes += one_round(context, cluster, behind, len(modes) > 0 and context.random.random() < .5)
+        modes += one_round(context, cluster, behind, len(modes) > 0 and context.random.random() < 0.5)
     context.note(f"caught up by {sorted(set(modes))}, {len(modes)} slots in all")
     context.finish(cluster)

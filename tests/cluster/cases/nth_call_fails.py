@@ -36,8 +36,10 @@ def fate_of(node, what, is_single):
     code = node.process.returncode
     if code == -signal.SIGABRT:
         words = node.log_text(1)
-        expect(not is_single or "terminate called" in words or "Assertion" in words or "Unexpected error" in words,
-               f"{what}: aborted without a log message\n{node.log_tail(20)}")
+        expect(
+            not is_single or "terminate called" in words or "Assertion" in words or "Unexpected error" in words,
+            f"{what}: aborted without a log message\n{node.log_tail(20)}",
+        )
         return "aborted"
     expect(code > 0, f"{what}: exited with {code}\n{node.log_tail(20)}")
     return "ended"
@@ -78,8 +80,9 @@ def calls_of_a_start(node, preload):
 
 
 def run(context):
-    cluster, node = context.single(settings={"storage": {
-        "memory_bytes": "8MiB", "soft_free_bytes": "1MiB", "ballast_bytes": "4MiB"}})
+    cluster, node = context.single(
+        settings={"storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB", "ballast_bytes": "4MiB"}}
+    )
     preload = Preload(node)
     counts = calls_of_a_start(node, preload)
     load = context.load(cluster, {"W1": 4, "W2": 2}, rate=250)
@@ -104,7 +107,9 @@ def run(context):
     load.stop()
     honest = context.forgive_read_errors()
     expect(len({kind for kind, _ in fates}) == len(KINDS) or context.seconds < 60, f"not all kinds: {fates}")
-    context.note(", ".join(f"{n} x {kind} {fate}" for (kind, fate), n in sorted(fates.items())) +
-                 f"; {honest} reads got status 500")
+    context.note(
+        ", ".join(f"{n} x {kind} {fate}" for (kind, fate), n in sorted(fates.items()))
+        + f"; {honest} reads got status 500"
+    )
     node.start().wait_ready()
     context.finish(cluster)

@@ -7,7 +7,8 @@ import os
 import shutil
 
 from tests.lib.context import PATIENCE, expect, wait_until
-from tests.lib.programs import LETHECTL, run as run_program
+from tests.lib.programs import LETHECTL
+from tests.lib.programs import run as run_program
 from tests.lib.rescue import back_up, lethed, restore, served
 
 TITLE = "old nodes return after a restore; copies and the last backup in the status"
@@ -36,8 +37,12 @@ def wait_copies(node, up):
 
 
 def expect_stopped(node):
-    for method, path, body in (("GET", ROOM, None), ("GET", ROOM + "?consistency=local", None),
-                               ("POST", ROOM, {"payload": "x"}), ("GET", "/readyz", None)):
+    for method, path, body in (
+        ("GET", ROOM, None),
+        ("GET", ROOM + "?consistency=local", None),
+        ("POST", ROOM, {"payload": "x"}),
+        ("GET", "/readyz", None),
+    ):
         reply = node.ask(method, path, body, expect=503)
         expect(reply.json["code"] == "cluster_replaced", reply)
     expect("empty data directory" in ctl(node, "status")[1], f"node {node.id} does not say what to do")
@@ -50,8 +55,12 @@ def old_nodes_return(cluster):
     for node in old:
         wait_until(lambda node=node: "cluster_replaced" in alarms(node), PATIENCE, "an old node stops", pause=0.1)
         expect_stopped(node)
-    wait_until(lambda: set(alarms(first).get("old_nodes", "").rpartition(": ")[2].split(", ")) == {"2", "3"}, PATIENCE,
-               "the restored node names the old ones", pause=0.1)
+    wait_until(
+        lambda: set(alarms(first).get("old_nodes", "").rpartition(": ")[2].split(", ")) == {"2", "3"},
+        PATIENCE,
+        "the restored node names the old ones",
+        pause=0.1,
+    )
     code, text = ctl(old[0], "alarm", "clear", "2-cluster_replaced")
     expect(code != 0 and "still exists" in text, text)
     served(first, "POST", ROOM, {"payload": "new", "client_msg_no": "2"})
@@ -68,14 +77,19 @@ def last_backup_is_known(context, cluster):
     expect("backup    never" in ctl(second, "status")[1], "the restored cluster counts a backup of the old one")
     expect(ctl(first, "backup", "--file", "/dev/full")[0] != 0, "a backup to a full disk succeeds")
     expect("backup record" in ctl(first, "backup", "--file", "/dev/null")[1], "a backup to a device counts as saved")
-    expect(ctl(first, "backup", "record", os.path.join(context.directory, "before"))[0] == 1, "an old backup is recorded")
+    expect(
+        ctl(first, "backup", "record", os.path.join(context.directory, "before"))[0] == 1, "an old backup is recorded"
+    )
     first.ask("GET", "/v1/admin/snapshot?saved=0123456789abcdef", expect=409)
     expect(status(first)["last_backup"] is None, "a backup counts that has failed, or is of another cluster")
     path = back_up(context, [first])
     ended_at = status(first)["last_backup"]["ended_at"]
     for node in cluster.nodes:
-        wait_until(lambda node=node: cluster.metric(node, "last_backup_timestamp_seconds") == ended_at // 1000,
-                   PATIENCE, "each node knows the backup")
+        wait_until(
+            lambda node=node: cluster.metric(node, "last_backup_timestamp_seconds") == ended_at // 1000,
+            PATIENCE,
+            "each node knows the backup",
+        )
     expect(" ago, at " in ctl(second, "status")[1], "the status lacks the age of the backup")
     return path
 

@@ -18,13 +18,16 @@ def check_metrics(context, cluster, loads):
     for load in loads:
         load.stop()
     cluster.settle()
-    deletes = len({(r["slot"], r["log_index"]) for r in context.history.records
-                   if r["op"] == "delete" and r.get("delete_id")})
+    deletes = len(
+        {(r["slot"], r["log_index"]) for r in context.history.records if r["op"] == "delete" and r.get("delete_id")}
+    )
     unknown = sum(r["op"] == "delete" and outcome(r["status"], r["code"]) == "unknown" for r in context.history.records)
     for node in cluster.nodes:
         counted = cluster.metric(node, "message_delete_total")
-        expect(deletes <= counted <= deletes + unknown,
-               f"node {node.id} counts {counted:.0f} deletes, clients {deletes} and {unknown} unknown ones")
+        expect(
+            deletes <= counted <= deletes + unknown,
+            f"node {node.id} counts {counted:.0f} deletes, clients {deletes} and {unknown} unknown ones",
+        )
         expect(cluster.metric(node, "replica_full_sync_total") == 0, "a full sync without a fault")
 
 
@@ -33,7 +36,9 @@ def without_pauses(records):
     calls that no pause can have disturbed."""
     slow = [r for r in records if r["end"] - r["start"] > PAUSE_S]
     pauses = [a for a in slow if any(a is not b and a["start"] < b["end"] and b["start"] < a["end"] for b in slow)]
-    return [r for r in records if not any(p["start"] <= r["end"] and r["start"] <= p["end"] + AFTER_PAUSE_S for p in pauses)]
+    return [
+        r for r in records if not any(p["start"] <= r["end"] and r["start"] <= p["end"] + AFTER_PAUSE_S for p in pauses)
+    ]
 
 
 def check_answers(context):
@@ -44,15 +49,19 @@ def check_answers(context):
     lost = [r for r in records if r["status"] in (504, None)]
     expect(not lost, f"{len(lost)} calls failed without a fault, for example {lost[:1]}")
     refused = [r for r in records if r["status"] == 503]
-    expect(len(refused) <= len(context.history.records) / 100, f"{len(refused)} of {len(records)} calls were refused "
-           f"without a fault, for example {refused[:1]}")
+    expect(
+        len(refused) <= len(context.history.records) / 100,
+        f"{len(refused)} of {len(records)} calls were refused " f"without a fault, for example {refused[:1]}",
+    )
 
 
 def run(context):
     cluster, node = context.single()
     node.start().wait_ready()
-    loads = [context.load(cluster, {"W1": 2, "W2": 3}, rate=350),
-             context.load(cluster, {"W6": 2, "W7": 1}, rate=100, channels=4)]
+    loads = [
+        context.load(cluster, {"W1": 2, "W2": 3}, rate=350),
+        context.load(cluster, {"W6": 2, "W7": 1}, rate=100, channels=4),
+    ]
     time.sleep(context.seconds)
     check_metrics(context, cluster, loads)
     check_answers(context)

@@ -17,8 +17,10 @@ CHANNEL = (2, "partition")
 
 
 def terms(cluster):
-    return {slot: max(s["term"] for s in (cluster.slot(n, slot) for n in cluster.nodes) if s)
-            for slot in range(cluster.slot_count)}
+    return {
+        slot: max(s["term"] for s in (cluster.slot(n, slot) for n in cluster.nodes) if s)
+        for slot in range(cluster.slot_count)
+    }
 
 
 def writes_within(cluster, client, nodes, text, limit=ELECTIONS_BOUND_S):
@@ -27,11 +29,19 @@ def writes_within(cluster, client, nodes, text, limit=ELECTIONS_BOUND_S):
     slowest = 0.0
     for node in nodes:
         for slot in range(cluster.slot_count):
-            channel = next((2, name) for name in map("partition-{}".format, itertools.count())
-                           if slot_of(name, cluster.slot_count) == slot)
-            slowest = max(slowest, seconds_until(
-                lambda n=node, c=channel: client.append(n, c)["status"] == 201,
-                limit, f"{text}: node {node.id} accepts sends for slot {slot}"))
+            channel = next(
+                (2, name)
+                for name in map("partition-{}".format, itertools.count())
+                if slot_of(name, cluster.slot_count) == slot
+            )
+            slowest = max(
+                slowest,
+                seconds_until(
+                    lambda n=node, c=channel: client.append(n, c)["status"] == 201,
+                    limit,
+                    f"{text}: node {node.id} accepts sends for slot {slot}",
+                ),
+            )
     return slowest
 
 

@@ -22,13 +22,15 @@ def one_round(context, cluster, clients, number):
     leader.pause()
     paused = time.monotonic()
     writer = clients[-1]
-    wait_until(lambda: writer.append(other, CHANNEL)["status"] == 201, PATIENCE,
-               "the others accept sends while the leader is paused")
+    wait_until(
+        lambda: writer.append(other, CHANNEL)["status"] == 201,
+        PATIENCE,
+        "the others accept sends while the leader is paused",
+    )
     failover = time.monotonic() - paused
     writer.must_delete(other, CHANNEL, {"start_seq": 1, "end_seq": 1 + number})
     time.sleep(max(0.0, 5 - (time.monotonic() - paused)))
-    readers = [threading.Thread(target=client.read, args=(leader, CHANNEL))
-               for client in clients[:-1]]
+    readers = [threading.Thread(target=client.read, args=(leader, CHANNEL)) for client in clients[:-1]]
     for reader in readers:
         reader.start()
     time.sleep(0.2)

@@ -7,6 +7,7 @@ import time
 
 from tests.lib import faults
 from tests.lib.context import PATIENCE, expect
+
 from .power_cut_one import SETTINGS
 
 TITLE = "power cut of all nodes at once"
@@ -23,8 +24,9 @@ def compact_for(context, cluster, seconds):
     while time.monotonic() < end + (0 if taken else PATIENCE):
         node = context.random.choice(cluster.nodes)
         try:
-            status, _, _ = node.get("/v1/admin/log:compact", PATIENCE, "POST", "{}",
-                                    {"Content-Type": "application/json"})
+            status, _, _ = node.get(
+                "/v1/admin/log:compact", PATIENCE, "POST", "{}", {"Content-Type": "application/json"}
+            )
             taken += status == 200
         except (OSError, http.client.HTTPException):
             pass  # stopped nodes are found when the power is back
@@ -50,8 +52,10 @@ def run(context):
             raise
         expect(not ended, f"nodes {ended} had stopped before their power was cut")
     expect(compacted > 0, "no compaction succeeded")
-    context.note(f"{rounds} times, all within {slowest * 1000:.0f} ms" +
-                 (" (longer than intended: slow machine)" if slowest > AT_MOST_S else "") +
-                 f"; {compacted} log compactions")
+    context.note(
+        f"{rounds} times, all within {slowest * 1000:.0f} ms"
+        + (" (longer than intended: slow machine)" if slowest > AT_MOST_S else "")
+        + f"; {compacted} log compactions"
+    )
     context.forgive_read_errors(("read", "delete"))  # in progress while the power was cut
     context.finish(cluster)

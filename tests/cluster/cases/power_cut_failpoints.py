@@ -12,11 +12,22 @@ TITLE = "power cut during a flush, a compaction, a promise update or a full copy
 CI_SECONDS = 0
 SECONDS = 200
 SETTINGS = {"cluster": SNAP, "storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}}
-INSTALL = ["receiver.marked", "receiver.wrote", "install.last", "install.written",
-           "install.synced", "receiver.durable"]
-ALWAYS = ["store.flush", "compact.begin", "compact.synced", "promise.page", "promise.begin",
-          "promise.written", "promise.synced", "write.begin", "write.synced", "apply.flush",
-          "apply.written", "store.boot", "store.booted"]
+INSTALL = ["receiver.marked", "receiver.wrote", "install.last", "install.written", "install.synced", "receiver.durable"]
+ALWAYS = [
+    "store.flush",
+    "compact.begin",
+    "compact.synced",
+    "promise.page",
+    "promise.begin",
+    "promise.written",
+    "promise.synced",
+    "write.begin",
+    "write.synced",
+    "apply.flush",
+    "apply.written",
+    "store.boot",
+    "store.booted",
+]
 
 
 def cut_at(context, cluster, behind, disks, name):
@@ -34,6 +45,7 @@ def cut_at(context, cluster, behind, disks, name):
         if name.startswith("compact"):
             cluster.admin("/v1/admin/log:compact", {}, among=behind.staying)
         return third.failed_at() == name or not third.is_running()
+
     happens(there, 10)
     was_reached = third.failed_at() == name
     faults.power_cut([third], disks)

@@ -6,6 +6,7 @@ import time
 
 from tests.lib import faults
 from tests.lib.context import expect, wait_until
+
 from .power_cut_one import SETTINGS
 
 TITLE = "one node isolated, power of another one cut: both form a majority"
@@ -26,8 +27,7 @@ def one_round(context, cluster, disks, client):
     context.loads.remove(load)
     cluster.proxy.heal()
     cut.start()
-    wait_until(lambda: client.append(cut, channel)["status"] == 201, 40,
-               f"nodes {cut.id} and {alone.id} accept sends")
+    wait_until(lambda: client.append(cut, channel)["status"] == 201, 40, f"nodes {cut.id} and {alone.id} accept sends")
     for other in load.shared.channels:
         record = client.read(alone, other, 1, None, 1000)
         expect(record["status"] in (200, 503), f"reads give {record['status']}")

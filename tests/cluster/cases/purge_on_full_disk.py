@@ -27,6 +27,7 @@ def wait_for(node, gone, **wanted):
         expect(node.is_running(), "the node has ended")
         replica = json.loads(node.get(f"/v1/deletes/{gone}")[2]).get("replicas", [{}])[0]
         return all(replica.get(name) == value for name, value in wanted.items())
+
     wait_until(is_so, 120, f"delete {gone} has {wanted}", pause=0.2)
 
 
@@ -39,7 +40,9 @@ def compaction_fails(node):
 
 def purge_waits(node, disk):
     for _ in range(120):
-        status, _, _ = node.get(MESSAGES, 30, "POST", os.urandom(MIB // 2), {"Content-Type": "application/octet-stream"})
+        status, _, _ = node.get(
+            MESSAGES, 30, "POST", os.urandom(MIB // 2), {"Content-Type": "application/octet-stream"}
+        )
         expect(status == 201, f"a send gives {status}")
     disk.fill(48 * MIB)
     gone = delete(node, 1)

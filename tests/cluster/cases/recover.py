@@ -8,7 +8,8 @@ import time
 from tests.lib.context import PATIENCE, expect, wait_until
 from tests.lib.history import outcome
 from tests.lib.members import ask
-from tests.lib.programs import LETHED, run as run_program
+from tests.lib.programs import LETHED
+from tests.lib.programs import run as run_program
 from tests.lib.rescue import lethed, restore, served, whole_channel
 
 TITLE = "majority lost: a restore from data directories; old nodes are refused"
@@ -62,8 +63,17 @@ def run(context):
     node = restore(context, "from-stale", [stale.data_dir], cluster.slot_count)
     expect(node.known_until <= deleted_at, "the restore claims to know a delete that its source has missed")
 
-    node = restore(context, "restored", [stale.data_dir, survivor.data_dir], cluster.slot_count,
-                   address=survivor.settings["cluster"]["listen"]).start().wait_ready()
+    node = (
+        restore(
+            context,
+            "restored",
+            [stale.data_dir, survivor.data_dir],
+            cluster.slot_count,
+            address=survivor.settings["cluster"]["listen"],
+        )
+        .start()
+        .wait_ready()
+    )
     served(node, "GET", SECRET + "/1", status=410)
     judge_history(context, node, load.shared.channels)
     is_fenced(context, cluster, node)
@@ -77,16 +87,36 @@ def judge_history(context, node, channels):
     for channel in channels:
         found, last = whole_channel(node, channel)
         mine = [r for r in acknowledged if tuple(r["channel"]) == channel]
-        gone = {seq for r in records if tuple(r["channel"]) == channel and r["op"] == "delete"
-                for start, stop in r.get("ranges") or [] for seq in range(start, stop + 1)}
-        unsure = any(outcome(r["status"], r["code"]) == "unknown" for r in records
-                     if tuple(r["channel"]) == channel and r["op"] == "delete")
+        gone = {
+            seq
+            for r in records
+            if tuple(r["channel"]) == channel and r["op"] == "delete"
+            for start, stop in r.get("ranges") or []
+            for seq in range(start, stop + 1)
+        }
+        unsure = any(
+            outcome(r["status"], r["code"]) == "unknown"
+            for r in records
+            if tuple(r["channel"]) == channel and r["op"] == "delete"
+        )
         sent = {seq for r in mine if r["op"] == "append" for seq in r.get("seqs") or []}
         if not unsure:
             expect(not (sent - gone - set(found)), f"{channel}: lost {sorted(sent - gone - set(found))[:5]}")
-        deleted = {seq for r in mine if r["op"] == "delete" and r.get("ranges")
-                   for start, stop in r["ranges"] for seq in range(start, stop + 1)}
+        deleted = {
+            seq
+            for r in mine
+            if r["op"] == "delete" and r.get("ranges")
+            for start, stop in r["ranges"]
+            for seq in range(start, stop + 1)
+        }
         expect(not deleted & set(found), f"{channel}: returned {sorted(deleted & set(found))[:5]}")
-        top = max((seq for r in records if tuple(r["channel"]) == channel and r["op"] == "append"
-                   for seq in r.get("seqs") or []), default=0)
+        top = max(
+            (
+                seq
+                for r in records
+                if tuple(r["channel"]) == channel and r["op"] == "append"
+                for seq in r.get("seqs") or []
+            ),
+            default=0,
+        )
         expect(last > top, f"{channel}: last seq {last} is not above {top}")

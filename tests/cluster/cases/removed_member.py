@@ -30,14 +30,16 @@ def run(context):
     third.kill()
     load.nodes = cluster.nodes[:2]
     # A node must not be removed if the cluster needs it for a majority.
-    wait_until(lambda: ask(cluster.node(1), "DELETE", "/v1/admin/nodes/2?dry_run=1")[0] == 409, 10,
-               "node 2 cannot be removed while only two nodes are up")
+    wait_until(
+        lambda: ask(cluster.node(1), "DELETE", "/v1/admin/nodes/2?dry_run=1")[0] == 409,
+        10,
+        "node 2 cannot be removed while only two nodes are up",
+    )
     remove(cluster, third, cluster.node(1))
     wait_done(cluster.nodes)
     terms = {slot: cluster.slot(cluster.node(1), slot)["term"] for slot in range(cluster.slot_count)}
     third.start()
-    wait_until(lambda: code_of(third) == (503, "node_removed"), 20,
-               "the removed node returns 503 node_removed")
+    wait_until(lambda: code_of(third) == (503, "node_removed"), 20, "the removed node returns 503 node_removed")
     time.sleep(context.seconds / 3)
     expect(third.get("/readyz")[0] == 503, "the removed node is ready")
     expect(client.append(third, (2, "others"))["status"] == 503, "the removed node accepted a send")
@@ -48,8 +50,7 @@ def run(context):
     wait_until(lambda: code_of(third) is not None, 10, "node 3 replies")
     expect(code_of(third) == (503, "node_removed"), "the removed node serves again after another start")
     third.kill()
-    status, document = ask(cluster.node(1), "POST", "/v1/admin/nodes",
-                           {"name": "3", "address": "127.0.0.1:1"})
+    status, document = ask(cluster.node(1), "POST", "/v1/admin/nodes", {"name": "3", "address": "127.0.0.1:1"})
     expect(status == 409 and "no node answers" in document["detail"], f"{status} {document}")
     add(context, cluster, make_joiner(context, cluster, 4))
     wait_done(cluster.nodes)

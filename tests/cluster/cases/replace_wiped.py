@@ -16,8 +16,7 @@ def run(context):
     cluster = context.cluster(3, settings={"cluster": {"auto_replace": "false"}}).start()
     load = context.load(cluster, {"W1": 2, "W2": 3}, rate=150)
     time.sleep(context.seconds / 3)
-    wait_until(lambda: (placement(cluster.node(1)) or {}).get("revision"), PATIENCE,
-               "the member table is stored")
+    wait_until(lambda: (placement(cluster.node(1)) or {}).get("revision"), PATIENCE, "the member table is stored")
     third = cluster.node(3)
     third.kill()
     load.nodes = cluster.nodes[:2]
@@ -31,8 +30,11 @@ def run(context):
     time.sleep(context.seconds / 3)
     expect(not third.is_ready(), "the empty node is ready")
     expect("replace" in third.log_text(1), "its log does not say how to replace it")
-    refused = wait_until(lambda: ask(cluster.node(1), "GET", "/v1/cluster")[1]["nodes"][2].get("refused"), PATIENCE,
-                         "node 1 has refused it, too")
+    refused = wait_until(
+        lambda: ask(cluster.node(1), "GET", "/v1/cluster")[1]["nodes"][2].get("refused"),
+        PATIENCE,
+        "node 1 has refused it, too",
+    )
     expect("replace" in refused, f"/v1/cluster does not say why: '{refused}'")
     joiner = make_joiner(context, cluster, 4)
     cluster.nodes.remove(third)

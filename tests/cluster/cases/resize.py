@@ -15,8 +15,7 @@ CI_SECONDS = 0
 SECONDS = 60
 BALANCES = True
 SLOTS, RATE, FILL = 16, 200, 12
-SETTINGS = {"cluster": {"raft_log_retention": {
-    "keep_applied_logs": 50, "min_keep_logs": 50, "keep_hours": 0}}}
+SETTINGS = {"cluster": {"raft_log_retention": {"keep_applied_logs": 50, "min_keep_logs": 50, "keep_hours": 0}}}
 
 
 def fill(context, cluster):
@@ -82,12 +81,14 @@ def one_life(context, kills):
     wait_shares(cluster, 3)
     cluster.settle()
     found = [bench.verify(cluster.nodes) for bench in benches]
-    context.note(f"{'with kills' if kills else 'without kills'}: 3 -> 5 in {grow_s:.1f} s, p99 {grown:.1f} "
-                 f"against {quiet:.1f} ms ({grown / quiet:.2f}x); 5 -> 3 without "
-                 f"{sorted(at + 1 for at in leavers)} in {shrink_s:.1f} s, p99 {shrunk:.1f} against "
-                 f"{rested:.1f} ms ({shrunk / rested:.2f}x); verified "
-                 f"{sum(f['acknowledged'] for f in found)} messages, "
-                 f"{sum(f['deleted'] for f in found)} of them deleted, no errors")
+    context.note(
+        f"{'with kills' if kills else 'without kills'}: 3 -> 5 in {grow_s:.1f} s, p99 {grown:.1f} "
+        f"against {quiet:.1f} ms ({grown / quiet:.2f}x); 5 -> 3 without "
+        f"{sorted(at + 1 for at in leavers)} in {shrink_s:.1f} s, p99 {shrunk:.1f} against "
+        f"{rested:.1f} ms ({shrunk / rested:.2f}x); verified "
+        f"{sum(f['acknowledged'] for f in found)} messages, "
+        f"{sum(f['deleted'] for f in found)} of them deleted, no errors"
+    )
     context.refuse(checkers.check_replicas(context.stop_and_dump(cluster)))
 
 

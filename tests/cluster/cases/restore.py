@@ -37,7 +37,9 @@ def back_up_with_kill(context, cluster):
         send(cluster.node(1), large, base64.b64encode(context.random.randbytes(600_000)).decode(), str(number))
     victim = cluster.holders(0)[0]
     servers = ",".join(node.address for node in [victim, *cluster.others(victim)])
-    with subprocess.Popen([LETHECTL, "backup", "--server", servers], stdout=subprocess.PIPE, stderr=subprocess.PIPE) as ctl:
+    with subprocess.Popen(
+        [LETHECTL, "backup", "--server", servers], stdout=subprocess.PIPE, stderr=subprocess.PIPE
+    ) as ctl:
         backup = ctl.stdout.read(1 << 20)
         victim.kill()
         backup += ctl.stdout.read()
@@ -48,8 +50,13 @@ def back_up_with_kill(context, cluster):
 
 
 def restore(into, backup, *others):
-    done = subprocess.run([LETHED, "restore", "--from", "-", *others, "--data-dir", into, "--yes"], input=backup,
-                          capture_output=True, timeout=2 * PATIENCE, check=False)
+    done = subprocess.run(
+        [LETHED, "restore", "--from", "-", *others, "--data-dir", into, "--yes"],
+        input=backup,
+        capture_output=True,
+        timeout=2 * PATIENCE,
+        check=False,
+    )
     expect(done.returncode == 0 and b"The restore is complete up to" in done.stdout, f"{done.stdout} {done.stderr}")
 
 
@@ -78,14 +85,19 @@ def grow(context, node, channels):
     add(context, type("holder", (), {"nodes": [node]})(), other)
     wait_done([node, other])
     for channel in channels:
-        wait_until(lambda c=channel: whole_channel(other, c, "local") == whole_channel(node, c), PATIENCE,
-                   f"{channel} is equal on both nodes")
+        wait_until(
+            lambda c=channel: whole_channel(other, c, "local") == whole_channel(node, c),
+            PATIENCE,
+            f"{channel} is equal on both nodes",
+        )
 
 
 def run(context):
     cluster = context.cluster(5, slot_count=SLOTS).start()
     node = cluster.node(1)
-    planted = {name: context.random.randbytes(12).hex() for name in ("early", "late", "edited", "text", "user", "room", "kept")}
+    planted = {
+        name: context.random.randbytes(12).hex() for name in ("early", "late", "edited", "text", "user", "room", "kept")
+    }
     load = context.load(cluster, {"W1": 2, "W2": 4}, rate=150)
     for number, name in enumerate(("early", "late", "edited", "kept")):
         send(node, "planted", planted[name], str(number))

@@ -15,8 +15,13 @@ RETRIES = 4000
 
 
 def send(node, channel, user, payload="x", status=201):
-    ask(node, "POST", f"/v1/channels/2/{channel}/messages",
-        {"payload": payload, "from_uid": user, "client_msg_no": "no"}, status)
+    ask(
+        node,
+        "POST",
+        f"/v1/channels/2/{channel}/messages",
+        {"payload": payload, "from_uid": user, "client_msg_no": "no"},
+        status,
+    )
 
 
 def erase(node, user, **more):
@@ -35,8 +40,16 @@ def files_with(folder, text):
 
 def send_many(node, channel, count):
     """Returns the results of the messages, each with a client_msg_no."""
-    return [one for first in range(0, count, 500) for one in ask(node, "POST", f"/v1/channels/2/{channel}/messages:batch", {
-        "messages": [{"payload": "x", "client_msg_no": str(i)} for i in range(first, first + 500)]})[1]["results"]]
+    return [
+        one
+        for first in range(0, count, 500)
+        for one in ask(
+            node,
+            "POST",
+            f"/v1/channels/2/{channel}/messages:batch",
+            {"messages": [{"payload": "x", "client_msg_no": str(i)} for i in range(first, first + 500)]},
+        )[1]["results"]
+    ]
 
 
 def forget(node, selector):
@@ -75,7 +88,9 @@ def run(context):
     differential = back_up_since(context, [node], backup)
     with open(differential, "rb") as file:
         text = file.read()
-    expect(not any(name.encode() in text for name in (ann, bob, "pardoned")), "the differential backup has an erased name")
+    expect(
+        not any(name.encode() in text for name in (ann, bob, "pardoned")), "the differential backup has an erased name"
+    )
     node.stop()
 
     node = restore(context, "restored", [backup, differential], 1)
@@ -88,7 +103,9 @@ def run(context):
     send(node, "a", "pardoned")
     for channel, results in sent.items():
         for first, retry in zip(results, send_many(node, channel, 500)):
-            expect(retry.get("deleted") and retry["message_id"] == first["message_id"], f"{first} is repeated as {retry}")
+            expect(
+                retry.get("deleted") and retry["message_id"] == first["message_id"], f"{first} is repeated as {retry}"
+            )
     expect(ask(node, "GET", "/v1/deletes/" + parts, None, 200)[1]["deleted_count"] == 2000, "the parts of a request")
     path = "/v1/jobs/" + forget(node, {"from_uid": "dora", "erase": True}) + "/certificate"
     wait_until(lambda: node.get(path)[0] == 200, 60, "the certificate", pause=0.1)

@@ -16,8 +16,19 @@ CHANNELS = 20
 def run(context):
     node = context.single(slot_count=4)[1].start().wait_ready(60)
     ask(node, "PUT", "/v1/retention/lifted", {"channel_type": 2, "max_messages": 2}, 200)
-    sent = ask(node, "POST", "/v1/messages:batch", {"messages": [
-        {"channel_type": 2, "channel_id": f"c{i}", "payload": "x"} | ttl for i in range(CHANNELS) for ttl in ({}, {"ttl": "3s"})]}, 200)[1]
+    sent = ask(
+        node,
+        "POST",
+        "/v1/messages:batch",
+        {
+            "messages": [
+                {"channel_type": 2, "channel_id": f"c{i}", "payload": "x"} | ttl
+                for i in range(CHANNELS)
+                for ttl in ({}, {"ttl": "3s"})
+            ]
+        },
+        200,
+    )[1]
     equal(sent["failed"], 0)
     backup = back_up(context, [node])
     ask(node, "PUT", "/v1/retention/added", {"channel_type": 3, "max_messages": 1}, 200)
@@ -34,9 +45,24 @@ def run(context):
         page = retry(lambda i=i: node.ask("GET", f"/v1/channels/2/c{i}/messages", expect=200).json, 60, "a read")
         equal([one["message_seq"] for one in page["messages"]], [1])
     equal(ask(node, "GET", "/v1/retention", None, 200)[1], rules)
-    ask(node, "POST", "/v1/messages:batch", {"messages": [
-        {"channel_type": kind, "channel_id": f"c{i}", "payload": "x"} for kind in (2, 3) for i in range(CHANNELS)] * 3}, 200)
-    wait_until(lambda: ask(node, "POST", "/v1/messages:count", {"channel_type": 3}, 200)[1]["messages"] == CHANNELS, 60,
-               "the added rule applies")
+    ask(
+        node,
+        "POST",
+        "/v1/messages:batch",
+        {
+            "messages": [
+                {"channel_type": kind, "channel_id": f"c{i}", "payload": "x"}
+                for kind in (2, 3)
+                for i in range(CHANNELS)
+            ]
+            * 3
+        },
+        200,
+    )
+    wait_until(
+        lambda: ask(node, "POST", "/v1/messages:count", {"channel_type": 3}, 200)[1]["messages"] == CHANNELS,
+        60,
+        "the added rule applies",
+    )
     equal(ask(node, "POST", "/v1/messages:count", {"channel_type": 2}, 200)[1]["messages"], 4 * CHANNELS)
     node.stop()

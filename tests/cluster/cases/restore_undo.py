@@ -29,7 +29,7 @@ def texts(node, room):
 def damage_is_a_loss(context, sources, mistake):
     """The older backup lacks its second half. The newer one has all that exists, but not what the undo needs."""
     cut, whole = pathlib.Path(context.directory, "cut"), pathlib.Path(sources[0]).read_bytes()
-    cut.write_bytes(whole[:len(whole) // 2])
+    cut.write_bytes(whole[: len(whole) // 2])
     words = ["restore", "--from", cut, *sources[1:], "--undo", mistake, "--data-dir", cut.with_name("partly"), "--yes"]
     lethed(*words, code=1, text="Lost: the messages for the undo")
     lethed(*words, "--accept-missing-slots", code=0, text="The restore is incomplete")
@@ -39,7 +39,12 @@ def run(context):
     node = context.single(slot_count=SLOTS)[1].start().wait_ready()
     for room in [*ROOMS, "other"]:
         for user in ("ann", "bob", "carl"):
-            served(node, "POST", f"/v1/channels/2/{room}/messages", {"payload": user, "from_uid": user, "client_msg_no": "1"})
+            served(
+                node,
+                "POST",
+                f"/v1/channels/2/{room}/messages",
+                {"payload": user, "from_uid": user, "client_msg_no": "1"},
+            )
     sources = [back_up(context, [node])]
     earlier = delete(node, from_uid="carl", erase=True)
     mistake = delete(node, channel_prefix="team-", forget_channels=True)
@@ -55,7 +60,9 @@ def run(context):
     expect(not os.path.exists(into), "a refused undo has left a directory")
     _, text = lethed("restore", "--from", *sources, "--undo", mistake, "--data-dir", into, "--yes", code=0)
     listed = [line.split() for line in text.partition("You must repeat them:")[2].splitlines() if line.startswith("  ")]
-    expect("brings back 16 of 16" in text and [[line[0], *line[2:]] for line in listed] == [[erasure, "ticket", "7"]], text)
+    expect(
+        "brings back 16 of 16" in text and [[line[0], *line[2:]] for line in listed] == [[erasure, "ticket", "7"]], text
+    )
     expect("left no record" in text, f"no warning of deletes that found the messages gone: {text}")
 
     node = restore(context, "restored", sources, SLOTS, "--undo", mistake).start().wait_ready()
@@ -63,7 +70,9 @@ def run(context):
     equal(texts(node, "other"), ["bob", "later"])
     served(node, "GET", "/v1/jobs/" + mistake, status=404)
     equal(served(node, "GET", "/v1/jobs/" + erasure)["state"], "cancelled")
-    expect("was cancelled" in served(node, "GET", f"/v1/jobs/{erasure}/certificate", status=409)["detail"], "the refusal")
+    expect(
+        "was cancelled" in served(node, "GET", f"/v1/jobs/{erasure}/certificate", status=409)["detail"], "the refusal"
+    )
     equal(served(node, "GET", "/v1/jobs/" + earlier)["state"], "done")
     delete(node, from_uid="ann", erase=True)
     equal([texts(node, room) for room in ROOMS], [["bob"]] * len(ROOMS))

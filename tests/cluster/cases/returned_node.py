@@ -16,10 +16,15 @@ CHANNEL = "/v1/channels/2/a"
 SECRET = "tulip-4711"
 LARGE = 24  # messages of almost 1 MB: more than the buffers of a connection hold
 SEQ = LARGE + 1
-LOCAL = [f"{CHANNEL}/messages?start_seq={SEQ}&consistency=local", f"{CHANNEL}/messages/{SEQ}?consistency=local",
-         f"{CHANNEL}/messages?start_seq={SEQ}&consistency=local&max_staleness=24h",
-         f"{CHANNEL}/messages:export?start_seq={SEQ}&consistency=local", f"{CHANNEL}?consistency=local",
-         f"{CHANNEL}/messages:tail?after_seq={LARGE}&consistency=local", "/v1/channels?consistency=local"]
+LOCAL = [
+    f"{CHANNEL}/messages?start_seq={SEQ}&consistency=local",
+    f"{CHANNEL}/messages/{SEQ}?consistency=local",
+    f"{CHANNEL}/messages?start_seq={SEQ}&consistency=local&max_staleness=24h",
+    f"{CHANNEL}/messages:export?start_seq={SEQ}&consistency=local",
+    f"{CHANNEL}?consistency=local",
+    f"{CHANNEL}/messages:tail?after_seq={LARGE}&consistency=local",
+    "/v1/channels?consistency=local",
+]
 OTHERS = [f"{CHANNEL}/messages/{SEQ}", f"{CHANNEL}/messages:tail?after_seq={LARGE}", "/v1/changes"]
 
 

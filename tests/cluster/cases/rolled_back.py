@@ -28,11 +28,9 @@ def stays_out(cluster, node, client, seconds, text):
         except (OSError, http.client.HTTPException):
             pass
         time.sleep(0.2)
-    words = node.log_text(starts=1) + "".join(other.log_text()[known[other.id]:]
-                                              for other in cluster.others(node))
+    words = node.log_text(starts=1) + "".join(other.log_text()[known[other.id] :] for other in cluster.others(node))
     expect(any(word in words for word in REFUSALS), f"{text}: no log names the problem")
-    expect(client.append(cluster.node(1), (2, "others"))["status"] == 201,
-           f"{text}: the others accept sends")
+    expect(client.append(cluster.node(1), (2, "others"))["status"] == 201, f"{text}: the others accept sends")
     for slot in range(cluster.slot_count):
         state = cluster.slot(node, slot) if node.is_running() else None
         expect(not state or state["leader"] != node.id, f"{text}: it leads slot {slot}")

@@ -7,6 +7,7 @@ import time
 
 from tests.lib.context import wait_until
 from tests.lib.dump import dump
+
 from .rolled_back import stays_out
 
 TITLE = "empty or old data directory is refused after the others were restarted"
@@ -48,7 +49,6 @@ def run(context):
     third.start()
     stays_out(cluster, third, client, context.seconds / 2, "wiped, the others restarted")
     third.kill()
-    wait_until(lambda: client.append(cluster.node(2), (2, "end"))["status"] == 201, 10,
-               "the others still serve")
+    wait_until(lambda: client.append(cluster.node(2), (2, "end"))["status"] == 201, 10, "the others still serve")
     load.stop()  # the other two nodes have everything that was acknowledged
     context.judge([dump(node) for node in cluster.nodes[:2] if node.stop() == 0])

@@ -3,8 +3,8 @@
 Requests that the stopping node has received get a reply."""
 import time
 
-from tests.lib.context import expect, wait_until
 from tests.lib import history as hist
+from tests.lib.context import expect, wait_until
 
 TITLE = "rolling restart under load: retries of refused requests succeed"
 CI_SECONDS = 0
@@ -25,9 +25,12 @@ def retry_all(context, cluster, client):
             fates[key] = fates.get(key, False) or fate == "done"
     failed = [key for key, is_done in fates.items() if not is_done]
     for channel, sender, number in failed:
-        wait_until(lambda c=channel, s=sender, n=number: client.append(
-            context.random.choice(cluster.nodes), c, n, s)["status"] in (200, 201), 10,
-            f"a retry of {number} succeeds")
+        wait_until(
+            lambda c=channel, s=sender, n=number: client.append(context.random.choice(cluster.nodes), c, n, s)["status"]
+            in (200, 201),
+            10,
+            f"a retry of {number} succeeds",
+        )
     return len(failed)
 
 
@@ -39,8 +42,10 @@ def restart(cluster, node, history):
     expect(code == 0, f"node {node.id} exited with {code}")
     open_then = hist.in_flight(list(history.records), node, asked)
     lost = [r for r in open_then if r["status"] is None]
-    expect(not lost, f"{len(lost)} of {len(open_then)} calls in flight had no reply: told to "
-           f"stop at {asked}, {lost[:1]}")
+    expect(
+        not lost,
+        f"{len(lost)} of {len(open_then)} calls in flight had no reply: told to " f"stop at {asked}, {lost[:1]}",
+    )
     node.start().wait_ready(path="/readyz?exclude=leaders")
     return spent
 
@@ -57,11 +62,12 @@ def run(context):
         rounds += 1
     load.stop()
     records = context.history.records
-    bad = [r for r in records if r["status"] is not None and r["status"] >= 500
-           and r["status"] != 503]
+    bad = [r for r in records if r["status"] is not None and r["status"] >= 500 and r["status"] != 503]
     expect(not bad, f"{len(bad)} requests failed with another status than 503, for example {bad[:1]}")
     longest = max((r["end"] - r["start"] for r in records), default=0)
     mended = retry_all(context, cluster, client)
-    context.note(f"{rounds} rounds, slowest stop {slowest:.1f} s, longest call {longest:.1f} s, "
-                 f"{mended} sends succeeded by a retry")
+    context.note(
+        f"{rounds} rounds, slowest stop {slowest:.1f} s, longest call {longest:.1f} s, "
+        f"{mended} sends succeeded by a retry"
+    )
     context.finish(cluster)

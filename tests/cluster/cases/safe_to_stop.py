@@ -30,13 +30,21 @@ def run(context):
     cluster.admin("/v1/admin/slots/0:transfer-leader", {"to": 1})
     for _ in range(20):
         body = json.dumps({"payload": os.urandom(200000).hex()})
-        wait_until(lambda text=body: first.get("/v1/channels/2/c/messages", method="POST", body=text,
-                                               headers={"Content-Type": "application/json"})[0] == 201,
-                   60, "a send succeeds")
+        wait_until(
+            lambda text=body: first.get(
+                "/v1/channels/2/c/messages", method="POST", body=text, headers={"Content-Type": "application/json"}
+            )[0]
+            == 201,
+            60,
+            "a send succeeds",
+        )
     third.start().wait_ready(60, "/livez")
     wait_until(lambda: is_copied(cluster, first), PATIENCE, "node 3 receives a copy", pause=0.2)
     context.note(served(second, "GET", "/readyz?maintenance=1", status=412)["detail"])
-    wait_until(lambda: b"not known to be up to date in 1 of 1 slots" in third.get(PROBE)[2], PATIENCE,
-               "node 3 says why it is not ready")
+    wait_until(
+        lambda: b"not known to be up to date in 1 of 1 slots" in third.get(PROBE)[2],
+        PATIENCE,
+        "node 3 says why it is not ready",
+    )
     for node in (first, second):
         node.wait_ready(path=PROBE)

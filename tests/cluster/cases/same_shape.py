@@ -20,12 +20,15 @@ ROUNDS = 3
 def shapes(last, number):
     """(delete of the old leader, delete of the new one): nested, adjacent, at the end, or all but some seqs."""
     first = last - 40
-    return [({"seqs": [first, first + 5, first + 9]}, {"seqs": [first, first + 7, first + 9]}),
-            ({"ranges": [[first, first + 4], [first + 6, first + 9]]},
-             {"ranges": [[first, first + 5], [first + 7, first + 9]]}),
-            ({"seqs": [last - 4, last - 3, last]}, {"seqs": [last - 4, last - 1, last]}),
-            ({"ranges": [[first, last - 21], [last - 19, last]]},
-             {"ranges": [[first, last - 12], [last - 10, last]]})][number % 4]
+    return [
+        ({"seqs": [first, first + 5, first + 9]}, {"seqs": [first, first + 7, first + 9]}),
+        (
+            {"ranges": [[first, first + 4], [first + 6, first + 9]]},
+            {"ranges": [[first, first + 5], [first + 7, first + 9]]},
+        ),
+        ({"seqs": [last - 4, last - 3, last]}, {"seqs": [last - 4, last - 1, last]}),
+        ({"ranges": [[first, last - 21], [last - 19, last]]}, {"ranges": [[first, last - 12], [last - 10, last]]}),
+    ][number % 4]
 
 
 def one_change(context, cluster, clients, channels, number, moves=None):
@@ -37,17 +40,18 @@ def one_change(context, cluster, clients, channels, number, moves=None):
     others = cluster.others(old)
     cluster.proxy.split([old.id], [n.id for n in others])
     for i, channel in enumerate(channels):
-        unheard = impatient.delete(old, channel, shapes(lasts[channel], number + i)[0],
-                                   f"shape/{number}/{channel[1]}/old")
+        unheard = impatient.delete(
+            old, channel, shapes(lasts[channel], number + i)[0], f"shape/{number}/{channel[1]}/old"
+        )
         expect(unheard["status"] in (None, 503, 504), f"an isolated leader returned {unheard['status']}")
     for i, channel in enumerate(channels):
         form = shapes(lasts[channel], number + i)[1]
         replies = []
 
         def done():
-            replies.append(client.delete(others[0], channel, form,
-                                         f"shape/{number}/{channel[1]}/new/{len(replies)}"))
+            replies.append(client.delete(others[0], channel, form, f"shape/{number}/{channel[1]}/new/{len(replies)}"))
             return replies[-1]["status"] == 200
+
         wait_until(done, 20, f"a delete in {channel} succeeds at the others")
     for _ in range(60):
         client.append(others[1], channels[0])
@@ -74,11 +78,13 @@ def other_set(cluster, client):
     rows.edit(third, cluster.slot_count, "swap", "deleted", channel, first + 5, (channel, first + 7))
     begun = time.monotonic()
     third.start().wait_ready()
-    wait_until(lambda: cluster.metric(third, "replica_full_sync_total") > 0, 30,
-               "the wrong set of deleted messages is found")
+    wait_until(
+        lambda: cluster.metric(third, "replica_full_sync_total") > 0, 30, "the wrong set of deleted messages is found"
+    )
     # The reported state of the slot may be slightly old. The node has the copy when it serves again.
-    wait_until(lambda: third.get("/v1/channels/2/shape-set/messages?consistency=local")[0] == 200, 30,
-               "node 3 serves again")
+    wait_until(
+        lambda: third.get("/v1/channels/2/shape-set/messages?consistency=local")[0] == 200, 30, "node 3 serves again"
+    )
     cluster.settle()
     return time.monotonic() - begun
 
@@ -96,6 +102,8 @@ def run(context):
         old, spent = one_change(context, cluster, clients, channels, number)
         olds.append(old.id)
         slowest = max(slowest, spent)
-    context.note(f"old leaders {olds}, equal again after at most {slowest:.1f} s; a wrong set of the same shape "
-                 f"found and repaired within {other_set(cluster, clients[0]):.1f} s")
+    context.note(
+        f"old leaders {olds}, equal again after at most {slowest:.1f} s; a wrong set of the same shape "
+        f"found and repaired within {other_set(cluster, clients[0]):.1f} s"
+    )
     context.finish(cluster)

@@ -13,28 +13,32 @@ from tests.lib.watch import measure
 TITLE = "slow and broken clients do not disturb other clients"
 CI_SECONDS = 0
 SECONDS = 60
-EACH = 40          # connections of each kind to each node
-GONE_S = 45        # by then the node must have closed all of them
+EACH = 40  # connections of each kind to each node
+GONE_S = 45  # by then the node must have closed all of them
 MEMORY_MOST = 160 << 20
 BULK = (2, "bulk")
 
 
 def slow_head(step):
-    return b"GET /v1/channels/2/bulk/messages HTTP/1.1\r\nHost: x\r\nX-Slow: "[step:step + 1] or b"a"
+    return b"GET /v1/channels/2/bulk/messages HTTP/1.1\r\nHost: x\r\nX-Slow: "[step : step + 1] or b"a"
 
 
 def slow_body(step):
     if step == 0:
-        return (b"POST /v1/channels/2/slow/messages HTTP/1.1\r\nHost: x\r\nContent-Type: application/json"
-                b"\r\nContent-Length: 900000\r\n\r\n{\"payload\":\"")
+        return (
+            b"POST /v1/channels/2/slow/messages HTTP/1.1\r\nHost: x\r\nContent-Type: application/json"
+            b'\r\nContent-Length: 900000\r\n\r\n{"payload":"'
+        )
     return b"a"
 
 
 def short_body(step):
     """Announces 1,000 bytes, sends 20, and stops."""
     if step == 0:
-        return (b"POST /v1/channels/2/slow/messages HTTP/1.1\r\nHost: x\r\nContent-Type: application/json"
-                b"\r\nContent-Length: 1000\r\n\r\n{\"payload\":\"hello")
+        return (
+            b"POST /v1/channels/2/slow/messages HTTP/1.1\r\nHost: x\r\nContent-Type: application/json"
+            b'\r\nContent-Length: 1000\r\n\r\n{"payload":"hello'
+        )
     return b""
 
 
@@ -43,8 +47,14 @@ def endless_head(_step):
 
 
 def two_lengths(step):
-    return b"" if step else (b"POST /v1/channels/2/slow/messages HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n"
-                             b"Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n")
+    return (
+        b""
+        if step
+        else (
+            b"POST /v1/channels/2/slow/messages HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n"
+            b"Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n"
+        )
+    )
 
 
 def silent(_step):
@@ -132,7 +142,7 @@ def fill(client, cluster):
 def load_figures(records):
     done = [r["end"] - r["start"] for r in records if r["status"] in (200, 201)]
     bad = sum(r["status"] not in (200, 201, 412, 422) for r in records)
-    return sorted(done)[int(len(done) * .99)] * 1000, sorted(done)[len(done) // 2] * 1000, bad
+    return sorted(done)[int(len(done) * 0.99)] * 1000, sorted(done)[len(done) // 2] * 1000, bad
 
 
 def run(context):
@@ -162,15 +172,20 @@ def run(context):
     for node in cluster.nodes:
         grown = most[node.id]["memory"] - before[node.id]["memory"]
         expect(grown < MEMORY_MOST, f"node {node.id} grew by {grown >> 20} MiB")
-        wait_until(lambda n=node: measure(n)["descriptors"] < before[n.id]["descriptors"] + EACH // 2,
-                   GONE_S, f"node {node.id} has closed the descriptors")
+        wait_until(
+            lambda n=node: measure(n)["descriptors"] < before[n.id]["descriptors"] + EACH // 2,
+            GONE_S,
+            f"node {node.id} has closed the descriptors",
+        )
     for crowd in crowds:
         crowd.close()
     share = crowded[2] / max(1, len(context.history.records) - begun)
     expect(share < 0.02, f"{crowded[2]} calls of the load were not served")
     grown = max(most[n.id]["memory"] - before[n.id]["memory"] for n in cluster.nodes) >> 20
     ends = ", ".join(f"{kind} {seconds:.0f} s" for kind, seconds in sorted(slowest.items()))
-    context.note(f"{len(KINDS) * EACH * 3} bad connections, ended within {ends}; memory at most +{grown} "
-                 f"MiB, calls p50 {quiet[1]:.1f} -> {crowded[1]:.1f} ms, p99 {quiet[0]:.0f} -> "
-                 f"{crowded[0]:.0f} ms")
+    context.note(
+        f"{len(KINDS) * EACH * 3} bad connections, ended within {ends}; memory at most +{grown} "
+        f"MiB, calls p50 {quiet[1]:.1f} -> {crowded[1]:.1f} ms, p99 {quiet[0]:.0f} -> "
+        f"{crowded[0]:.0f} ms"
+    )
     context.finish(cluster)

@@ -36,13 +36,18 @@ def run(context):
     slow.close()
     records = context.history.records[begun:]
     writes = [r["end"] - r["start"] for r in records if r["op"] != "read" and r["status"]]
-    reads = [r["end"] - r["start"] for r in records if r["op"] == "read" and r["status"] == 200
-             and r["args"]["consistency"] == "local" and r["args"]["min_index"] is None]
+    reads = [
+        r["end"] - r["start"]
+        for r in records
+        if r["op"] == "read"
+        and r["status"] == 200
+        and r["args"]["consistency"] == "local"
+        and r["args"]["min_index"] is None
+    ]
     expect(writes and reads, "no call was answered while the disk was slow")
-    context.note(f"p99 of writes {percentile(writes, .99):.2f} s, of local reads "
-                 f"{percentile(reads, .99):.2f} s")
-    expect(percentile(writes, .99) < 3, "writes wait longer than a few syncs")
-    expect(percentile(reads, .99) < 1, "local reads wait for the disk")
+    context.note(f"p99 of writes {percentile(writes, .99):.2f} s, of local reads " f"{percentile(reads, .99):.2f} s")
+    expect(percentile(writes, 0.99) < 3, "writes wait longer than a few syncs")
+    expect(percentile(reads, 0.99) < 1, "local reads wait for the disk")
 
     hang = faults.Strace(node, "fdatasync,fsync:delay_enter=60000000")
     context.undo.append(hang.close)

@@ -8,15 +8,16 @@ import time
 from tests.lib.behind import SNAP, Behind
 from tests.lib.context import expect, seconds_until
 from tests.lib.netns import Network, loss
+
 from .partitions import terms
 
 TITLE = "a node catches up over slow and lossy links"
 CI_SECONDS = 0
 SECONDS = 180
 QUEUED_MAX_BYTES = 4 << 20  # two catch-ups with four chunks each, and the entries that Raft sends ahead
-ARRIVES_S = 180             # 7 MB take a minute at 1 Mbit/s
+ARRIVES_S = 180  # 7 MB take a minute at 1 Mbit/s
 HOPELESS_S = 12
-MISSED_BATCHES = 12         # besides the deletes, to get a delta of several chunks
+MISSED_BATCHES = 12  # besides the deletes, to get a delta of several chunks
 
 
 def slow(net, _third):
@@ -28,6 +29,7 @@ def lossy(share):
     def lose(net, third):
         for other in (i for i in net.spaces if i != third):
             net.split([third], [other], loss(share))
+
     return lose
 
 
@@ -40,8 +42,7 @@ class Return:
         self.queued = 0
 
     def is_complete(self):
-        self.queued = max(self.queued, *(self.cluster.metric(node, "peer_queued_bytes")
-                                         for node in self.cluster.nodes))
+        self.queued = max(self.queued, *(self.cluster.metric(node, "peer_queued_bytes") for node in self.cluster.nodes))
         expect(self.queued < QUEUED_MAX_BYTES, f"{self.queued:.0f} bytes are queued for peers")
         now = terms(self.cluster)
         expect(now == self.terms, f"elections while a node catches up: terms {self.terms} became {now}")
@@ -89,6 +90,8 @@ def run(context):
         cluster.settle()
         if time.monotonic() - begun > context.seconds:
             break
-    context.note("up to date after " + ", ".join(f"{spent:.0f}" for spent, _ in figures) + " s, at most "
-                 f"{max(queued for _, queued in figures) / 1024:.0f} KiB queued for a peer")
+    context.note(
+        "up to date after " + ", ".join(f"{spent:.0f}" for spent, _ in figures) + " s, at most "
+        f"{max(queued for _, queued in figures) / 1024:.0f} KiB queued for a peer"
+    )
     context.finish(cluster)

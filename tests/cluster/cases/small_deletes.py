@@ -57,9 +57,11 @@ def run(context):
     most = max(most, wide_deletes(cluster, node, client))
     expect(50 < most < TOMBSTONES, f"at most {most:.0f} range tombstones in memory")
     times.sort()
-    p99, plain_p99 = (sorted(values)[int(len(values) * .99)] for values in (times, plain_times))
-    context.note(f"p50 of reads {times[len(times) // 2] * 1000:.1f} ms, p99 "
-                 f"{p99 * 1000:.1f} ms ({plain_p99 * 1000:.1f} ms without deletes), "
-                 f"at most {most:.0f} range tombstones")
+    p99, plain_p99 = (sorted(values)[int(len(values) * 0.99)] for values in (times, plain_times))
+    context.note(
+        f"p50 of reads {times[len(times) // 2] * 1000:.1f} ms, p99 "
+        f"{p99 * 1000:.1f} ms ({plain_p99 * 1000:.1f} ms without deletes), "
+        f"at most {most:.0f} range tombstones"
+    )
     expect(p99 < max(READ_P99_S * SLACK, BUSY * plain_p99), f"reads become slow: {context.notes[-1]}")
     context.finish(cluster)

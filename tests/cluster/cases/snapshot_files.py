@@ -11,7 +11,8 @@ import socket
 import subprocess
 
 from tests.lib.context import PATIENCE, expect, wait_until
-from tests.lib.programs import LETHECTL, LETHED, run as run_program
+from tests.lib.programs import LETHECTL, LETHED
+from tests.lib.programs import run as run_program
 from tests.lib.rescue import back_up, back_up_since, lethed, served
 
 TITLE = "snapshots with curl; bad sources; owners of a restored directory"
@@ -28,8 +29,11 @@ def stall(node):
         link.sendall(b"GET /v1/admin/snapshot HTTP/1.1\r\nHost: localhost\r\n\r\n")
         expect(link.recv(12) == b"HTTP/1.1 200", "no snapshot")
         delete = served(node, "DELETE", "/v1/channels/2/room/messages/1?erase=1")
-        wait_until(lambda: served(node, "GET", f"/v1/deletes/{delete['delete_id']}")["purged_everywhere"], PATIENCE,
-                   "the delete is purged beside a stalled reader")
+        wait_until(
+            lambda: served(node, "GET", f"/v1/deletes/{delete['delete_id']}")["purged_everywhere"],
+            PATIENCE,
+            "the delete is purged beside a stalled reader",
+        )
 
 
 def refuse(folder, sources, text, code=1):
@@ -41,8 +45,12 @@ def refuse(folder, sources, text, code=1):
 def refuse_bad_sources(folder, node, backup, foreign):
     whole = backup.read_bytes()
     middle = len(whole) // 2
-    for name, content, text in (("cut", whole[:-1], "is cut"), ("empty", b"", "is empty"), ("text", b"{}\n", "not a backup"),
-                                ("flipped", whole[:middle] + bytes([whole[middle] ^ 1]) + whole[middle + 1:], "checksum")):
+    for name, content, text in (
+        ("cut", whole[:-1], "is cut"),
+        ("empty", b"", "is empty"),
+        ("text", b"{}\n", "not a backup"),
+        ("flipped", whole[:middle] + bytes([whole[middle] ^ 1]) + whole[middle + 1 :], "checksum"),
+    ):
         (folder / name).write_bytes(content)
         if name != "cut":  # that one has all rows, so a restore only warns
             refuse(folder, [folder / name], f"'{folder / name}': ")
@@ -58,10 +66,15 @@ def refuse_bad_sources(folder, node, backup, foreign):
 
 def check_manifest(folder, node, backup, other, differential):
     """A manifest takes the place of a full backup, but only of one of this cluster."""
+
     def ctl(server, *words):
         return run_program([LETHECTL, "backup", "--server", server.address, *words], may_fail=True)
+
     manifest, full, newest = folder / "manifest", folder / "full", folder / "newest"
-    expect(ctl(node, "--file", full, "--manifest", manifest)[0] == 0 and b"room" not in manifest.read_bytes(), "no manifest")
+    expect(
+        ctl(node, "--file", full, "--manifest", manifest)[0] == 0 and b"room" not in manifest.read_bytes(),
+        "no manifest",
+    )
     served(node, "PUT", "/v1/channels/2/room/messages/2", {"payload": "corrected", "expected_version": 1})
     code, out, err = ctl(node, "--since", manifest, "--file", newest, "-o", "json")
     expect(code == 0 and (json.loads(out)["kind"], json.loads(out)["messages"]) == ("differential", 1), out + err)
@@ -69,27 +82,57 @@ def check_manifest(folder, node, backup, other, differential):
         _, text = lethed("restore", "--from", source, newest, "--data-dir", folder / "fits", "--yes", code=0)
         expect("Restored 7 messages" in text and "is complete up to" in text, text)
         shutil.rmtree(folder / "fits")
-    lethed("restore", "--from", newest, "--data-dir", folder / "part", "--yes", "--accept-missing-slots", code=0,
-           text="Lost: 6 messages of channel 2/room in slot 0.")
+    lethed(
+        "restore",
+        "--from",
+        newest,
+        "--data-dir",
+        folder / "part",
+        "--yes",
+        "--accept-missing-slots",
+        code=0,
+        text="Lost: 6 messages of channel 2/room in slot 0.",
+    )
     manifest.with_name("short").write_text(json.dumps({**json.loads(manifest.read_text()), "log_indexes": []}))
-    for server, since, text in ((other, manifest, "another cluster"), (other, differential, "needs a full backup"),
-                                (node, folder / "short", "not the manifest"), (node, folder / "cut", "is cut")):
+    for server, since, text in (
+        (other, manifest, "another cluster"),
+        (other, differential, "needs a full backup"),
+        (node, folder / "short", "not the manifest"),
+        (node, folder / "cut", "is cut"),
+    ):
         code, _, err = ctl(server, "--since", since, "--file", folder / "refused")
         expect(code == 1 and text in err and not (folder / "refused").exists(), f"--since {since}: {code} {err}")
 
 
 def check_standard_output(folder, node):
     """No command makes a file that is named '-'."""
-    for line, code in (("backup", 0), ("export --all", 0), ("messages export --channel-id room", 0), ("erase ann --yes", 2)):
-        done = subprocess.run([LETHECTL, *line.split(), "--file", "-", "--server", node.address], cwd=folder,
-                              capture_output=True, timeout=PATIENCE, check=False)
-        expect(done.returncode == code and bool(done.stdout) == (code == 0) and not list(folder.glob("-*")), f"{line}: {done.stderr}")
+    for line, code in (
+        ("backup", 0),
+        ("export --all", 0),
+        ("messages export --channel-id room", 0),
+        ("erase ann --yes", 2),
+    ):
+        done = subprocess.run(
+            [LETHECTL, *line.split(), "--file", "-", "--server", node.address],
+            cwd=folder,
+            capture_output=True,
+            timeout=PATIENCE,
+            check=False,
+        )
+        expect(
+            done.returncode == code and bool(done.stdout) == (code == 0) and not list(folder.glob("-*")),
+            f"{line}: {done.stderr}",
+        )
 
 
 def interrupt(folder, backup):
     into = folder / "interrupted"
-    with subprocess.Popen([LETHED, "restore", "--from", "-", "--data-dir", into, "--yes"], stdin=subprocess.PIPE,
-                          stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+    with subprocess.Popen(
+        [LETHED, "restore", "--from", "-", "--data-dir", into, "--yes"],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+    ) as process:
         process.stdin.write(backup.read_bytes()[:-100])
         process.stdin.flush()
         wait_until((into / "unfinished-lethe-restore" / "db").exists, PATIENCE, "the restore writes")
@@ -103,8 +146,16 @@ def check_owners(folder, node, backup):
     folder.parent.chmod(0o755)
 
     def as_nobody(source):
-        return subprocess.run([program, "restore", "--from", source, "--data-dir", volume, "--yes"], user=NOBODY,
-                              group=NOBODY, capture_output=True, text=True, timeout=PATIENCE, check=False)
+        return subprocess.run(
+            [program, "restore", "--from", source, "--data-dir", volume, "--yes"],
+            user=NOBODY,
+            group=NOBODY,
+            capture_output=True,
+            text=True,
+            timeout=PATIENCE,
+            check=False,
+        )
+
     for is_root in (True, False):
         shutil.rmtree(volume, ignore_errors=True)
         (volume / "lost+found").mkdir(0o700, parents=True)
@@ -129,19 +180,28 @@ def run(context):
     cluster.start()
     other.start().wait_ready()
     for _ in range(8):
-        served(node, "POST", "/v1/channels/2/room/messages",
-               {"payload": base64.b64encode(context.random.randbytes(600_000)).decode()})
+        served(
+            node,
+            "POST",
+            "/v1/channels/2/room/messages",
+            {"payload": base64.b64encode(context.random.randbytes(600_000)).decode()},
+        )
     stall(node)
 
     run_program(["curl", "-sfo", folder / "curl", f"http://{node.address}/v1/admin/snapshot"])
     described = json.loads(run_program([LETHECTL, "backup", "verify", folder / "curl", "-o", "json"])[1])
-    expect((described["kind"], described["messages"], described["identity"]) ==
-           ("full", 7, served(node, "GET", "/v1/cluster")["identity"]), described)
+    expect(
+        (described["kind"], described["messages"], described["identity"])
+        == ("full", 7, served(node, "GET", "/v1/cluster")["identity"]),
+        described,
+    )
     backup = pathlib.Path(back_up(context, [node]))
     foreign = back_up_since(context, [other], back_up(context, [other], "other"))
     expect(backup.stat().st_mode & 0o777 == 0o600, "others can read the backup")
     for path in (backup, foreign):
-        code, _, err = run_program([LETHECTL, "backup", "--since", backup, "--file", path, "--server", node.address], may_fail=True)
+        code, _, err = run_program(
+            [LETHECTL, "backup", "--since", backup, "--file", path, "--server", node.address], may_fail=True
+        )
         expect(code == 1 and "a restore may need it" in err, f"a differential backup replaces {path}: {err}")
     refuse_bad_sources(folder, node, backup, foreign)
     check_manifest(folder, node, backup, other, foreign)

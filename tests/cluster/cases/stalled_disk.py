@@ -23,13 +23,20 @@ def run(context):
         load.nodes = others
         strace = faults.Strace(leader, "fdatasync,fsync:delay_enter=8000000")
         context.undo.append(strace.close)
-        slowest = max(slowest, seconds_until(
-            lambda n=others[0]: client.append(n, CHANNEL)["status"] == 201, 15,
-            "sends while the old leader's disk hangs"))
+        slowest = max(
+            slowest,
+            seconds_until(
+                lambda n=others[0]: client.append(n, CHANNEL)["status"] == 201,
+                15,
+                "sends while the old leader's disk hangs",
+            ),
+        )
         expect(cluster.leader(slot, among=others) is not leader, "leadership was not handed over")
         wait_until(lambda n=leader: n.get("/readyz")[0] == 503, 15, "the node with the hanging disk is not ready")
-        expect(leader.get("/v1/channels/2/stall/messages?consistency=local", timeout=7)[0] in (200, 503),
-               "a read does not end while the disk hangs")
+        expect(
+            leader.get("/v1/channels/2/stall/messages?consistency=local", timeout=7)[0] in (200, 503),
+            "a read does not end while the disk hangs",
+        )
         strace.close()
         load.nodes = cluster.nodes
         wait_until(lambda n=leader: n.get("/readyz")[0] == 200, 30, "the slow node is ready again")

@@ -20,8 +20,7 @@ def refused(context, title, words, **settings):
     code = node.wait_end()
     text = node.log_text()
     expect(code not in (0, None) and code > 0, f"{title}: exited with {code}")
-    expect(any(word in text for word in words),
-           f"{title}: the log contains none of {words}:\n{node.log_tail()}")
+    expect(any(word in text for word in words), f"{title}: the log contains none of {words}:\n{node.log_tail()}")
 
 
 def run(context):
@@ -31,8 +30,7 @@ def run(context):
     node.start().wait_ready()
     for _ in range(5):
         expect(client.append(node, channel)["status"] == 201, "a send fails")
-    refused(context, "second process", ["another process", "in use", "locked"],
-            cluster={"id": "mine", "slot_count": 4})
+    refused(context, "second process", ["another process", "in use", "locked"], cluster={"id": "mine", "slot_count": 4})
     expect(client.append(node, channel)["status"] == 201, "the first process was disturbed")
     expect(node.stop() == 0, "SIGTERM does not end with 0")
 

@@ -6,7 +6,8 @@ import os
 import threading
 import time
 
-from tests.lib import LETHECTL, NO_REPLY, retry, run as run_program
+from tests.lib import LETHECTL, NO_REPLY, retry
+from tests.lib import run as run_program
 from tests.lib.context import PATIENCE, expect, wait_until
 from tests.lib.preload import Preload
 
@@ -42,8 +43,11 @@ def chat(node, first, stop, statuses):
 def erase(context, node, user):
     """Returns the path of the certificate's job, and the certificate."""
     path = os.path.join(context.directory, user + ".json")
-    retry(lambda: run_program([LETHECTL, "-s", node.address, "erase", user, "--yes", "--file", path]),
-          PATIENCE, f"{user} is erased")
+    retry(
+        lambda: run_program([LETHECTL, "-s", node.address, "erase", user, "--yes", "--file", path]),
+        PATIENCE,
+        f"{user} is erased",
+    )
     with open(path, "rb") as file:
         document = file.read()
     return "/v1/jobs/" + json.loads(document)["job"]["job_id"], document
@@ -62,7 +66,9 @@ def run(context):
         node.start(preload.wrapper)
     first = cluster.node(1)
     for number in range(CHANNELS):
-        wait_until(lambda at=number: send(first, at, "ann").status < 300, PATIENCE, "a message is stored", ignore=NO_REPLY)
+        wait_until(
+            lambda at=number: send(first, at, "ann").status < 300, PATIENCE, "a message is stored", ignore=NO_REPLY
+        )
     stop, statuses = threading.Event(), []
     threads = [threading.Thread(target=chat, args=(node, node.id * 10**7, stop, statuses)) for node in cluster.nodes]
     for thread in threads:
@@ -84,12 +90,18 @@ def run(context):
         expect_same(first, job, document)
         for preload in preloads:
             preload.clock(HOUR)
-        wait_until(lambda: send(first, time.monotonic_ns(), "bob").json.get("timestamp", 0) / 1000 > time.time() + HOUR - 60,
-                   120, "the cluster's time is an hour later", pause=0.5)
+        wait_until(
+            lambda: send(first, time.monotonic_ns(), "bob").json.get("timestamp", 0) / 1000 > time.time() + HOUR - 60,
+            120,
+            "the cluster's time is an hour later",
+            pause=0.5,
+        )
         expect_same(first, job, document)
     finally:
         stop.set()
         for thread in threads:
             thread.join()
-    context.note(f"the certificate came after {seconds:.1f} s; of {len(statuses)} requests, {statuses.count(200)} were "
-                 f"retries and {statuses.count(412)} were refused")
+    context.note(
+        f"the certificate came after {seconds:.1f} s; of {len(statuses)} requests, {statuses.count(200)} were "
+        f"retries and {statuses.count(412)} were refused"
+    )

@@ -2,8 +2,8 @@
 """SIGTERM under load: requests in progress get a reply, and the node exits without waiting for its time limit."""
 import time
 
-from tests.lib.context import PATIENCE, expect
 from tests.lib import history as hist
+from tests.lib.context import PATIENCE, expect
 
 TITLE = "SIGTERM under load: requests in progress get a reply"
 CI_SECONDS = 6
@@ -25,8 +25,9 @@ def run(context):
         expect(code == 0, f"SIGTERM under load ends with {code}")
         open_then = hist.in_flight(list(context.history.records), node, asked)
         unanswered = [r for r in open_then if r["status"] is None]
-        expect(not unanswered, f"{len(unanswered)} of {len(open_then)} calls in flight had no "
-               f"answer: {unanswered[:1]}")
+        expect(
+            not unanswered, f"{len(unanswered)} of {len(open_then)} calls in flight had no " f"answer: {unanswered[:1]}"
+        )
         in_flight += len(open_then)
         node.start().wait_ready()
     context.note(f"{in_flight} requests in flight answered, slowest exit {slowest:.2f} s")

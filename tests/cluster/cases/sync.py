@@ -30,9 +30,14 @@ class Copy:
         expect(not reply["more"], f"a small reply has more: {reply}")
         for one in (one for one in reply["channels"] if one["status"] == 200):
             name = one["channel_id"]
-            kept = {seq: message for seq, message in self.messages[name].items()
-                    if not any(span["start_seq"] <= seq <= span["end_seq"] for span in one["deleted"])}
-            self.messages[name] = kept | {new["message_seq"]: (new["message_id"], new["payload"]) for new in one["messages"]}
+            kept = {
+                seq: message
+                for seq, message in self.messages[name].items()
+                if not any(span["start_seq"] <= seq <= span["end_seq"] for span in one["deleted"])
+            }
+            self.messages[name] = kept | {
+                new["message_seq"]: (new["message_id"], new["payload"]) for new in one["messages"]
+            }
             self.positions[name] = {"position": one["position"]}
         for one in (one for one in reply["channels"] if one.get("code") == "unknown_history"):
             self.messages[one["channel_id"]], self.positions[one["channel_id"]] = {}, {}
@@ -83,15 +88,17 @@ def run(context):
     differential = back_up_since(context, cluster.nodes, backup)
     far.stop()
     wanted = {name: 503 for name in NAMES if slot_of(name) == slot_of("d")}
-    retry(lambda: {name: status for name, status in Copy().sync(near).items() if status != 200} == wanted, 60,
-          "only the channels of the stopped node fail")
+    retry(
+        lambda: {name: status for name, status in Copy().sync(near).items() if status != 200} == wanted,
+        60,
+        "only the channels of the stopped node fail",
+    )
     near.stop()
 
     node = restore(context, "restored", [backup, differential], SLOTS).start().wait_ready()
     expect(copy.sync(node) == dict.fromkeys(NAMES, 410), "a position from before the restore is accepted")
     copy.follow(node)
-    expect({name: list(held) for name, held in copy.messages.items()} == before,
-           f"after the restore: {copy.messages}")
+    expect({name: list(held) for name, held in copy.messages.items()} == before, f"after the restore: {copy.messages}")
     send(node, "late", 5)
     copy.follow(node)
     node.stop()

@@ -23,8 +23,11 @@ def change_leaders(context, cluster):
     for slot in range(cluster.slot_count):
         to = context.random.choice(cluster.nodes).id
         context.random.choice(cluster.nodes).get(
-            f"/v1/admin/slots/{slot}:transfer-leader", method="POST",
-            body=json.dumps({"to": to}), headers={"Content-Type": "application/json"})
+            f"/v1/admin/slots/{slot}:transfer-leader",
+            method="POST",
+            body=json.dumps({"to": to}),
+            headers={"Content-Type": "application/json"},
+        )
 
 
 def is_at_end(tail, client, node):
@@ -47,8 +50,11 @@ def have_moved(tails):
 def run(context):
     cluster = context.cluster(3).start()
     load = context.load(cluster, {"W1": 2, "W2": 3}, rate=250, channels=CHANNELS)
-    tails = [Tail(cluster.nodes, channel, random.Random(f"{context.seed}/{channel}/{i}"), cluster.nodes[i])
-             for channel in load.shared.channels for i in range(READERS)]
+    tails = [
+        Tail(cluster.nodes, channel, random.Random(f"{context.seed}/{channel}/{i}"), cluster.nodes[i])
+        for channel in load.shared.channels
+        for i in range(READERS)
+    ]
     for tail in tails:
         tail.start()
     end, kills = time.monotonic() + context.seconds, 0
@@ -65,8 +71,11 @@ def run(context):
     cluster.settle()
     client = context.client(cluster)
     for tail in tails:
-        wait_until(lambda tail=tail: tail.problem or is_at_end(tail, client, cluster.nodes[0]), PATIENCE,
-                   f"a reader of {tail.channel} reaches the end")
+        wait_until(
+            lambda tail=tail: tail.problem or is_at_end(tail, client, cluster.nodes[0]),
+            PATIENCE,
+            f"a reader of {tail.channel} reaches the end",
+        )
     client.close()
     for tail in tails:
         tail.stopping.set()
@@ -74,8 +83,10 @@ def run(context):
         if tail.problem is not None:
             raise tail.problem
     streams = sum(tail.streams for tail in tails)
-    context.note(f"{kills} kills, {streams} streams of {len(tails)} readers, "
-                 f"{sum(len(tail.events) for tail in tails)} events")
+    context.note(
+        f"{kills} kills, {streams} streams of {len(tails)} readers, "
+        f"{sum(len(tail.events) for tail in tails)} events"
+    )
     context.finish(cluster)
     witness = checkers.witness(context.history.records, [dump(node) for node in cluster.nodes])
     for tail in tails:

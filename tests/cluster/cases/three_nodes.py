@@ -6,6 +6,7 @@ import time
 
 from tests.lib.checks import retry
 from tests.lib.context import PATIENCE, expect
+
 from .one_node import check_answers, check_metrics
 
 TITLE = "three nodes start in any order, with all kinds of load, without faults"
@@ -18,13 +19,16 @@ def check_views(cluster):
     """Each node reports all nodes as up and a leader for every slot."""
     for node in cluster.nodes:
         view = json.loads(node.get("/v1/cluster")[2])
-        expect(view["slots"] == {"total": cluster.slot_count, "with_leader": cluster.slot_count,
-                                 "degraded": 0}, f"node {node.id} sees slots {view['slots']}")
+        expect(
+            view["slots"] == {"total": cluster.slot_count, "with_leader": cluster.slot_count, "degraded": 0},
+            f"node {node.id} sees slots {view['slots']}",
+        )
         states = {n["id"]: n["state"] for n in view["nodes"]}
         expect(states == {n.id: "up" for n in cluster.nodes}, f"node {node.id} sees {states}")
-        expect({n["id"]: n["http_address"] for n in view["nodes"]} ==
-               {n.id: f"127.0.0.1:{n.port}" for n in cluster.nodes},
-               f"node {node.id} does not know the addresses: {view['nodes']}")
+        expect(
+            {n["id"]: n["http_address"] for n in view["nodes"]} == {n.id: f"127.0.0.1:{n.port}" for n in cluster.nodes},
+            f"node {node.id} does not know the addresses: {view['nodes']}",
+        )
     return True
 
 
@@ -39,8 +43,10 @@ def run(context):
         node.wait_ready()
     cluster.settle()
     retry(lambda: check_views(cluster), PATIENCE, "every node sees all others up")
-    loads = [context.load(cluster, {"W1": 2, "W2": 4}, rate=300),
-             context.load(cluster, {"W6": 2, "W7": 1}, rate=80, channels=4)]
+    loads = [
+        context.load(cluster, {"W1": 2, "W2": 4}, rate=300),
+        context.load(cluster, {"W6": 2, "W7": 1}, rate=80, channels=4),
+    ]
     time.sleep(context.seconds)
     check_metrics(context, cluster, loads)
     check_answers(context)

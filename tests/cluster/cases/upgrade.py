@@ -40,9 +40,15 @@ class Supervisor(threading.Thread):
         self.cluster, self.folder, self.program = cluster, folder, program
         os.makedirs(folder, exist_ok=True)
         servers = ",".join(f"127.0.0.1:{node.port}" for node in cluster.nodes)
-        self.command = [os.path.join(ROOT, "scripts/ops/rolling-restart"), "--server", servers, "--wait",
-                        "90", "--command",
-                        f"touch {folder}/stop-$NODE; until [ -e {folder}/done-$NODE ]; do sleep 0.1; done"]
+        self.command = [
+            os.path.join(ROOT, "scripts/ops/rolling-restart"),
+            "--server",
+            servers,
+            "--wait",
+            "90",
+            "--command",
+            f"touch {folder}/stop-$NODE; until [ -e {folder}/done-$NODE ]; do sleep 0.1; done",
+        ]
         self.output, self.code = "", None
         self.start()
 
@@ -73,7 +79,8 @@ def roll(context, cluster, program, name):
     afterwards."""
     seen = set()
     Supervisor(cluster, os.path.join(context.directory, name), program).serve(
-        lambda: seen.add(tuple(sorted(str(told(node)) for node in cluster.nodes if node.is_running()))))
+        lambda: seen.add(tuple(sorted(str(told(node)) for node in cluster.nodes if node.is_running())))
+    )
     levels = {told(node) for node in cluster.nodes}
     expect(len(levels) == 1, f"after {name}: {levels}")
     return levels.pop()
@@ -90,8 +97,7 @@ def refused(context, cluster, level):
     expect(node.stop() == 0, f"node {node.id} did not exit cleanly")
     node.program = LETHED
     node.start()
-    wait_until(lambda: not node.is_running() or f"level {level}" in node.log_text(1), 20,
-               "the older build is refused")
+    wait_until(lambda: not node.is_running() or f"level {level}" in node.log_text(1), 20, "the older build is refused")
     text = node.log_text(1)
     is_explained = "finalized" in text or "start a newer build" in text  # by another node, or by its own member table
     expect(is_explained and f"level {level}" in text, f"an older build says\n{node.log_tail(8)}")
@@ -101,7 +107,9 @@ def refused(context, cluster, level):
     node.start().wait_ready()
     cluster.settle()
     expect(node.stop() == 0, f"node {node.id} did not exit cleanly")
-    lethed("restore", "--from", node.data_dir, "--data-dir", node.data_dir + "-new", "--yes", code=1, text="newer build")
+    lethed(
+        "restore", "--from", node.data_dir, "--data-dir", node.data_dir + "-new", "--yes", code=1, text="newer build"
+    )
     node.start().wait_ready()
     return text.rsplit('detail="', 1)[-1].split('"')[0]
 
@@ -119,8 +127,9 @@ def unknown_command(context):
     before = cluster.slot(cluster.nodes[0], slot)["applied_index"]
     for node in reversed(cluster.nodes):  # node 1 last: without it the others could still commit an entry
         node.stop()
-    done = subprocess.run([NEWER, cluster.nodes[0].data_dir, str(slot)], capture_output=True, text=True,
-                          timeout=30, check=False)
+    done = subprocess.run(
+        [NEWER, cluster.nodes[0].data_dir, str(slot)], capture_output=True, text=True, timeout=30, check=False
+    )
     expect(done.returncode == 0, f"newer: {done.stderr}")
     # The leader stops, sometimes before the other node knows that the command is committed. It must stop again
     # at the next start, instead of skipping the command.
@@ -128,8 +137,9 @@ def unknown_command(context):
         for node in cluster.nodes[:2]:
             if not node.is_running():
                 node.start()
-        wait_until(lambda: any(not n.is_running() for n in cluster.nodes[:2]), 40,
-                   "a node stops at the unknown command")
+        wait_until(
+            lambda: any(not n.is_running() for n in cluster.nodes[:2]), 40, "a node stops at the unknown command"
+        )
         time.sleep(2)
         for node in [node for node in cluster.nodes[:2] if not node.is_running()]:
             expect(node.process.returncode > 0, f"node {node.id} exited with {node.process.returncode}")
@@ -138,8 +148,9 @@ def unknown_command(context):
     for node in cluster.nodes[:2]:
         if node.is_running():
             node.kill()
-        dumped = subprocess.run([LETHED, "dump", "--data-dir", node.data_dir], check=True,
-                                capture_output=True, text=True, timeout=60).stdout
+        dumped = subprocess.run(
+            [LETHED, "dump", "--data-dir", node.data_dir], check=True, capture_output=True, text=True, timeout=60
+        ).stdout
         slots = {row["slot"]: row for row in map(json.loads, dumped.splitlines()) if "applied_index" in row}
         expect(before <= slots[slot]["applied_index"] < int(done.stdout), f"node {node.id} applied {slots[slot]}")
     context.note("unknown: " + words[-1].split('detail="')[-1].rstrip('"'))

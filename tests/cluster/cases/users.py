@@ -39,8 +39,11 @@ class Sender(threading.Thread):
             while not self.over.wait(self.pause):
                 self.count += 1
                 users = [*USERS.values(), *OTHERS]
-                self.client.append(self.nodes[self.count % 3], self.channels[self.count % 7 % len(self.channels)],
-                                   sender=users[self.count % len(users)])
+                self.client.append(
+                    self.nodes[self.count % 3],
+                    self.channels[self.count % 7 % len(self.channels)],
+                    sender=users[self.count % len(users)],
+                )
         except Exception as problem:  # pylint: disable=broad-except
             self.problem = problem
         finally:
@@ -61,6 +64,7 @@ def forget(behind, user):
         status, found["reply"] = ask(behind.staying[0], "/v1/messages:delete", {"from_uid": user, "reason": "asked"})
         found["answered"] = now()
         return status == 202
+
     wait_until(done, PATIENCE, f"the deletion of {user} begins: {found}", pause=0.1)
     return found["reply"]["id"], found["sent"], found["answered"]
 
@@ -80,9 +84,11 @@ def change_leaders(behind):
 
 def written(context, user):
     """Returns [(channel, seq, sent, acknowledged)] of all acknowledged messages of the user."""
-    return [(tuple(record["channel"]), record["seqs"][0], record["start"], record["end"])
-            for record in list(context.history.records)
-            if record["op"] == "append" and record["status"] in (200, 201) and record["args"]["items"][0][0] == user]
+    return [
+        (tuple(record["channel"]), record["seqs"][0], record["start"], record["end"])
+        for record in list(context.history.records)
+        if record["op"] == "append" and record["status"] in (200, 201) and record["args"]["items"][0][0] == user
+    ]
 
 
 def shown(client, node, channel, user):
@@ -117,7 +123,9 @@ def one_round(context, behind, senders, mode):
         sender.pause = 20 * PAUSE_S
     old = {(channel, seq) for channel, seq, _, end in written(context, user) if end < sent}
     for node in behind.staying:
-        wait_until(lambda node=node: is_gone(behind, node, user, old), PATIENCE, f"node {node.id} deletes what {user} wrote")
+        wait_until(
+            lambda node=node: is_gone(behind, node, user, old), PATIENCE, f"node {node.id} deletes what {user} wrote"
+        )
     state = served(behind.staying[0], "GET", f"/v1/jobs/{job}")
     expect(state["state"] == "running" and state["items_count"] > 0, f"without node 3: {state}")
     if mode != "log":
@@ -138,24 +146,38 @@ def one_round(context, behind, senders, mode):
 def check_rows(context, dumped, user, job):
     """Checks the rows of a stopped node. Returns how many messages the job has deleted."""
     name, sent, replied = job
-    rows = {kind: [row for kinds in dumped.rows.values() for row in kinds.get(kind, [])]
-            for kind in ("message", "dedup", "user_channel", "channel", "deleted", "delete", "delete_job")}
+    rows = {
+        kind: [row for kinds in dumped.rows.values() for row in kinds.get(kind, [])]
+        for kind in ("message", "dedup", "user_channel", "channel", "deleted", "delete", "delete_job")
+    }
     where = f"node {dumped.node}"
     stored = {(channel_of(row), row["seq"]) for row in rows["message"] if row["from_uid"] == user}
     acknowledged = written(context, user)
     left = [(channel, seq) for channel, seq, _, end in acknowledged if end < sent and (channel, seq) in stored]
-    lost = [(channel, seq) for channel, seq, start, _ in acknowledged if start > replied and (channel, seq) not in stored]
+    lost = [
+        (channel, seq) for channel, seq, start, _ in acknowledged if start > replied and (channel, seq) not in stored
+    ]
     expect(not left, f"{where} still has {len(left)} messages of {user}: {left[:5]}")
     expect(not lost, f"{where} has lost {len(lost)} later messages of {user}: {lost[:5]}")
     channels = {channel for channel, _ in stored}
     for kind in rows:
-        named = [row for row in rows[kind] if kind != "message" and user in json.dumps(row)
-                 and not (kind == "user_channel" and channel_of(row) in channels)]
+        named = [
+            row
+            for row in rows[kind]
+            if kind != "message"
+            and user in json.dumps(row)
+            and not (kind == "user_channel" and channel_of(row) in channels)
+        ]
         expect(not named, f"{where} still has the name of {user}: {named[:3]}")
     names = names_by_id(list(context.history.records), [dumped])
     authors = {(channel_of(row), row["seq"]): names[row["id"]][0] for row in rows["dedup"]}
-    gone = {(channel_of(row), seq) for row in rows["delete"] + context.collected if row["request_id"] == name
-            for start, end in row["ranges"] for seq in range(start, end + 1)}
+    gone = {
+        (channel_of(row), seq)
+        for row in rows["delete"] + context.collected
+        if row["request_id"] == name
+        for start, end in row["ranges"]
+        for seq in range(start, end + 1)
+    }
     wrong = [one for one in gone if authors[one] != user]
     expect(not wrong, f"the job of {user} has deleted messages of others: {wrong[:5]}")
     return len(gone)

@@ -18,7 +18,9 @@ DAY = 86400
 def send(node, channel):
     """Sends a message, and returns how far its timestamp is from the real time of the request, in seconds."""
     begun = time.time()
-    sent = served(node, "POST", f"/v1/channels/2/{channel}/messages", {"payload": "x", "client_msg_no": uuid.uuid4().hex})
+    sent = served(
+        node, "POST", f"/v1/channels/2/{channel}/messages", {"payload": "x", "client_msg_no": uuid.uuid4().hex}
+    )
     stamp = sent["timestamp"] / 1000
     return stamp - min(max(stamp, begun), time.time())
 
@@ -33,7 +35,9 @@ def alarms(node):
 
 def wait_for_alarm(node, kind, active):
     """active: True, False, or None if the alarm must end."""
-    wait_until(lambda: alarms(node).get(kind) is active, PATIENCE, f"alarm {kind} of node {node.id}: {active}", pause=0.1)
+    wait_until(
+        lambda: alarms(node).get(kind) is active, PATIENCE, f"alarm {kind} of node {node.id}: {active}", pause=0.1
+    )
 
 
 def one_of_three(context):

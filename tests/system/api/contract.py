@@ -7,18 +7,54 @@ import re
 from tests.lib import Failure, check, equal
 
 # Headers that are not part of the contract: those of HTTP itself, and those for browsers and proxies.
-GENERAL_HEADERS = {"connection", "content-length", "content-type", "date", "transfer-encoding", "vary", "cache-control",
-                   "access-control-allow-origin", "access-control-expose-headers", "content-security-policy",
-                   "referrer-policy", "x-content-type-options", "x-accel-buffering"}
+GENERAL_HEADERS = {
+    "connection",
+    "content-length",
+    "content-type",
+    "date",
+    "transfer-encoding",
+    "vary",
+    "cache-control",
+    "access-control-allow-origin",
+    "access-control-expose-headers",
+    "content-security-policy",
+    "referrer-policy",
+    "x-content-type-options",
+    "x-accel-buffering",
+}
 
-TYPES = {bool: {"boolean"}, int: {"integer", "number"}, float: {"number"}, str: {"string"}, list: {"array"},
-         dict: {"object"}, type(None): {"null"}}
-LIMITS = {"minimum": lambda value, limit: value >= limit, "maximum": lambda value, limit: value <= limit,
-          "minLength": lambda value, limit: len(value) >= limit, "maxLength": lambda value, limit: len(value) <= limit,
-          "minItems": lambda value, limit: len(value) >= limit, "maxItems": lambda value, limit: len(value) <= limit,
-          "pattern": lambda value, pattern: re.search(pattern, value), "enum": lambda value, values: value in values}
-OTHER_KEYWORDS = {"type", "allOf", "oneOf", "properties", "required", "additionalProperties", "items",
-                  "format", "description", "example", "default"}
+TYPES = {
+    bool: {"boolean"},
+    int: {"integer", "number"},
+    float: {"number"},
+    str: {"string"},
+    list: {"array"},
+    dict: {"object"},
+    type(None): {"null"},
+}
+LIMITS = {
+    "minimum": lambda value, limit: value >= limit,
+    "maximum": lambda value, limit: value <= limit,
+    "minLength": lambda value, limit: len(value) >= limit,
+    "maxLength": lambda value, limit: len(value) <= limit,
+    "minItems": lambda value, limit: len(value) >= limit,
+    "maxItems": lambda value, limit: len(value) <= limit,
+    "pattern": lambda value, pattern: re.search(pattern, value),
+    "enum": lambda value, values: value in values,
+}
+OTHER_KEYWORDS = {
+    "type",
+    "allOf",
+    "oneOf",
+    "properties",
+    "required",
+    "additionalProperties",
+    "items",
+    "format",
+    "description",
+    "example",
+    "default",
+}
 
 
 def concrete(path, **values):
@@ -31,8 +67,9 @@ class Contract:
         self.document = document
         self.paths = []
         for name, operations in document["paths"].items():
-            pattern = "".join(f"[^/]*{re.escape(part)}" if i else re.escape(part)
-                              for i, part in enumerate(re.split(r"\{\w+\}", name)))
+            pattern = "".join(
+                f"[^/]*{re.escape(part)}" if i else re.escape(part) for i, part in enumerate(re.split(r"\{\w+\}", name))
+            )
             self.paths.append((re.compile(pattern + "$"), name, operations))
         self.paths.sort(key=lambda row: row[1].count("{"))
 

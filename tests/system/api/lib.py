@@ -14,6 +14,7 @@ NDJSON = {"Content-Type": "application/x-ndjson"}
 
 class Client(Connection):
     """Keeps one connection open. Every reply is recorded in Client.replies for the last test."""
+
     replies = []
 
     def __init__(self, daemon, record=True):
@@ -37,14 +38,12 @@ class Client(Connection):
         return self.ask("DELETE", target, headers=headers, expect=expect)
 
     def send(self, channel, payload="hi", expect=201, **more):
-        return self.post(f"{path_of(channel)}/messages", {"payload": payload, **more},
-                         expect=expect).json
+        return self.post(f"{path_of(channel)}/messages", {"payload": payload, **more}, expect=expect).json
 
     def fill(self, channel, count):
         """Sends count messages with the payloads "1", "2", ..."""
         for start in range(1, count + 1, 1000):
-            batch = [{"payload": str(n)}
-                     for n in range(start, min(start + 1000, count + 1))]
+            batch = [{"payload": str(n)} for n in range(start, min(start + 1000, count + 1))]
             reply = self.post(f"{path_of(channel)}/messages:batch", {"messages": batch}, expect=200)
             equal(reply.json["failed"], 0, "failed")
 
@@ -53,12 +52,12 @@ class Client(Connection):
 
 
 def crc32c(data):
-    crc = 0xffffffff
+    crc = 0xFFFFFFFF
     for byte in data:
         crc ^= byte
         for _ in range(8):
-            crc = (crc >> 1) ^ (0x82f63b78 if crc & 1 else 0)
-    return crc ^ 0xffffffff
+            crc = (crc >> 1) ^ (0x82F63B78 if crc & 1 else 0)
+    return crc ^ 0xFFFFFFFF
 
 
 def varint(number):
@@ -121,8 +120,12 @@ def record_raw(data, got):
 
 def lethectl(daemon, words):
     """Runs a shell command line in which `lethectl` talks to the daemon."""
-    return run(["bash", "-c", "set -o pipefail; " + words], may_fail=True, LETHE_SERVER=daemon.address,
-               PATH=BIN + ":" + os.environ["PATH"])
+    return run(
+        ["bash", "-c", "set -o pipefail; " + words],
+        may_fail=True,
+        LETHE_SERVER=daemon.address,
+        PATH=BIN + ":" + os.environ["PATH"],
+    )
 
 
 def all_channels(daemon):
@@ -130,8 +133,9 @@ def all_channels(daemon):
     in between. The digests of slots would not do: the server removes expired data by itself."""
     client, ret, cursor = Client(daemon, record=False), [], ""
     while cursor is not None:
-        page = client.get(f"/v1/channels?limit=1000&cursor={cursor}" if cursor else "/v1/channels?limit=1000",
-                          expect=200).json
+        page = client.get(
+            f"/v1/channels?limit=1000&cursor={cursor}" if cursor else "/v1/channels?limit=1000", expect=200
+        ).json
         ret += page["channels"]
         cursor = page["next_cursor"]
     return ret

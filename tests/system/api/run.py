@@ -6,13 +6,38 @@ import sys
 from tests.lib import Daemon, Runner, check, tests_in
 
 # From simple to complex. The last module compares the replies of all others with the contract.
-MODULES = ["test_health", "test_send", "test_read", "test_batch", "test_deletes", "test_certificate", "test_users",
-           "test_selectors", "test_sync", "test_consumers", "test_edits", "test_import",
-           "test_lists", "test_reply_sizes", "test_members", "test_history", "test_wukong", "test_retention",
-           "test_holds",
-           "test_http", "test_bad_input", "test_connections", "test_overload", "test_core_files",
-           "test_access", "test_cors", "test_reload", "test_feed",
-           "test_conventions", "test_contract"]
+MODULES = [
+    "test_health",
+    "test_send",
+    "test_read",
+    "test_batch",
+    "test_deletes",
+    "test_certificate",
+    "test_users",
+    "test_selectors",
+    "test_sync",
+    "test_consumers",
+    "test_edits",
+    "test_import",
+    "test_lists",
+    "test_reply_sizes",
+    "test_members",
+    "test_history",
+    "test_wukong",
+    "test_retention",
+    "test_holds",
+    "test_http",
+    "test_bad_input",
+    "test_connections",
+    "test_overload",
+    "test_core_files",
+    "test_access",
+    "test_cors",
+    "test_reload",
+    "test_feed",
+    "test_conventions",
+    "test_contract",
+]
 
 
 def test_exit_code_after_sigterm(daemon):

@@ -11,15 +11,17 @@ import subprocess
 import tempfile
 import time
 
-from tests.lib import LETHECTL, LETHED, LETHE_BENCH, Daemon, background, check, equal, wait_job, wait_until
+from tests.lib import LETHE_BENCH, LETHECTL, LETHED, Daemon, background, check, equal, wait_job, wait_until
+
 from .lib import MAKE_CERTS, Client, raw
 
 ROLES = {"ops": "admin,metrics", "app": "read,write", "part": "read@2/room-,delete@2/room-"}
 
 
 def make_token(name, roles, file, expect=0):
-    done = subprocess.run([LETHED, "token", "--name", name, "--roles", roles, "--file", file],
-                          capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        [LETHED, "token", "--name", name, "--roles", roles, "--file", file], capture_output=True, text=True, check=False
+    )
     equal(done.returncode, expect, done.stderr)
     return done.stdout.strip() if expect == 0 else done.stderr
 
@@ -60,8 +62,7 @@ def test_roles(_daemon):
             it.ask(None, "GET", messages, token=token or None, expect=401)
         it.ask("app", "POST", messages, {"payload": "hi"}, expect=201)
         it.ask("app", "GET", messages, expect=200)
-        equal(it.ask("app", "DELETE", messages + "?start_seq=1&end_seq=1", expect=403).json["code"],
-              "forbidden")
+        equal(it.ask("app", "DELETE", messages + "?start_seq=1&end_seq=1", expect=403).json["code"], "forbidden")
         it.ask("app", "GET", "/v1/admin/config", expect=403)
         it.ask("app", "GET", "/metrics", expect=403)
         it.ask("ops", "GET", messages, expect=403)
@@ -78,8 +79,10 @@ def logged(daemon, room, *wanted):
     """Returns the log lines of a module, in the order of the wanted words, and fails if there are others. The log may
     have them in any order, because each loop writes a line when its request has ended. Health checks during the
     start are ignored."""
+
     def seen():
         return [line for line in daemon.log_text().splitlines() if f" {room}: " in line and "path=/readyz" not in line]
+
     wait_until(lambda: len(seen()) >= len(wanted), 60, f"{room} lines with {wanted}", pause=0.02)
     time.sleep(0.1)
     lines = seen()
@@ -113,21 +116,27 @@ def test_operator_of_edits(_daemon):
 def test_operator_of_deletes(_daemon):
     """The delete log and the audit log have the name of the token, whatever the request says."""
     with Guarded() as it:
-        it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "secret-payload"},
-               expect=201)
-        done = it.ask("part", "POST", "/v1/channels/2/room-1/deletes",
-                      {"start_seq": 1, "end_seq": 1, "operator": "somebody", "reason": "because"},
-                      expect=200)
+        it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "secret-payload"}, expect=201)
+        done = it.ask(
+            "part",
+            "POST",
+            "/v1/channels/2/room-1/deletes",
+            {"start_seq": 1, "end_seq": 1, "operator": "somebody", "reason": "because"},
+            expect=200,
+        )
         it.ask("app", "DELETE", "/v1/channels/2/room-1", expect=403)
         it.ask("ops", "POST", "/v1/admin/delete-log:collect", {}, expect=200)
         listed = it.ask("part", "GET", "/v1/channels/2/room-1/deletes", expect=200).json["deletes"]
         equal([row["operator"] for row in listed], ["part"])
         it.ask("part", "GET", f"/v1/deletes/{done.json['delete_id']}", expect=200)
-        logged(it.daemon, "audit",
-               "operator=part method=POST path=/v1/channels/2/room-1/deletes status=200 result=ok request_id=" +
-               done.headers["x-request-id"],
-               "operator=app method=DELETE path=/v1/channels/2/room-1 status=403 result=forbidden request_id=",
-               "operator=ops method=POST path=/v1/admin/delete-log:collect status=200 result=ok request_id=")
+        logged(
+            it.daemon,
+            "audit",
+            "operator=part method=POST path=/v1/channels/2/room-1/deletes status=200 result=ok request_id="
+            + done.headers["x-request-id"],
+            "operator=app method=DELETE path=/v1/channels/2/room-1 status=403 result=forbidden request_id=",
+            "operator=ops method=POST path=/v1/admin/delete-log:collect status=200 result=ok request_id=",
+        )
         log = it.daemon.log_text()
         for secret in [*it.tokens.values(), "c2VjcmV0LXBheWxvYWQ", "secret-payload"]:
             check(secret not in log, "a secret in the log")
@@ -158,20 +167,37 @@ def test_traces(_daemon):
     good = f"00-{trace}-00f067aa0ba902b7-01"
     with Guarded() as it:
         headers = {"Authorization": f"Bearer {it.tokens['part']}"}
-        for number, value in enumerate([good, f"cc-{trace}-00f067aa0ba902b7-01-later", "", "garbage",
-                                        good.upper(), good + "-more", good.replace(trace, "0" * 32),
-                                        f"ff-{trace}-00f067aa0ba902b7-01"]):
-            reply = Client(it.daemon).delete("/v1/channels/2/room-1", {
-                **headers, "traceparent": value, "X-Request-Id": f"r-{number}"}, expect=200)
+        for number, value in enumerate(
+            [
+                good,
+                f"cc-{trace}-00f067aa0ba902b7-01-later",
+                "",
+                "garbage",
+                good.upper(),
+                good + "-more",
+                good.replace(trace, "0" * 32),
+                f"ff-{trace}-00f067aa0ba902b7-01",
+            ]
+        ):
+            reply = Client(it.daemon).delete(
+                "/v1/channels/2/room-1", {**headers, "traceparent": value, "X-Request-Id": f"r-{number}"}, expect=200
+            )
             equal(reply.headers["x-request-id"], f"r-{number}")
             check("traceresponse" not in reply.headers, reply.headers)
-        twice = (f"DELETE /v1/channels/2/room-1 HTTP/1.1\r\nHost: x\r\nX-Request-Id: r-8\r\n"
-                 f"Authorization: {headers['Authorization']}\r\nTraceParent: {good}\r\n"
-                 f"TRACEPARENT: {good}\r\n\r\n")
+        twice = (
+            f"DELETE /v1/channels/2/room-1 HTTP/1.1\r\nHost: x\r\nX-Request-Id: r-8\r\n"
+            f"Authorization: {headers['Authorization']}\r\nTraceParent: {good}\r\n"
+            f"TRACEPARENT: {good}\r\n\r\n"
+        )
         equal(raw(it.daemon, twice.encode())[0], 200)
-        logged(it.daemon, "audit", *(
-            f" request_id=r-{number} " + (f"trace_id={trace} client=" if number < 2 else "client=")
-            for number in range(9)))
+        logged(
+            it.daemon,
+            "audit",
+            *(
+                f" request_id=r-{number} " + (f"trace_id={trace} client=" if number < 2 else "client=")
+                for number in range(9)
+            ),
+        )
 
 
 def test_reload(_daemon):
@@ -194,13 +220,21 @@ def test_reload(_daemon):
 def test_a_snapshot_ends_when_its_token_may_not_read(_daemon):
     with Guarded("--cluster-slot-count", "1") as it, socket.socket() as link:
         for _ in range(24):  # more than the buffers of the connection
-            it.ask("app", "POST", "/v1/channels/2/room/messages", {"payload": base64.b64encode(os.urandom(600_000)).decode()}, 201)
+            it.ask(
+                "app",
+                "POST",
+                "/v1/channels/2/room/messages",
+                {"payload": base64.b64encode(os.urandom(600_000)).decode()},
+                201,
+            )
         token = make_token("backup", "admin,read", it.file)
         it.daemon.reload("reloaded the tokens count=4")
         link.settimeout(60)
         link.connect(("127.0.0.1", it.daemon.port))
-        link.sendall(f"GET /v1/admin/snapshot HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n"
-                     "Connection: close\r\n\r\n".encode())
+        link.sendall(
+            f"GET /v1/admin/snapshot HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n"
+            "Connection: close\r\n\r\n".encode()
+        )
         equal(link.recv(12), b"HTTP/1.1 200")
         with open(it.file, encoding="utf-8") as file:
             lines = [re.sub(r"^backup \S+", "backup admin", line) for line in file if not line.startswith("ops")]
@@ -226,10 +260,18 @@ def test_no_secrets_in_the_log(_daemon):
         it.ask("all", "POST", room + "/messages", payload, expect=200)
         it.ask("all", "POST", room + "/messages", {"payload": {"text": PLAIN}, "payload_encoding": "json"}, expect=201)
         it.ask("all", "POST", room + "/messages:batch", {"messages": [{"payload": SECRET}]})
-        it.ask("all", "POST", "/v1/messages:batch",
-               {"messages": [{"channel_type": 2, "channel_id": "room-1", "payload": SECRET}]})
-        it.ask("all", "POST", "/message/send", {"channel_id": "room-1", "channel_type": 2,
-                                                "from_uid": "u", "payload": SECRET})
+        it.ask(
+            "all",
+            "POST",
+            "/v1/messages:batch",
+            {"messages": [{"channel_type": 2, "channel_id": "room-1", "payload": SECRET}]},
+        )
+        it.ask(
+            "all",
+            "POST",
+            "/message/send",
+            {"channel_id": "room-1", "channel_type": 2, "from_uid": "u", "payload": SECRET},
+        )
         it.ask("all", "GET", room + "/messages", expect=200)
         it.ask("all", "POST", room + "/messages", {"payload": SECRET + "*", "payload_encoding": "base64"}, expect=400)
         it.ask("all", "POST", room + "/messages", {"payload": SECRET, "nonsense": SECRET})
@@ -267,10 +309,13 @@ def test_audit_of_reads(_daemon):
         it.ask("app", "GET", "/v1/admin/config", expect=403)
         it.ask(None, "GET", "/v1/jobs", expect=401)
         it.ask("ops", "POST", "/v1/admin/log:compact", {}, expect=200)
-        logged(it.daemon, "audit",
-               "operator=app method=GET path=/v1/admin/config status=403 result=forbidden",
-               "operator=- method=GET path=/v1/jobs status=401 result=unauthorized",
-               "operator=ops method=POST path=/v1/admin/log:compact status=200 result=ok")
+        logged(
+            it.daemon,
+            "audit",
+            "operator=app method=GET path=/v1/admin/config status=403 result=forbidden",
+            "operator=- method=GET path=/v1/jobs status=401 result=unauthorized",
+            "operator=ops method=POST path=/v1/admin/log:compact status=200 result=ok",
+        )
     with Guarded("--log-audit-reads=true") as it:
         it.ask("ops", "GET", "/v1/admin/config", expect=200)
         logged(it.daemon, "audit", "operator=ops method=GET path=/v1/admin/config status=200")
@@ -283,16 +328,24 @@ def test_access_log(_daemon):
         it.ask("app", "GET", "/v1/channels", expect=200)
         check(" access: " not in it.daemon.log_text())
     with Guarded("--log-level", "error", "--log-access=true") as it:
-        sent = it.ask("app", "POST", "/v1/channels/2/room%201/messages?pretty=0", {"payload": SECRET, "from_uid": "somebody"},
-                      expect=201)
+        sent = it.ask(
+            "app",
+            "POST",
+            "/v1/channels/2/room%201/messages?pretty=0",
+            {"payload": SECRET, "from_uid": "somebody"},
+            expect=201,
+        )
         it.ask("app", "GET", "/v1/channels/2/room%201/messages/7", expect=404)
         it.ask(None, "GET", "/v1/channels", expect=401, token="lethe_stray-token-of-32-letters-xyz")
         it.ask(None, "GET", "/v1//users/somebody/messages", expect=404)
         line = logged(
-            it.daemon, "access",
+            it.daemon,
+            "access",
             f"token=app method=POST path=/v1/channels/2/room%201/messages status=201 code=ok bytes={len(sent.body)} us=",
-            "status=404 code=seq_not_found", "token=- method=GET path=/v1/channels status=401 code=unauthorized",
-            "token=- method=- path=- status=404")[0]
+            "status=404 code=seq_not_found",
+            "token=- method=GET path=/v1/channels status=401 code=unauthorized",
+            "token=- method=- path=- status=404",
+        )[0]
         check(f" request_id={sent.headers['x-request-id']}" in line and " client=127.0.0.1:" in line, line)
         log = it.daemon.log_text()
         for secret in [*it.tokens.values(), SECRET, PLAIN, "stray-token", "somebody", "pretty"]:
@@ -315,30 +368,43 @@ def test_access_log(_daemon):
                         check(b"HTTP/1.1 200 OK\r\n" in file)
                     sent += 500
             return counts()[1] > 0
+
         wait_until(is_limited, 60, "lines are left out", pause=0.5)
         wait_until(lambda: client.get("/livez", expect=200) and sum(counts()) >= sent, 60, "all are counted", pause=0.5)
         check(counts()[0] <= 1000 * (time.monotonic() - began + 2) + 100, counts())
 
 
 def ctl(daemon, *words, **environment):
-    return subprocess.run([LETHECTL, *words, "--server", f"https://127.0.0.1:{daemon.port}"],
-                          capture_output=True, text=True, check=False, timeout=60,
-                          env={"PATH": os.environ["PATH"], **environment})
+    return subprocess.run(
+        [LETHECTL, *words, "--server", f"https://127.0.0.1:{daemon.port}"],
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=60,
+        env={"PATH": os.environ["PATH"], **environment},
+    )
 
 
 def test_tls(_daemon):
     """HTTPS with tokens. A client without the CA certificate cannot connect, the server certificate can be replaced
     while the server runs, and lethectl accepts a CA certificate."""
     with tempfile.TemporaryDirectory(prefix="lethe-tls-") as folder:
+
         def make(*flags):
             subprocess.run([MAKE_CERTS, *flags, folder, "api", "1"], check=True, capture_output=True)
 
         make()
         authority, tokens = os.path.join(folder, "ca.crt"), os.path.join(folder, "tokens")
         token = make_token("all", "read,write,delete,admin", tokens)
-        with Daemon("--http-tls-certificate", os.path.join(folder, "node-1.crt"),
-                    "--http-tls-key", os.path.join(folder, "node-1.key"),
-                    "--auth-tokens-file", tokens, authority=authority) as daemon:
+        with Daemon(
+            "--http-tls-certificate",
+            os.path.join(folder, "node-1.crt"),
+            "--http-tls-key",
+            os.path.join(folder, "node-1.key"),
+            "--auth-tokens-file",
+            tokens,
+            authority=authority,
+        ) as daemon:
             client = Client(daemon)
             client.get("/v1/cluster", expect=401)
             client.get("/v1/cluster", headers={"Authorization": "Bearer " + token}, expect=200)
@@ -358,15 +424,22 @@ def test_tls(_daemon):
             before = ssl.get_server_certificate(("127.0.0.1", daemon.port))
             make("--days", "30")
             daemon.process.send_signal(signal.SIGHUP)
-            wait_until(lambda: ssl.get_server_certificate(("127.0.0.1", daemon.port)) != before, 60, "a new certificate")
+            wait_until(
+                lambda: ssl.get_server_certificate(("127.0.0.1", daemon.port)) != before, 60, "a new certificate"
+            )
             client.get("/livez", expect=200)  # the existing connection
             Client(daemon).get("/livez", expect=200)
 
 
 def bench(target, *words, **environment):
-    return subprocess.run([LETHE_BENCH, *words, "--quiet", "--json", "--target", target],
-                          capture_output=True, text=True, check=False, timeout=120,
-                          env={"PATH": os.environ["PATH"], **environment})
+    return subprocess.run(
+        [LETHE_BENCH, *words, "--quiet", "--json", "--target", target],
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=120,
+        env={"PATH": os.environ["PATH"], **environment},
+    )
 
 
 def test_load_over_tls(_daemon):
@@ -375,16 +448,28 @@ def test_load_over_tls(_daemon):
         subprocess.run([MAKE_CERTS, folder, "api", "1"], check=True, capture_output=True)
         authority, tokens = os.path.join(folder, "ca.crt"), os.path.join(folder, "tokens")
         token = make_token("all", "read,write,delete", tokens)
-        with Daemon("--http-tls-certificate", os.path.join(folder, "node-1.crt"),
-                    "--http-tls-key", os.path.join(folder, "node-1.key"), "--auth-tokens-file", tokens,
-                    authority=authority) as daemon:
+        with Daemon(
+            "--http-tls-certificate",
+            os.path.join(folder, "node-1.crt"),
+            "--http-tls-key",
+            os.path.join(folder, "node-1.key"),
+            "--auth-tokens-file",
+            tokens,
+            authority=authority,
+        ) as daemon:
             target = f"https://{daemon.address}"
-            for words in (["single", "-n", "500"], ["ndjson", "-n", "20"], ["raw", "-n", "50", "-s", "200000"],
-                          ["page", "-n", "100", "--limit", "1000", "--preload", "1000", "-s", "600"],
-                          ["mixed", "-d", "2s", "--numbers", "--preload", "100"], ["delete", "--delete-size", "50"],
-                          ["single", "-d", "1s", "--rate", "200"]):
-                seen = bench(target, *words, "-c", "8", "--channels", "4", "--verify", LETHE_TOKEN=token,
-                             LETHE_CACERT=authority)
+            for words in (
+                ["single", "-n", "500"],
+                ["ndjson", "-n", "20"],
+                ["raw", "-n", "50", "-s", "200000"],
+                ["page", "-n", "100", "--limit", "1000", "--preload", "1000", "-s", "600"],
+                ["mixed", "-d", "2s", "--numbers", "--preload", "100"],
+                ["delete", "--delete-size", "50"],
+                ["single", "-d", "1s", "--rate", "200"],
+            ):
+                seen = bench(
+                    target, *words, "-c", "8", "--channels", "4", "--verify", LETHE_TOKEN=token, LETHE_CACERT=authority
+                )
                 equal(seen.returncode, 0, f"{words}: {seen.stdout} {seen.stderr}")
                 figures = json.loads(seen.stdout)
                 check(figures["requests"] > 0, figures)
@@ -399,11 +484,29 @@ def test_load_over_tls(_daemon):
             anonymous = bench(target, "single", "-n", "1", "--cacert", authority)
             equal(anonymous.returncode, 1, anonymous.stderr)
             check("unauthorized" in anonymous.stderr, anonymous.stderr)
-            with background([LETHE_BENCH, "raw", "-s", "200000", "-d", "1h", "--channels", "1", "--prefix", "last-",
-                             "--target", target],
-                            LETHE_TOKEN=token, LETHE_CACERT=authority) as load:
-                wait_until(lambda: "last-" in ctl(daemon, "channels", LETHE_TOKEN=token, LETHE_CACERT=authority).stdout,
-                           60, "the load runs")
+            with background(
+                [
+                    LETHE_BENCH,
+                    "raw",
+                    "-s",
+                    "200000",
+                    "-d",
+                    "1h",
+                    "--channels",
+                    "1",
+                    "--prefix",
+                    "last-",
+                    "--target",
+                    target,
+                ],
+                LETHE_TOKEN=token,
+                LETHE_CACERT=authority,
+            ) as load:
+                wait_until(
+                    lambda: "last-" in ctl(daemon, "channels", LETHE_TOKEN=token, LETHE_CACERT=authority).stdout,
+                    60,
+                    "the load runs",
+                )
                 daemon.kill()
                 load.send_signal(signal.SIGINT)
                 check(load.wait(60) in (0, 1), f"exit code {load.returncode} after the server has died")
@@ -430,19 +533,27 @@ def test_invalid_files(_daemon):
         with open(file, "a", encoding="utf-8") as out:
             out.write("b\n")
         data = ["--data-dir", os.path.join(folder, "data")]
-        peers = ["--cluster-members", "a@127.0.0.1:0", "--cluster-tls-authority", file + "x",
-                 "--cluster-tls-certificate", file, "--cluster-tls-key", file]
-        for flags, words in [(["--check-config", "--auth-tokens-file", file], "tokens:2: no roles"),
-                             (["--check-config", *peers], "tokensx: cannot read it: No such file"),
-                             (peers, "tokensx: cannot read it: No such file"),
-                             (["--auth-tokens-file", file], "tokens:2: no roles"),
-                             (["--auth-tokens-file", file + "x"], "tokensx"),
-                             (["--http-tls-certificate", file], "set together"),
-                             (["--check-config", "--http-tls-certificate", file, "--http-tls-key",
-                               file], "no PEM certificate"),
-                             (["--http-listen", "0.0.0.0:0"], "'auth.tokens_file'")]:
-            done = subprocess.run([LETHED, *data, *flags], capture_output=True, text=True,
-                                  check=False, timeout=60)
+        peers = [
+            "--cluster-members",
+            "a@127.0.0.1:0",
+            "--cluster-tls-authority",
+            file + "x",
+            "--cluster-tls-certificate",
+            file,
+            "--cluster-tls-key",
+            file,
+        ]
+        for flags, words in [
+            (["--check-config", "--auth-tokens-file", file], "tokens:2: no roles"),
+            (["--check-config", *peers], "tokensx: cannot read it: No such file"),
+            (peers, "tokensx: cannot read it: No such file"),
+            (["--auth-tokens-file", file], "tokens:2: no roles"),
+            (["--auth-tokens-file", file + "x"], "tokensx"),
+            (["--http-tls-certificate", file], "set together"),
+            (["--check-config", "--http-tls-certificate", file, "--http-tls-key", file], "no PEM certificate"),
+            (["--http-listen", "0.0.0.0:0"], "'auth.tokens_file'"),
+        ]:
+            done = subprocess.run([LETHED, *data, *flags], capture_output=True, text=True, check=False, timeout=60)
             check(done.returncode == 2 and words in done.stderr, flags, done.stderr)
             check(not os.path.exists(data[1]), flags, "left a data directory")
 

@@ -4,6 +4,7 @@ import gzip
 import http.client
 
 from tests.lib import Daemon, Failure, check, equal, wait_job
+
 from .contract import Contract, concrete
 from .lib import Client, all_channels, raw
 
@@ -45,7 +46,15 @@ CASES = [
     ("POST", "/v1/channels/1/%00/messages", '{"payload":""}', None, 400, "bad_channel", "control"),
     # guessed routes
     ("GET", "/v1/channels/a/messages", None, None, 400, "bad_channel", "/v1/channels/{channel_type}/{channel_id}"),
-    ("POST", "/v1/channels/a/messages", None, None, 405, "method_not_allowed", "/v1/channels/{channel_type}/{channel_id}"),
+    (
+        "POST",
+        "/v1/channels/a/messages",
+        None,
+        None,
+        405,
+        "method_not_allowed",
+        "/v1/channels/{channel_type}/{channel_id}",
+    ),
     ("DELETE", "/v1/users/ann", None, None, 404, "no_route", "/v1/messages:delete"),
     ("GET", "/v1/users/ann/messages", None, None, 404, "no_route", "messages:export"),
     ("PUT", "/v1/users/ann/block", None, None, 405, "method_not_allowed", "also blocks the user"),
@@ -58,16 +67,22 @@ CASES = [
     ("POST", MESSAGES, '{"payload":""} x', None, 400, "bad_json", "after the value"),
     ("POST", MESSAGES, '{"payload":"","payload":""}', None, 400, "bad_json", "duplicate"),
     ("POST", MESSAGES, '{"payload":"","\\u0070ayload":""}', None, 400, "bad_json", "duplicate"),
-    ("POST", MESSAGES, '{"payload":{"a":1,"a":2},"payload_encoding":"json"}', None, 400, "bad_json",
-     "duplicate"),
+    ("POST", MESSAGES, '{"payload":{"a":1,"a":2},"payload_encoding":"json"}', None, 400, "bad_json", "duplicate"),
     ("POST", MESSAGES, b'{"payload":"\xff"}', None, 400, "bad_json", "UTF-8"),
     ("POST", MESSAGES, '{"payload":"\\ud800","payload_encoding":"utf8"}', None, 400, "bad_json", "\\u"),
     ("POST", MESSAGES, '{"payload":"\n"}', None, 400, "bad_json", "control"),
     ("POST", MESSAGES, '{"payload":NaN,"payload_encoding":"json"}', None, 400, "bad_json", ""),
     ("POST", MESSAGES, '{"payload":01,"payload_encoding":"json"}', None, 400, "bad_json", "zero"),
     ("POST", MESSAGES, '\ufeff{"payload":""}', None, 400, "bad_json", ""),
-    ("POST", MESSAGES, '{"payload":' + "[" * 100 + "]" * 100 + ',"payload_encoding":"json"}', None,
-     413, "too_large", "64 levels"),
+    (
+        "POST",
+        MESSAGES,
+        '{"payload":' + "[" * 100 + "]" * 100 + ',"payload_encoding":"json"}',
+        None,
+        413,
+        "too_large",
+        "64 levels",
+    ),
     ("POST", MESSAGES, "[" * 100000, None, 413, "too_large", "64 levels"),
     # valid JSON with the wrong contents
     ("POST", MESSAGES, "[]", None, 400, "bad_parameter", "object"),
@@ -84,28 +99,20 @@ CASES = [
     ("POST", MESSAGES, '{"payload":"aGl=","payload_encoding":"base64"}', None, 400, "bad_parameter", "base64"),
     ("POST", MESSAGES, '{"payload":"aG k=","payload_encoding":"base64"}', None, 400, "bad_parameter", "base64"),
     ("POST", MESSAGES, '{"payload":"_-==","payload_encoding":"base64"}', None, 400, "bad_parameter", "base64"),
-    ("POST", MESSAGES, '{"payload":"","payload_encoding":"hex"}', None, 400, "bad_parameter",
-     "payload_encoding"),
-    ("POST", MESSAGES, '{"payload":"","payload_encoding":1}', None, 400, "bad_parameter",
-     "payload_encoding"),
+    ("POST", MESSAGES, '{"payload":"","payload_encoding":"hex"}', None, 400, "bad_parameter", "payload_encoding"),
+    ("POST", MESSAGES, '{"payload":"","payload_encoding":1}', None, 400, "bad_parameter", "payload_encoding"),
     ("POST", MESSAGES, '{"payload":1,"payload_encoding":"utf8"}', None, 400, "bad_parameter", "'payload'"),
     ("POST", MESSAGES, '{"payload":"","from_uid":1}', None, 400, "bad_parameter", "from_uid"),
     ("POST", MESSAGES, '{"payload":"","from_uid":"' + "x" * 256 + '"}', None, 400, "bad_parameter", "255"),
     ("POST", MESSAGES, '{"payload":"","from_uid":"a\\u0000"}', None, 400, "bad_parameter", "control"),
     ("POST", MESSAGES, '{"payload":"","client_msg_no":""}', None, 400, "bad_parameter", "client_msg_no"),
     ("POST", MESSAGES, '{"payload":"","client_msg_no":{}}', None, 400, "bad_parameter", "client_msg_no"),
-    ("POST", MESSAGES, '{"payload":"","client_msg_no":"' + "x" * 129 + '"}', None, 400, "bad_parameter",
-     "128"),
-    ("POST", MESSAGES, '{"payload":"","expected_last_seq":-1}', None, 400, "bad_parameter",
-     "expected_last_seq"),
-    ("POST", MESSAGES, '{"payload":"","expected_last_seq":"1"}', None, 400, "bad_parameter",
-     "expected_last_seq"),
-    ("POST", MESSAGES, '{"payload":"","expected_last_seq":1.0}', None, 400, "bad_parameter",
-     "expected_last_seq"),
-    ("POST", MESSAGES, '{"payload":"","expected_last_seq":%s}' % BIG, None, 400, "bad_parameter",
-     "expected_last_seq"),
-    ("POST", MESSAGES, '{"payload":"","expected_last_seq":true}', None, 400, "bad_parameter",
-     "expected_last_seq"),
+    ("POST", MESSAGES, '{"payload":"","client_msg_no":"' + "x" * 129 + '"}', None, 400, "bad_parameter", "128"),
+    ("POST", MESSAGES, '{"payload":"","expected_last_seq":-1}', None, 400, "bad_parameter", "expected_last_seq"),
+    ("POST", MESSAGES, '{"payload":"","expected_last_seq":"1"}', None, 400, "bad_parameter", "expected_last_seq"),
+    ("POST", MESSAGES, '{"payload":"","expected_last_seq":1.0}', None, 400, "bad_parameter", "expected_last_seq"),
+    ("POST", MESSAGES, '{"payload":"","expected_last_seq":%s}' % BIG, None, 400, "bad_parameter", "expected_last_seq"),
+    ("POST", MESSAGES, '{"payload":"","expected_last_seq":true}', None, 400, "bad_parameter", "expected_last_seq"),
     ("POST", MESSAGES + "?from_uid=x", '{"payload":""}', None, 400, "bad_parameter", "only allowed in the query"),
     ("POST", MESSAGES + "?ttl=1h", '{"payload":""}', None, 400, "bad_parameter", "'ttl' is only allowed in the query"),
     ("POST", MESSAGES + "?colour=red", '{"payload":""}', None, 400, "bad_parameter", "'colour'"),
@@ -114,30 +121,92 @@ CASES = [
     ("POST", MESSAGES + "?expected_last_seq=x", "x", RAW, 400, "bad_parameter", "expected_last_seq"),
     ("POST", MESSAGES + "?from_uid=a&from_uid=b", "x", RAW, 400, "bad_parameter", "repeated"),
     # body types
-    ("POST", MESSAGES, "payload=aGk%3D", {"Content-Type": "application/x-www-form-urlencoded"}, 415,
-     "unsupported_media_type", "x-www-form-urlencoded"),
+    (
+        "POST",
+        MESSAGES,
+        "payload=aGk%3D",
+        {"Content-Type": "application/x-www-form-urlencoded"},
+        415,
+        "unsupported_media_type",
+        "x-www-form-urlencoded",
+    ),
     ("POST", MESSAGES, "<a/>", {"Content-Type": "application/xml"}, 415, "unsupported_media_type", "xml"),
-    ("POST", MESSAGES, "x", {"Content-Type": "multipart/form-data; boundary=x"}, 415,
-     "unsupported_media_type", "multipart"),
-    ("POST", MESSAGES, '{"payload":""}', {"Content-Type": "application/json; charset=latin1"}, 415,
-     "unsupported_media_type", "UTF-8"),
-    ("POST", MESSAGES, '{"payload":""}', {"Content-Type": "application/x-ndjson"}, 415,
-     "unsupported_media_type", "ndjson"),
+    (
+        "POST",
+        MESSAGES,
+        "x",
+        {"Content-Type": "multipart/form-data; boundary=x"},
+        415,
+        "unsupported_media_type",
+        "multipart",
+    ),
+    (
+        "POST",
+        MESSAGES,
+        '{"payload":""}',
+        {"Content-Type": "application/json; charset=latin1"},
+        415,
+        "unsupported_media_type",
+        "UTF-8",
+    ),
+    (
+        "POST",
+        MESSAGES,
+        '{"payload":""}',
+        {"Content-Type": "application/x-ndjson"},
+        415,
+        "unsupported_media_type",
+        "ndjson",
+    ),
     ("POST", MESSAGES + ":batch", "x", RAW, 415, "unsupported_media_type", "application/octet-stream"),
     ("POST", DELETES, "x", RAW, 415, "unsupported_media_type", "application/octet-stream"),
-    ("DELETE", MESSAGES + "?start_seq=1&end_seq=2", '{"start_seq":1}', None, 415,
-     "unsupported_media_type", "not accept a body"),
+    (
+        "DELETE",
+        MESSAGES + "?start_seq=1&end_seq=2",
+        '{"start_seq":1}',
+        None,
+        415,
+        "unsupported_media_type",
+        "not accept a body",
+    ),
     ("DELETE", CHANNEL, "{}", None, 415, "unsupported_media_type", "not accept a body"),
     ("GET", MESSAGES, "{}", None, 415, "unsupported_media_type", "not accept a body"),
-    ("POST", MESSAGES, gzip.compress(b"hi"), {**RAW, "Content-Encoding": "gzip"}, 415,
-     "unsupported_media_type", "'Content-Encoding' is 'gzip'"),
-    ("POST", MESSAGES, '{"payload":""}', {"Content-Type": "application/json", "Content-Encoding": "br"}, 415,
-     "unsupported_media_type", "'Content-Encoding' is 'br'"),
-    ("POST", MESSAGES + ":batch", '{"messages":[]}',
-     {"Content-Type": "application/json", "Content-Encoding": "identity, gzip"}, 415,
-     "unsupported_media_type", "'identity, gzip'"),
-    ("POST", DELETES, '{"start_seq":1,"end_seq":1}', {"Content-Type": "application/json", "Content-Encoding": "x"}, 415,
-     "unsupported_media_type", "'x'"),
+    (
+        "POST",
+        MESSAGES,
+        gzip.compress(b"hi"),
+        {**RAW, "Content-Encoding": "gzip"},
+        415,
+        "unsupported_media_type",
+        "'Content-Encoding' is 'gzip'",
+    ),
+    (
+        "POST",
+        MESSAGES,
+        '{"payload":""}',
+        {"Content-Type": "application/json", "Content-Encoding": "br"},
+        415,
+        "unsupported_media_type",
+        "'Content-Encoding' is 'br'",
+    ),
+    (
+        "POST",
+        MESSAGES + ":batch",
+        '{"messages":[]}',
+        {"Content-Type": "application/json", "Content-Encoding": "identity, gzip"},
+        415,
+        "unsupported_media_type",
+        "'identity, gzip'",
+    ),
+    (
+        "POST",
+        DELETES,
+        '{"start_seq":1,"end_seq":1}',
+        {"Content-Type": "application/json", "Content-Encoding": "x"},
+        415,
+        "unsupported_media_type",
+        "'x'",
+    ),
     # targets
     ("DELETE", CHANNEL + "#x", None, None, 400, "bad_request", "'%23'"),
     ("GET", MESSAGES + "?limit=1#x", None, None, 400, "bad_request", "'%23'"),
@@ -145,12 +214,25 @@ CASES = [
     ("GET", "ftp://x/livez", None, None, 400, "bad_request", "'/'"),
     # sizes
     ("POST", MESSAGES, "x" * (1024 * 1024 + 1), RAW, 413, "too_large", "'http.max_message_bytes' is 1048576"),
-    ("POST", MESSAGES, '{"payload":"' + "x" * (1024 * 1024 + 1) + '"}', None, 413, "too_large",
-     "'http.max_message_bytes' is 1048576"),
-    ("POST", MESSAGES, '{"payload":"' + "A" * 1398104 + '","payload_encoding":"base64"}', None, 413, "too_large",
-     "'http.max_message_bytes' is 1048576"),
-    ("POST", MESSAGES, "x" * (8 * 1024 * 1024 + 1), RAW, 413, "too_large",
-     "'http.max_body_bytes' is 8388608"),
+    (
+        "POST",
+        MESSAGES,
+        '{"payload":"' + "x" * (1024 * 1024 + 1) + '"}',
+        None,
+        413,
+        "too_large",
+        "'http.max_message_bytes' is 1048576",
+    ),
+    (
+        "POST",
+        MESSAGES,
+        '{"payload":"' + "A" * 1398104 + '","payload_encoding":"base64"}',
+        None,
+        413,
+        "too_large",
+        "'http.max_message_bytes' is 1048576",
+    ),
+    ("POST", MESSAGES, "x" * (8 * 1024 * 1024 + 1), RAW, 413, "too_large", "'http.max_body_bytes' is 8388608"),
     ("GET", MESSAGES + "?cursor=" + "x" * 20000, None, None, 431, "headers_too_large", "16384"),
     # reads
     ("GET", MESSAGES + "?start_seq=0", None, None, 400, "bad_parameter", "start_seq"),
@@ -190,10 +272,8 @@ CASES = [
     ("DELETE", MESSAGES + "?start_seq=1&end_seq=99", None, None, 422, "end_beyond_last", ""),
     ("DELETE", MESSAGES + "?start_seq=1&end_seq=2&end_seq=3", None, None, 400, "bad_parameter", "repeated"),
     ("DELETE", MESSAGES + "?start_seq=1&end_seq=2&endseq=3", None, None, 400, "bad_parameter", "'endseq'"),
-    ("DELETE", MESSAGES + "?start_seq=1&end_seq=2&dry_run=maybe", None, None, 400, "bad_parameter",
-     "dry_run"),
-    ("DELETE", MESSAGES + "?start_seq=1&end_seq=2&reason=" + "x" * 257, None, None, 400, "bad_parameter",
-     "256"),
+    ("DELETE", MESSAGES + "?start_seq=1&end_seq=2&dry_run=maybe", None, None, 400, "bad_parameter", "dry_run"),
+    ("DELETE", MESSAGES + "?start_seq=1&end_seq=2&reason=" + "x" * 257, None, None, 400, "bad_parameter", "256"),
     ("POST", DELETES, "{}", None, 400, "bad_parameter", "exactly one of"),
     ("POST", DELETES, "[]", None, 400, "bad_json", "object"),
     ("POST", DELETES, '{"start_seq":1}', None, 400, "bad_parameter", "end_seq"),
@@ -223,15 +303,29 @@ CASES = [
     ("POST", DELETES, '{"start_seq":1,"end_seq":1,"dry_run":1}', None, 400, "bad_parameter", "dry_run"),
     ("POST", DELETES, '{"start_seq":1,"end_seq":1,"clamp":"yes"}', None, 400, "bad_parameter", "clamp"),
     ("POST", DELETES, '{"start_seq":1,"end_seq":1,"reason":1}', None, 400, "bad_parameter", "reason"),
-    ("POST", DELETES, '{"start_seq":1,"end_seq":1,"operator":"' + "x" * 257 + '"}', None, 400, "bad_parameter",
-     "256"),
+    ("POST", DELETES, '{"start_seq":1,"end_seq":1,"operator":"' + "x" * 257 + '"}', None, 400, "bad_parameter", "256"),
     # Requests that would do more than was asked, if the server ignored what it does not know.
     ("POST", DELETES, '{"before":"-0s","from_uid":"alice"}', None, 400, "bad_parameter", "unknown member 'from_uid'"),
     ("POST", MESSAGES, '{"payload":"","expected_last_seq":null}', None, 400, "bad_parameter", "'expected_last_seq'"),
     ("POST", DELETES, '{"start_seq":1,"end_seq":1,"dry_run":null}', None, 400, "bad_parameter", "'dry_run'"),
-    ("POST", DELETES, '{"start_seq":1,"end_seq":1,"dryrun":true}', None, 400, "bad_parameter",
-     "unknown member 'dryrun'; did you mean 'dry_run'?"),
-    ("POST", DELETES + "?dry_run=1", '{"start_seq":1,"end_seq":1}', None, 400, "bad_parameter", "'dry_run' belongs in the JSON"),
+    (
+        "POST",
+        DELETES,
+        '{"start_seq":1,"end_seq":1,"dryrun":true}',
+        None,
+        400,
+        "bad_parameter",
+        "unknown member 'dryrun'; did you mean 'dry_run'?",
+    ),
+    (
+        "POST",
+        DELETES + "?dry_run=1",
+        '{"start_seq":1,"end_seq":1}',
+        None,
+        400,
+        "bad_parameter",
+        "'dry_run' belongs in the JSON",
+    ),
     ("POST", DELETES, '{"before":1760000000000000}', None, 400, "bad_parameter", "milliseconds"),  # microseconds
     ("POST", DELETES, '{"before":"1760000000000000"}', None, 400, "bad_parameter", "milliseconds"),
     ("POST", DELETES, '{"before":1760000000}', None, 400, "bad_parameter", "milliseconds"),  # seconds
@@ -242,14 +336,28 @@ CASES = [
     ("GET", DELETES + "?until=1760000000000000", None, None, 400, "bad_parameter", "milliseconds"),
     ("POST", "/v1/channels:sync?wait=2", '{"channels":[]}', None, 400, "bad_parameter", "'wait'"),
     ("PUT", CHANNEL + "/retention", '{"max_age":"30"}', None, 400, "bad_parameter", "'max_age'"),
-    ("PUT", CHANNEL + "/retention", '{"max_age":"30d","max_message":9}', None, 400, "bad_parameter",
-     "unknown member 'max_message'; did you mean 'max_messages'?"),
+    (
+        "PUT",
+        CHANNEL + "/retention",
+        '{"max_age":"30d","max_message":9}',
+        None,
+        400,
+        "bad_parameter",
+        "unknown member 'max_message'; did you mean 'max_messages'?",
+    ),
     ("POST", "/v1/admin/nodes/1:drain", '{"dryRun":true}', None, 400, "bad_parameter", "did you mean 'dry_run'?"),
     ("POST", "/v1/admin/nodes/1:drain?dry_run=1", None, None, 400, "bad_parameter", "'dry_run'"),
     ("DELETE", "/v1/admin/nodes/1?dryrun=1", None, None, 400, "bad_parameter", "did you mean 'dry_run'?"),
     ("POST", "/v1/admin/delete-log:collect", '{"slots":3}', None, 400, "bad_parameter", "did you mean 'slot'?"),
-    ("POST", MESSAGES, '{"payload":""}', {"Content-Type": "application/json", "If-None-Match": "*"}, 400,
-     "bad_parameter", "'expected_last_seq'"),
+    (
+        "POST",
+        MESSAGES,
+        '{"payload":""}',
+        {"Content-Type": "application/json", "If-None-Match": "*"},
+        400,
+        "bad_parameter",
+        "'expected_last_seq'",
+    ),
     ("DELETE", CHANNEL, None, {"If-None-Match": '"5-0"'}, 400, "bad_parameter", "'If-None-Match'"),
     ("DELETE", MESSAGES + "/1", None, {"If-Match": '"5-0"'}, 400, "bad_parameter", "'If-Match'"),
     ("DELETE", CHANNEL, None, {"Idempotency-Key": "k"}, 400, "bad_parameter", "'Idempotency-Key'"),
@@ -257,8 +365,15 @@ CASES = [
     ("GET", MESSAGES + "?offset=20", None, None, 400, "bad_parameter", "cursor"),
     ("GET", MESSAGES + "?from_uid=ann", None, None, 400, "bad_parameter", "messages:export"),
     ("POST", MESSAGES, [{"payload": "a"}], None, 400, "bad_parameter", "messages:batch"),
-    ("POST", MESSAGES + ":batch", '{"atomic":true,"messages":[{"payload":""},{"payload":1}]}', None, 400,
-     "bad_parameter", "'atomic' belongs in the query"),
+    (
+        "POST",
+        MESSAGES + ":batch",
+        '{"atomic":true,"messages":[{"payload":""},{"payload":1}]}',
+        None,
+        400,
+        "bad_parameter",
+        "'atomic' belongs in the query",
+    ),
     # batches
     ("POST", MESSAGES + ":batch?atomic=2", '{"messages":[]}', None, 400, "bad_parameter", "atomic"),
     ("POST", "/v1/messages:batch?atomic=1", '{"messages":[]}', None, 400, "bad_parameter", "'atomic'"),
@@ -283,8 +398,10 @@ def test_cases(daemon):
             problem = reply.json if reply.body else {}
             got = (reply.status, problem.get("code"), words in problem.get("detail", ""))
             if got != (status, code, True):
-                faults.append(f"{method} {target[:80]} {str(body)[:60]!r}: wanted {status} {code} "
-                              f"'{words}', got {reply.status} {reply.body[:300]!r}")
+                faults.append(
+                    f"{method} {target[:80]} {str(body)[:60]!r}: wanted {status} {code} "
+                    f"'{words}', got {reply.status} {reply.body[:300]!r}"
+                )
         except (OSError, http.client.HTTPException) as fault:
             faults.append(f"{method} {target[:80]} {str(body)[:60]!r}: {fault!r}")
     if faults:
@@ -316,9 +433,13 @@ def test_unknown_members(daemon):
     """Every native route refuses a member that it does not know, before it does anything."""
     client, before = Client(daemon), all_channels(daemon)
     paths = client.get("/openapi.json", expect=200).json["paths"]
-    targets = [(method.upper(), path) for path, operations in paths.items() if path.startswith("/v1/")
-               for method, operation in operations.items()
-               if "application/json" in operation.get("requestBody", {}).get("content", {})]
+    targets = [
+        (method.upper(), path)
+        for path, operations in paths.items()
+        if path.startswith("/v1/")
+        for method, operation in operations.items()
+        if "application/json" in operation.get("requestBody", {}).get("content", {})
+    ]
     check(len(targets) > 20, targets)
     for method, path in targets:
         path = concrete(path, channel_id="bad-input", alarm_id="1-nospace")
@@ -328,8 +449,11 @@ def test_unknown_members(daemon):
 
 
 def test_malformed_head_has_the_format_of_its_route(daemon):
-    for line, header in ((b"/health", b""), (b"/health", b"Host: x\r\n" + b"Content-Type: a/b\r\n" * 2),
-                         (b"/health?" + b"x" * 17000, b"Host: x\r\n")):
+    for line, header in (
+        (b"/health", b""),
+        (b"/health", b"Host: x\r\n" + b"Content-Type: a/b\r\n" * 2),
+        (b"/health?" + b"x" * 17000, b"Host: x\r\n"),
+    ):
         status, got = raw(daemon, b"GET " + line + b" HTTP/1.1\r\n" + header + b"\r\n")
         # libmicrohttpd 1.0 itself refuses a request without Host
         check(status == 400 and (b'{"msg":' in got or b"X-Request-Id" not in got), got)
@@ -342,23 +466,23 @@ def test_raw_requests(daemon):
     post = b"POST " + MESSAGES.encode() + b" HTTP/1.1\r\n" + host
     body = b'{"payload":""}'
     for data in [
-            b"DELETE /v1/channels/2/bad-input\x00x HTTP/1.1\r\n" + host + b"\r\n",
-            b"DELETE /v1/channels/2/bad-input\x00 HTTP/1.1\r\n" + host + b"\r\n",
-            b"DELETE /v1/channels/2/bad-input\x00HTTP/1.1 HTTP/1.1\r\n" + host + b"\r\n",
-            post + b"Content-Length: 14\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
-            post + b"Content-Length: 14\r\nContent-Length: 15\r\n\r\n" + body,
-            post + b"Content-Length: -1\r\n\r\n" + body,
-            post + b"Content-Length: 99999999999999999999\r\n\r\n" + body,
-            post + b"Content-Length: 0x0e\r\n\r\n" + body,
-            post + b"Transfer-Encoding: chunked\r\n\r\nzz\r\n" + body,
-            post + b"Transfer-Encoding: chunked\r\n\r\nffffffffffffffffff\r\n" + body,
-            b"GET /livez HTTP/1.1\r\n" + b"X: " + b"y" * 100000 + b"\r\n\r\n",
-            b"GET /livez HTTP/1.1\r\n" + b"".join(b"X-%d: y\r\n" % n for n in range(5000)) + b"\r\n",
-            b"GET livez HTTP/1.1\r\n" + host + b"\r\n",
-            b"GET http:///livez HTTP/1.1\r\n" + host + b"\r\n",
-            post + b"Content-Type: application/json\r\nContent-Type: text/plain\r\n"
-            b"Content-Length: 14\r\n\r\n" + body,
-            b"GET " + b"/" * 60000 + b" HTTP/1.1\r\n" + host + b"\r\n"]:
+        b"DELETE /v1/channels/2/bad-input\x00x HTTP/1.1\r\n" + host + b"\r\n",
+        b"DELETE /v1/channels/2/bad-input\x00 HTTP/1.1\r\n" + host + b"\r\n",
+        b"DELETE /v1/channels/2/bad-input\x00HTTP/1.1 HTTP/1.1\r\n" + host + b"\r\n",
+        post + b"Content-Length: 14\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+        post + b"Content-Length: 14\r\nContent-Length: 15\r\n\r\n" + body,
+        post + b"Content-Length: -1\r\n\r\n" + body,
+        post + b"Content-Length: 99999999999999999999\r\n\r\n" + body,
+        post + b"Content-Length: 0x0e\r\n\r\n" + body,
+        post + b"Transfer-Encoding: chunked\r\n\r\nzz\r\n" + body,
+        post + b"Transfer-Encoding: chunked\r\n\r\nffffffffffffffffff\r\n" + body,
+        b"GET /livez HTTP/1.1\r\n" + b"X: " + b"y" * 100000 + b"\r\n\r\n",
+        b"GET /livez HTTP/1.1\r\n" + b"".join(b"X-%d: y\r\n" % n for n in range(5000)) + b"\r\n",
+        b"GET livez HTTP/1.1\r\n" + host + b"\r\n",
+        b"GET http:///livez HTTP/1.1\r\n" + host + b"\r\n",
+        post + b"Content-Type: application/json\r\nContent-Type: text/plain\r\n" b"Content-Length: 14\r\n\r\n" + body,
+        b"GET " + b"/" * 60000 + b" HTTP/1.1\r\n" + host + b"\r\n",
+    ]:
         status, reply = raw(daemon, data)
         check(status == 0 or 400 <= status < 500 or status == 501, data[:80], reply[:200])
     Client(daemon).get("/livez", expect=200)
@@ -367,8 +491,10 @@ def test_raw_requests(daemon):
 
 def test_expect_continue(daemon):
     """With Expect: 100-continue, a body is refused before it is sent."""
-    head = (b"POST " + MESSAGES.encode() + b" HTTP/1.1\r\nHost: x\r\nContent-Type: application/octet-stream\r\n"
-            b"Content-Length: 99999999\r\nExpect: 100-continue\r\n\r\n")
+    head = (
+        b"POST " + MESSAGES.encode() + b" HTTP/1.1\r\nHost: x\r\nContent-Type: application/octet-stream\r\n"
+        b"Content-Length: 99999999\r\nExpect: 100-continue\r\n\r\n"
+    )
     status, reply = raw(daemon, head)
     equal(status, 413, reply[:200])
 
@@ -387,10 +513,18 @@ def test_limits_from_configuration(_daemon):
 def extreme_requests(document):
     """Yields method, target and body: every parameter and member of every route, with the smallest and largest
     values."""
-    contract, largest = Contract(document), 2 ** 63 - 1
+    contract, largest = Contract(document), 2**63 - 1
     any_id = f"65535-{largest}"
-    names = {"channel_type": 255, "channel_id": "x" * 255, "message_seq": largest, "slot": 63, "node_id": 65535,
-             "delete_id": any_id, "job_id": any_id, "alarm_id": any_id}
+    names = {
+        "channel_type": 255,
+        "channel_id": "x" * 255,
+        "message_seq": largest,
+        "slot": 63,
+        "node_id": 65535,
+        "delete_id": any_id,
+        "job_id": any_id,
+        "alarm_id": any_id,
+    }
     for path, operations in document["paths"].items():
         target = concrete(path, **names)
         for method, operation in operations.items():
@@ -401,7 +535,16 @@ def extreme_requests(document):
                 for one in parameters:
                     if one["in"] == "query" and one["name"] not in ("wait", "min_index"):  # these wait
                         yield method.upper(), f"{target}?{one['name']}={value}", example
-            for value in (0, largest, "", "x" * 100000, "36500d", True, [largest], [{"start_seq": 1, "end_seq": largest}]):
+            for value in (
+                0,
+                largest,
+                "",
+                "x" * 100000,
+                "36500d",
+                True,
+                [largest],
+                [{"start_seq": 1, "end_seq": largest}],
+            ):
                 for name in contract.members(body.get("schema", {})) or []:
                     yield method.upper(), target, {name: value}
                     yield method.upper(), target, {**example, name: value}

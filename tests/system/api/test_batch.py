@@ -3,6 +3,7 @@
 import json
 
 from tests.lib import check, equal
+
 from .lib import NDJSON, Client, path_of, seqs
 
 
@@ -12,9 +13,11 @@ def lines_of(items):
 
 def test_json_batch(daemon):
     client, channel = Client(daemon), (2, "batch")
-    reply = client.post(f"{path_of(channel)}/messages:batch",
-                        {"messages": [{"payload": "hi"}, {"payload": "AP8B", "payload_encoding": "base64"},
-                                      {"payload": [1]}]}, expect=200).json
+    reply = client.post(
+        f"{path_of(channel)}/messages:batch",
+        {"messages": [{"payload": "hi"}, {"payload": "AP8B", "payload_encoding": "base64"}, {"payload": [1]}]},
+        expect=200,
+    ).json
     equal((reply["ok"], reply["failed"]), (3, 0))
     equal([r["message_seq"] for r in reply["results"]], [1, 2, 3])
     equal([r["status"] for r in reply["results"]], [201] * 3)
@@ -28,14 +31,19 @@ def test_dry_run_checks_times(daemon):
 
     def message(time, **more):
         return {"payload": "x", **more} | ({"timestamp": time} if time else {})
+
     for times in ((old + 1, old), (old, future), (None, old)):
         body = {"messages": [message(time) for time in times]}
         dry, real = client.post(path + "&dry_run=1", body), client.post(path, body)
         check(dry.status >= 400, dry.body)
         equal((dry.status, dry.json["code"], dry.json["index"]), (real.status, real.json["code"], 1))
     client.post(path + "&dry_run=1", {"messages": [message(time) for time in (old, old, None, None)]}, expect=200)
-    body = {"messages": [message(time, channel_type=2, channel_id=name) for name, time in
-                         (("dry-a", old + 1), ("dry-b", old), ("dry-a", old), ("dry-b", future), ("dry-b", old))]}
+    body = {
+        "messages": [
+            message(time, channel_type=2, channel_id=name)
+            for name, time in (("dry-a", old + 1), ("dry-b", old), ("dry-a", old), ("dry-b", future), ("dry-b", old))
+        ]
+    }
     for query in ("?dry_run=1", ""):
         results = client.post("/v1/messages:batch" + query, body, expect=200).json["results"]
         equal([one.get("code") for one in results], [None, None, "timestamp_too_early", "timestamp_in_future", None])
@@ -51,29 +59,41 @@ def test_a_line_of_an_export_names_the_importer(daemon):
 
 def test_ndjson_batch(daemon):
     client, channel = Client(daemon), (2, "ndjson")
-    reply = client.post(f"{path_of(channel)}/messages:batch",
-                        lines_of([{"payload": "hi"}] * 5) + "\n", NDJSON, expect=200)
+    reply = client.post(
+        f"{path_of(channel)}/messages:batch", lines_of([{"payload": "hi"}] * 5) + "\n", NDJSON, expect=200
+    )
     equal(reply.type, "application/x-ndjson")
     equal([line.get("message_seq") for line in reply.lines], [1, 2, 3, 4, 5, None])
     equal(reply.lines[-1], {"done": True, "ok": 5, "failed": 0})
-    reply = client.post(f"{path_of(channel)}/messages:batch", '{"payload":""}',
-                        {**NDJSON, "Accept": "application/json"}, expect=200)
+    reply = client.post(
+        f"{path_of(channel)}/messages:batch", '{"payload":""}', {**NDJSON, "Accept": "application/json"}, expect=200
+    )
     equal(reply.json["results"][0]["message_seq"], 6)
-    equal(client.post(f"{path_of(channel)}/messages:batch", "", NDJSON, expect=200).lines,
-          [{"done": True, "ok": 0, "failed": 0}])
+    equal(
+        client.post(f"{path_of(channel)}/messages:batch", "", NDJSON, expect=200).lines,
+        [{"done": True, "ok": 0, "failed": 0}],
+    )
 
 
 def test_invalid_messages_fail_alone(daemon):
     client, channel = Client(daemon), (2, "bad-items")
     client.send(channel, client_msg_no="n", payload="one")
-    items = [{"payload": "hi"}, {"payload": 1}, {}, 5, {"payload": "", "from_uid": 7},
-             {"payload": "", "client_msg_no": ""}, {"payload": "", "expected_last_seq": -1},
-             {"payload": "", "payload_encoding": "hex"}, {"payload": "two", "client_msg_no": "n"},
-             {"payload": "one", "client_msg_no": "n"}, {"payload": "", "expected_last_seq": 99},
-             {"payload": "a"}]
+    items = [
+        {"payload": "hi"},
+        {"payload": 1},
+        {},
+        5,
+        {"payload": "", "from_uid": 7},
+        {"payload": "", "client_msg_no": ""},
+        {"payload": "", "expected_last_seq": -1},
+        {"payload": "", "payload_encoding": "hex"},
+        {"payload": "two", "client_msg_no": "n"},
+        {"payload": "one", "client_msg_no": "n"},
+        {"payload": "", "expected_last_seq": 99},
+        {"payload": "a"},
+    ]
     reply = client.post(f"{path_of(channel)}/messages:batch", {"messages": items}, expect=200).json
-    equal([r["status"] for r in reply["results"]],
-          [201, 400, 400, 400, 400, 400, 400, 400, 422, 200, 412, 201])
+    equal([r["status"] for r in reply["results"]], [201, 400, 400, 400, 400, 400, 400, 400, 422, 200, 412, 201])
     equal((reply["ok"], reply["failed"]), (3, 9))
     check(all("code" in r and "detail" in r for r in reply["results"] if r["status"] >= 400))
     equal(reply["results"][9]["duplicate"], True)
@@ -84,13 +104,18 @@ def test_invalid_messages_fail_alone(daemon):
 
 def test_malformed_body_stores_nothing(daemon):
     client, channel = Client(daemon), (2, "malformed")
-    for body, headers in [('{"messages":[{"payload":""},{"payload":""]}', None),
-                          ('{"messages":[{"payload":"","payload":""}]}', None),
-                          ('{"messages":{}}', None), ("{}", None), ("[]", None), ("", None),
-                          ('{"payload":""}\n{"payload":\n', NDJSON),
-                          ('{"payload":""}\nnonsense\n', NDJSON),
-                          ('{"payload":""}{"payload":""}\n', NDJSON),
-                          (b'{"payload":"\xff"}\n', NDJSON)]:
+    for body, headers in [
+        ('{"messages":[{"payload":""},{"payload":""]}', None),
+        ('{"messages":[{"payload":"","payload":""}]}', None),
+        ('{"messages":{}}', None),
+        ("{}", None),
+        ("[]", None),
+        ("", None),
+        ('{"payload":""}\n{"payload":\n', NDJSON),
+        ('{"payload":""}\nnonsense\n', NDJSON),
+        ('{"payload":""}{"payload":""}\n', NDJSON),
+        (b'{"payload":"\xff"}\n', NDJSON),
+    ]:
         reply = client.post(f"{path_of(channel)}/messages:batch", body, headers, expect=400)
         equal(reply.json["code"], "bad_json", body)
     equal(client.page(channel)["last_seq"], 0)
@@ -128,10 +153,8 @@ def test_atomic(daemon):
     client.post(target, {"messages": [good, {"payload": "two", "client_msg_no": "n"}]}, expect=422)
     equal(client.page(channel)["last_seq"], 4)
     # A duplicate is not an error: it returns the first result, and the rest is stored.
-    reply = client.post(target, {"messages": [good, {"payload": "one", "client_msg_no": "n"}, good]},
-                        expect=200).json
-    equal([(r["message_seq"], r["duplicate"]) for r in reply["results"]],
-          [(5, False), (4, True), (6, False)])
+    reply = client.post(target, {"messages": [good, {"payload": "one", "client_msg_no": "n"}, good]}, expect=200).json
+    equal([(r["message_seq"], r["duplicate"]) for r in reply["results"]], [(5, False), (4, True), (6, False)])
     first["expected_last_seq"] = 6
     client.post(target, {"messages": [first, good]}, expect=200)
 
@@ -155,13 +178,17 @@ def test_across_channels(daemon):
 
 def test_across_channels_bad_names(daemon):
     client = Client(daemon)
-    items = [{"payload": ""}, {"channel_type": 1, "payload": ""}, {"channel_id": "x", "payload": ""},
-             {"channel_type": 256, "channel_id": "x", "payload": ""},
-             {"channel_type": "1", "channel_id": "x", "payload": ""},
-             {"channel_type": 1, "channel_id": "", "payload": ""},
-             {"channel_type": 1, "channel_id": "a\x00b", "payload": ""},
-             {"channel_type": 1, "channel_id": "x" * 256, "payload": ""},
-             {"channel_type": 1, "channel_id": "cross-good", "payload": ""}]
+    items = [
+        {"payload": ""},
+        {"channel_type": 1, "payload": ""},
+        {"channel_id": "x", "payload": ""},
+        {"channel_type": 256, "channel_id": "x", "payload": ""},
+        {"channel_type": "1", "channel_id": "x", "payload": ""},
+        {"channel_type": 1, "channel_id": "", "payload": ""},
+        {"channel_type": 1, "channel_id": "a\x00b", "payload": ""},
+        {"channel_type": 1, "channel_id": "x" * 256, "payload": ""},
+        {"channel_type": 1, "channel_id": "cross-good", "payload": ""},
+    ]
     reply = client.post("/v1/messages:batch", {"messages": items}, expect=200).json
     equal([r["status"] for r in reply["results"]], [400] * 8 + [201])
 

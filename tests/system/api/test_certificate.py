@@ -4,6 +4,7 @@ import hashlib
 import os
 
 from tests.lib import STEADY, TemporaryCluster, check, equal, retry, wait_until
+
 from .lib import Client, path_of
 
 
@@ -20,9 +21,17 @@ def test_certificate(daemon):
     now = client.delete(f"{path}/messages?start_seq=3&end_seq=5&erase=1&reason=r&operator=o", expect=200).json
     client.get(f"/v1/deletes/{now['delete_id']}?wait_for=purged&wait=40s", expect=200)
     found = client.get(f"/v1/deletes/{now['delete_id']}/certificate", expect=200).json
-    equal({k: found["delete"][k] for k in ("channel_type", "channel_id", "seqs", "deleted_count", "operator", "reason")},
-          {"channel_type": 2, "channel_id": "certificate", "seqs": "3-5", "deleted_count": 3, "operator": "o",
-           "reason": "r"})
+    equal(
+        {k: found["delete"][k] for k in ("channel_type", "channel_id", "seqs", "deleted_count", "operator", "reason")},
+        {
+            "channel_type": 2,
+            "channel_id": "certificate",
+            "seqs": "3-5",
+            "deleted_count": 3,
+            "operator": "o",
+            "reason": "r",
+        },
+    )
     equal([part["member"]["node"] for part in found["members"]], [1])
     key = client.get("/version", expect=200).json["certificate_key"]
     equal((found["public_key"], found["members"][0]["public_key"]), (key, key))
@@ -50,10 +59,14 @@ def test_one_certificate_for_a_long_request(daemon):
 def test_erase_of_messages_that_are_deleted(daemon):
     """Each form purges them long before erasure.deadline, and has a certificate."""
     client = Client(daemon)
-    for number, (form, expected) in enumerate([({"start_seq": 1, "end_seq": 4}, ("1-4", 0, 4)),
-                                               ({"keep": 6}, ("1-4", 0, 4)),
-                                               ({"keep": 5}, ("1-5", 1, 4)),
-                                               ({"before": "2020-01-01T00:00:00Z"}, ("1-4", 0, 4))]):
+    for number, (form, expected) in enumerate(
+        [
+            ({"start_seq": 1, "end_seq": 4}, ("1-4", 0, 4)),
+            ({"keep": 6}, ("1-4", 0, 4)),
+            ({"keep": 5}, ("1-5", 1, 4)),
+            ({"before": "2020-01-01T00:00:00Z"}, ("1-4", 0, 4)),
+        ]
+    ):
         channel = (2, f"certificate-again-{number}")
         client.fill(channel, 10)
         client.post(f"{path_of(channel)}/deletes", {"start_seq": 1, "end_seq": 4}, expect=200)
@@ -64,14 +77,22 @@ def test_erase_of_messages_that_are_deleted(daemon):
 def test_certificate_of_a_job(daemon):
     """One certificate for everything that a user wrote. It does not have the name of the user."""
     client = Client(daemon)
-    items = [{"channel_type": 2, "channel_id": f"job-{room}", "payload": "", "from_uid": name}
-             for room in range(20) for name in ("certified", "bob")]
+    items = [
+        {"channel_type": 2, "channel_id": f"job-{room}", "payload": "", "from_uid": name}
+        for room in range(20)
+        for name in ("certified", "bob")
+    ]
     equal(client.post("/v1/messages:batch", {"messages": items}, expect=200).json["failed"], 0)
-    begun = client.post("/v1/messages:delete", {"from_uid": "certified", "erase": True, "reason": "r", "operator": "o"}, expect=202)
+    begun = client.post(
+        "/v1/messages:delete", {"from_uid": "certified", "erase": True, "reason": "r", "operator": "o"}, expect=202
+    )
     job, salt = begun.headers["location"], begun.json["salt"]
     reply = client.get(f"{job}/certificate?wait=45s")
     found = reply.json
-    equal((reply.status, found["job"]["operator"], found["job"]["reason"], found["total"]["messages"]), (200, "o", "r", 20))
+    equal(
+        (reply.status, found["job"]["operator"], found["job"]["reason"], found["total"]["messages"]),
+        (200, "o", "r", 20),
+    )
     equal([part["member"]["node"] for part in found["members"]], [1])
     equal(len(found["members"][0]["member"]["slots"].split()), found["job"]["slots"])
     check(b"certified" not in reply.body and salt.encode() not in reply.body + client.get(job).body, reply.body)
@@ -91,7 +112,9 @@ def test_a_request_with_the_same_salt_continues_its_job(daemon):
     equal((first["repeated"], first["matching_messages"]), (False, 1))
     for _ in range(2):
         client.post("/v1/channels/2/salted/messages", {"payload": "later", "from_uid": "salted"}, expect=201)
-    equal(client.post("/v1/messages:delete", body, expect=202).json, {**first, "repeated": True, "matching_messages": 2})
+    equal(
+        client.post("/v1/messages:delete", body, expect=202).json, {**first, "repeated": True, "matching_messages": 2}
+    )
     later = client.post("/v1/messages:delete", {**body, "erase": False}, expect=202).json["id"]
     check(later != first["id"], "another request continues the job")
     equal(client.get(f"/v1/jobs/{later}?wait_for=purged&wait=300ms", expect=200).json["purged_everywhere"], False)
@@ -100,7 +123,10 @@ def test_a_request_with_the_same_salt_continues_its_job(daemon):
     reply = client.post("/v1/messages:delete", {**body, "before": "-30d"}, expect=400)
     check("absolute time" in reply.json["detail"], reply.body)
     fixed = {**body, "erase": False, "before": "2020-01-01T00:00:00Z"}
-    equal(client.post("/v1/messages:delete", fixed, expect=202).json["id"], client.post("/v1/messages:delete", fixed, expect=202).json["id"])
+    equal(
+        client.post("/v1/messages:delete", fixed, expect=202).json["id"],
+        client.post("/v1/messages:delete", fixed, expect=202).json["id"],
+    )
 
 
 def test_what_is_proven_stays_proven(_daemon):
@@ -109,7 +135,9 @@ def test_what_is_proven_stays_proven(_daemon):
         client = Client(cluster.nodes[0])
         client.fill((2, "proven"), 3)
         client.send((2, "proven"), from_uid="ann")
-        delete = "/v1/deletes/" + client.delete("/v1/channels/2/proven/messages/1?erase=true", expect=200).json["delete_id"]
+        delete = (
+            "/v1/deletes/" + client.delete("/v1/channels/2/proven/messages/1?erase=true", expect=200).json["delete_id"]
+        )
         job = client.post("/v1/messages:delete", {"from_uid": "ann", "erase": True}, expect=202).headers["location"]
 
         def proven(client):
@@ -117,7 +145,10 @@ def test_what_is_proven_stays_proven(_daemon):
             state = client.get(delete, expect=200).json
             equal((state["purged_everywhere"], [one["state"] for one in state["replicas"]]), (True, ["purged"] * 3))
             equal([client.get(job, expect=200).json[name] for name in ("state", "purged_everywhere")], ["done", True])
-            return (of_delete["delete"], of_job["total"], state["purged_at"]), {one["member"]["node"] for one in of_job["members"]}
+            return (of_delete["delete"], of_job["total"], state["purged_at"]), {
+                one["member"]["node"] for one in of_job["members"]
+            }
+
         for path in (delete, job):
             wait_until(lambda: client.get(f"{path}/certificate?wait=5s").status == 200, 180, f"{path} is purged")
         facts, _ = proven(client)
@@ -125,7 +156,11 @@ def test_what_is_proven_stays_proven(_daemon):
             down.stop(30)
             others = [node for node in cluster.nodes if node is not down]
             for node in others:
-                retry(lambda: Client(node).post("/v1/messages:count", {"from_uid": "ann"}, expect=200), 60, "all slots have a leader")
+                retry(
+                    lambda: Client(node).post("/v1/messages:count", {"from_uid": "ann"}, expect=200),
+                    60,
+                    "all slots have a leader",
+                )
                 equal(proven(Client(node)), (facts, {other.id for other in others}))
             cluster.start([down], timeout=60)
 
@@ -136,12 +171,15 @@ def test_the_certificate_of_a_delete_needs_only_its_slot(_daemon):
 
         def holder(slot):
             return retry(lambda: client.get(f"/v1/slots/{slot}", expect=200).json["leader"], 60, "a leader")
+
         deletes = []
         for number in range(20):
             client.send((2, f"alone-{number}"))
             deletes.append(client.delete(f"/v1/channels/2/alone-{number}?erase=true", expect=200).json["delete_id"])
         delete = next(one for one in deletes if holder(one.split("-")[0]) != holder(0))
-        wait_until(lambda: client.get(f"/v1/deletes/{delete}/certificate?wait=5s").status == 200, 180, "the delete is purged")
+        wait_until(
+            lambda: client.get(f"/v1/deletes/{delete}/certificate?wait=5s").status == 200, 180, "the delete is purged"
+        )
         before = client.get(f"/v1/deletes/{delete}/certificate", expect=200).json
         client, down = Client(cluster.node(holder(delete.split("-")[0]))), cluster.node(holder(0))
         down.stop(30)

@@ -8,12 +8,15 @@ import threading
 import time
 
 from tests.lib import Daemon, Failure, check, equal
+
 from .lib import Client
 
 REQUEST = b"GET /v1/channels/3/busy/messages?limit=1&consistency=local HTTP/1.1\r\nHost: x\r\n\r\n"
 BODY = b'{"payload":"text"}'
-SEND = (b"POST /v1/channels/3/busy/messages HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
-        b"Content-Length: %d\r\n\r\n%s" % (len(BODY), BODY))
+SEND = (
+    b"POST /v1/channels/3/busy/messages HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
+    b"Content-Length: %d\r\n\r\n%s" % (len(BODY), BODY)
+)
 OTHER_FILES = 256  # of the daemon, or of this process
 
 
@@ -101,7 +104,7 @@ def test_clients_disconnect(daemon):
     """A thousand clients disconnect at random moments."""
     for n in range(1000):
         sock = socket.create_connection(("127.0.0.1", daemon.port), timeout=10)
-        sock.sendall(SEND[:len(SEND) * (n % 11) // 10])
+        sock.sendall(SEND[: len(SEND) * (n % 11) // 10])
         sock.close()
     Client(daemon).get("/livez", expect=200)
 
@@ -109,7 +112,7 @@ def test_clients_disconnect(daemon):
 def test_slow_clients(daemon):
     """Clients that send one byte at a time are disconnected, and do not delay others."""
     slow = []
-    for start in (b"GET /livez HTTP/1.1\r\nX: ", SEND[:-len(BODY)]):
+    for start in (b"GET /livez HTTP/1.1\r\nX: ", SEND[: -len(BODY)]):
         for _ in range(50):
             sock = socket.create_connection(("127.0.0.1", daemon.port), timeout=10)
             sock.sendall(start)
@@ -136,8 +139,10 @@ def test_long_upload(_daemon):
     """A body that keeps arriving is served, although it takes longer than http.request_timeout."""
     with Daemon("--http-request-timeout", "4s") as daemon:
         with socket.create_connection(("127.0.0.1", daemon.port), timeout=20) as sock:
-            sock.sendall(b"POST /v1/channels/2/upload/messages HTTP/1.1\r\nHost: localhost\r\n"
-                         b"Content-Type: application/octet-stream\r\nContent-Length: 90000\r\n\r\n")
+            sock.sendall(
+                b"POST /v1/channels/2/upload/messages HTTP/1.1\r\nHost: localhost\r\n"
+                b"Content-Type: application/octet-stream\r\nContent-Length: 90000\r\n\r\n"
+            )
             for _ in range(45):
                 sock.sendall(b"a" * 2000)
                 time.sleep(0.1)
@@ -160,8 +165,10 @@ def test_stops_with_waiting_reads(_daemon):
     with Daemon("--http-request-timeout", "60s", "--node-stop-timeout", "60s") as waited:
         sent = Client(waited, record=False).send((1, "waits"))
         target = "/v1/channels/1/waits/messages?min_index="
-        readers = [threading.Thread(target=ask, args=(name, f"{target}{index}&consistency={name}"))
-                   for name, index in [("linearizable", 10**9), ("local", 10**9)]]
+        readers = [
+            threading.Thread(target=ask, args=(name, f"{target}{index}&consistency={name}"))
+            for name, index in [("linearizable", 10**9), ("local", 10**9)]
+        ]
         readers.append(threading.Thread(target=ask, args=("soon", f"{target}{sent['log_index'] + 1}")))
         for reader in readers:
             reader.start()

@@ -6,6 +6,7 @@ import http.client
 import json
 
 from tests.lib import Daemon, check, equal, spans, wait_until
+
 from .lib import Client, crc32c, lethectl, path_of, varint
 from .test_access import Guarded, make_token
 
@@ -43,6 +44,7 @@ def certified(client, path):
     def issued():
         reply = client.get(f"{path}/certificate")
         return reply.status != 409 and reply.expect(200) and reply.json
+
     found = wait_until(issued, 60, "a certificate", pause=0.1)
     return found["consumers"]
 
@@ -67,8 +69,10 @@ def test_a_consumer_confirms_a_delete(_daemon):
         found = client.get(f"{status}?wait_for=purged&wait=40s", expect=200).json
         equal((found["purged_everywhere"], states(found)), (True, ({"rooms": "pending", "search": "pending"}, False)))
         equal(client.get(f"{status}?wait_for=confirmed&wait=60ms", expect=200).json["confirmed_everywhere"], False)
-        equal([(one["name"], one["state"]) for one in client.get("/v1/consumers", expect=200).json["consumers"]],
-              [("other", "confirmed"), ("rooms", "pending"), ("search", "pending")])
+        equal(
+            [(one["name"], one["state"]) for one in client.get("/v1/consumers", expect=200).json["consumers"]],
+            [("other", "confirmed"), ("rooms", "pending"), ("search", "pending")],
+        )
 
         # Workers share a consumer: only the one with the slot confirms the delete.
         slot = int(gone["delete_id"].split("-")[0])
@@ -99,6 +103,7 @@ def test_a_consumer_confirms_a_delete(_daemon):
             cursor, before = follow(daemon, "search"), applied(client)
             put(client, "search", cursor=cursor)
             return applied(client) - before
+
         wait_until(lambda: entries() == 1, 60, "a confirmation that writes one entry")
 
         # A confirmation does not cause the next one.
@@ -107,6 +112,7 @@ def test_a_consumer_confirms_a_delete(_daemon):
             before = applied(client)
             put(client, "search", cursor=follow(daemon, "search"))
             return applied(client) == before
+
         wait_until(is_quiet, 60, "a confirmation that writes nothing")
 
 
@@ -118,7 +124,10 @@ def test_a_feed_that_began_now_confirms_nothing(_daemon):
         put(client, "search", cursor=first)
         stored = put(client, "search", cursor=first)["cursor"]  # a retry
         gone = client.delete(f"{path_of((2, 'room-1'))}/messages?start_seq=1&end_seq=1", expect=200).json["delete_id"]
-        check("stored cursor" in put(client, "search", 409, cursor=cursor_now(daemon, start="now"))["detail"], "the reason")
+        check(
+            "stored cursor" in put(client, "search", 409, cursor=cursor_now(daemon, start="now"))["detail"],
+            "the reason",
+        )
         equal(states(client.get(f"/v1/deletes/{gone}", expect=200).json), ({"search": "pending"}, False))
         put(client, "search", cursor=cursor_now(daemon, cursor=stored))
         equal(states(client.get(f"/v1/deletes/{gone}", expect=200).json), ({"search": "confirmed"}, True))
@@ -146,9 +155,13 @@ def test_a_consumer_confirms_a_job(_daemon):
         client.send((2, "room-1"), from_uid="ann")
         put(client, "search")
         put(client, "groups", channel_type=3)
-        job = client.post("/v1/messages:delete", {"from_uid": "ann", "channel_type": 2, "erase": True}, expect=202).headers["location"]
+        job = client.post(
+            "/v1/messages:delete", {"from_uid": "ann", "channel_type": 2, "erase": True}, expect=202
+        ).headers["location"]
         wait_until(lambda: client.get(job, expect=200).json["state"] == "done", 60, "the end of the job")
-        equal(states(client.get(f"{job}?wait_for=confirmed&wait=120ms", expect=200).json), ({"search": "pending"}, False))
+        equal(
+            states(client.get(f"{job}?wait_for=confirmed&wait=120ms", expect=200).json), ({"search": "pending"}, False)
+        )
         equal(certified(client, job), {"confirmed": 0, "pending": 1})
         put(client, "search", cursor=follow(daemon, "search"))
         equal(states(client.get(f"{job}?wait_for=confirmed", expect=200).json), ({"search": "confirmed"}, True))
@@ -170,9 +183,16 @@ def test_a_job_without_names_concerns_the_consumers_of_its_token(_daemon):
             """Returns the paths of a delete in the channel, and of the job that has then forgotten it."""
             it.ask("app", "POST", f"/v1/channels/2/{channel}/messages", {"payload": "hi"}, expect=201)
             gone = it.ask("part", "DELETE", f"/v1/channels/2/{channel}", expect=200).json["delete_id"]
-            job = it.ask("part", "POST", "/v1/messages:delete",
-                         {"channel_type": 2, "erase": True, "forget_channels": True, **selector}, expect=202).headers["location"]
-            wait_until(lambda: it.ask("part", "GET", f"{job}/certificate").status == 200, 60, "a certificate", pause=0.1)
+            job = it.ask(
+                "part",
+                "POST",
+                "/v1/messages:delete",
+                {"channel_type": 2, "erase": True, "forget_channels": True, **selector},
+                expect=202,
+            ).headers["location"]
+            wait_until(
+                lambda: it.ask("part", "GET", f"{job}/certificate").status == 200, 60, "a certificate", pause=0.1
+            )
             return f"/v1/deletes/{gone}", job
 
         def status(path):
@@ -192,7 +212,10 @@ def test_a_job_without_names_concerns_the_consumers_of_its_token(_daemon):
         # So may every consumer with a longer or a shorter prefix.
         for name, prefix in (("long", "room-7"), ("short", "r")):
             it.ask("app", "PUT", f"/v1/consumers/{name}", {"channel_prefix": prefix}, expect=200)
-        equal([status(path) for path in paths], [({"mine": "confirmed", "long": "pending", "short": "pending"}, False)] * 4)
+        equal(
+            [status(path) for path in paths],
+            [({"mine": "confirmed", "long": "pending", "short": "pending"}, False)] * 4,
+        )
 
 
 def changed(cursor, change):
@@ -209,8 +232,15 @@ def test_bad_consumers(_daemon):
         check("future" in put(client, "c0", 400, cursor=future)["detail"], future)
         put(client, "new", 409, cursor=future)
         put(client, "c0", 410, cursor=changed(start, lambda data: data[:1] + b"12345678" + data[9:]))
-        for body in ({"cursor": "x"}, {"cursor": 7}, {"cursor": start[:-2]}, {"channel_prefix": ""},
-                     {"channel_prefix": "x" * 256}, {"channel_type": 256}, {"prefix": "a"}):
+        for body in (
+            {"cursor": "x"},
+            {"cursor": 7},
+            {"cursor": start[:-2]},
+            {"channel_prefix": ""},
+            {"channel_prefix": "x" * 256},
+            {"channel_type": 256},
+            {"prefix": "a"},
+        ):
             put(client, "new", 400, **body)
         for name in ("-a", "a%20b", "a" * 65):
             put(client, name, 400)
@@ -236,8 +266,10 @@ def test_tokens_and_consumers(_daemon):
         it.ask("part", "GET", "/v1/consumers/all", expect=404)
         it.ask("part", "DELETE", "/v1/consumers/all", expect=404)
         it.ask("part", "DELETE", "/v1/consumers/shared", expect=403)
-        equal([one["name"] for one in it.ask("part", "GET", "/v1/consumers", expect=200).json["consumers"]],
-              ["mine", "shared"])
+        equal(
+            [one["name"] for one in it.ask("part", "GET", "/v1/consumers", expect=200).json["consumers"]],
+            ["mine", "shared"],
+        )
         it.ask("ops", "DELETE", "/v1/consumers/shared", expect=200)
 
         # The token does not see `all`, but is not told that everyone has confirmed.
@@ -255,10 +287,12 @@ def test_tokens_and_consumers(_daemon):
 
 def test_lethectl_consumers(_daemon):
     with Daemon("--cluster-slot-count", "2") as daemon:
+
         def ctl(words, expect=0):
             code, out, err = lethectl(daemon, f"lethectl {words}")
             equal(code, expect, out + err)
             return out + err
+
         ctl("send 2/room-1 hello --from-uid ann")
         ctl("send 2/other bye")
         shown = ctl("changes --from-start --channel-prefix room-").splitlines()
@@ -270,7 +304,9 @@ def test_lethectl_consumers(_daemon):
         check("consumer search: pending" in ctl(f"deletes {gone} --confirmed --wait=100ms", 7), "pending")
         check("pending" in ctl("consumer list"), "list")
         cursor = json.loads(ctl("consumer show search -o json"))["cursor"]
-        events = [json.loads(line) for line in ctl(f"changes --channel-prefix room- --cursor {cursor} -o ndjson").splitlines()]
+        events = [
+            json.loads(line) for line in ctl(f"changes --channel-prefix room- --cursor {cursor} -o ndjson").splitlines()
+        ]
         equal([one["data"]["ranges"] for one in events if one["event"] != "cursor"], [spans([1, 1])])
         ctl(f"consumer set search --channel-prefix room- --cursor {events[-1]['data']['cursor']}")
         check("consumer search: confirmed" in ctl(f"deletes {gone} --confirmed --wait"), "confirmed")

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Compares the replies of all other tests with the contract, api/openapi.yaml."""
 from tests.lib import Failure, check
+
 from .contract import Contract, concrete
 from .lib import Client
 
@@ -29,8 +30,9 @@ def test_every_route_was_tested(daemon):
         method = reply.method.lower()
         if name and method in operations and (reply.status < 400 or reply.status in (501, 409, 503)):
             asked.add((method, name))
-    missing = [(method, name) for _, name, operations in contract.paths for method in operations
-               if (method, name) not in asked]
+    missing = [
+        (method, name) for _, name, operations in contract.paths for method in operations if (method, name) not in asked
+    ]
     # Transfers of leadership and full copies need a second node.
     missing = [row for row in missing if not any(word in row[1] for word in ("transfer-leader", "full-sync"))]
     check(not missing, "never answered well:", missing)

@@ -3,15 +3,18 @@
 import re
 
 from tests.lib import check, equal
+
 from .test_contract import contract_of
 
 OPERATIONS_MAX = 75
 OPTIONS = {"dry_run", "erase", "clamp", "reason", "operator"}
 OTHER_NAMES = {"from_seq", "to_seq", "through_seq", "type", "prefix", "timeout", "redirect"}
 # Every fixed part of a path. A verb belongs after a colon, and not in this list.
-NOUNS = set("v1 admin alarms block blocks certificate changes channels checks cluster compactions config consumers "
-            "delete-log deletes holds jobs leaders livez local log messages metrics nodes openapi.json placement readyz retention "
-            "slots snapshot upgrade users version".split())
+NOUNS = set(
+    "v1 admin alarms block blocks certificate changes channels checks cluster compactions config consumers "
+    "delete-log deletes holds jobs leaders livez local log messages metrics nodes openapi.json placement readyz retention "
+    "slots snapshot upgrade users version".split()
+)
 
 
 def operations(contract):
@@ -90,7 +93,7 @@ def test_types(daemon):
         check(len(types) <= 1, name, "has several types")
         check(types or name in ("payload", "") or {"$ref", "allOf", "oneOf"} & set(schema), name, "has no type")
         if "integer" in types and "enum" not in schema:
-            check(schema.get("format") == "int64" or schema.get("maximum", 2 ** 31) < 2 ** 31, name, "lacks int64")
+            check(schema.get("format") == "int64" or schema.get("maximum", 2**31) < 2**31, name, "lacks int64")
         check(schema.get("items", {}).get("type") != "array", name, "is a list of pairs")
         if name in ("ranges", "deleted", "damaged", "skipped") and "array" in types:
             equal(schema["items"], {"$ref": "#/components/schemas/SeqRange"}, name)

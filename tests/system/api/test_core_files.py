@@ -17,8 +17,8 @@ def system_dumps_cores():
     if 0 <= resource.getrlimit(resource.RLIMIT_CORE)[1] < LIMIT[1]:
         return False
     with tempfile.TemporaryDirectory() as folder, subprocess.Popen(
-            ["sh", "-c", "kill -ABRT $$"], cwd=folder,
-            preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CORE, LIMIT)) as process:
+        ["sh", "-c", "kill -ABRT $$"], cwd=folder, preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CORE, LIMIT)
+    ) as process:
         return os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT).si_code == os.CLD_DUMPED
 
 
@@ -38,9 +38,14 @@ def is_waiting(process):
 def dumps_core(words, setting):
     """Aborts the program once it waits. Returns whether the kernel has written a core, to a file or to a program."""
     with tempfile.TemporaryDirectory() as folder, subprocess.Popen(
-            words, cwd=folder, env=dict(os.environ, LETHE_CORE_FILES=setting), stdin=subprocess.PIPE,
-            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-            preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CORE, LIMIT)) as process:
+        words,
+        cwd=folder,
+        env=dict(os.environ, LETHE_CORE_FILES=setting),
+        stdin=subprocess.PIPE,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CORE, LIMIT),
+    ) as process:
         try:
             wait_until(lambda: is_waiting(process) and has_begun(process, setting), PATIENCE, "it waits", pause=0.02)
             # A core_pattern that names a program ignores the limit. Root can imitate that.
@@ -61,9 +66,11 @@ def has_begun(process, setting):
 def test_no_core_files(daemon):
     if not system_dumps_cores():
         raise Skip("this system writes no core files")
-    for words in ([LETHED, "--data-dir", "data", "--http-listen", f"127.0.0.1:{free_port()}"],
-                  [LETHED, "restore", "--from", "-", "--data-dir", "data", "--yes"],
-                  [LETHECTL, "tail", "2/core", "-f", "-s", daemon.address]):
+    for words in (
+        [LETHED, "--data-dir", "data", "--http-listen", f"127.0.0.1:{free_port()}"],
+        [LETHED, "restore", "--from", "-", "--data-dir", "data", "--yes"],
+        [LETHECTL, "tail", "2/core", "-f", "-s", daemon.address],
+    ):
         check(not dumps_core(words, ""), f"{words} leaves a core file")
         check(has_sanitizer() or dumps_core(words, "1"), f"{words} ignores LETHE_CORE_FILES")
 

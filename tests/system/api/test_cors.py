@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Cross-origin requests: allowed origins, the headers of all replies, and preflight requests without a token."""
 from tests.lib import Daemon, check, equal
+
 from .lib import Client
 from .test_access import Guarded
 
@@ -11,7 +12,9 @@ ALLOW = "access-control-allow-"
 
 def told(reply):
     """Returns the reply headers for browsers."""
-    return {name: value for name, value in reply.headers.items() if name == "vary" or name.startswith("access-control-")}
+    return {
+        name: value for name, value in reply.headers.items() if name == "vary" or name.startswith("access-control-")
+    }
 
 
 def every_kind(client, origin, may_send=True):
@@ -62,14 +65,25 @@ def test_any_origin(_daemon):
 def test_preflight(_daemon):
     with Guarded("--http-cors-origins", APP) as it:
         client = Client(it.daemon)
-        ask = {"Origin": APP, "Access-Control-Request-Method": "POST",
-               "Access-Control-Request-Headers": "authorization,content-type"}
+        ask = {
+            "Origin": APP,
+            "Access-Control-Request-Method": "POST",
+            "Access-Control-Request-Headers": "authorization,content-type",
+        }
         reply = client.ask("OPTIONS", PATH, None, ask, 204)
         equal(reply.headers[ALLOW + "origin"], APP)
         equal(reply.headers[ALLOW + "methods"], reply.headers["allow"])
         check("POST" in reply.headers[ALLOW + "methods"].split(", "), reply.headers)
         taken = [name.lower() for name in reply.headers[ALLOW + "headers"].split(", ")]
-        for name in ("authorization", "content-type", "if-match", "idempotency-key", "x-request-id", "last-event-id", "traceparent"):
+        for name in (
+            "authorization",
+            "content-type",
+            "if-match",
+            "idempotency-key",
+            "x-request-id",
+            "last-event-id",
+            "traceparent",
+        ):
             check(name in taken, name, taken)
         equal(reply.headers["access-control-max-age"], "600")
         stranger = client.ask("OPTIONS", PATH, None, dict(ask, Origin=OTHER), 204)

@@ -8,6 +8,7 @@ import subprocess
 import time
 
 from tests.lib import LETHE_BENCH, Daemon, Failure, check, equal, spans, wait_until
+
 from .lib import Client, path_of, seqs
 
 
@@ -20,12 +21,32 @@ def filled(client, name, count=20):
 def test_range(daemon):
     client = Client(daemon)
     channel, path = filled(client, "delete-range")
-    answer = client.delete(f"{path}/messages?start_seq=5&end_seq=9&reason=why&operator=me",
-                           expect=200).json
-    equal({k: answer[k] for k in ("start_seq", "end_seq", "deleted_count", "already_deleted",
-                                  "first_seq", "last_seq", "ranges", "dry_run")},
-          {"start_seq": 5, "end_seq": 9, "deleted_count": 5, "already_deleted": 0, "first_seq": 1,
-           "last_seq": 20, "ranges": spans([5, 9]), "dry_run": False})
+    answer = client.delete(f"{path}/messages?start_seq=5&end_seq=9&reason=why&operator=me", expect=200).json
+    equal(
+        {
+            k: answer[k]
+            for k in (
+                "start_seq",
+                "end_seq",
+                "deleted_count",
+                "already_deleted",
+                "first_seq",
+                "last_seq",
+                "ranges",
+                "dry_run",
+            )
+        },
+        {
+            "start_seq": 5,
+            "end_seq": 9,
+            "deleted_count": 5,
+            "already_deleted": 0,
+            "first_seq": 1,
+            "last_seq": 20,
+            "ranges": spans([5, 9]),
+            "dry_run": False,
+        },
+    )
     equal(answer["delete_id"], f"{answer['slot']}-{answer['log_index']}")
     equal(answer["replicas"], {"applied": [1], "pending": []})
     # Repeated and overlapping deletes are harmless.
@@ -38,13 +59,17 @@ def test_range(daemon):
 
 def test_forms(daemon):
     client = Client(daemon)
-    for form, left in [({"start_seq": 1, "end_seq": 3}, range(4, 21)),
-                       ({"ranges": spans([1, 2], [19, 20])}, range(3, 19)),
-                       ({"ranges": spans([5, 6], [1, 2], [2, 5])}, range(7, 21)),
-                       ({"seqs": [7, 9, 7]}, [n for n in range(1, 21) if n not in (7, 9)]),
-                       ({"start_seq": 1, "end_seq": 18}, [19, 20]), ({"keep": 2}, [19, 20]), ({"keep": 0}, []),
-                       ({"before": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 3600))}, []),
-                       ({"before": int(time.time() * 1000) + 100000}, [])]:
+    for form, left in [
+        ({"start_seq": 1, "end_seq": 3}, range(4, 21)),
+        ({"ranges": spans([1, 2], [19, 20])}, range(3, 19)),
+        ({"ranges": spans([5, 6], [1, 2], [2, 5])}, range(7, 21)),
+        ({"seqs": [7, 9, 7]}, [n for n in range(1, 21) if n not in (7, 9)]),
+        ({"start_seq": 1, "end_seq": 18}, [19, 20]),
+        ({"keep": 2}, [19, 20]),
+        ({"keep": 0}, []),
+        ({"before": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 3600))}, []),
+        ({"before": int(time.time() * 1000) + 100000}, []),
+    ]:
         channel, path = filled(client, f"delete-form-{form}")
         answer = client.post(f"{path}/deletes", form, expect=200).json
         equal(seqs(client.page(channel)), list(left), form)
@@ -60,16 +85,18 @@ def test_many_ranges(daemon):
     client = Client(daemon)
     channel, path = filled(client, "delete-many", 5000)
     answer = client.post(f"{path}/deletes", {"seqs": list(range(1, 5000, 2)), "reason": "many"}, expect=200).json
-    equal((answer["deleted_count"], answer["start_seq"], answer["end_seq"], len(answer["ranges"])),
-          (2500, 1, 4999, 2500))
+    equal(
+        (answer["deleted_count"], answer["start_seq"], answer["end_seq"], len(answer["ranges"])), (2500, 1, 4999, 2500)
+    )
     records = client.get(f"{path}/deletes", expect=200).json["deletes"]
     equal([record["delete_id"] for record in records], answer["delete_ids"])
     equal((len(records), answer["delete_id"]), (3, answer["delete_ids"][-1]))
     equal(sum((record["ranges"] for record in records), []), answer["ranges"])
     equal({record["reason"] for record in records}, {"many"})
     all_of_it = client.delete(path, expect=200).json
-    equal((all_of_it["deleted_count"], all_of_it["already_deleted"], all_of_it["ranges"]),
-          (2500, 2500, spans([1, 5000])))
+    equal(
+        (all_of_it["deleted_count"], all_of_it["already_deleted"], all_of_it["ranges"]), (2500, 2500, spans([1, 5000]))
+    )
     equal(client.page(channel)["messages"], [])
 
 
@@ -82,8 +109,10 @@ def test_a_repeated_delete_leaves_no_record(daemon):
     equal((again["delete_id"], again["deleted_count"], again["already_deleted"]), (None, 0, len(odd)))
     more = client.post(f"{path}/deletes", {"seqs": odd + [2100]}, expect=200).json  # its first part changes nothing
     equal((more["deleted_count"], more["already_deleted"], len(more["delete_ids"])), (1, len(odd), 1))
-    equal([one["delete_id"] for one in client.get(f"{path}/deletes?all=true", expect=200).json["deletes"]],
-          first["delete_ids"] + more["delete_ids"])
+    equal(
+        [one["delete_id"] for one in client.get(f"{path}/deletes?all=true", expect=200).json["deletes"]],
+        first["delete_ids"] + more["delete_ids"],
+    )
 
 
 def test_a_delete_without_a_read_answers_as_its_dry_run(daemon):
@@ -91,8 +120,11 @@ def test_a_delete_without_a_read_answers_as_its_dry_run(daemon):
     client = Client(daemon)
     _, path = filled(client, "delete-unread")
     client.post(f"{path}/deletes", {"seqs": [1, 2, 3, 7]}, expect=200)
-    for at, form, status in [(path, {"seqs": [7, 1, 2]}, 200), (path, {"seqs": [4, 21]}, 422),
-                             ("/v1/channels/2/delete-unread-absent", {"seqs": [1]}, 422)]:
+    for at, form, status in [
+        (path, {"seqs": [7, 1, 2]}, 200),
+        (path, {"seqs": [4, 21]}, 422),
+        ("/v1/channels/2/delete-unread-absent", {"seqs": [1]}, 422),
+    ]:
         dry, real = (client.post(f"{at}/deletes", {**form, "dry_run": one}, expect=status) for one in (True, False))
         equal(*({**one.json, "dry_run": None, "request_id": None} for one in (dry, real)), form)
 
@@ -115,7 +147,9 @@ def test_no_record_displaces_a_requested_delete(_daemon):
             client.delete(f"{busy}/messages/{seq}", expect=200)
             client.ask("PUT", f"{busy}/messages/{seq + 10}", {"payload": "new", "expected_version": 1}, expect=200)
         client.post("/v1/admin/delete-log:collect", {}, expect=200)
-        everything, requested = (client.get(f"/v1/deletes?slot=0&all={which}", expect=200).json for which in ("true", "false"))
+        everything, requested = (
+            client.get(f"/v1/deletes?slot=0&all={which}", expect=200).json for which in ("true", "false")
+        )
         check(everything["floor"] > erased["log_index"], "the limit has not moved the floor")
         equal((len(everything["deletes"]), len(requested["deletes"]), requested["floor"]), (7, 6, 0))
         client.get(f"/v1/deletes/{erased['delete_id']}/certificate?wait=10s", expect=200)
@@ -125,13 +159,18 @@ def test_nothing_to_delete(daemon):
     client = Client(daemon)
     channel, path = filled(client, "delete-nothing")
     before = client.get(path, expect=200)
-    for form in [{"keep": 20}, {"keep": 100}, {"before": "2020-01-01T00:00:00Z"},
-                 {"start_seq": 1, "end_seq": 5, "dry_run": True}]:
+    for form in [
+        {"keep": 20},
+        {"keep": 100},
+        {"before": "2020-01-01T00:00:00Z"},
+        {"start_seq": 1, "end_seq": 5, "dry_run": True},
+    ]:
         answer = client.post(f"{path}/deletes", form, expect=200).json
         equal((answer["delete_id"], answer["log_index"]), (None, None), form)
         equal(answer["deleted_count"], 5 if "dry_run" in form else 0, form)
-    empty = client.post("/v1/channels/2/delete-empty/deletes", {"start_seq": 1, "end_seq": 5,
-                                                                 "clamp": True}, expect=200).json
+    empty = client.post(
+        "/v1/channels/2/delete-empty/deletes", {"start_seq": 1, "end_seq": 5, "clamp": True}, expect=200
+    ).json
     equal((empty["delete_id"], empty["deleted_count"]), (None, 0))
     empty = client.delete("/v1/channels/2/delete-empty", expect=200).json
     equal((empty["delete_id"], empty["deleted_count"]), (None, 0))
@@ -144,13 +183,20 @@ def test_nothing_to_delete(daemon):
 def test_clamp(daemon):
     client = Client(daemon)
     channel, path = filled(client, "delete-clamp", 10)
-    for form in [{"start_seq": 5, "end_seq": 11}, {"start_seq": 1, "end_seq": 11}, {"ranges": spans([1, 2], [9, 12])},
-                 {"seqs": [3, 11]}]:
+    for form in [
+        {"start_seq": 5, "end_seq": 11},
+        {"start_seq": 1, "end_seq": 11},
+        {"ranges": spans([1, 2], [9, 12])},
+        {"seqs": [3, 11]},
+    ]:
         answer = client.post(f"{path}/deletes", form, expect=422).json
         equal((answer["code"]), "end_beyond_last", form)
-        check(answer["last_seq"] > 0 and "set 'clamp'" in answer["detail"] and
-              f"above the last seq, which is {answer['last_seq']}" in answer["detail"],
-              f"{form}: {answer}")
+        check(
+            answer["last_seq"] > 0
+            and "set 'clamp'" in answer["detail"]
+            and f"above the last seq, which is {answer['last_seq']}" in answer["detail"],
+            f"{form}: {answer}",
+        )
         client.post(f"{path}/deletes", {**form, "clamp": True, "dry_run": True}, expect=200)
     client.delete(f"{path}/messages?start_seq=9&end_seq=11", expect=422)
     client.post("/v1/channels/2/delete-empty/deletes", {"start_seq": 1, "end_seq": 1}, expect=422)
@@ -177,8 +223,7 @@ def test_whole_channel(daemon):
     answer = client.delete(path, expect=200).json
     equal((answer["deleted_count"], answer["first_seq"], answer["last_seq"]), (20, 0, 20))
     state = client.get(path, expect=200).json
-    equal((state["message_count"], state["deleted_count"], state["last_seq"], state["first_seq"]),
-          (0, 20, 20, 0))
+    equal((state["message_count"], state["deleted_count"], state["last_seq"], state["first_seq"]), (0, 20, 20, 0))
     equal(client.send(channel)["message_seq"], 21)
 
 
@@ -236,9 +281,13 @@ def test_erase(_daemon):
     with Daemon("--storage-ballast-bytes", "0") as daemon:
         client = Client(daemon)
         folder = daemon.data_dir
-        forms = {"range": lambda path: client.delete(f"{path}/messages?start_seq=1&end_seq=3&erase=1", expect=200),
-                 "body": lambda path: client.post(f"{path}/deletes", {"start_seq": 1, "end_seq": 3, "erase": True}, expect=200),
-                 "channel": lambda path: client.delete(f"{path}?erase=true", expect=200)}
+        forms = {
+            "range": lambda path: client.delete(f"{path}/messages?start_seq=1&end_seq=3&erase=1", expect=200),
+            "body": lambda path: client.post(
+                f"{path}/deletes", {"start_seq": 1, "end_seq": 3, "erase": True}, expect=200
+            ),
+            "channel": lambda path: client.delete(f"{path}?erase=true", expect=200),
+        }
         for name, delete in forms.items():
             path = f"/v1/channels/2/erase-{name}"
             secrets = [os.urandom(12).hex() for _ in range(3)]
@@ -256,9 +305,30 @@ def test_beside_each_other(_daemon):
     """On a single node, rows that change while a delete is checked do not look damaged."""
     with Daemon() as daemon:
         for number in range(4):
-            done = subprocess.run([LETHE_BENCH, "delete", "--delete-size", "20", "-c", "32", "--channels", "4", "--preload", "5000",
-                                   "--prefix", f"beside-{number}-", "-t", daemon.address, "--json", "-q"],
-                                  capture_output=True, text=True, check=False, timeout=60)
+            done = subprocess.run(
+                [
+                    LETHE_BENCH,
+                    "delete",
+                    "--delete-size",
+                    "20",
+                    "-c",
+                    "32",
+                    "--channels",
+                    "4",
+                    "--preload",
+                    "5000",
+                    "--prefix",
+                    f"beside-{number}-",
+                    "-t",
+                    daemon.address,
+                    "--json",
+                    "-q",
+                ],
+                capture_output=True,
+                text=True,
+                check=False,
+                timeout=60,
+            )
             equal(json.loads(done.stdout)["refused"], 0, done.stderr)
 
 
@@ -278,7 +348,9 @@ def test_if_match(daemon):
 def test_repeated_by_its_ranges(daemon):
     """A delete that is repeated by the ranges of its dry run never takes newer messages."""
     client = Client(daemon)
-    for number, form in enumerate(({"keep": 0}, {"keep": 5}, {"before": "-0s"}, {"start_seq": 1, "end_seq": 99, "clamp": True})):
+    for number, form in enumerate(
+        ({"keep": 0}, {"keep": 5}, {"before": "-0s"}, {"start_seq": 1, "end_seq": 99, "clamp": True})
+    ):
         channel, path = filled(client, f"delete-again-{number}")
         time.sleep(0.05)  # the messages are older than "-0s" by at least a millisecond
         ranges = client.post(f"{path}/deletes", {**form, "dry_run": True}, expect=200).json["ranges"]
@@ -291,16 +363,21 @@ def test_repeated_by_its_ranges(daemon):
 def test_log(daemon):
     client = Client(daemon)
     channel, path = filled(client, "delete-log")
-    ids = [client.post(f"{path}/deletes", {"seqs": [n, n + 2], "reason": f"r,\"{n}", "operator": "=me"},
-                       expect=200).json["delete_id"] for n in (1, 5, 9)]
+    ids = [
+        client.post(f"{path}/deletes", {"seqs": [n, n + 2], "reason": f'r,"{n}', "operator": "=me"}, expect=200).json[
+            "delete_id"
+        ]
+        for n in (1, 5, 9)
+    ]
     log = client.get(f"{path}/deletes", expect=200).json
     equal([r["delete_id"] for r in log["deletes"]], ids)
     equal(log["deletes"][1]["ranges"], spans([5, 5], [7, 7]))
     equal((log["deletes"][1]["operator"], log["deletes"][1]["reason"]), ("=me", 'r,"5'))
     equal((log["more"], log["floor"]), (False, 0))
     slot, index = ids[0].split("-")
-    later = client.get(f"/v1/deletes?slot={slot}&since_index={index}&channel_type=2&"
-                       f"channel_id=delete-log", expect=200).json
+    later = client.get(
+        f"/v1/deletes?slot={slot}&since_index={index}&channel_type=2&" f"channel_id=delete-log", expect=200
+    ).json
     equal([r["delete_id"] for r in later["deletes"]], ids[1:])
     page = client.get(f"{path}/deletes?limit=2", expect=200).json
     equal([r["delete_id"] for r in page["deletes"]], ids[:2])
@@ -316,22 +393,32 @@ def test_log(daemon):
     everywhere = client.get("/v1/deletes?limit=10000", expect=200).json
     check(set(ids) <= {r["delete_id"] for r in everywhere["deletes"]})
     equal(everywhere["floor"], None)
-    for bad in ["since_index=1", "slot=64", "slot=x", "channel_prefix=x", "channel_id=x",
-                f"slot={(int(slot) + 1) % 64}&channel_type=2&channel_id=delete-log", "limit=0"]:
+    for bad in [
+        "since_index=1",
+        "slot=64",
+        "slot=x",
+        "channel_prefix=x",
+        "channel_id=x",
+        f"slot={(int(slot) + 1) % 64}&channel_type=2&channel_id=delete-log",
+        "limit=0",
+    ]:
         client.get(f"/v1/deletes?{bad}", expect=400)
     equal(len(client.page(channel)["messages"]), 14)
 
 
 def test_metrics_of_unpurged_deletes(_daemon):
     """The metrics say what is still in the files. A restart only forgets the size, until those deletes are purged."""
+
     def expect(**wanted):
         def shown():
             text = Client(daemon).get("/metrics", expect=200).body.decode()
             found = re.findall(r"^lethe_erasure_pending_(\w+) (\d+)$", text, re.M)
             equal({name: int(value) for name, value in found}, wanted)
             return text
+
         text = wait_until(shown, 60, "the metrics of the deletes", pause=0.1, ignore=Failure)
         return int(re.search(r"^lethe_erasure_oldest_pending_timestamp_seconds (\d+)$", text, re.M)[1])
+
     with Daemon() as daemon:
         client = Client(daemon)
         equal(expect(deletes=0, messages=0, bytes=0), 0)

@@ -3,6 +3,7 @@
 import base64
 
 from tests.lib import check, equal, spans
+
 from .lib import Client, lethectl, path_of, seqs
 from .test_access import Guarded, make_token
 from .test_feed import told
@@ -26,7 +27,10 @@ def test_edit(daemon):
     client.send(room, "first", from_uid="ann", client_msg_no="a")
     old, page = client.get(target, expect=200), client.get(path_of(room) + "/messages", expect=200)
     done = edit(client, room, 1, 1, "second")
-    equal(client.get(target, expect=200).json, {**old.json, "payload": "second", "version": 2, "edited_at": done["edited_at"]})
+    equal(
+        client.get(target, expect=200).json,
+        {**old.json, "payload": "second", "version": 2, "edited_at": done["edited_at"]},
+    )
     client.get(page.target, {"If-None-Match": page.headers["etag"]}, expect=200)
     equal(edit(client, room, 1, 1, "second"), {**done, "duplicate": True})
     refused = edit(client, room, 1, 1, "a rival", expect=412)
@@ -36,11 +40,17 @@ def test_edit(daemon):
     check(client.send(room, "first", expect=200, from_uid="ann", client_msg_no="a")["duplicate"])
     raw = client.get(target, {"Accept": "application/octet-stream"}, expect=200)
     equal((raw.body, raw.headers["lethe-message-version"]), (b"\xff", "3"))
-    legacy = client.post("/channel/messagesync", {"channel_id": room[1], "channel_type": 2, "login_uid": "ann"}, expect=200)
+    legacy = client.post(
+        "/channel/messagesync", {"channel_id": room[1], "channel_type": 2, "login_uid": "ann"}, expect=200
+    )
     equal([base64.b64decode(one["payload"]) for one in legacy.json["messages"]], [b"\xff"])
 
-    for body in ({"payload": "x"}, {"expected_version": 3}, {"payload": "x", "expected_version": 0},
-                 {"payload": "x", "expected_version": 3, "from_uid": "bob"}):
+    for body in (
+        {"payload": "x"},
+        {"expected_version": 3},
+        {"payload": "x", "expected_version": 0},
+        {"payload": "x", "expected_version": 3, "from_uid": "bob"},
+    ):
         client.ask("PUT", target, body, expect=400)
     equal(edit(client, room, 2, 1, expect=404)["code"], "seq_not_found")
     equal(client.delete(target + "?dry_run=1", expect=200).json["deleted_count"], 1)
@@ -52,8 +62,10 @@ def test_readers_get_edits(daemon):
     client, room = Client(daemon), (2, "edit-readers")
     client.fill(room, 3)
     position = client.page(room)["position"]
-    streams = [Tail(daemon, target, ndjson=True) for target in
-               (f"{path_of(room)}/messages:tail?position={position}", f"/v1/changes?channel_prefix={room[1]}")]
+    streams = [
+        Tail(daemon, target, ndjson=True)
+        for target in (f"{path_of(room)}/messages:tail?position={position}", f"/v1/changes?channel_prefix={room[1]}")
+    ]
     for stream, first in zip(streams, ("head", "cursor")):
         check(stream.find(lambda name, _, first=first: name == first))
     edit(client, room, 2, 1)
@@ -102,5 +114,7 @@ def test_edit_needs_write_and_delete(_daemon):
 def test_lethectl_edit(daemon):
     client, room = Client(daemon), (2, "edit-ctl")
     client.fill(room, 1)
-    code, out, *err = lethectl(daemon, "lethectl edit 2/edit-ctl 1 new && lethectl get 2/edit-ctl && lethectl deletes --all 2/edit-ctl")
+    code, out, *err = lethectl(
+        daemon, "lethectl edit 2/edit-ctl 1 new && lethectl get 2/edit-ctl && lethectl deletes --all 2/edit-ctl"
+    )
     check(code == 0 and "new (edited)" in out, out, err)

@@ -4,6 +4,7 @@ import signal
 
 from tests.lib import Daemon, check, equal, spans, wait_job
 from tests.lib.feed import Copy
+
 from .lib import Client, path_of
 from .test_access import Guarded
 from .test_history import Tail
@@ -27,15 +28,23 @@ def test_feed_begins_now_and_continues(daemon):
         check(stream.find(lambda *_: told(stream, "delete") and stream.events[-1][0] == "cursor"))
         stream.close()
         equal(stream.events[0][0], "cursor")
-        equal([(one["channel_type"], one["channel_id"], one["message_seq"]) for one in told(stream, "message")], [(*room, 2)])
-        equal([(one["ranges"], one["delete_id"]) for one in told(stream, "delete")], [(spans([1, 2]), gone["delete_id"])])
+        equal(
+            [(one["channel_type"], one["channel_id"], one["message_seq"]) for one in told(stream, "message")],
+            [(*room, 2)],
+        )
+        equal(
+            [(one["ranges"], one["delete_id"]) for one in told(stream, "delete")], [(spans([1, 2]), gone["delete_id"])]
+        )
         _, last_id, state = stream.events[-1]
         equal(last_id, None if ndjson else state["cursor"])
 
         client.fill(room, 3)
         client.delete(f"{path_of(room)}/messages?start_seq=4&end_seq=4", expect=200)
-        rest = Tail(daemon, f"{target}&cursor={state['cursor']}", ndjson=True) if ndjson else \
-            Tail(daemon, f"{target}&from=start", {**accept, "Last-Event-ID": last_id})
+        rest = (
+            Tail(daemon, f"{target}&cursor={state['cursor']}", ndjson=True)
+            if ndjson
+            else Tail(daemon, f"{target}&from=start", {**accept, "Last-Event-ID": last_id})
+        )
         check(rest.find(lambda name, data: name == "cursor" and data["caught_up"]))
         rest.close()
         equal([one["message_seq"] for one in told(rest, "message")], [3, 5])
@@ -68,16 +77,31 @@ def test_a_copy_that_was_away(_daemon):
         check(late.follow(daemon))
         for copy in (early, late):
             equal(list(copy.messages), [(2, "large", 1)])
-        check(Tail(daemon, late.target(), ndjson=True).find(lambda name, _: name == "cursor"))  # it does not delay the stop
+        check(
+            Tail(daemon, late.target(), ndjson=True).find(lambda name, _: name == "cursor")
+        )  # it does not delay the stop
 
 
 def test_feed_is_checked(daemon):
     client, copy = Client(daemon), Copy("slots=1-2&", "now")
     check(copy.follow(daemon))
     cursor = copy.state["cursor"]
-    for query in ["from=then", "channel_type=256", "slots=", "slots=2-1", "slots=1,", "slots=-1", "slots=1-2-3", "slots=4096",
-                  "cursor=", "cursor=x", f"cursor={cursor[:-2]}", f"cursor={cursor}&from=now", f"cursor={cursor}&slots=0-1",
-                  f"cursor={cursor}&channel_prefix=a"]:
+    for query in [
+        "from=then",
+        "channel_type=256",
+        "slots=",
+        "slots=2-1",
+        "slots=1,",
+        "slots=-1",
+        "slots=1-2-3",
+        "slots=4096",
+        "cursor=",
+        "cursor=x",
+        f"cursor={cursor[:-2]}",
+        f"cursor={cursor}&from=now",
+        f"cursor={cursor}&slots=0-1",
+        f"cursor={cursor}&channel_prefix=a",
+    ]:
         equal(client.get("/v1/changes?" + query, expect=400).json["code"], "bad_parameter", query)
     client.ask("HEAD", f"/v1/changes?cursor={cursor}&slots=2", expect=200)
     with Daemon() as other:
@@ -86,10 +110,19 @@ def test_feed_is_checked(daemon):
 
 def test_feed_follows_its_token(_daemon):
     with Guarded() as it:
-        for who, query in (("ops", ""), ("part", ""), ("part", "channel_prefix=room-"), ("part", "channel_type=2&channel_prefix=r")):
+        for who, query in (
+            ("ops", ""),
+            ("part", ""),
+            ("part", "channel_prefix=room-"),
+            ("part", "channel_type=2&channel_prefix=r"),
+        ):
             it.ask(who, "GET", "/v1/changes?" + query, expect=403)
-        stream = Tail(it.daemon, "/v1/changes?channel_type=2&channel_prefix=room-",
-                      {"Authorization": "Bearer " + it.tokens["part"]}, ndjson=True)
+        stream = Tail(
+            it.daemon,
+            "/v1/changes?channel_type=2&channel_prefix=room-",
+            {"Authorization": "Bearer " + it.tokens["part"]},
+            ndjson=True,
+        )
         equal(stream.status, 200)
         with open(it.file, encoding="utf-8") as file:
             narrower = file.read().replace("read@2/room-", "read@2/room-1")

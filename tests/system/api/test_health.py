@@ -8,6 +8,7 @@ import re
 import subprocess
 
 from tests.lib import Daemon, Failure, check, equal, wait_job, wait_until
+
 from .lib import Client
 from .test_reload import Reloaded
 
@@ -22,8 +23,7 @@ def test_readyz(daemon):
     client = Client(daemon)
     client.get("/readyz", expect=200)
     check(b"[+]leaders ok" in client.get("/readyz?verbose", expect=200).body)
-    checks = client.get("/readyz?exclude=leaders,store", {"Accept": "application/json"},
-                        expect=200).json["checks"]
+    checks = client.get("/readyz?exclude=leaders,store", {"Accept": "application/json"}, expect=200).json["checks"]
     equal([c["name"] for c in checks if c["excluded"]], ["store", "leaders"])
     client.get("/readyz?exclude=nothing", expect=400)
     # A cluster of one loses its majority with this node.
@@ -40,8 +40,14 @@ def test_ui(daemon):
     """The status page and its files have a strict content policy and ETags."""
     client = Client(daemon)
     total = 0
-    for target, kind in [("/", "text/html"), ("/ui/", "text/html"), ("/ui", "text/html"),
-                         ("/ui/app.js", "text/javascript"), ("/ui/app.css", "text/css"), ("/ui/icon.svg", "image/svg+xml")]:
+    for target, kind in [
+        ("/", "text/html"),
+        ("/ui/", "text/html"),
+        ("/ui", "text/html"),
+        ("/ui/app.js", "text/javascript"),
+        ("/ui/app.css", "text/css"),
+        ("/ui/icon.svg", "image/svg+xml"),
+    ]:
         reply = client.get(target, expect=200)
         equal(reply.type, kind)
         policy = reply.headers["content-security-policy"]
@@ -57,27 +63,58 @@ def test_ui(daemon):
 
 
 # These have the same names in all programs, without a prefix.
-PROCESS_METRICS = ["process_resident_memory_bytes", "process_virtual_memory_bytes", "process_open_fds",
-                   "process_max_fds", "process_threads", "process_start_time_seconds", "process_cpu_seconds_total"]
+PROCESS_METRICS = [
+    "process_resident_memory_bytes",
+    "process_virtual_memory_bytes",
+    "process_open_fds",
+    "process_max_fds",
+    "process_threads",
+    "process_start_time_seconds",
+    "process_cpu_seconds_total",
+]
 
 
 def test_metrics(daemon):
     """All documented metrics exist, with HELP and TYPE, and histograms are consistent. Unknown ones are absent."""
     reply = Client(daemon).get("/metrics", expect=200)
     text = reply.body.decode()
-    for name in ["message_delete_total", "message_delete_range_total",
-                 "message_delete_records_count", "raft_log_count", "raft_log_size_bytes",
-                 "raft_log_first_index", "raft_log_last_index", "raft_log_applied_index",
-                 "replica_lag_count", "replica_full_sync_total", "replica_recovery_total",
-                 "http_requests_total", "http_errors_total", "http_request_seconds", "fsync_seconds", "apply_seconds",
-                 "commit_seconds", "append_seconds", "submit_queue_depth",
-                 "rocksdb_memtable_bytes", "rocksdb_live_versions", "rocksdb_writes_stopped",
-                 "rocksdb_background_errors",
-                 "catchup_total", "replicas", "replicas_compared",
-                 "deletes_pending", "deletes_pending_oldest_seconds", "slots_without_leader",
-                 "slots_at_risk", "delete_log_floor", "replica_comparisons_total",
-                 "slot_checks_total", "disk_free_bytes",
-                 "build_info"] + PROCESS_METRICS:
+    for name in [
+        "message_delete_total",
+        "message_delete_range_total",
+        "message_delete_records_count",
+        "raft_log_count",
+        "raft_log_size_bytes",
+        "raft_log_first_index",
+        "raft_log_last_index",
+        "raft_log_applied_index",
+        "replica_lag_count",
+        "replica_full_sync_total",
+        "replica_recovery_total",
+        "http_requests_total",
+        "http_errors_total",
+        "http_request_seconds",
+        "fsync_seconds",
+        "apply_seconds",
+        "commit_seconds",
+        "append_seconds",
+        "submit_queue_depth",
+        "rocksdb_memtable_bytes",
+        "rocksdb_live_versions",
+        "rocksdb_writes_stopped",
+        "rocksdb_background_errors",
+        "catchup_total",
+        "replicas",
+        "replicas_compared",
+        "deletes_pending",
+        "deletes_pending_oldest_seconds",
+        "slots_without_leader",
+        "slots_at_risk",
+        "delete_log_floor",
+        "replica_comparisons_total",
+        "slot_checks_total",
+        "disk_free_bytes",
+        "build_info",
+    ] + PROCESS_METRICS:
         name = name if name in PROCESS_METRICS else f"lethe_{name}"
         check(f"# HELP {name} " in text, name)
         check(f"# TYPE {name} " in text, name)
@@ -103,8 +140,9 @@ def test_metrics_promtool(daemon):
     """promtool only complains about three names that are part of the contract."""
     text = Client(daemon).get("/metrics", expect=200).body
     try:
-        done = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True,
-                              check=False, timeout=30)
+        done = subprocess.run(
+            ["promtool", "check", "metrics"], input=text, capture_output=True, check=False, timeout=30
+        )
     except FileNotFoundError:
         raise Failure("no promtool: scripts/install-deps test") from None
     words = (done.stdout + done.stderr).decode().splitlines()
@@ -129,6 +167,7 @@ def test_metrics_cost_little(daemon):
     def cpu():
         text = client.get("/metrics", expect=200).body.decode()
         return float(re.search(r"^process_cpu_seconds_total (\S+)$", text, re.M)[1])
+
     before = cpu()
     for _ in range(50):
         client.get("/metrics", expect=200)
@@ -142,6 +181,7 @@ def test_metrics_count(daemon):
     def value(name):
         text = client.get("/metrics", expect=200).body.decode()
         return float(re.search(rf"^{re.escape(name)} (\S+)$", text, re.M)[1])
+
     sends = 'lethe_http_requests_total{route="send",code="2xx"}'
     before = value(sends), value("lethe_messages_appended_total"), value("lethe_message_delete_total")
     client.send((1, "metrics"))
@@ -158,8 +198,10 @@ def alarms_of(client):
 def test_alarms(daemon):
     """A new node has no alarms, and an invalid alarm id is refused."""
     client = Client(daemon)
-    equal(client.get("/v1/alarms", expect=200).json | {"alarms": alarms_of(client)},
-          {"alarms": [], "overdue": [], "more": False, "unreachable": []})
+    equal(
+        client.get("/v1/alarms", expect=200).json | {"alarms": alarms_of(client)},
+        {"alarms": [], "overdue": [], "more": False, "unreachable": []},
+    )
     for name in ["1-nospace", "1-nothing", "2-nospace", "nospace", "x-nospace", "1-"]:
         equal(client.ask("POST", f"/v1/alarms/{name}:clear", expect=404).json["code"], "not_found")
     text = client.get("/metrics", expect=200).body.decode()
@@ -174,12 +216,10 @@ def test_active_alarm(_daemon):
     with Daemon("--storage-soft-free-bytes", "1024GiB") as daemon:
         client = Client(daemon)
         alarms = wait_until(lambda: alarms_of(client), 60, "an alarm")
-        equal([(a["id"], a["kind"], a["node"], a["active"]) for a in alarms],
-              [("1-nospace", "nospace", 1, True)])
+        equal([(a["id"], a["kind"], a["node"], a["active"]) for a in alarms], [("1-nospace", "nospace", 1, True)])
         check("storage.soft_free_bytes" in alarms[0]["detail"], alarms)
         equal(client.ask("POST", "/v1/alarms/1-nospace:clear", expect=409).json["code"], "conflict")
-        equal(client.post("/v1/channels/1/full/messages", {"payload": "hi"}, expect=507).json["code"],
-              "disk_full")
+        equal(client.post("/v1/channels/1/full/messages", {"payload": "hi"}, expect=507).json["code"], "disk_full")
         client.delete("/v1/channels/1/full", expect=200)
         metrics = client.get("/metrics").body.decode()
         check('lethe_alarms{kind="nospace"} 1\n' in metrics)
@@ -193,11 +233,9 @@ def test_alarm_after_a_restart(_daemon):
         kept.write_text("lethe-alarms 1\ncorrupt 1760000000000 1760000000001 2 slot 3: a row\n")
         daemon.restart()
         client = Client(daemon)
-        alarm, = alarms_of(client)
-        equal((alarm["id"], alarm["active"], alarm["count"], alarm["detail"]),
-              ("1-corrupt", False, 2, "slot 3: a row"))
-        equal(client.ask("POST", "/v1/alarms/1-corrupt:clear", expect=200).json,
-              {"id": "1-corrupt", "cleared": True})
+        (alarm,) = alarms_of(client)
+        equal((alarm["id"], alarm["active"], alarm["count"], alarm["detail"]), ("1-corrupt", False, 2, "slot 3: a row"))
+        equal(client.ask("POST", "/v1/alarms/1-corrupt:clear", expect=200).json, {"id": "1-corrupt", "cleared": True})
         client.ask("POST", "/v1/alarms/1-corrupt:clear", expect=404)
         wait_until(lambda: kept.read_text() == "lethe-alarms 1\n", 60, "the alarm is removed from the file")
         daemon.restart()
@@ -215,12 +253,16 @@ def test_reload_of_the_log(_daemon):
         check(" info lethed: " in text, text)
         text = it.reload("log: {level: error, modules: [lethed=loud]}\n", "cannot reload the configuration")
         check("'log.modules' has 'lethed=loud'" in text, text)
-        text = it.reload("log: {level: error, modules: [lethed=info], format: json}\n"
-                         "cluster: {slot_count: 8}\n", "configuration reloaded")
+        text = it.reload(
+            "log: {level: error, modules: [lethed=info], format: json}\n" "cluster: {slot_count: 8}\n",
+            "configuration reloaded",
+        )
         lines = [json.loads(line) for line in text.splitlines() if line.startswith("{")]
         equal(lines[-1]["module"], "lethed")
-        check("cluster.slot_count" in [line.get("option") for line in lines
-                                       if "cannot be reloaded" in line["message"]], text)
+        check(
+            "cluster.slot_count" in [line.get("option") for line in lines if "cannot be reloaded" in line["message"]],
+            text,
+        )
         it.client.get("/livez", expect=200)
 
 
@@ -302,16 +344,19 @@ def test_compactions(_daemon):
         payload = base64.b64encode(os.urandom(60000)).decode()
         for _ in range(20):
             client.post("/v1/channels/2/big/messages", {"payload": payload, "payload_encoding": "base64"}, expect=201)
-        job = wait_job(client, client.post("/v1/admin/compactions", {"family": "messages"},
-                                           expect=202).headers["location"])
+        job = wait_job(
+            client, client.post("/v1/admin/compactions", {"family": "messages"}, expect=202).headers["location"]
+        )
         equal((job["kind"], job["state"], job["slot"], len(job["items"])), ("compaction", "done", None, 1))
         item = job["items"][0]
         equal((item["family"], item["result"], item["slot"], item["nodes"]), ("messages", "ok", None, []))
         check(item["bytes_after"] > 18 * 60000, item)  # an estimate
         client.post("/v1/channels/2/big/deletes", {"start_seq": 1, "end_seq": 20}, expect=200)
         job = wait_job(client, client.post("/v1/admin/compactions", {}, expect=202).headers["location"])
-        equal([i["family"] for i in job["items"]],
-              ["default", "slots", "messages", "channels", "deleted", "delete_log", "dedup", "users"])
+        equal(
+            [i["family"] for i in job["items"]],
+            ["default", "slots", "messages", "channels", "deleted", "delete_log", "dedup", "users"],
+        )
         item = [i for i in job["items"] if i["family"] == "messages"][0]
         check(item["bytes_before"] > 18 * 60000 and item["bytes_after"] < 60000, item)
         refused = client.post("/v1/admin/compactions", {"family": "nonsense"}, expect=400)
@@ -333,12 +378,10 @@ def test_checks_and_jobs(daemon):
     job = wait_job(client, path)
     equal((job["kind"], job["state"], job["progress"], job["node"]), ("check", "done", 1, 1))
     equal(sorted(item["slot"] for item in job["items"]), list(range(64)))
-    check(all(item["result"] == "ok" and item["nodes"][0]["result"] == "ok" for item in job["items"]),
-          job)
+    check(all(item["result"] == "ok" and item["nodes"][0]["result"] == "ok" for item in job["items"]), job)
     if again.status == 202:
         wait_job(client, again.headers["location"])
-    one = wait_job(client, client.post("/v1/admin/checks", {"slot": 5},
-                                       expect=202).headers["location"])
+    one = wait_job(client, client.post("/v1/admin/checks", {"slot": 5}, expect=202).headers["location"])
     equal([item["slot"] for item in one["items"]], [5])
     listed = client.get("/v1/jobs", expect=200).json["jobs"]
     check(listed[0]["id"] == one["id"] and "items" not in listed[0], listed)

@@ -12,6 +12,7 @@ import threading
 import time
 
 from tests.lib import Daemon, Failure, Reply, check, equal, happens, pairs_of, spans, wait_until
+
 from .lib import Client, lethectl, path_of, raw, seqs
 
 
@@ -25,7 +26,11 @@ def later(seconds, action):
 # ---- syncs that wait -------------------------------------------------------------------------------
 def known(client, channel):
     """The body of a sync that knows all of a channel."""
-    return {"channels": [{"channel_type": channel[0], "channel_id": channel[1], "position": client.page(channel)["position"]}]}
+    return {
+        "channels": [
+            {"channel_type": channel[0], "channel_id": channel[1], "position": client.page(channel)["position"]}
+        ]
+    }
 
 
 def test_wait_ends_with_a_message_of_its_channel(daemon):
@@ -33,8 +38,11 @@ def test_wait_ends_with_a_message_of_its_channel(daemon):
     client, channel = Client(daemon), (4, "quiet")
     client.fill(channel, 3)
     slot = client.get(path_of(channel), expect=200).json["slot"]
-    other = next(name for name in (f"busy-{n}" for n in range(10000))
-                 if client.get(path_of((4, name)), expect=200).json["slot"] == slot)
+    other = next(
+        name
+        for name in (f"busy-{n}" for n in range(10000))
+        if client.get(path_of((4, name)), expect=200).json["slot"] == slot
+    )
     body = known(client, channel)
     timer = later(0.1, lambda: [Client(daemon).send(one) for one in [(4, other)] * 5 + [channel]])
     changed = client.post("/v1/channels:sync?wait=30s", body, expect=200).json["channels"]
@@ -52,6 +60,7 @@ def test_waits_are_limited_and_end_on_a_stop(_daemon):
             time.sleep(0.02)
         Client.replies.append(reply)
         answers.append(reply.status)
+
     threads = [threading.Thread(target=read) for _ in range(8)]
     with Daemon("--http-max-connections", "20", "--node-stop-timeout", "60s") as daemon:
         client = Client(daemon)
@@ -63,6 +72,7 @@ def test_waits_are_limited_and_end_on_a_stop(_daemon):
             time.sleep(0.1)  # the others come first
             reply = client.post(path.replace("45s", "50ms"), body)
             return reply.status == 503 and reply
+
         refused = wait_until(refusal, 60, "the ninth wait is refused", pause=0)
         equal(refused.json["code"], "busy")
         check(int(refused.headers["retry-after"]) >= 1)
@@ -82,8 +92,9 @@ class Tail:
         self.target, self.ndjson, self.events = target, ndjson, []
         self.text, self.rest, self.kept = b"", b"", 1 << 16
         self.connection = http.client.HTTPConnection("127.0.0.1", daemon.port, timeout=40)
-        self.connection.request("GET", target, headers={
-            **({"Accept": "application/x-ndjson"} if ndjson else {}), **(headers or {})})
+        self.connection.request(
+            "GET", target, headers={**({"Accept": "application/x-ndjson"} if ndjson else {}), **(headers or {})}
+        )
         self.answer = self.connection.getresponse()
         self.status = self.answer.status
         self.headers = {k.lower(): v for k, v in self.answer.getheaders()}
@@ -97,7 +108,7 @@ class Tail:
                 piece = self.answer.read1(65536)
                 if not piece:
                     break
-                self.text += piece[:max(0, self.kept - len(self.text))]
+                self.text += piece[: max(0, self.kept - len(self.text))]
                 self.parse(piece)
         except (OSError, http.client.HTTPException, ValueError, AttributeError) as fault:
             self.fault = fault
@@ -118,10 +129,12 @@ class Tail:
 
     def wait(self, count, seconds=10):
         """Returns the first count events that are not `head`."""
+
         def told():
             events = [event for event in self.events if event[0] != "head"]
             check(len(events) >= count, f"{len(self.events)} events, at the end {summary_of(self.events[-20:])}")
             return events
+
         return wait_until(told, seconds, f"{count} events", pause=0.01, ignore=Failure)[:count]
 
     def find(self, wanted, seconds=10):
@@ -141,9 +154,11 @@ class Tail:
 
 def summary_of(events):
     """Returns short forms: a seq, or a deleted range."""
-    return [data["message_seq"] if name == "message" else
-            (name, *pairs_of(data["ranges"])[0]) if name == "delete" else name
-            for name, _, data in events if name != "head"]
+    return [
+        data["message_seq"] if name == "message" else (name, *pairs_of(data["ranges"])[0]) if name == "delete" else name
+        for name, _, data in events
+        if name != "head"
+    ]
 
 
 def test_tail_has_messages_and_deletes(daemon):
@@ -154,8 +169,7 @@ def test_tail_has_messages_and_deletes(daemon):
         tail = Tail(daemon, f"{path_of(channel)}/messages:tail", ndjson=ndjson)
         try:
             equal(tail.status, 200)
-            equal(tail.headers["content-type"],
-                  "application/x-ndjson" if ndjson else "text/event-stream")
+            equal(tail.headers["content-type"], "application/x-ndjson" if ndjson else "text/event-stream")
             client.fill(channel, 5)
             client.delete(f"{path_of(channel)}/messages?start_seq={last + 2}&end_seq={last + 3}", expect=200)
             client.send(channel, from_uid="u1", payload_encoding="json", payload={"a": "b\n"})
@@ -169,7 +183,7 @@ def test_tail_has_messages_and_deletes(daemon):
             for seq in range(last + 1, last + 8):
                 check(seq in names or seq in (last + 2, last + 3, last + 6), names)
             check(("delete", last + 2, last + 3) in names and ("delete", last + 6, last + 6) in names, names)
-            check(not {last + 2, last + 3} & set(names[names.index(("delete", last + 2, last + 3)):]), names)
+            check(not {last + 2, last + 3} & set(names[names.index(("delete", last + 2, last + 3)) :]), names)
             check(names.index(("delete", last + 6, last + 6)) < names.index(last + 7), names)
             record = [data for name, _, data in events if name == "delete"][0]
             equal(record["ranges"], spans([last + 2, last + 3]))
@@ -189,8 +203,11 @@ def test_tail_from_the_beginning(daemon):
         events = tail.wait(1900 + 20)
         seen = []
         for name, _, data in events:
-            seen += [data["message_seq"]] if name == "message" else \
-                [seq for start, end in pairs_of(data["ranges"]) for seq in range(start, end + 1)]
+            seen += (
+                [data["message_seq"]]
+                if name == "message"
+                else [seq for start, end in pairs_of(data["ranges"]) for seq in range(start, end + 1)]
+            )
         equal(sorted(seen), list(range(1, 2001)))
         check(all(a < b for a, b in itertools.pairwise(x for x in summary_of(events) if isinstance(x, int))))
         check(all(data["delete_id"] is None for name, _, data in events if name == "delete"))
@@ -219,7 +236,7 @@ def test_tail_resumes_anywhere(daemon):
             try:
                 check(rest.find(lambda name, _: name == "head"))
                 # Messages deleted meanwhile are not sent again, only their delete.
-                wanted = [row for row in whole[i + 1:] if row[0] == "delete" or row[2]["message_seq"] > 6]
+                wanted = [row for row in whole[i + 1 :] if row[0] == "delete" or row[2]["message_seq"] > 6]
                 got = [row for row in rest.events if row[0] == "message" or row[2].get("delete_id")]
                 equal(summary_of(got), summary_of(sorted(wanted, key=lambda row: row[0])), f"after {event}")
             finally:
@@ -245,7 +262,9 @@ def test_tail_tells_deletes_whose_records_are_gone(_daemon):
         tail = Tail(daemon, f"{path}:tail?position={place}")
         equal(summary_of(tail.wait(2)), [("delete", 1, 2), 4])
         equal(client.get(f"{path}:tail?position={place}&after_seq=1", expect=400).json["code"], "bad_parameter")
-        equal(client.get(f"/v1/channels/4/other/messages:tail?position={place}", expect=400).json["code"], "bad_position")
+        equal(
+            client.get(f"/v1/channels/4/other/messages:tail?position={place}", expect=400).json["code"], "bad_position"
+        )
         tail.close()
 
 
@@ -258,11 +277,14 @@ def test_many_tails_get_their_own_messages(daemon):
             link.sendall(f"GET {path_of(room)}/messages:tail HTTP/1.0\r\nHost: localhost\r\n\r\n".encode())
             links.append(stack.enter_context(link.makefile("rb")))
             check(b"event: head\n" in links[-1])
-        client.post("/v1/messages:batch", {"messages": [{"channel_type": 4, "channel_id": name, "payload": name}
-                                                         for _, name in rooms]}, expect=200)
+        client.post(
+            "/v1/messages:batch",
+            {"messages": [{"channel_type": 4, "channel_id": name, "payload": name} for _, name in rooms]},
+            expect=200,
+        )
         for (_, name), lines in zip(rooms, links):
             check(b"event: message\n" in lines)
-            equal(json.loads(next(lines)[len("data: "):])["payload"], name)
+            equal(json.loads(next(lines)[len("data: ") :])["payload"], name)
 
 
 def test_tail_is_checked(daemon):
@@ -287,8 +309,7 @@ def test_tails_end_on_a_stop(_daemon):
             tail.wait(10)
         big = "x" * 60000
         for _ in range(4):  # far more than any socket buffer
-            client.post(f"{path_of(channel)}/messages:batch",
-                        {"messages": [{"payload": big}] * 100}, expect=200)
+            client.post(f"{path_of(channel)}/messages:batch", {"messages": [{"payload": big}] * 100}, expect=200)
         for _ in range(3):
             sock = socket.create_connection(("127.0.0.1", daemon.port))
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
@@ -317,19 +338,31 @@ def test_export(daemon):
     for start, end in [(1, 3), (700, 1799), (2500, 2500)]:
         client.delete(f"{path}?start_seq={start}&end_seq={end}", expect=200)
     gone = set(range(1, 4)) | set(range(700, 1800)) | {2500}
-    for query, first, last in [("", 1, 2500), ("?start_seq=650&end_seq=1850", 650, 1850),
-                               ("?start_seq=2&end_seq=2", 2, 2), ("?start_seq=2400&end_seq=9999", 2400, 2500)]:
+    for query, first, last in [
+        ("", 1, 2500),
+        ("?start_seq=650&end_seq=1850", 650, 1850),
+        ("?start_seq=2&end_seq=2", 2, 2),
+        ("?start_seq=2400&end_seq=9999", 2400, 2500),
+    ]:
         lines = client.get(f"{path}:export{query}", expect=200).lines
-        equal([line["message_seq"] for line in lines if "message_seq" in line],
-              [seq for seq in range(first, last + 1) if seq not in gone], query)
-        holes = [seq for line in lines if "deleted" in line and "done" not in line
-                 for seq in range(line["deleted"]["start_seq"], line["deleted"]["end_seq"] + 1)]
+        equal(
+            [line["message_seq"] for line in lines if "message_seq" in line],
+            [seq for seq in range(first, last + 1) if seq not in gone],
+            query,
+        )
+        holes = [
+            seq
+            for line in lines
+            if "deleted" in line and "done" not in line
+            for seq in range(line["deleted"]["start_seq"], line["deleted"]["end_seq"] + 1)
+        ]
         equal(holes, [seq for seq in range(first, last + 1) if seq in gone], query)
         end = lines[-1]
-        equal((end["done"], end["last_seq"], end["messages"] + end["deleted"]),
-              (True, last, last - first + 1), query)
-    equal(client.get("/v1/channels/4/nobody/messages:export", expect=200).lines,
-          [{"done": True, "messages": 0, "deleted": 0, "last_seq": 0}])
+        equal((end["done"], end["last_seq"], end["messages"] + end["deleted"]), (True, last, last - first + 1), query)
+    equal(
+        client.get("/v1/channels/4/nobody/messages:export", expect=200).lines,
+        [{"done": True, "messages": 0, "deleted": 0, "last_seq": 0}],
+    )
     equal(client.get(f"{path}:export?start_seq=9000", expect=200).lines[0]["messages"], 0)
     client.get(f"{path}:export?start_seq=5&end_seq=4", expect=422)
     client.get(f"{path}:export?start_seq=0", expect=400)
@@ -345,9 +378,11 @@ def test_large_export(daemon):
     client, channel = Client(daemon), (4, "export much")
     block = "y" * 200000
     for n in range(12):
-        client.post(f"{path_of(channel)}/messages:batch",
-                    {"messages": [{"payload": f"{n}-{i}-{block}"} for i in range(10)]},
-                    expect=200)
+        client.post(
+            f"{path_of(channel)}/messages:batch",
+            {"messages": [{"payload": f"{n}-{i}-{block}"} for i in range(10)]},
+            expect=200,
+        )
     lines = Client(daemon, record=False).get(f"{path_of(channel)}/messages:export", expect=200).lines
     equal([line["payload"][:-200000] for line in lines[:-1]], [f"{n}-{i}-" for n in range(12) for i in range(10)])
     equal(lines[-1]["messages"], 120)
@@ -358,8 +393,9 @@ def test_import_of_its_own_export(daemon):
     """An export ends where the channel ended when it began."""
     client, channel = Client(daemon), (2, "loop")
     client.fill(channel, 3000)
-    code, out, err = lethectl(daemon, "lethectl export 2/loop -q | sed 's/\"message_seq\":[0-9]*,//' |"
-                                      " lethectl import -q --batch 100")
+    code, out, err = lethectl(
+        daemon, "lethectl export 2/loop -q | sed 's/\"message_seq\":[0-9]*,//' |" " lethectl import -q --batch 100"
+    )
     check(code == 0 and "stored 3,000 messages" in out, code, out, err)
     equal(client.page(channel, "limit=1")["last_seq"], 6000)
 
@@ -374,17 +410,22 @@ def test_import_continues_after_bad_lines(daemon):
 
 def test_tools_read_the_deepest_payload(daemon):
     Client(daemon).send((2, "deep"), json.loads("[" * 64 + "]" * 64), payload_encoding="json")
-    code, out, err = lethectl(daemon, "lethectl export 2/deep -q | lethectl import -q --channel 2/deeper && lethectl get 2/deeper")
+    code, out, err = lethectl(
+        daemon, "lethectl export 2/deep -q | lethectl import -q --channel 2/deeper && lethectl get 2/deeper"
+    )
     check(code == 0 and "stored 1 " in out, code, out, err)
 
 
 def test_places_of_readers(_daemon):
     """An EventSource that finds no place receives a retry time. A place is free soon after its client has left."""
+
     def ask(target, accept="*/*"):
         sock = socket.create_connection(("127.0.0.1", daemon.port), timeout=40)
         text = json.dumps(body) if target.startswith("POST") else ""
-        sock.sendall(f"{target} HTTP/1.1\r\nHost: x\r\nAccept: {accept}\r\nContent-Type: application/json\r\n"
-                     f"Content-Length: {len(text)}\r\n\r\n{text}".encode())
+        sock.sendall(
+            f"{target} HTTP/1.1\r\nHost: x\r\nAccept: {accept}\r\nContent-Type: application/json\r\n"
+            f"Content-Length: {len(text)}\r\n\r\n{text}".encode()
+        )
         return sock
 
     def wait_for(status, target=None):
@@ -396,7 +437,9 @@ def test_places_of_readers(_daemon):
                     readers[readers.index(sock)] = ask(target)
                     sock.close()
             return False
+
         wait_until(has_status, 12, f"a reply with {status}", pause=0.1)  # a tail writes something after 15 s
+
     with Daemon("--http-max-connections", "8") as daemon:
         tail, body = "GET /v1/channels/2/a/messages:tail", known(Client(daemon), (2, "a"))
         for target in (tail, "POST /v1/channels:sync?wait=45s"):

@@ -3,6 +3,7 @@
 import os
 
 from tests.lib import Daemon, check, equal, wait_job, wait_until
+
 from .lib import Client, lethectl, path_of, seqs
 from .test_access import Guarded, make_token
 
@@ -55,9 +56,17 @@ def test_set_list_and_lift(daemon):
 
 def test_bad_requests(daemon):
     client = Client(daemon)
-    for body in ({}, {"reason": "r"}, {"all": True}, {"all": True, "reason": ""}, {"reason": "r", "channel_prefix": ""},
-                 {"reason": "r", "all": True, "channel_type": 2}, {"reason": "r" * 257, "channel_type": 2},
-                 {"reason": "r", "channel_id": "a", "channel_prefix": "a"}, {"reason": "r", "channel_id": "a" * 300}):
+    for body in (
+        {},
+        {"reason": "r"},
+        {"all": True},
+        {"all": True, "reason": ""},
+        {"reason": "r", "channel_prefix": ""},
+        {"reason": "r", "all": True, "channel_type": 2},
+        {"reason": "r" * 257, "channel_type": 2},
+        {"reason": "r", "channel_id": "a", "channel_prefix": "a"},
+        {"reason": "r", "channel_id": "a" * 300},
+    ):
         client.ask("PUT", HOLDS + "/case", body, expect=400)
     hold(client, "-case", expect=400)
     client.delete(HOLDS + "/case", expect=400)
@@ -84,11 +93,17 @@ def test_every_delete_is_refused(_daemon):
         for query in "", "&dry_run=true", "&erase=true":
             for target in "/messages/1?reason=r", "/messages?start_seq=1&end_seq=1400", "?reason=r":
                 equal(client.delete(path + target + query, expect=423).json["code"], "held")
-            for body in {"seqs": [1, 9999]}, {"keep": 1}, {"before": "-1ms"}, {"ranges": [{"start_seq": 1, "end_seq": 2}]}:
+            for body in (
+                {"seqs": [1, 9999]},
+                {"keep": 1},
+                {"before": "-1ms"},
+                {"ranges": [{"start_seq": 1, "end_seq": 2}]},
+            ):
                 client.post(path + "/deletes", {**body, "dry_run": "dry_run" in query}, expect=423)
         client.ask("PUT", path + "/messages/1", {"payload": "changed", "expected_version": 1}, expect=423)
-        wukong = client.post("/messages/deleteRange",
-                             {"channel_type": 2, "channel_id": "sales-1", "start_msg_seq": 1, "end_msg_seq": 2})
+        wukong = client.post(
+            "/messages/deleteRange", {"channel_type": 2, "channel_id": "sales-1", "start_msg_seq": 1, "end_msg_seq": 2}
+        )
         check(wukong.status >= 400 and b"legal hold" in wukong.body, wukong.body)
         tried = client.ask("PUT", path + "/retention", {"max_messages": 1, "dry_run": True}, expect=200).json
         equal((tried["messages"], tried["held_messages"]), (0, 1499))
@@ -123,7 +138,9 @@ def test_a_job_leaves_held_messages(_daemon):
         client.get(path + "/certificate?wait=30s", expect=200)
 
         hold(client)
-        tried = client.post("/v1/messages:delete", {"channel_type": 2, "forget_channels": True, "dry_run": True}, expect=200)
+        tried = client.post(
+            "/v1/messages:delete", {"channel_type": 2, "forget_channels": True, "dry_run": True}, expect=200
+        )
         equal(tried.json["held_empty_channels"], 1)
         path, job = run_job(daemon, channel_type=2, forget_channels=True)
         equal((job["state"], job["held_messages"]), ("held", 0))
@@ -165,7 +182,10 @@ def test_holds_move_with_an_export(_daemon):
         client.send(HELD, ttl="1s")
         client.send(FREE, ttl="2s")
         wait_until(lambda: seqs(client.page(FREE)) == [], 60, "the ttls have passed")
-        check("lacks the legal holds of 1 channel" in lethectl(old, "lethectl export --all --channel-type 2")[2], "no warning")
+        check(
+            "lacks the legal holds of 1 channel" in lethectl(old, "lethectl export --all --channel-type 2")[2],
+            "no warning",
+        )
         equal(lethectl(old, f"lethectl export --all --file {file}")[0], 0)
         client = Client(new)
         hold(client, channel_type=3)
@@ -190,13 +210,19 @@ def test_only_admin_learns_why(_daemon):
             it.ask(caller, "PUT", HOLDS + "/mine", body, expect=403)
             it.ask(caller, "DELETE", HOLDS + "/secret?reason=no", expect=403)
             it.ask(caller, "GET", HOLDS, expect=403)
-        replies = [it.ask("part", "DELETE", path, expect=423), it.ask("part", "DELETE", path + "/messages/1", expect=423),
-                   it.ask("part", "GET", path, expect=200), it.ask("part", "GET", "/v1/retention", expect=200),
-                   it.ask("part", "GET", "/v1/channels?channel_type=2&channel_prefix=room-", expect=200)]
+        replies = [
+            it.ask("part", "DELETE", path, expect=423),
+            it.ask("part", "DELETE", path + "/messages/1", expect=423),
+            it.ask("part", "GET", path, expect=200),
+            it.ask("part", "GET", "/v1/retention", expect=200),
+            it.ask("part", "GET", "/v1/channels?channel_type=2&channel_prefix=room-", expect=200),
+        ]
         check(not any(b"secret" in reply.body for reply in replies), [reply.body for reply in replies])
         equal(replies[2].json["held"], True)
         equal(it.ask("both", "DELETE", path, expect=423).json["hold"], "secret")
         equal(it.ask("ops", "DELETE", HOLDS + "/secret?reason=all%20over", expect=200).json["operator"], "ops")
-        for line in (f'operator=ops method=PUT path={HOLDS}/secret channel_prefix=room- reason="secret suit" status=200',
-                     f'operator=ops method=DELETE path={HOLDS}/secret reason="all over" status=200'):
+        for line in (
+            f'operator=ops method=PUT path={HOLDS}/secret channel_prefix=room- reason="secret suit" status=200',
+            f'operator=ops method=DELETE path={HOLDS}/secret reason="all over" status=200',
+        ):
             wait_until(lambda: line in it.daemon.log_text(), 30, "the audit log has " + line)

@@ -6,14 +6,23 @@ import socket
 import time
 
 from tests.lib import check, equal
+
 from .lib import Client, raw
 
 
 def test_head_and_options(daemon):
     client = Client(daemon)
     client.send((2, "head"))
-    for target in ["/livez", "/version", "/metrics", "/v1/cluster", "/v1/channels/2/head/messages",
-                   "/v1/channels/2/head/messages/1", "/v1/channels/2/head", "/openapi.json"]:
+    for target in [
+        "/livez",
+        "/version",
+        "/metrics",
+        "/v1/cluster",
+        "/v1/channels/2/head/messages",
+        "/v1/channels/2/head/messages/1",
+        "/v1/channels/2/head",
+        "/openapi.json",
+    ]:
         head = client.ask("HEAD", target, expect=200)
         equal(head.body, b"")
         check(int(head.headers["content-length"]) > 0, target)
@@ -24,9 +33,15 @@ def test_head_and_options(daemon):
 
 def test_methods(daemon):
     client = Client(daemon)
-    for method, target in [("PATCH", "/v1/channels/2/a/messages"), ("POST", "/livez"),
-                           ("PUT", "/v1/channels/2/a"), ("DELETE", "/v1/cluster"),
-                           ("POST", "/v1/channels"), ("BREW", "/version"), ("get", "/version")]:
+    for method, target in [
+        ("PATCH", "/v1/channels/2/a/messages"),
+        ("POST", "/livez"),
+        ("PUT", "/v1/channels/2/a"),
+        ("DELETE", "/v1/cluster"),
+        ("POST", "/v1/channels"),
+        ("BREW", "/version"),
+        ("get", "/version"),
+    ]:
         reply = client.ask(method, target, expect=405)
         equal(reply.json["code"], "method_not_allowed")
         check("OPTIONS" in reply.headers["allow"], reply.headers)
@@ -34,9 +49,19 @@ def test_methods(daemon):
 
 def test_unknown_paths(daemon):
     client = Client(daemon)
-    for target in ["/v1", "/v1/", "/livez/", "//livez", "/v2/channels", "/v1/channels/2",
-                   "/v1/channels/2/a/", "/v1/channels/2/a/messages/1/2", "/LIVEZ",
-                   "/1/2/3/4/5/6/7/8/9/10", "/v1/channels/2/a%2Fmessages/x"]:
+    for target in [
+        "/v1",
+        "/v1/",
+        "/livez/",
+        "//livez",
+        "/v2/channels",
+        "/v1/channels/2",
+        "/v1/channels/2/a/",
+        "/v1/channels/2/a/messages/1/2",
+        "/LIVEZ",
+        "/1/2/3/4/5/6/7/8/9/10",
+        "/v1/channels/2/a%2Fmessages/x",
+    ]:
         equal(client.get(target, expect=404).json["code"], "no_route", target)
 
 
@@ -56,12 +81,16 @@ def test_absolute_targets(daemon):
     client = Client(daemon)
     client.send((2, "absolute"))
     for prefix in ["http://x", "HTTP://127.0.0.1:1", "https://[::1]:5001"]:
-        status, reply = raw(daemon, b"GET %s/v1/channels/2/absolute?pretty=1 HTTP/1.1\r\nHost: y\r\n\r\n"
-                            % prefix.encode())
+        status, reply = raw(
+            daemon, b"GET %s/v1/channels/2/absolute?pretty=1 HTTP/1.1\r\nHost: y\r\n\r\n" % prefix.encode()
+        )
         equal(status, 200, prefix)
         check(b'"last_seq": 1,' in reply, reply)
-    status, reply = raw(daemon, b"POST http://x/v1/channels/2/absolute/messages HTTP/1.1\r\nHost: x\r\n"
-                        b"Content-Type: application/octet-stream\r\nContent-Length: 1\r\n\r\nx")
+    status, reply = raw(
+        daemon,
+        b"POST http://x/v1/channels/2/absolute/messages HTTP/1.1\r\nHost: x\r\n"
+        b"Content-Type: application/octet-stream\r\nContent-Length: 1\r\n\r\nx",
+    )
     equal(status, 201, reply)
     check(b"\r\nLocation: /v1/channels/2/absolute/messages/2\r\n" in reply, reply)
     equal(raw(daemon, b"GET http://x HTTP/1.1\r\nHost: x\r\n\r\n")[0], 200)  # as "/"
@@ -70,9 +99,12 @@ def test_absolute_targets(daemon):
 def test_two_content_types(daemon):
     client = Client(daemon)
     for second in [b"application/octet-stream", b"application/json"]:
-        status, reply = raw(daemon, b"POST /v1/channels/2/two-types/messages HTTP/1.1\r\nHost: x\r\n"
-                            b"Content-Type: application/json\r\nContent-Type: %s\r\n"
-                            b"Content-Length: 14\r\n\r\n{\"payload\":\"\"}" % second)
+        status, reply = raw(
+            daemon,
+            b"POST /v1/channels/2/two-types/messages HTTP/1.1\r\nHost: x\r\n"
+            b"Content-Type: application/json\r\nContent-Type: %s\r\n"
+            b'Content-Length: 14\r\n\r\n{"payload":""}' % second,
+        )
         equal(status, 400, reply)
         check(b"'Content-Type' must not be repeated" in reply, reply)
     equal(client.page((2, "two-types"))["last_seq"], 0)
@@ -110,16 +142,20 @@ def test_request_ids(daemon):
 def test_request_id_is_in_the_delete_log(daemon):
     client = Client(daemon)
     client.fill((2, "audit"), 3)
-    client.delete("/v1/channels/2/audit/messages?start_seq=1&end_seq=1", {"X-Request-Id": "who-did-it"},
-                  expect=200)
+    client.delete("/v1/channels/2/audit/messages?start_seq=1&end_seq=1", {"X-Request-Id": "who-did-it"}, expect=200)
     equal(client.get("/v1/channels/2/audit/deletes").json["deletes"][0]["request_id"], "who-did-it")
 
 
 def test_versions_of_http(daemon):
     status, reply = raw(daemon, b"GET /livez HTTP/1.0\r\n\r\n")
     equal((status, reply[-3:]), (200, b"ok\n"))
-    for junk in [b"\r\n\r\n", b"nonsense\r\n\r\n", b"GET\r\n\r\n", b"\x16\x03\x01\x02\x00\x01\x00\r\n\r\n",
-                 b"GET /livez HTTP/9.9\r\n\r\n"]:
+    for junk in [
+        b"\r\n\r\n",
+        b"nonsense\r\n\r\n",
+        b"GET\r\n\r\n",
+        b"\x16\x03\x01\x02\x00\x01\x00\r\n\r\n",
+        b"GET /livez HTTP/9.9\r\n\r\n",
+    ]:
         status, _ = raw(daemon, junk, 3)
         check(status == 0 or 400 <= status < 600, junk, status)
 
@@ -149,13 +185,20 @@ REFUSED = [
     b"POST /v1/channels/2/a/messages HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
 ]
 # libmicrohttpd 0.9.75 shows these only by their size.
-HIDDEN = [b"X: 1\r\n folded\r\n\r\n", b"X: a\0b\r\n\r\n", b"X: a\0\0Y\0b\r\n\r\n", b"X: a\0\r\n\r\n",
-          b"\0X: a\r\n", b": b\r\n\r\n"]
+HIDDEN = [
+    b"X: 1\r\n folded\r\n\r\n",
+    b"X: a\0b\r\n\r\n",
+    b"X: a\0\0Y\0b\r\n\r\n",
+    b"X: a\0\r\n\r\n",
+    b"\0X: a\r\n",
+    b": b\r\n\r\n",
+]
 # These may be served.
 DOUBTFUL = [GET + rest for rest in HIDDEN] + [
     # Missing blanks make up for the bytes that are hidden.
     GET + b"A:a\r\nB:b\r\nC:c\r\nContent-Length: 0\0%d\r\n\r\n" % len(SMUGGLED),
-    GET + b"X:a\r\n:\r\n", GET + b"A:a\r\nB:b\r\nC:c\r\nContent-Lengt: 0\r\n h\r\n\r\n",
+    GET + b"X:a\r\n:\r\n",
+    GET + b"A:a\r\nB:b\r\nC:c\r\nContent-Lengt: 0\r\n h\r\n\r\n",
     b"GET  /livez HTTP/1.1\r\nHost: a\r\n\r\n",
     GET + b"X: a\nContent-Length: 0\r\n\r\n",
     GET + b"X: a\n\n",
@@ -201,8 +244,11 @@ def test_blanks_around_values(daemon):
     for value in [b" id ", b" id\t ", b"id", b"  \tid"]:
         status, reply = raw(daemon, GET + b"X-Request-Id:%s\r\n\r\n" % value)
         check(status == 200 and b"\r\nX-Request-Id: id\r\n" in reply, value, reply)
-    status, reply = raw(daemon, b"POST /v1/channels/2/blanks/messages HTTP/1.1\r\nHost: a \r\n"
-                        b"Content-Type: application/octet-stream \r\nContent-Length:1\r\n\r\nx")
+    status, reply = raw(
+        daemon,
+        b"POST /v1/channels/2/blanks/messages HTTP/1.1\r\nHost: a \r\n"
+        b"Content-Type: application/octet-stream \r\nContent-Length:1\r\n\r\nx",
+    )
     equal(status, 201, reply)
 
 
@@ -213,7 +259,7 @@ def test_long_heads(daemon):
     for size in (len(head), 1000, 97):
         with socket.create_connection(("127.0.0.1", daemon.port), timeout=10) as sock:
             for start in range(0, len(head), size):
-                sock.sendall(head[start:start + size])
+                sock.sendall(head[start : start + size])
                 time.sleep(0.001)
             equal(sock.recv(65536)[:12], b"HTTP/1.1 200", size)
 
@@ -221,8 +267,12 @@ def test_long_heads(daemon):
 def test_pipelining(daemon):
     """Several requests sent together are answered in order."""
     with socket.create_connection(("127.0.0.1", daemon.port), timeout=10) as sock:
-        sock.sendall(b"".join(b"GET /v1/channels/1/pipe/messages HTTP/1.1\r\nHost: x\r\n"
-                              b"X-Request-Id: %d\r\n\r\n" % n for n in range(20)))
+        sock.sendall(
+            b"".join(
+                b"GET /v1/channels/1/pipe/messages HTTP/1.1\r\nHost: x\r\n" b"X-Request-Id: %d\r\n\r\n" % n
+                for n in range(20)
+            )
+        )
         with sock.makefile("rb") as file:
             for n in range(20):
                 head = b""

@@ -11,6 +11,7 @@ import zipfile
 import zoneinfo
 
 from tests.lib import LETHECTL, PATIENCE, ROOT, Daemon, check, equal, wait_job, wait_until
+
 from .lib import NDJSON, Client, path_of, seqs
 from .test_access import Guarded, make_token
 
@@ -22,8 +23,14 @@ def text_of(lines):
 
 
 def ctl(daemon, *words, lines=None, expect=0):
-    done = subprocess.run([LETHECTL, *words, "-q", "-s", daemon.address], input=lines or "", capture_output=True,
-                          text=True, check=False, timeout=120)
+    done = subprocess.run(
+        [LETHECTL, *words, "-q", "-s", daemon.address],
+        input=lines or "",
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=120,
+    )
     equal(done.returncode, expect, done.stderr)
     return done
 
@@ -32,8 +39,11 @@ def load(daemon, lines, *flags, expect=0):
     """Returns the counts that are not 0, the failed lines, and the errors."""
     done = ctl(daemon, "import", "-o", "json", *flags, lines=lines, expect=expect)
     counts = {name: count for name, count in json.loads(done.stdout).items() if count and name != "elapsed_ms"}
-    failed = [number for first, last in re.findall(r"(?m)^lines? (\d+)(?: to (\d+))?:", done.stderr)
-              for number in range(int(first), int(last or first) + 1)]
+    failed = [
+        number
+        for first, last in re.findall(r"(?m)^lines? (\d+)(?: to (\d+))?:", done.stderr)
+        for number in range(int(first), int(last or first) + 1)
+    ]
     equal(len(failed), counts.get("failed", 0), done.stderr)
     return counts, sorted(failed), done.stderr
 
@@ -67,17 +77,28 @@ def test_original_time(daemon):
 def test_bad_lines_change_nothing(daemon):
     client, path = Client(daemon), path_of((2, "bad-holes"))
     hole = {"start_seq": 1, "end_seq": 2}
-    lines = [{"deleted": [1, 2]}, {"deleted": {"start_seq": 1}}, {"deleted": hole | {"x": 1}},
-             {"deleted": hole, "payload": "a"}, {"deleted": hole, "skipped": hole},
-             {"deleted": hole | {"end_seq": 2**62}}, {"payload": "a", "message_seq": 0},
-             {"payload": "a", "message_seq": 1, "expected_last_seq": 0}, {"payload": "a", "version": 2},
-             {"payload": "a", "timestamp": OLD, "version": 2, "edited_at": OLD - 1},
-             {"payload": "a", "timestamp": OLD, "expires_at": OLD}, {"payload": "a", "expires_at": OLD * 2},
-             {"payload": "a", "timestamp": OLD, "version": 2, "edited_at": OLD * 9},
-             {"deleted": hole | {"start_seq": 3}},
-             {"deleted": hole | {"start_seq": 2}}, {"payload": "a", "message_seq": 2}]
-    equal(statuses(client.post(f"{path}/messages:batch", text_of(lines).encode(), NDJSON, 200)),
-          ["bad_parameter"] * 12 + ["timestamp_in_future", "bad_range", "seq_mismatch", "seq_mismatch"])
+    lines = [
+        {"deleted": [1, 2]},
+        {"deleted": {"start_seq": 1}},
+        {"deleted": hole | {"x": 1}},
+        {"deleted": hole, "payload": "a"},
+        {"deleted": hole, "skipped": hole},
+        {"deleted": hole | {"end_seq": 2**62}},
+        {"payload": "a", "message_seq": 0},
+        {"payload": "a", "message_seq": 1, "expected_last_seq": 0},
+        {"payload": "a", "version": 2},
+        {"payload": "a", "timestamp": OLD, "version": 2, "edited_at": OLD - 1},
+        {"payload": "a", "timestamp": OLD, "expires_at": OLD},
+        {"payload": "a", "expires_at": OLD * 2},
+        {"payload": "a", "timestamp": OLD, "version": 2, "edited_at": OLD * 9},
+        {"deleted": hole | {"start_seq": 3}},
+        {"deleted": hole | {"start_seq": 2}},
+        {"payload": "a", "message_seq": 2},
+    ]
+    equal(
+        statuses(client.post(f"{path}/messages:batch", text_of(lines).encode(), NDJSON, 200)),
+        ["bad_parameter"] * 12 + ["timestamp_in_future", "bad_range", "seq_mismatch", "seq_mismatch"],
+    )
     client.post(f"{path}/messages:batch?atomic=1", {"messages": [{"deleted": hole}]}, expect=400)
     client.post(f"{path}/messages", {"deleted": hole}, expect=400)
     equal(client.get("/v1/channels?channel_prefix=bad-holes", expect=200).json["channels"], [])
@@ -87,13 +108,18 @@ def test_seqs_need_roles(_daemon):
     it = Guarded()
     for name, roles in {"writer": "write", "importer": "write,read@2/a,delete@2/a"}.items():
         it.tokens[name] = make_token(name, roles, it.file)
-    lines = [line_of("a", "x", message_seq=1),
-             {"channel_type": 2, "channel_id": "a", "deleted": {"start_seq": 2, "end_seq": 9}},
-             {"channel_type": 2, "channel_id": "b", "skipped": {"start_seq": 1, "end_seq": 9}},
-             line_of("c", "x", timestamp=OLD)]
+    lines = [
+        line_of("a", "x", message_seq=1),
+        {"channel_type": 2, "channel_id": "a", "deleted": {"start_seq": 2, "end_seq": 9}},
+        {"channel_type": 2, "channel_id": "b", "skipped": {"start_seq": 1, "end_seq": 9}},
+        line_of("c", "x", timestamp=OLD),
+    ]
     with it:
-        for who, wanted in {"writer": [403, 403, 403, 201], "app": [201, 403, 403, 201],
-                            "importer": [200, 201, 403, 201]}.items():
+        for who, wanted in {
+            "writer": [403, 403, 403, 201],
+            "app": [201, 403, 403, 201],
+            "importer": [200, 201, 403, 201],
+        }.items():
             results = it.ask(who, "POST", "/v1/messages:batch", {"messages": lines}, 200).json["results"]
             equal([one["status"] for one in results], wanted, who)
         it.ask("importer", "GET", "/v1/blocks", expect=403)
@@ -102,10 +128,19 @@ def test_seqs_need_roles(_daemon):
 def test_failed_lines_are_named(daemon):
     """A failed line stops its channel and nothing else, so the corrected file can be imported."""
     lines = [line_of(f"named-{n % 2}", str(n), timestamp=OLD + n) for n in range(12)]
-    broken = ["\ufeff" + json.dumps(lines[0]), "", *lines[1:5], lines[5] | {"timestamp": OLD * 9}, *lines[6:], "{",
-              line_of("named-2", "cut \ud83d"), line_of("named-2", "x" * 8388500), line_of("", "x"),
-              {"channel_type": 2, "channel_id": "named-1", "retention": {"max_messages": 1}},
-              {"block": {"from_uid": "named"}}]
+    broken = [
+        "\ufeff" + json.dumps(lines[0]),
+        "",
+        *lines[1:5],
+        lines[5] | {"timestamp": OLD * 9},
+        *lines[6:],
+        "{",
+        line_of("named-2", "cut \ud83d"),
+        line_of("named-2", "x" * 8388500),
+        line_of("", "x"),
+        {"channel_type": 2, "channel_id": "named-1", "retention": {"max_messages": 1}},
+        {"block": {"from_uid": "named"}},
+    ]
     counts, failed, _ = load(daemon, text_of(broken), "--batch", "4", "-c", "1", expect=5)
     equal((counts["stored"], failed), (8, [7, 9, 11, 13, 14, 15, 16, 17, 18, 19]))
     equal(load(daemon, text_of(lines))[0], {"stored": 4, "duplicates": 8})
@@ -125,8 +160,14 @@ def test_the_import_position_passes_no_bad_line(daemon):
 
 def test_times_of_neighbours(daemon):
     client, channel = Client(daemon), (2, "neighbours")
-    times = [{}, {"timestamp": OLD + 5}, {"timestamp": None}, {"timestamp": OLD, "version": 2, "edited_at": OLD + 1},
-             {"timestamp": OLD + 5}, {"timestamp": OLD + 9, "ttl": "4000000000s"}]
+    times = [
+        {},
+        {"timestamp": OLD + 5},
+        {"timestamp": None},
+        {"timestamp": OLD, "version": 2, "edited_at": OLD + 1},
+        {"timestamp": OLD + 5},
+        {"timestamp": OLD + 9, "ttl": "4000000000s"},
+    ]
     lines = [line_of("neighbours", str(at), **time) for at, time in enumerate(times)]
     equal(load(daemon, text_of(lines[:5]))[0], {"stored": 5, "other_time": 3})
     now = client.send(channel)["timestamp"]
@@ -141,11 +182,23 @@ def test_dry_run_and_blocked_users(_daemon):
     with Daemon("--cluster-slot-count", "2") as daemon:
         client = Client(daemon)
         ctl(daemon, "messages", "delete", "--from-uid", "ann", "--block", "--yes")
-        good = [line_of(name, "x", from_uid=user, timestamp=OLD, **({"message_seq": at} if name == "seqs" else {}))
-                for name in ("marks", "seqs") for at, user in enumerate(["ann", "bob", "ann", "ann", "bob"], 1)]
-        good += [{"channel_type": 2, "channel_id": "marks", "retention": {"max_messages": 9}}, {"block": {"from_uid": "eve"}}]
-        bad = ["{", line_of("marks", 7), line_of("marks", "x", timestamp=OLD * 9), line_of("marks", "x", timestamp=1),
-               line_of("seqs", "x", message_seq=9), {"rule": {"name": "r", "all": True, "max_age": "soon"}}]
+        good = [
+            line_of(name, "x", from_uid=user, timestamp=OLD, **({"message_seq": at} if name == "seqs" else {}))
+            for name in ("marks", "seqs")
+            for at, user in enumerate(["ann", "bob", "ann", "ann", "bob"], 1)
+        ]
+        good += [
+            {"channel_type": 2, "channel_id": "marks", "retention": {"max_messages": 9}},
+            {"block": {"from_uid": "eve"}},
+        ]
+        bad = [
+            "{",
+            line_of("marks", 7),
+            line_of("marks", "x", timestamp=OLD * 9),
+            line_of("marks", "x", timestamp=1),
+            line_of("seqs", "x", message_seq=9),
+            {"rule": {"name": "r", "all": True, "max_age": "soon"}},
+        ]
         counts, failed, errors = load(daemon, text_of(good + bad), "--dry-run", expect=5)
         wanted = {"stored": 4, "blocked": 6, "holes_and_settings": 2}
         equal((counts, failed), (wanted | {"failed": 6}, list(range(13, 19))))
@@ -180,8 +233,10 @@ def test_other_messages_are_not_known(daemon):
 def test_repeated_import_revives_nothing(daemon):
     """The lines have equal times, and neither seqs nor a client_msg_no."""
     client, channel = Client(daemon), (2, "again")
-    lines = text_of([line_of("again", "same", timestamp=OLD)] * 4 +
-                    [{"channel_type": 2, "channel_id": "again", "retention": {"max_messages": 50}}])
+    lines = text_of(
+        [line_of("again", "same", timestamp=OLD)] * 4
+        + [{"channel_type": 2, "channel_id": "again", "retention": {"max_messages": 50}}]
+    )
     equal(load(daemon, lines)[0], {"stored": 4, "holes_and_settings": 1})
     client.ask("PUT", f"{path_of(channel)}/messages/1", {"payload": "new", "expected_version": 1}, expect=200)
     client.delete(f"{path_of(channel)}/messages?start_seq=3&end_seq=4", expect=200)
@@ -200,17 +255,26 @@ def test_repeated_import_revives_nothing(daemon):
 
 def test_settings_and_ages(_daemon):
     """Ages count from the original time. A setting that could delete other messages needs --yes."""
+
     def payloads(name):
         return [one["payload"] for one in client.page((2, name))["messages"]]
+
     with Daemon("--cluster-slot-count", "2") as daemon:
         client = Client(daemon)
         client.ask("PUT", "/v1/retention/idle", {"channel_prefix": "idle", "max_idle": "30d"}, expect=200)
         client.fill((2, "busy"), 2)
         now = client.page((2, "busy"))["messages"][0]["timestamp"]
         rule = {"name": "year", "channel_prefix": "aged", "max_age": "8760h"}
-        lines = text_of([{"rule": rule}, line_of("aged", "old", timestamp=OLD), line_of("aged", "new", timestamp=now),
-                         line_of("ttl", "old", timestamp=OLD, ttl="24h"), line_of("ttl", "new", timestamp=now, ttl="24h"),
-                         line_of("idle", "old", timestamp=OLD)])
+        lines = text_of(
+            [
+                {"rule": rule},
+                line_of("aged", "old", timestamp=OLD),
+                line_of("aged", "new", timestamp=now),
+                line_of("ttl", "old", timestamp=OLD, ttl="24h"),
+                line_of("ttl", "new", timestamp=now, ttl="24h"),
+                line_of("idle", "old", timestamp=OLD),
+            ]
+        )
         counts, failed, errors = load(daemon, lines, expect=1)
         check(failed == [1] and "would delete 1 message now" in errors, counts, errors)
         limits = {"channel_type": 2, "channel_id": "busy", "retention": {"max_messages": 1}}
@@ -220,7 +284,11 @@ def test_settings_and_ages(_daemon):
         other = [{"rule": rule | {"max_age": "1d"}}, limits | {"retention": {"max_messages": 2}}]
         equal(load(daemon, text_of(other), "--yes", expect=1)[1], [1, 2])
         wait_until(lambda: payloads("aged") == payloads("ttl") == ["new"], PATIENCE, "the old ones expire")
-        dry_run = {"channel_prefix": "idle", "max_idle": "30d", "dry_run": True}  # the rule spares the channel for a day
+        dry_run = {
+            "channel_prefix": "idle",
+            "max_idle": "30d",
+            "dry_run": True,
+        }  # the rule spares the channel for a day
         equal(client.ask("PUT", "/v1/retention/idle", dry_run, expect=200).json["messages"], 1)
 
 
@@ -247,6 +315,7 @@ def test_resume(daemon):
 
         def log_message(self, *_):
             pass
+
     lines = text_of(line_of(f"resumed-{n % 3}", str(n), timestamp=OLD) for n in range(100))
     with http.server.HTTPServer(("127.0.0.1", 0), Proxy) as proxy:
         proxy.address = f"127.0.0.1:{proxy.server_port}"
@@ -264,9 +333,11 @@ def store_of(daemon):
     for info in client.get("/v1/channels", expect=200).json["channels"]:
         channel = info["channel_type"], info["channel_id"]
         lines = client.get(f"{path_of(channel)}/messages:export", expect=200).lines
-        channels[channel] = ({name: info[name] for name in info if name not in ("slot", "leader", "delete_version")},
-                             [line | {"message_id": None} for line in lines],
-                             client.get(f"{path_of(channel)}/retention", expect=200).json)
+        channels[channel] = (
+            {name: info[name] for name in info if name not in ("slot", "leader", "delete_version")},
+            [line | {"message_id": None} for line in lines],
+            client.get(f"{path_of(channel)}/retention", expect=200).json,
+        )
     return channels, client.get("/v1/blocks", expect=200).json, client.get("/v1/retention", expect=200).json
 
 
@@ -276,6 +347,7 @@ def fill_store(client):
 
     def run_job(**selector):
         wait_job(client, "/v1/jobs/" + client.post("/v1/messages:delete", selector, expect=202).json["id"])
+
     for name, count in {"holes": 2500, "emptied": 5, "reborn": 7}.items():
         client.fill((2, name), count)
     delete("holes", seqs=[1, 2, *range(5, 1800, 2), 2499, 2500])
@@ -285,14 +357,21 @@ def fill_store(client):
     client.send((7, "a/b ü"), {"n": [1]}, timestamp=OLD, from_uid="ann", client_msg_no="1")
     client.send((7, "a/b ü"), "AP8=", payload_encoding="base64", timestamp=OLD + 9, from_uid="ann")
     for version in (1, 2):
-        client.ask("PUT", "/v1/channels/2/holes/messages/4", {"payload": "x" * version, "expected_version": version}, expect=200)
+        client.ask(
+            "PUT",
+            "/v1/channels/2/holes/messages/4",
+            {"payload": "x" * version, "expected_version": version},
+            expect=200,
+        )
     run_job(from_uid="ann", before=OLD + 1, block=True)
     run_job(from_uid="bob", block=True)
     for name, limits in {"holes": {"max_age": "3650d", "max_bytes": 10**6}, "unused": {"max_messages": 5}}.items():
         client.ask("PUT", f"{path_of((2, name))}/retention", limits, expect=200)
     client.send((2, "reborn"), "for a day", ttl="24h")
-    for name, rule in {"idle": {"channel_type": 2, "channel_prefix": "e", "max_idle": "90d"},
-                       "size": {"all": True, "max_messages": 10**6}}.items():
+    for name, rule in {
+        "idle": {"channel_type": 2, "channel_prefix": "e", "max_idle": "90d"},
+        "size": {"all": True, "max_messages": 10**6},
+    }.items():
         client.ask("PUT", f"/v1/retention/{name}", rule, expect=200)
 
 
@@ -325,8 +404,9 @@ def write_files(daemon, name, files):
 
 
 def convert(*words, expect=0):
-    done = subprocess.run([os.path.join(ROOT, "scripts", "convert-export"), *words], capture_output=True,
-                          encoding="utf-8", check=False)
+    done = subprocess.run(
+        [os.path.join(ROOT, "scripts", "convert-export"), *words], capture_output=True, encoding="utf-8", check=False
+    )
     check(done.returncode == expect and "Traceback" not in done.stderr and (expect == 0 or not done.stdout), done)
     return done
 
@@ -337,45 +417,102 @@ def check_conversion(daemon, done, wanted, lost, other_time=0):
     equal(load(daemon, done.stdout)[0], {"stored": count} | ({"other_time": other_time} if other_time else {}))
     equal(load(daemon, done.stdout)[0], {"duplicates": count})
     for channel, messages in wanted.items():
-        equal([(one["from_uid"], one["timestamp"], one["client_msg_no"], one.get("version", 1), one["payload"])
-               for one in Client(daemon).page(channel)["messages"]], messages, channel)
+        equal(
+            [
+                (one["from_uid"], one["timestamp"], one["client_msg_no"], one.get("version", 1), one["payload"])
+                for one in Client(daemon).page(channel)["messages"]
+            ],
+            messages,
+            channel,
+        )
     for text, number in lost.items():
         check(re.search(f" {number} .*{text}", done.stderr), text, done.stderr)
 
 
 def test_slack(daemon):
-    first = {"type": "message", "user": "U1", "ts": "1460000000.999900", "text": "cut \ud83d", "thread_ts": "1460000000.999900",
-             "reactions": [{"name": "tada", "users": ["U2"], "count": 1}]}
-    files = {"channels.json": [{"id": "C1", "name": "küche"}], "dms.json": [{"id": "D1", "members": ["U1", "U2"]}],
-             "users.json": [{"id": "U1"}, {"id": "U2"}],
-             "küche/2016-04-08.json": [
-                 {"user": "U2", "ts": "1460090001.000000", "text": "reply", "thread_ts": first["ts"],
-                  "edited": {"user": "U2", "ts": "1460090005.000000"}, "files": [{"name": "a.png"}]},
-                 {"subtype": "bot_message", "bot_id": "B1", "ts": "1460090000.000000", "text": "old"},
-                 {"subtype": "message_changed", "ts": "1460090002.000000", "original_ts": "1460090000.000000",
-                  "text": "new", "previous": {"text": "old"}},
-                 {"subtype": "message_deleted", "ts": "1460090003.000000", "original_ts": "1460000001.000000"},
-                 {"subtype": "tombstone", "ts": "1460090004.000000"}, 7, first,
-                 {"text": "no time", "attachments": [{"title": "card"}], "blocks": [{"type": "rich_text"}]}],
-             "küche/2016-04-07.json": [first, {"user": "U1", "ts": "1460000001.000000", "text": "deleted"}],
-             "D1/2016-04-07.json": [
-                 {"subtype": "file_comment", "comment": {"user": "U2"}, "ts": "1460000002.000000", "text": "direct"},
-                 {"user": "U1", "ts": "1460000003.000000", "text": "deleted"},
-                 {"subtype": "message_deleted", "ts": "1460000004.000000", "original": {"ts": "1460000003.000000"}},
-                 {"subtype": "message_changed", "ts": "1460000005.000000", "original_ts": "1.0", "text": "alone"}]}
+    first = {
+        "type": "message",
+        "user": "U1",
+        "ts": "1460000000.999900",
+        "text": "cut \ud83d",
+        "thread_ts": "1460000000.999900",
+        "reactions": [{"name": "tada", "users": ["U2"], "count": 1}],
+    }
+    files = {
+        "channels.json": [{"id": "C1", "name": "küche"}],
+        "dms.json": [{"id": "D1", "members": ["U1", "U2"]}],
+        "users.json": [{"id": "U1"}, {"id": "U2"}],
+        "küche/2016-04-08.json": [
+            {
+                "user": "U2",
+                "ts": "1460090001.000000",
+                "text": "reply",
+                "thread_ts": first["ts"],
+                "edited": {"user": "U2", "ts": "1460090005.000000"},
+                "files": [{"name": "a.png"}],
+            },
+            {"subtype": "bot_message", "bot_id": "B1", "ts": "1460090000.000000", "text": "old"},
+            {
+                "subtype": "message_changed",
+                "ts": "1460090002.000000",
+                "original_ts": "1460090000.000000",
+                "text": "new",
+                "previous": {"text": "old"},
+            },
+            {"subtype": "message_deleted", "ts": "1460090003.000000", "original_ts": "1460000001.000000"},
+            {"subtype": "tombstone", "ts": "1460090004.000000"},
+            7,
+            first,
+            {"text": "no time", "attachments": [{"title": "card"}], "blocks": [{"type": "rich_text"}]},
+        ],
+        "küche/2016-04-07.json": [first, {"user": "U1", "ts": "1460000001.000000", "text": "deleted"}],
+        "D1/2016-04-07.json": [
+            {"subtype": "file_comment", "comment": {"user": "U2"}, "ts": "1460000002.000000", "text": "direct"},
+            {"user": "U1", "ts": "1460000003.000000", "text": "deleted"},
+            {"subtype": "message_deleted", "ts": "1460000004.000000", "original": {"ts": "1460000003.000000"}},
+            {"subtype": "message_changed", "ts": "1460000005.000000", "original_ts": "1.0", "text": "alone"},
+        ],
+    }
     folder, archive = write_files(daemon, "slack", files)
     done = convert("slack", archive, "--prefix", "s-")
     equal(convert("slack", folder, "--prefix", "s-").stdout, done.stdout)
-    check_conversion(daemon, done, {
-        (2, "s-C1"): [("U1", OLD + 999, first["ts"], 1, {"text": "cut \ufffd"}),
-                      ("", OLD + 999, "", 1, {"text": "no time", "extra": {"attachments": [{"title": "card"}]}}),
-                      ("B1", OLD + 90000000, "1460090000.000000", 2, {"text": "new", "kind": "bot_message"}),
-                      ("U2", OLD + 90001000, "1460090001.000000", 2,
-                       {"text": "reply", "reply_to": first["ts"], "files": ["a.png"]})],
-        (1, "s-D1"): [("U2", OLD + 2000, "1460000002.000000", 1, {"text": "direct", "kind": "file_comment",
-                                                                    "extra": {"comment": {"user": "U2"}}})]},
-        {"reactions": 2, "profiles": 2, "repetitions": 1, "not objects": 1, "contents of files": 1, "deletes": 2,
-         "export lacks": 1}, other_time=1)
+    check_conversion(
+        daemon,
+        done,
+        {
+            (2, "s-C1"): [
+                ("U1", OLD + 999, first["ts"], 1, {"text": "cut \ufffd"}),
+                ("", OLD + 999, "", 1, {"text": "no time", "extra": {"attachments": [{"title": "card"}]}}),
+                ("B1", OLD + 90000000, "1460090000.000000", 2, {"text": "new", "kind": "bot_message"}),
+                (
+                    "U2",
+                    OLD + 90001000,
+                    "1460090001.000000",
+                    2,
+                    {"text": "reply", "reply_to": first["ts"], "files": ["a.png"]},
+                ),
+            ],
+            (1, "s-D1"): [
+                (
+                    "U2",
+                    OLD + 2000,
+                    "1460000002.000000",
+                    1,
+                    {"text": "direct", "kind": "file_comment", "extra": {"comment": {"user": "U2"}}},
+                )
+            ],
+        },
+        {
+            "reactions": 2,
+            "profiles": 2,
+            "repetitions": 1,
+            "not objects": 1,
+            "contents of files": 1,
+            "deletes": 2,
+            "export lacks": 1,
+        },
+        other_time=1,
+    )
     empty = write_files(daemon, "empty", {"channels.json": files["channels.json"], "küche/day.json": [first]})[1]
     done = convert("slack", empty)
     check(not done.stdout and "converted 0 messages" in done.stderr and "1 other files" in done.stderr, done)
@@ -384,82 +521,225 @@ def test_slack(daemon):
 
 
 def test_telegram(daemon):
-    group = {"id": 77, "type": "private_group", "name": "Choir", "messages": [
-        {"id": 3, "type": "service", "date": "-", "date_unixtime": "1460000000", "actor_id": "user1", "action": "create_group",
-         "text": ""},
-        {"id": 9, "type": "message", "date_unixtime": "1460000000", "edited_unixtime": "1460000009", "from_id": "user2",
-         "text": ["see ", {"type": "text_link", "text": "this", "href": "https://example.org/"}],
-         "reply_to_message_id": 3, "photo": "photos/a.jpg", "poll": {"question": "?"}},
-        {"id": 10, "date_unixtime": "1459999999", "edited_unixtime": "1460000009", "from_id": "user2", "text": "back",
-         "reactions": [{"emoji": "+"}]}]}
-    local = {"id": 2**32 + 5, "type": "personal_chat", "messages": [  # the clocks went back at 03:00
-        {"id": number, "date": f"2016-10-30T{time_of_day}:00", "edited": "1970-01-01T01:00:00", "from_id": 1 + number // 2 * 2**32,
-         "text": "a"}
-        for number, time_of_day in enumerate(["02:50", "02:10"], 1)]}
-    folder, _ = write_files(daemon, "telegram", {
-        "result.json": {"contacts": {}, "chats": {"list": [group]}, "left_chats": {"list": [local]}}, "chat.json": group})
+    group = {
+        "id": 77,
+        "type": "private_group",
+        "name": "Choir",
+        "messages": [
+            {
+                "id": 3,
+                "type": "service",
+                "date": "-",
+                "date_unixtime": "1460000000",
+                "actor_id": "user1",
+                "action": "create_group",
+                "text": "",
+            },
+            {
+                "id": 9,
+                "type": "message",
+                "date_unixtime": "1460000000",
+                "edited_unixtime": "1460000009",
+                "from_id": "user2",
+                "text": ["see ", {"type": "text_link", "text": "this", "href": "https://example.org/"}],
+                "reply_to_message_id": 3,
+                "photo": "photos/a.jpg",
+                "poll": {"question": "?"},
+            },
+            {
+                "id": 10,
+                "date_unixtime": "1459999999",
+                "edited_unixtime": "1460000009",
+                "from_id": "user2",
+                "text": "back",
+                "reactions": [{"emoji": "+"}],
+            },
+        ],
+    }
+    local = {
+        "id": 2**32 + 5,
+        "type": "personal_chat",
+        "messages": [  # the clocks went back at 03:00
+            {
+                "id": number,
+                "date": f"2016-10-30T{time_of_day}:00",
+                "edited": "1970-01-01T01:00:00",
+                "from_id": 1 + number // 2 * 2**32,
+                "text": "a",
+            }
+            for number, time_of_day in enumerate(["02:50", "02:10"], 1)
+        ],
+    }
+    folder, _ = write_files(
+        daemon,
+        "telegram",
+        {
+            "result.json": {"contacts": {}, "chats": {"list": [group]}, "left_chats": {"list": [local]}},
+            "chat.json": group,
+        },
+    )
     check("--timezone" in convert("telegram", f"{folder}/result.json", expect=1).stderr, "local times")
     has_zone = "Europe/Berlin" in zoneinfo.available_timezones()
-    done = convert("telegram", *([f"{folder}/result.json", "--timezone", "Europe/Berlin"] if has_zone else [f"{folder}/chat.json"]))
+    done = convert(
+        "telegram", *([f"{folder}/result.json", "--timezone", "Europe/Berlin"] if has_zone else [f"{folder}/chat.json"])
+    )
     check(done.stdout.endswith(convert("telegram", f"{folder}/chat.json").stdout), "one chat")
-    check_conversion(daemon, done, {
-        (2, "77"): [("user1", OLD, "3", 1, {"text": "", "kind": "create_group"}),
-                    ("user2", OLD, "9", 2, {"text": "see this", "reply_to": "3", "files": ["photos/a.jpg"],
-                                            "links": ["https://example.org/"], "extra": {"poll": {"question": "?"}}}),
-                    ("user2", OLD, "10", 1, {"text": "back"})],
-        (1, "5"): [("user1", 1477788600000, "1", 1, {"text": "a"}), ("user1", 1477789800000, "2", 1, {"text": "a"})] * has_zone},
-        {"marks of edits": 1, "formats": 1}, other_time=1)
-    folder, _ = write_files(daemon, "escapes", {"result.json": r"""{"id": 78, "messages": [{"id": 1, "date_unixtime": "1460000000",
-        "text": "\x1B \\x41 \\\x00", "photo": "(File not included. Change data exporting settings to download.)"}]}"""})
-    check_conversion(daemon, convert("telegram", f"{folder}/result.json"),
-                     {(2, "78"): [("", OLD, "1", 1, {"text": "\x1b \\x41 \\\x00", "files": ["photo"]})]}, {"contents of files": 1})
+    check_conversion(
+        daemon,
+        done,
+        {
+            (2, "77"): [
+                ("user1", OLD, "3", 1, {"text": "", "kind": "create_group"}),
+                (
+                    "user2",
+                    OLD,
+                    "9",
+                    2,
+                    {
+                        "text": "see this",
+                        "reply_to": "3",
+                        "files": ["photos/a.jpg"],
+                        "links": ["https://example.org/"],
+                        "extra": {"poll": {"question": "?"}},
+                    },
+                ),
+                ("user2", OLD, "10", 1, {"text": "back"}),
+            ],
+            (1, "5"): [("user1", 1477788600000, "1", 1, {"text": "a"}), ("user1", 1477789800000, "2", 1, {"text": "a"})]
+            * has_zone,
+        },
+        {"marks of edits": 1, "formats": 1},
+        other_time=1,
+    )
+    folder, _ = write_files(
+        daemon,
+        "escapes",
+        {
+            "result.json": r"""{"id": 78, "messages": [{"id": 1, "date_unixtime": "1460000000",
+        "text": "\x1B \\x41 \\\x00", "photo": "(File not included. Change data exporting settings to download.)"}]}"""
+        },
+    )
+    check_conversion(
+        daemon,
+        convert("telegram", f"{folder}/result.json"),
+        {(2, "78"): [("", OLD, "1", 1, {"text": "\x1b \\x41 \\\x00", "files": ["photo"]})]},
+        {"contents of files": 1},
+    )
 
 
 def test_mattermost(daemon):
     def post(user, after, text, **more):
         return {"user": user, "create_at": OLD + after, "message": text, "edit_at": 0, **more}
+
     town = {"team": "acme", "channel": "town"}
-    lines = [{"type": "version", "version": 1}, {"type": "user", "user": {"username": "ann"}},
-             {"type": "post", "post": post("bob", 5, "later", **town, reactions=[{"emoji_name": "+1"}])},
-             {"type": "post", "post": post("ann", 0, "root", **town, replies=[
-                 post("eve", 9, "last", edit_at=OLD + 20), post("eve", 5, "same time", attachments=[{"path": "x/a.txt"}])])},
-             {"type": "direct_post", "direct_post": post("bob", 1, "hi", channel_members=["bob", "ann"])}]
-    folder, archive = write_files(daemon, "mattermost", {"import.jsonl": text_of(lines), "data/other": text_of(lines[1:])})
+    lines = [
+        {"type": "version", "version": 1},
+        {"type": "user", "user": {"username": "ann"}},
+        {"type": "post", "post": post("bob", 5, "later", **town, reactions=[{"emoji_name": "+1"}])},
+        {
+            "type": "post",
+            "post": post(
+                "ann",
+                0,
+                "root",
+                **town,
+                replies=[
+                    post("eve", 9, "last", edit_at=OLD + 20),
+                    post("eve", 5, "same time", attachments=[{"path": "x/a.txt"}]),
+                ],
+            ),
+        },
+        {"type": "direct_post", "direct_post": post("bob", 1, "hi", channel_members=["bob", "ann"])},
+    ]
+    folder, archive = write_files(
+        daemon, "mattermost", {"import.jsonl": text_of(lines), "data/other": text_of(lines[1:])}
+    )
     done = convert("mattermost", archive)
     equal(convert("mattermost", f"{folder}/import.jsonl").stdout, done.stdout)
-    check_conversion(daemon, done, {
-        (2, "acme/town"): [("ann", OLD, f"{OLD}", 1, {"text": "root"}), ("bob", OLD + 5, f"{OLD + 5}", 1, {"text": "later"}),
-                           ("eve", OLD + 5, f"{OLD + 5}-2", 1, {"text": "same time", "reply_to": f"{OLD}", "files": ["a.txt"]}),
-                           ("eve", OLD + 9, f"{OLD + 9}", 2, {"text": "last", "reply_to": f"{OLD}"})],
-        (1, "ann,bob"): [("bob", OLD + 1, f"{OLD + 1}", 1, {"text": "hi"})]}, {"reactions": 1, "type 'user'": 1})
+    check_conversion(
+        daemon,
+        done,
+        {
+            (2, "acme/town"): [
+                ("ann", OLD, f"{OLD}", 1, {"text": "root"}),
+                ("bob", OLD + 5, f"{OLD + 5}", 1, {"text": "later"}),
+                ("eve", OLD + 5, f"{OLD + 5}-2", 1, {"text": "same time", "reply_to": f"{OLD}", "files": ["a.txt"]}),
+                ("eve", OLD + 9, f"{OLD + 9}", 2, {"text": "last", "reply_to": f"{OLD}"}),
+            ],
+            (1, "ann,bob"): [("bob", OLD + 1, f"{OLD + 1}", 1, {"text": "hi"})],
+        },
+        {"reactions": 1, "type 'user'": 1},
+    )
     check("version 1" in convert("mattermost", f"{folder}/data/other", expect=1).stderr, "another file")
 
 
 def test_chatgpt(daemon):
     def node(parent, role, after, *parts, **content):
-        return {"parent": parent, "message": {"author": {"role": role}, "create_time": after and OLD / 1000 + after,
-                                              "content": content or {"content_type": "text", "parts": parts}}}
+        return {
+            "parent": parent,
+            "message": {
+                "author": {"role": role},
+                "create_time": after and OLD / 1000 + after,
+                "content": content or {"content_type": "text", "parts": parts},
+            },
+        }
 
     def export(name, mapping, **more):
-        talk = {"id": "talk", "title": "Soup", "create_time": OLD / 1000, "mapping": mapping, "is_starred": True, **more}
-        return write_files(daemon, name, {"user.json": {"id": "user-A"}, "conversations-000.json": [talk], "one.json": talk})
+        talk = {
+            "id": "talk",
+            "title": "Soup",
+            "create_time": OLD / 1000,
+            "mapping": mapping,
+            "is_starred": True,
+            **more,
+        }
+        return write_files(
+            daemon, name, {"user.json": {"id": "user-A"}, "conversations-000.json": [talk], "one.json": talk}
+        )
 
     def parents():
-        return [(one["payload"]["role"], one["payload"].get("parent")) for one in Client(daemon).page(channel)["messages"]]
+        return [
+            (one["payload"]["role"], one["payload"].get("parent")) for one in Client(daemon).page(channel)["messages"]
+        ]
+
     image, channel = {"asset_pointer": "file-1"}, (2, "user-A/talk")
-    first = {"a": node("q", "assistant", 2.5, "yes"), "root": {"message": None}, "hidden": node("root", "system", None, ""),
-             "rules": node("hidden", "system", None, "be brief"), "q": node("rules", "user", 1, image, "soup?"),
-             "code": node("a", "tool", 2, content_type="code", text="1+1", language="python"),
-             "loop": node("loop", "user", 1, "x")}
+    first = {
+        "a": node("q", "assistant", 2.5, "yes"),
+        "root": {"message": None},
+        "hidden": node("root", "system", None, ""),
+        "rules": node("hidden", "system", None, "be brief"),
+        "q": node("rules", "user", 1, image, "soup?"),
+        "code": node("a", "tool", 2, content_type="code", text="1+1", language="python"),
+        "loop": node("loop", "user", 1, "x"),
+    }
     first["a"]["message"]["status"] = "in_progress"
-    check_conversion(daemon, convert("chatgpt", export("chatgpt", first)[1]), {
-        channel: [("user-A", OLD, "title", 1, {"text": "Soup", "role": "title"}),
-                  ("user-A", OLD, "rules", 1, {"text": "be brief", "role": "system", "parent": "title"}),
-                  ("user-A", OLD + 1000, "q", 1, {"text": "soup?", "role": "user", "parent": "rules", "extra": {"parts": [image]}}),
-                  ("user-A", OLD + 2500, "a", 1, {"text": "yes", "role": "assistant", "parent": "q"}),
-                  ("user-A", OLD + 2500, "code", 1, {"text": "1+1", "role": "tool", "parent": "a", "kind": "code",
-                                                     "extra": {"language": "python"}})]},
-        {"empty messages": 1, "ancestors": 1, "conversations with 'is_starred'": 1, "messages with 'status'": 1}, other_time=2)
+    check_conversion(
+        daemon,
+        convert("chatgpt", export("chatgpt", first)[1]),
+        {
+            channel: [
+                ("user-A", OLD, "title", 1, {"text": "Soup", "role": "title"}),
+                ("user-A", OLD, "rules", 1, {"text": "be brief", "role": "system", "parent": "title"}),
+                (
+                    "user-A",
+                    OLD + 1000,
+                    "q",
+                    1,
+                    {"text": "soup?", "role": "user", "parent": "rules", "extra": {"parts": [image]}},
+                ),
+                ("user-A", OLD + 2500, "a", 1, {"text": "yes", "role": "assistant", "parent": "q"}),
+                (
+                    "user-A",
+                    OLD + 2500,
+                    "code",
+                    1,
+                    {"text": "1+1", "role": "tool", "parent": "a", "kind": "code", "extra": {"language": "python"}},
+                ),
+            ]
+        },
+        {"empty messages": 1, "ancestors": 1, "conversations with 'is_starred'": 1, "messages with 'status'": 1},
+        other_time=2,
+    )
     Client(daemon).delete(f"{path_of(channel)}/messages/5", expect=200)
     later = {"again": node("q", "assistant", 9, "no"), "thanks": node("again", "user", None, "ok")} | first
     folder, _ = export("later", later, current_node="a")

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Operations on nodes, as far as a single node can test them. tests/cluster has the rest."""
 from tests.lib import STEADY, Daemon, TemporaryCluster, check, equal, wait_until
+
 from .lib import Client
 
 
@@ -23,13 +24,22 @@ def test_only_a_request_changes_the_number_of_replicas(_daemon):
         Client(daemon).post("/v1/admin/placement", {"replica_count": 8}, expect=400)
         equal(Client(daemon).post("/v1/admin/placement", {"replica_count": 2}, expect=202).json["replica_count"], 2)
         daemon.restart()
-        wait_until(lambda: Client(daemon).get("/v1/cluster", expect=200).json["replica_count"] == 2, 30, "the number stays")
+        wait_until(
+            lambda: Client(daemon).get("/v1/cluster", expect=200).json["replica_count"] == 2, 30, "the number stays"
+        )
 
 
 def test_changes_are_refused(daemon):
     client = Client(daemon)
-    for body in ({}, {"name": "4"}, {"name": "a.b", "address": "h:1"}, {"name": "4", "address": 1}, {"name": 4, "address": "h:1"},
-                 {"name": "4", "address": "h:1", "zone": 3}, {"name": "4", "address": "h:1", "replaces": 0}):
+    for body in (
+        {},
+        {"name": "4"},
+        {"name": "a.b", "address": "h:1"},
+        {"name": "4", "address": 1},
+        {"name": 4, "address": "h:1"},
+        {"name": "4", "address": "h:1", "zone": 3},
+        {"name": "4", "address": "h:1", "replaces": 0},
+    ):
         equal(client.post("/v1/admin/nodes", body, expect=400).json["code"], "bad_parameter", f"{body}")
     problem = client.post("/v1/admin/nodes", {"name": "4", "address": "h:1"}, expect=409).json
     check("cluster.members" in problem["detail"], problem)
@@ -74,8 +84,9 @@ def test_jobs_of_the_cluster(_daemon):
     """Operations on nodes are listed with the jobs."""
     with Daemon() as daemon:
         client = Client(daemon)
-        reply = wait_until(lambda: (got := client.post("/v1/admin/placement", {})).status != 503 and got, 60,
-                           "slot 0 accepts changes")
+        reply = wait_until(
+            lambda: (got := client.post("/v1/admin/placement", {})).status != 503 and got, 60, "slot 0 accepts changes"
+        )
         equal((reply.status, reply.headers["location"]), (202, "/v1/jobs/members-1"))
         equal([job["kind"] for job in client.get("/v1/jobs", expect=200).json["jobs"]], ["place_slots"])
         equal(client.get("/v1/jobs/members-1", expect=200).json["items"], [])
@@ -92,7 +103,9 @@ def test_a_client_reports_its_backup(daemon):
 
 def test_snapshot(daemon):
     client = Client(daemon)
-    full, differential = (client.get(f"/v1/admin/snapshot?slot=0{since}", expect=200).body for since in ("", "&since=1"))
+    full, differential = (
+        client.get(f"/v1/admin/snapshot?slot=0{since}", expect=200).body for since in ("", "&since=1")
+    )
     check(full and differential and full != differential)
     client.get("/v1/admin/snapshot?since=1", expect=400)
     client.get("/v1/admin/snapshot?slot=0&since=1000000000000", expect=409)
@@ -109,7 +122,12 @@ def test_failures_inside_replies():
             node.pause()
         moves = client.post("/v1/admin/leaders:balance", {}, expect=200).json["moves"]
         check(all("code" in move for move in moves), moves)
-        wait_until(lambda: client.post("/v1/admin/delete-log:collect", {}, expect=200).json["failed"], 60, "a slot fails")
-        stale = client.get("/v1/channels/2/a/messages:tail?consistency=local&max_staleness=1ms",
-                           {"Accept": "text/event-stream"}, expect=200)
+        wait_until(
+            lambda: client.post("/v1/admin/delete-log:collect", {}, expect=200).json["failed"], 60, "a slot fails"
+        )
+        stale = client.get(
+            "/v1/channels/2/a/messages:tail?consistency=local&max_staleness=1ms",
+            {"Accept": "text/event-stream"},
+            expect=200,
+        )
         check(b"retry:" in stale.body and "retry-after" not in stale.headers, stale, stale.headers)

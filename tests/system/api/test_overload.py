@@ -9,6 +9,7 @@ import tempfile
 import threading
 
 from tests.lib import LETHED, PATIENCE, Daemon, check, equal, run, wait_until
+
 from .lib import MAKE_CERTS
 
 LIMIT = 40
@@ -25,14 +26,20 @@ def node_with(*flags, has_tokens=True, has_tls=False):
         tokens, authority = dict.fromkeys(ROLES), None
         if has_tokens:
             file = os.path.join(folder, "tokens")
-            tokens = {name: run([LETHED, "token", "--name", name, "--roles", roles, "--file", file])[1].strip()
-                      for name, roles in ROLES.items()}
+            tokens = {
+                name: run([LETHED, "token", "--name", name, "--roles", roles, "--file", file])[1].strip()
+                for name, roles in ROLES.items()
+            }
             flags += ("--auth-tokens-file", file)
         if has_tls:
             run([MAKE_CERTS, folder, "lethe", "1=127.0.0.1"])
             authority = os.path.join(folder, "ca.crt")
-            flags += ("--http-tls-certificate", os.path.join(folder, "node-1.crt"),
-                      "--http-tls-key", os.path.join(folder, "node-1.key"))
+            flags += (
+                "--http-tls-certificate",
+                os.path.join(folder, "node-1.crt"),
+                "--http-tls-key",
+                os.path.join(folder, "node-1.key"),
+            )
         with Daemon("--cluster-slot-count", "4", *flags, authority=authority) as node:
             yield node, tokens
 
@@ -64,13 +71,22 @@ def connect(node, source, data):
 def held(node, data, count=HELD):
     """One of the two addresses is also that of the operators."""
     with contextlib.ExitStack() as stack:
-        yield [stack.enter_context(connect(node, source, data))
-               for source in ("127.0.0.2", "127.0.0.1") for _ in range(count)]
+        yield [
+            stack.enter_context(connect(node, source, data))
+            for source in ("127.0.0.2", "127.0.0.1")
+            for _ in range(count)
+        ]
 
 
 def check_operators(node, tokens, what):
-    for path, token in (("/livez", None), ("/readyz", None), ("/health", None), ("/metrics", tokens["scraper"]),
-                        ("/v1/admin/config", tokens["ops"]), ("/v1/cluster", tokens["ops"])):
+    for path, token in (
+        ("/livez", None),
+        ("/readyz", None),
+        ("/health", None),
+        ("/metrics", tokens["scraper"]),
+        ("/v1/admin/config", tokens["ops"]),
+        ("/v1/cluster", tokens["ops"]),
+    ):
         equal(node.ask("GET", path, headers=bearer(token), timeout=PROBE_TIMEOUT).status, 200, f"{path} beside {what}")
 
 
@@ -85,13 +101,14 @@ def check_all_ways_to_hold(has_tokens):
         node.ask("PUT", "/v1/consumers/index", MINE, bearer(guest), expect=200)
         job = node.ask("POST", "/v1/messages:delete", MINE, bearer(guest), expect=202).json["id"]
         for what, data in {
-                "silence": b"",
-                "half a head": b"GET /livez HTTP/1.1\r\nX: ",
-                "keep-alive": head("/livez"),
-                "pipelined health checks": head("/readyz?verbose") * 300,
-                "unread files": head("/openapi.json") * 20,
-                "missing bodies": head("/livez", more="Content-Length: 9\r\n"),
-                "waits for a job": head(f"/v1/jobs/{job}?wait_for=confirmed&wait=45s", guest)}.items():
+            "silence": b"",
+            "half a head": b"GET /livez HTTP/1.1\r\nX: ",
+            "keep-alive": head("/livez"),
+            "pipelined health checks": head("/readyz?verbose") * 300,
+            "unread files": head("/openapi.json") * 20,
+            "missing bodies": head("/livez", more="Content-Length: 9\r\n"),
+            "waits for a job": head(f"/v1/jobs/{job}?wait_for=confirmed&wait=45s", guest),
+        }.items():
             with held(node, data):
                 check_operators(node, tokens, what)
 
@@ -113,8 +130,12 @@ def test_unfinished_handshakes(_daemon):
 def test_the_token_decides(_daemon):
     """At the same route, an operator is served and a client is not."""
     with node_with("--http-max-connections", str(LIMIT)) as (node, tokens):
-        upload = head("/v1/channels/2/guest-1/messages", tokens["guest"], "POST",
-                      "Content-Type: application/json\r\nContent-Length: 9\r\n")
+        upload = head(
+            "/v1/channels/2/guest-1/messages",
+            tokens["guest"],
+            "POST",
+            "Content-Type: application/json\r\nContent-Length: 9\r\n",
+        )
         with held(node, upload):
             for path in ("/v1/cluster", "/version", "/readyz?maintenance=0"):
                 reply = node.ask("GET", path, headers=bearer(tokens["guest"]), expect=503)
@@ -125,6 +146,7 @@ def test_the_token_decides(_daemon):
 
 def test_a_flood_closes_its_own_connections(_daemon):
     """A client opens a new connection for each one that the node closes. A slow health check outlasts hundreds."""
+
     def flood():
         while not has_ended.is_set():
             for key, _ in selector.select(0.05):
@@ -162,8 +184,13 @@ def test_requests_without_a_token_take_no_memory(_daemon):
                     selector.register(sock, selectors.EVENT_READ)
                 wait_until(lambda s=socks, r=selector: len(r.select(0)) == len(s), PATIENCE, "all replies have begun")
                 equal(gauge(node, tokens, "http_inflight_bytes"), 0, target)
-                node.ask("POST", "/v1/channels/2/guest-1/messages", {"payload": "a" * 900000}, bearer(tokens["guest"]),
-                         expect=201)
+                node.ask(
+                    "POST",
+                    "/v1/channels/2/guest-1/messages",
+                    {"payload": "a" * 900000},
+                    bearer(tokens["guest"]),
+                    expect=201,
+                )
                 node.ask("GET", "/v1/channels/2/guest-1/messages", headers=bearer(tokens["guest"]), expect=200)
                 for path in ("/ui/", "/openapi.json", "/readyz"):
                     node.ask("GET", path, expect=200)

@@ -3,6 +3,7 @@
 import time
 
 from tests.lib import check, equal
+
 from .lib import Client, path_of, seqs
 
 CHANNEL = (2, "read")
@@ -12,20 +13,30 @@ PATH = path_of(CHANNEL) + "/messages"
 def test_windows(daemon):
     client = Client(daemon)
     client.fill(CHANNEL, 120)
-    for query, wanted in [("", range(71, 121)), ("limit=3", [118, 119, 120]),
-                          ("start_seq=5&limit=3", [5, 6, 7]), ("after_seq=5&limit=2", [6, 7]),
-                          ("after_seq=0&limit=2", [1, 2]),
-                          ("start_seq=10&end_seq=12", [10, 11, 12]),
-                          ("after_seq=10&before_seq=13", [11, 12]),
-                          ("after_seq=10&before_seq=11", []), ("before_seq=1", []),
-                          ("end_seq=2", [1, 2]), ("start_seq=119", [119, 120]),
-                          ("start_seq=500", []), ("order=desc&limit=2", [120, 119]),
-                          ("before_seq=81&limit=20", range(61, 81)), ("end_seq=80&limit=2&order=asc", [79, 80]),
-                          ("until=9999-01-01T00:00:00Z&limit=2", [119, 120]), ("order=asc&limit=2", [1, 2]),
-                          ("order=desc&before_seq=10&limit=2", [9, 8]),
-                          ("start_seq=3&end_seq=5&order=desc", [5, 4, 3]),
-                          ("seqs=3,7,9", [3, 7, 9]), ("seqs=3,500", [3]),
-                          ("limit=10000&start_seq=1", range(1, 121))]:
+    for query, wanted in [
+        ("", range(71, 121)),
+        ("limit=3", [118, 119, 120]),
+        ("start_seq=5&limit=3", [5, 6, 7]),
+        ("after_seq=5&limit=2", [6, 7]),
+        ("after_seq=0&limit=2", [1, 2]),
+        ("start_seq=10&end_seq=12", [10, 11, 12]),
+        ("after_seq=10&before_seq=13", [11, 12]),
+        ("after_seq=10&before_seq=11", []),
+        ("before_seq=1", []),
+        ("end_seq=2", [1, 2]),
+        ("start_seq=119", [119, 120]),
+        ("start_seq=500", []),
+        ("order=desc&limit=2", [120, 119]),
+        ("before_seq=81&limit=20", range(61, 81)),
+        ("end_seq=80&limit=2&order=asc", [79, 80]),
+        ("until=9999-01-01T00:00:00Z&limit=2", [119, 120]),
+        ("order=asc&limit=2", [1, 2]),
+        ("order=desc&before_seq=10&limit=2", [9, 8]),
+        ("start_seq=3&end_seq=5&order=desc", [5, 4, 3]),
+        ("seqs=3,7,9", [3, 7, 9]),
+        ("seqs=3,500", [3]),
+        ("limit=10000&start_seq=1", range(1, 121)),
+    ]:
         page = client.page(CHANNEL, query)
         equal(seqs(page), list(wanted), query)
         equal((page["first_seq"], page["last_seq"], page["deleted"]), (1, 120, []), query)
@@ -69,8 +80,7 @@ def test_cursor_from_the_newest(daemon):
             break
         client.send(channel)  # new messages do not move the pages
         page = client.page(channel, f"limit=10&cursor={page['next_cursor']}")
-    equal(got, [list(range(36, 46)), list(range(16, 20)) + list(range(30, 36)),
-                list(range(6, 16)), list(range(1, 6))])
+    equal(got, [list(range(36, 46)), list(range(16, 20)) + list(range(30, 36)), list(range(6, 16)), list(range(1, 6))])
 
 
 def test_deleted_ranges(daemon):
@@ -80,8 +90,10 @@ def test_deleted_ranges(daemon):
         client.delete(f"{path_of(channel)}/messages?start_seq={start}&end_seq={end}", expect=200)
     page = client.page(channel, "start_seq=1")
     equal(seqs(page), [n for n in range(1, 31) if not (n <= 2 or 5 <= n <= 9 or n == 20)])
-    equal(page["deleted"], [{"start_seq": 1, "end_seq": 2}, {"start_seq": 5, "end_seq": 9},
-                            {"start_seq": 20, "end_seq": 20}])
+    equal(
+        page["deleted"],
+        [{"start_seq": 1, "end_seq": 2}, {"start_seq": 5, "end_seq": 9}, {"start_seq": 20, "end_seq": 20}],
+    )
     equal((page["first_seq"], page["last_seq"]), (3, 30))
     # Deleted ranges are limited to the range of the page.
     equal(client.page(channel, "start_seq=7&end_seq=10")["deleted"], [{"start_seq": 7, "end_seq": 9}])
@@ -120,8 +132,14 @@ def test_consistency(daemon):
     page = client.page(CHANNEL, f"min_index={sent['log_index']}&consistency=local&limit=1")
     check(page["read"]["applied_index"] >= sent["log_index"])
     equal(seqs(page), [sent["message_seq"]])
-    for query in ["consistency=leader", "consistency=", "max_staleness=2s",
-                  "consistency=local&max_staleness=x", "min_index=-1", "min_index=x"]:
+    for query in [
+        "consistency=leader",
+        "consistency=",
+        "max_staleness=2s",
+        "consistency=local&max_staleness=x",
+        "min_index=-1",
+        "min_index=x",
+    ]:
         client.get(f"{PATH}?{query}", expect=400)
 
 
@@ -154,8 +172,7 @@ def test_by_client_msg_no(daemon):
 def test_etags(daemon):
     client, channel = Client(daemon), (2, "tags")
     client.fill(channel, 3)
-    for target in [f"{path_of(channel)}/messages", f"{path_of(channel)}/messages/1",
-                   path_of(channel)]:
+    for target in [f"{path_of(channel)}/messages", f"{path_of(channel)}/messages/1", path_of(channel)]:
         tag = client.get(target, expect=200).headers["etag"]
         equal(client.get(target, {"If-None-Match": tag}, expect=304).body, b"")
         client.get(target, {"If-None-Match": '"other"'}, expect=200)
@@ -168,8 +185,13 @@ def test_page_ends_at_its_bytes(daemon):
     """A page of large messages ends early, but has at least one message and `more`."""
     client, channel = Client(daemon), (2, "large")
     for _ in range(10):
-        client.ask("POST", f"{path_of(channel)}/messages", b"x" * (1024 * 1024),
-                   {"Content-Type": "application/octet-stream"}, expect=201)
+        client.ask(
+            "POST",
+            f"{path_of(channel)}/messages",
+            b"x" * (1024 * 1024),
+            {"Content-Type": "application/octet-stream"},
+            expect=201,
+        )
     page = client.page(channel, "start_seq=1")
     check(1 <= len(page["messages"]) < 10 and page["more"], len(page["messages"]))
     got = seqs(page)

@@ -14,6 +14,7 @@ import subprocess
 import time
 
 from tests.lib import LETHED, ROOT, Daemon, Failure, check, equal, free_port, run, wait_until
+
 from .lib import Client
 
 
@@ -64,8 +65,10 @@ def test_reload_of_limits(_daemon):
         it.client.post(path, body, expect=201)
         it.reload("http: {max_connections_per_address: 1}\n")
         with socket.create_connection(("127.0.0.1", it.daemon.port), timeout=5) as first:
-            first.sendall(f"POST {path} HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
-                          "Expect: 100-continue\r\nContent-Length: 9\r\n\r\n".encode())
+            first.sendall(
+                f"POST {path} HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
+                "Expect: 100-continue\r\nContent-Length: 9\r\n\r\n".encode()
+            )
             first.recv(100)  # this connection has the only place now, or the client's has kept it
             reply = it.daemon.ask("GET", "/version")
             equal((reply.status, reply.json["code"]), (503, "busy"))
@@ -87,6 +90,7 @@ def test_reload_of_the_queue(_daemon):
         def wait_for(wanted):
             """The node's loop applies its new options shortly after they are logged."""
             wait_until(lambda: codes() == wanted, 60, f"refused messages have the codes {wanted}", pause=0)
+
         wait_for(set())
         it.reload("node: {queue_max_commands: 1}\n")
         wait_for({"queue_full"})
@@ -98,17 +102,22 @@ def test_reload_of_retention(_daemon):
     """The log of a slot shrinks to the new limits, and old delete records are collected."""
     with Reloaded("cluster: {slot_count: 1}\n") as it:
         for _ in range(3):
-            it.client.post("/v1/channels/2/a/messages:batch",
-                           {"messages": [{"payload": "hi", "client_msg_no": os.urandom(6).hex()}
-                                         for _ in range(1000)]}, expect=200)
+            it.client.post(
+                "/v1/channels/2/a/messages:batch",
+                {"messages": [{"payload": "hi", "client_msg_no": os.urandom(6).hex()} for _ in range(1000)]},
+                expect=200,
+            )
         for _ in range(1100):
             it.client.post("/v1/channels/2/a/messages", {"payload": "hi"}, expect=201)
 
         def log_count():  # updated now and then
             return it.client.get("/v1/slots/0/local", expect=200).json["log_count"]
+
         wait_until(lambda: log_count() > 1000, 60, "the log has more than 1000 entries", pause=0.1)
-        it.reload("cluster: {slot_count: 1, raft_log_retention: {keep_applied_logs: 10, keep_hours: 0, "
-                  "min_keep_logs: 10}}\n")
+        it.reload(
+            "cluster: {slot_count: 1, raft_log_retention: {keep_applied_logs: 10, keep_hours: 0, "
+            "min_keep_logs: 10}}\n"
+        )
         wait_until(lambda: log_count() <= 200, 60, "the log has at most 200 entries", pause=0.2)
         equal(it.client.get("/v1/channels/2/a", expect=200).json["message_count"], 4100)
 
@@ -118,18 +127,28 @@ def test_reload_of_marks_and_rates(_daemon):
     with Reloaded() as it:
         path = "/v1/channels/2/a/messages"
         it.client.post(path, {"payload": "hi"}, expect=201)
-        it.reload("storage: {soft_free_bytes: 1024GiB}\ncluster: {catchup_bytes_per_second: 1MiB, balance: false, "
-                  "check_interval: 1h, replica_lag_threshold: 5}\n")
+        it.reload(
+            "storage: {soft_free_bytes: 1024GiB}\ncluster: {catchup_bytes_per_second: 1MiB, balance: false, "
+            "check_interval: 1h, replica_lag_threshold: 5}\n"
+        )
 
         def wait_for(status):
-            return wait_until(lambda: it.client.post(path, {"payload": "hi"}, expect=status), 60,
-                              "the limit applies", pause=0.1, ignore=Failure)
+            return wait_until(
+                lambda: it.client.post(path, {"payload": "hi"}, expect=status),
+                60,
+                "the limit applies",
+                pause=0.1,
+                ignore=Failure,
+            )
+
         equal(wait_for(507).json["code"], "disk_full")
         check("\nlethe_disk_soft_free_bytes 1099511627776\n" in it.client.get("/metrics").body.decode())
         check("nospace" in [alarm["kind"] for alarm in it.client.get("/v1/alarms").json["alarms"]])
         values = it.values()
-        equal(values["storage.soft_free_bytes"], {"key": "storage.soft_free_bytes", "value": "1TiB", "source": "file",
-                                                  "reloadable": True})
+        equal(
+            values["storage.soft_free_bytes"],
+            {"key": "storage.soft_free_bytes", "value": "1TiB", "source": "file", "reloadable": True},
+        )
         equal(values["cluster.balance"]["value"], "false")
         it.reload("")
         wait_for(201)
@@ -143,10 +162,20 @@ def test_options_that_need_a_restart(_daemon):
         equal(re.findall(r"it cannot be reloaded option=(\S+)", log), ["node.zone", "metrics.prefix"])
         check("changed=1 not_reloadable=2" in log, log)
         values = it.values()
-        equal(values["metrics.prefix"], {"key": "metrics.prefix", "value": '"lethe_"', "source": "default",
-                                         "reloadable": False, "after_restart": '"other_"'})
-        equal(values["dedup.window_hours"], {"key": "dedup.window_hours", "value": "48", "source": "file",
-                                             "reloadable": True})
+        equal(
+            values["metrics.prefix"],
+            {
+                "key": "metrics.prefix",
+                "value": '"lethe_"',
+                "source": "default",
+                "reloadable": False,
+                "after_restart": '"other_"',
+            },
+        )
+        equal(
+            values["dedup.window_hours"],
+            {"key": "dedup.window_hours", "value": "48", "source": "file", "reloadable": True},
+        )
         check("\nlethe_" in it.client.get("/metrics").body.decode())
         log = it.reload("")  # after undoing the change, no option is waiting for a restart
         check("not_reloadable=0" in log, log)
@@ -157,18 +186,23 @@ def test_invalid_file_changes_nothing(_daemon):
     wrong = "cannot reload the configuration, nothing changed"
     with Reloaded("http: {max_message_bytes: 2KiB}\n") as it:
         before = it.values()
-        for text, reason in (("http: {max_message_bytes: 1KiB, max_body_bytes: 1}\n", "lethe.yaml:1:"),
-                             ("http: {max_message_bytes: 1KiB\n", "lethe.yaml:"),
-                             ("http: {max_message_bytes: 1KiB}\nno_such: 1\n", "no_such"),
-                             ("http: {max_message_bytes: 1MiB, max_body_bytes: 64KiB}\n", "max_message_bytes"),
-                             ("http: {max_message_bytes: 1KiB}\nlog: {level: loud}\n", "log.level")):
+        for text, reason in (
+            ("http: {max_message_bytes: 1KiB, max_body_bytes: 1}\n", "lethe.yaml:1:"),
+            ("http: {max_message_bytes: 1KiB\n", "lethe.yaml:"),
+            ("http: {max_message_bytes: 1KiB}\nno_such: 1\n", "no_such"),
+            ("http: {max_message_bytes: 1MiB, max_body_bytes: 64KiB}\n", "max_message_bytes"),
+            ("http: {max_message_bytes: 1KiB}\nlog: {level: loud}\n", "log.level"),
+        ):
             log = it.reload(text, wrong)
             check(reason in log, reason, log)
             equal(it.values(), before, text)
         os.unlink(it.file)
         it.daemon.process.send_signal(signal.SIGHUP)
-        wait_until(lambda: (log := it.daemon.log_text()).count(wrong) >= 6 and "lethe.yaml" in log.rpartition(wrong)[2],
-                   60, "the sixth refusal names the file")
+        wait_until(
+            lambda: (log := it.daemon.log_text()).count(wrong) >= 6 and "lethe.yaml" in log.rpartition(wrong)[2],
+            60,
+            "the sixth refusal names the file",
+        )
         it.client.post("/v1/channels/2/a/messages", {"payload": "a" * 3000}, expect=413)
 
 
@@ -196,7 +230,9 @@ def test_files_are_read_when_they_change(_daemon):
         run([os.path.join(ROOT, "scripts", "make-certs"), "--days", days, folder / "made", "lethe", "1"])
         run([os.path.join(ROOT, "scripts", "make-certs"), "--revoke", folder / "made"])
         shutil.copytree(folder / "made", folder / name)
-        return run([LETHED, "token", "--file", folder / name / "tokens", "--name", "ops", "--roles", "admin"])[1].strip()
+        return run([LETHED, "token", "--file", folder / name / "tokens", "--name", "ops", "--roles", "admin"])[
+            1
+        ].strip()
 
     def swap(name):
         (folder / "next").symlink_to(name)
@@ -209,16 +245,25 @@ def test_files_are_read_when_they_change(_daemon):
         return re.findall(r"expiry_timestamp_seconds{.*", daemon.ask("GET", "/metrics", expect=200).body.decode())
 
     def stale():
-        return [one["detail"] for one in daemon.ask("GET", "/v1/alarms", expect=200).json["alarms"] if one["kind"] == "stale_credentials"]
+        return [
+            one["detail"]
+            for one in daemon.ask("GET", "/v1/alarms", expect=200).json["alarms"]
+            if one["kind"] == "stale_credentials"
+        ]
 
     old, new = make("old", "10"), make("new", "20")
     make("expired", "0")
     shutil.copy(folder / "new/tokens", folder / "expired")
     swap("old")
-    for option, name in (("auth-tokens-file", "tokens"), ("http-tls-certificate", "node-1.crt"),
-                         ("http-tls-key", "node-1.key"), ("cluster-tls-certificate", "node-1.crt"),
-                         ("cluster-tls-key", "node-1.key"), ("cluster-tls-authority", "ca.crt"),
-                         ("cluster-tls-revoked", "revoked.crl")):
+    for option, name in (
+        ("auth-tokens-file", "tokens"),
+        ("http-tls-certificate", "node-1.crt"),
+        ("http-tls-key", "node-1.key"),
+        ("cluster-tls-certificate", "node-1.crt"),
+        ("cluster-tls-key", "node-1.key"),
+        ("cluster-tls-authority", "ca.crt"),
+        ("cluster-tls-revoked", "revoked.crl"),
+    ):
         (folder / option).symlink_to(f"current/{name}")
         daemon.arguments += [f"--{option}", str(folder / option)]
     daemon.arguments += ["--cluster-members", f"1@127.0.0.1:{free_port()}"]
@@ -267,8 +312,12 @@ def test_stderr_that_blocks(_daemon):
         try:
             daemon.wait_ready()
             fcntl.fcntl(daemon.process.stderr, fcntl.F_SETPIPE_SZ, 8192)
-            wait_until(lambda: not re.search(rb"log_lines_dropped_total 0\n", daemon.ask("GET", "/metrics").body), 60,
-                       "lines are dropped", pause=0)
+            wait_until(
+                lambda: not re.search(rb"log_lines_dropped_total 0\n", daemon.ask("GET", "/metrics").body),
+                60,
+                "lines are dropped",
+                pause=0,
+            )
             equal(daemon.stop(), 0)
         finally:
             daemon.kill()

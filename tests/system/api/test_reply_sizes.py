@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A reply has about 1 MiB, whatever is asked. `more` and `next_cursor` lead to the rest."""
 from tests.lib import check, equal
+
 from .lib import Client, path_of, seqs
 
 LIMIT = 1 << 20
@@ -80,7 +81,7 @@ def test_channels(daemon):
     client = Client(daemon, record=False)
     names = [f"{n:05}-{'x' * 100}" for n in range(6000)]
     for at in range(0, len(names), 1000):
-        items = [{"channel_type": 6, "channel_id": name, "payload": ""} for name in names[at:at + 1000]]
+        items = [{"channel_type": 6, "channel_id": name, "payload": ""} for name in names[at : at + 1000]]
         client.post("/v1/messages:batch", {"messages": items}, expect=200)
     got = []
     for page in pages(client, "/v1/channels?channel_type=6&limit=10000"):

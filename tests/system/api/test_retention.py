@@ -3,6 +3,7 @@
 import concurrent.futures
 
 from tests.lib import JSON, Daemon, Failure, check, equal, wait_until
+
 from .lib import Client, lethectl, path_of, seqs
 from .test_access import Guarded, make_token
 
@@ -20,7 +21,12 @@ def test_dry_run_of_limits(daemon):
     client.send(channel)
     reply = client.ask("PUT", path, {"max_age": "6m", "dry_run": True}, expect=200).json
     equal((reply["dry_run"], reply["messages"], reply["max_age"]), (True, 3, "6m"))
-    equal(client.ask("PUT", "/v1/channels/6/untried/retention", {"max_age": "6m", "dry_run": True}, expect=200).json["messages"], 0)
+    equal(
+        client.ask("PUT", "/v1/channels/6/untried/retention", {"max_age": "6m", "dry_run": True}, expect=200).json[
+            "messages"
+        ],
+        0,
+    )
     limit = "lethectl retention limit 6/tried --max-age 6m"
     equal(lethectl(daemon, limit + " --dry-run")[:2], (0, "would delete 3 messages now\n"))
     check(lethectl(daemon, limit + " </dev/null")[0] != 0, "it did not ask")
@@ -34,14 +40,34 @@ def test_set_get_delete(daemon):
     path = path_of(channel) + "/retention"
     none = {"channel_type": 6, "channel_id": "limits", "max_age": None, "max_messages": None, "max_bytes": None}
     equal(client.get(path, expect=200).json, none)
-    for body, age in [({"max_age": "30d", "max_messages": 100000, "max_bytes": 1073741824}, "30d"),
-                      ({"max_age": "48h0m0s"}, "2d"), ({"max_age": "1500ms"}, "1500ms"), ({"max_age": "90s"}, "90s"),
-                      ({"max_messages": 5}, None), ({"max_age": None, "max_messages": 6, "max_bytes": None}, None), ({"max_bytes": 2 ** 63 - 1}, None)]:
+    for body, age in [
+        ({"max_age": "30d", "max_messages": 100000, "max_bytes": 1073741824}, "30d"),
+        ({"max_age": "48h0m0s"}, "2d"),
+        ({"max_age": "1500ms"}, "1500ms"),
+        ({"max_age": "90s"}, "90s"),
+        ({"max_messages": 5}, None),
+        ({"max_age": None, "max_messages": 6, "max_bytes": None}, None),
+        ({"max_bytes": 2**63 - 1}, None),
+    ]:
         wanted = {**none, **{k: v for k, v in body.items() if k in none}, "max_age": age}
         equal(client.ask("PUT", path, body, expect=200).json, wanted)
         equal(client.get(path, expect=200).json, wanted)
-    for body in [{}, {"max_age": None, "max_messages": None, "max_bytes": None}, {"max_age": 30}, {"max_age": "soon"}, {"max_age": "90"}, {"max_messages": 5, "more": 1}, {"max_age": "0s"}, {"max_age": "-1d"},
-                 {"max_messages": 0}, {"max_messages": -1}, {"max_messages": "5"}, {"max_bytes": 1.5}, [], 7]:
+    for body in [
+        {},
+        {"max_age": None, "max_messages": None, "max_bytes": None},
+        {"max_age": 30},
+        {"max_age": "soon"},
+        {"max_age": "90"},
+        {"max_messages": 5, "more": 1},
+        {"max_age": "0s"},
+        {"max_age": "-1d"},
+        {"max_messages": 0},
+        {"max_messages": -1},
+        {"max_messages": "5"},
+        {"max_bytes": 1.5},
+        [],
+        7,
+    ]:
         client.ask("PUT", path, body if isinstance(body, (dict, list)) else str(body), JSON, expect=400)
     equal(client.get(path, expect=200).json, wanted)
     equal(client.delete(path, expect=200).json, none)
@@ -61,10 +87,17 @@ def test_old_messages_are_deleted(daemon):
     until(lambda: seqs(client.page(by_count)), list(range(21, 31)))
     until(lambda: seqs(client.page(by_bytes)), list(range(21, 31)))  # two digits each
     deletes = client.get(path_of(by_count) + "/deletes?all=true", expect=200).json["deletes"]
-    equal([(d["operator"], d["reason"], d["start_seq"], d["end_seq"]) for d in deletes],
-          [("retention", "max_messages", 1, 20)])
+    equal(
+        [(d["operator"], d["reason"], d["start_seq"], d["end_seq"]) for d in deletes],
+        [("retention", "max_messages", 1, 20)],
+    )
     equal(client.get(path_of(by_bytes) + "/deletes?all=true", expect=200).json["deletes"][0]["reason"], "max_bytes")
-    for query, is_listed in ("", False), ("operator=retention", True), ("reason=max_bytes", True), ("operator=retention&all=0", False):
+    for query, is_listed in (
+        ("", False),
+        ("operator=retention", True),
+        ("reason=max_bytes", True),
+        ("operator=retention&all=0", False),
+    ):
         listed = client.get(f"/v1/deletes?limit=1000&{query}".rstrip("&"), expect=200).json["deletes"]
         equal(by_bytes[1] in [one["channel_id"] for one in listed], is_listed, query)
     equal(len(seqs(client.page(free))), 30)
@@ -74,18 +107,29 @@ def test_old_messages_are_deleted(daemon):
 def test_a_message_has_a_ttl(daemon):
     client, channel = Client(daemon), (6, "ttl")
     path = path_of(channel) + "/messages"
-    for ttl in (0, -1, 1.5, "0s", "1500ms", "soon", "", 2 ** 32, True, None, [1]):
+    for ttl in (0, -1, 1.5, "0s", "1500ms", "soon", "", 2**32, True, None, [1]):
         check("'ttl'" in client.post(path, {"payload": "x", "ttl": ttl}, expect=400).json["detail"], ttl)
     client.post(path + "?ttl=0", "x", {"Content-Type": "application/octet-stream"}, expect=400)
-    for more in ({"ttl": "7d"}, {"ttl": 1}, {}, {"ttl": 2 ** 32 - 1}):
+    for more in ({"ttl": "7d"}, {"ttl": 1}, {}, {"ttl": 2**32 - 1}):
         client.send(channel, **more)
     client.post(path + "?ttl=1s", "x", {"Content-Type": "application/octet-stream"}, expect=201)
-    client.post("/message/send", {"channel_type": 6, "channel_id": "ttl", "from_uid": "u", "payload": "eA==", "expire": 1}, expect=200)
+    client.post(
+        "/message/send",
+        {"channel_type": 6, "channel_id": "ttl", "from_uid": "u", "payload": "eA==", "expire": 1},
+        expect=200,
+    )
     until(lambda: seqs(client.page(channel)), [1, 3, 4])
-    equal([one.get("expires_at", one["timestamp"]) - one["timestamp"] for one in client.page(channel)["messages"]],
-          [7 * 86400000, 0, (2 ** 32 - 1) * 1000])
-    equal({(d["operator"], d["reason"]) for d in client.get(path_of(channel) + "/deletes?all=true", expect=200).json["deletes"]},
-          {("retention", "ttl")})
+    equal(
+        [one.get("expires_at", one["timestamp"]) - one["timestamp"] for one in client.page(channel)["messages"]],
+        [7 * 86400000, 0, (2**32 - 1) * 1000],
+    )
+    equal(
+        {
+            (d["operator"], d["reason"])
+            for d in client.get(path_of(channel) + "/deletes?all=true", expect=200).json["deletes"]
+        },
+        {("retention", "ttl")},
+    )
 
 
 def test_rules(_daemon):
@@ -96,14 +140,24 @@ def test_rules(_daemon):
             return Client(daemon).ask("PUT", "/v1/retention/" + name, body, expect=expect).json
 
         def counts():
-            return {one["channel_id"]: one["message_count"] for one in client.get("/v1/channels", expect=200).json["channels"]}
+            return {
+                one["channel_id"]: one["message_count"]
+                for one in client.get("/v1/channels", expect=200).json["channels"]
+            }
+
         for name in ("a-1", "a-2", "b-1", "idle"):
             client.fill((2, name), 5)
         client.fill((3, "a-3"), 5)
         client.delete(path_of((2, "a-1")) + "/messages?start_seq=2&end_seq=2", expect=200)
-        for body, word in [({"all": True}, "at least one"), ({"max_age": "1d"}, '"all"'), ({"all": True, "max_idle": "0s"}, "max_idle"),
-                           ({"all": True, "channel_type": 2, "max_age": "1d"}, '"all"'), ({"channel_prefix": "", "max_age": "1d"}, "prefix"),
-                           ({"channel_type": 2, "channel_prefix": None, "max_age": "1d"}, "prefix"), ({"all": True, "max_bytes": 0}, "max_bytes")]:
+        for body, word in [
+            ({"all": True}, "at least one"),
+            ({"max_age": "1d"}, '"all"'),
+            ({"all": True, "max_idle": "0s"}, "max_idle"),
+            ({"all": True, "channel_type": 2, "max_age": "1d"}, '"all"'),
+            ({"channel_prefix": "", "max_age": "1d"}, "prefix"),
+            ({"channel_type": 2, "channel_prefix": None, "max_age": "1d"}, "prefix"),
+            ({"all": True, "max_bytes": 0}, "max_bytes"),
+        ]:
             check(word in put("bad", 400, **body)["detail"], body)
         put("-bad", 400, all=True, max_age="1d")
         found = put("a", channel_type=2, channel_prefix="a-", max_messages=2, dry_run=True)
@@ -111,7 +165,18 @@ def test_rules(_daemon):
         equal(client.get("/v1/retention", expect=200).json, {"rules": []})
 
         rule = put("a", channel_type=2, channel_prefix="a-", max_messages=2)
-        equal(rule, {"name": "a", "channel_type": 2, "channel_prefix": "a-", "max_age": None, "max_messages": 2, "max_bytes": None, "max_idle": None})
+        equal(
+            rule,
+            {
+                "name": "a",
+                "channel_type": 2,
+                "channel_prefix": "a-",
+                "max_age": None,
+                "max_messages": 2,
+                "max_bytes": None,
+                "max_idle": None,
+            },
+        )
         equal(client.get("/v1/retention", expect=200).json["rules"], [rule])
         with concurrent.futures.ThreadPoolExecutor(4) as threads:  # none of them is lost
             list(threads.map(lambda n: put(f"all-{n}", all=True, max_messages=4 + n, max_age="30d"), range(4)))
@@ -125,7 +190,10 @@ def test_rules(_daemon):
 
         code, out, _ = lethectl(daemon, "lethectl retention set b --channel-prefix b- --max-messages 1 --dry-run")
         equal((code, out), (0, "would delete 3 messages in 1 channel now\n"))
-        check(lethectl(daemon, "lethectl retention set b --channel-prefix b- --max-messages 1 </dev/null")[0] != 0, "it asks")
+        check(
+            lethectl(daemon, "lethectl retention set b --channel-prefix b- --max-messages 1 </dev/null")[0] != 0,
+            "it asks",
+        )
         check("b" not in [one["name"] for one in client.get("/v1/retention", expect=200).json["rules"]])
         equal(lethectl(daemon, "lethectl retention set b --channel-prefix b- --max-age 9d </dev/null")[0], 0)
         check("9d" in lethectl(daemon, "lethectl retention list")[1], "the list")

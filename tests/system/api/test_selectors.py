@@ -7,6 +7,7 @@ import subprocess
 import time
 
 from tests.lib import LETHECTL, Daemon, check, equal, wait_job, wait_until
+
 from .lib import Client
 from .test_access import Guarded, make_token
 
@@ -15,8 +16,10 @@ CHANNELS = [(2, "room-1"), (2, "room-10"), (2, "room-2"), (3, "room-1"), (2, "ot
 
 
 def messages(payload):
-    return [{"channel_type": kind, "channel_id": name, "from_uid": user, "payload": payload}
-            for (kind, name), user in itertools.product(CHANNELS, ["ann", "bob", "eve"])]
+    return [
+        {"channel_type": kind, "channel_id": name, "from_uid": user, "payload": payload}
+        for (kind, name), user in itertools.product(CHANNELS, ["ann", "bob", "eve"])
+    ]
 
 
 def key(message):
@@ -26,9 +29,13 @@ def key(message):
 def matches(selector, message):
     kind, name, user, payload = message
     users = selector.get("from_uids", [selector.get("from_uid", user)])
-    return (user in users and selector.get("channel_type", kind) == kind and
-            selector.get("channel_id", name) == name and name.startswith(selector.get("channel_prefix", "")) and
-            ("before" not in selector or payload == "old"))
+    return (
+        user in users
+        and selector.get("channel_type", kind) == kind
+        and selector.get("channel_id", name) == name
+        and name.startswith(selector.get("channel_prefix", ""))
+        and ("before" not in selector or payload == "old")
+    )
 
 
 def export(client, selector, query=""):
@@ -45,23 +52,33 @@ def test_count_export_and_delete_agree(_daemon):
         client.post("/v1/messages:batch", {"messages": messages("new")}, expect=200)
         between = min(line["timestamp"] for line in export(client, {"all": True}) if line["payload"] == "new")
         left = {key(message) for message in messages("old") + messages("new")}
-        for selector in [{"from_uid": "ann", "channel_type": 2, "channel_id": "room-1"},
-                         {"from_uids": ["eve", "ann", "eve", "nobody"], "channel_prefix": "room-1", "before": between},
-                         {"channel_id": "room-1"}, {"from_uids": ["bob", "eve"], "channel_type": 2},
-                         {"channel_prefix": "o"}, {"before": between}, {"all": True}]:
+        for selector in [
+            {"from_uid": "ann", "channel_type": 2, "channel_id": "room-1"},
+            {"from_uids": ["eve", "ann", "eve", "nobody"], "channel_prefix": "room-1", "before": between},
+            {"channel_id": "room-1"},
+            {"from_uids": ["bob", "eve"], "channel_type": 2},
+            {"channel_prefix": "o"},
+            {"before": between},
+            {"all": True},
+        ]:
             wanted = {message for message in left if matches(selector, message)}
             channels = {message[:2] for message in wanted}
             check(wanted, selector)
-            for counts in (client.post(ROUTES[0], selector, expect=200).json,
-                           client.post(ROUTES[2], {**selector, "dry_run": True}, expect=200).json):
+            for counts in (
+                client.post(ROUTES[0], selector, expect=200).json,
+                client.post(ROUTES[2], {**selector, "dry_run": True}, expect=200).json,
+            ):
                 equal((counts["messages"], counts["channels"]), (len(wanted), len(channels)), selector)
                 equal({(one["channel_type"], one["channel_id"]) for one in counts["example_channels"]}, channels)
             lines = export(client, selector)
             equal(sorted(map(key, lines)), sorted(wanted), selector)
             equal(export(client, selector, "?cursor=" + lines[0]["cursor"]), lines[1:], selector)
             job = wait_job(client, client.post(ROUTES[2], selector, expect=202).headers["location"], 60)
-            equal((job["state"], job["messages"], job.get("from_uid"), job.get("channel_id")),
-                  ("done", len(wanted), None, None), selector)
+            equal(
+                (job["state"], job["messages"], job.get("from_uid"), job.get("channel_id")),
+                ("done", len(wanted), None, None),
+                selector,
+            )
             left -= wanted
             equal(sorted(map(key, export(client, {"all": True}))), sorted(left), selector)
 
@@ -71,7 +88,10 @@ def test_a_cursor_belongs_to_its_channels(daemon):
     for name in "scope-1", "scope-2":
         client.post(f"/v1/channels/9/{name}/messages", {"payload": "a"}, expect=201)
     one = {"channel_type": 9, "channel_id": "scope-1"}
-    for selector, other in (one, {"channel_type": 9, "channel_prefix": "scope-1"}), ({"channel_type": 9}, {"channel_type": 8}):
+    for selector, other in (one, {"channel_type": 9, "channel_prefix": "scope-1"}), (
+        {"channel_type": 9},
+        {"channel_type": 8},
+    ):
         client.post(ROUTES[1] + "?cursor=" + export(client, selector)[0]["cursor"], other, expect=400)
     job = client.post(ROUTES[2], {"channel_type": 9, "channel_prefix": "scope-"}, expect=202)
     wait_job(client, job.headers["location"], 60)
@@ -84,13 +104,32 @@ def test_a_cursor_belongs_to_its_channels(daemon):
 
 def test_mistakes_are_refused(daemon):
     client = Client(daemon)
-    for route, selector in itertools.product(ROUTES, [
-            {}, {"all": False}, {"all": True, "from_uid": "x"}, {"from_uid": ["x"]}, {"from_uid": "x", "chanel_id": "a"},
-            {"from_uid": ""}, {"from_uids": []}, {"from_uids": "x"}, {"from_uid": "x", "from_uids": ["y"]},
-            {"from_uids": ["x", ""]}, {"from_uid": None}, {"from_uids": [["x"]]},
-            {"from_uid": "x\ny"}, {"from_uid": "x" * 256}, {"from_uids": [f"x{n}" for n in range(1001)]},
-            {"from_uid": "x", "channel_id": ""}, {"from_uid": "x", "channel_prefix": ""}, {"from_uid": "x", "before": ""},
-            {"from_uid": "x", "before": True}, {"channel_type": 256}, {"channel_id": "x", "channel_prefix": "x"}]):
+    for route, selector in itertools.product(
+        ROUTES,
+        [
+            {},
+            {"all": False},
+            {"all": True, "from_uid": "x"},
+            {"from_uid": ["x"]},
+            {"from_uid": "x", "chanel_id": "a"},
+            {"from_uid": ""},
+            {"from_uids": []},
+            {"from_uids": "x"},
+            {"from_uid": "x", "from_uids": ["y"]},
+            {"from_uids": ["x", ""]},
+            {"from_uid": None},
+            {"from_uids": [["x"]]},
+            {"from_uid": "x\ny"},
+            {"from_uid": "x" * 256},
+            {"from_uids": [f"x{n}" for n in range(1001)]},
+            {"from_uid": "x", "channel_id": ""},
+            {"from_uid": "x", "channel_prefix": ""},
+            {"from_uid": "x", "before": ""},
+            {"from_uid": "x", "before": True},
+            {"channel_type": 256},
+            {"channel_id": "x", "channel_prefix": "x"},
+        ],
+    ):
         equal(client.post(route, selector, expect=400).json["code"], "bad_parameter", selector)
     for selector in [{"reason": "x"}, {"from_uids": ["x", "y"], "block": True}, {"channel_id": "x", "block": True}]:
         client.post(ROUTES[2], selector, expect=400)
@@ -104,25 +143,42 @@ def test_token_for_a_prefix(_daemon):
         it.daemon.reload("reloaded the tokens")
         it.ask("app", "POST", "/v1/messages:batch", {"messages": messages("old")}, expect=200)
         inside = {"from_uid": "ann", "channel_type": 2, "channel_prefix": "room-"}
-        for route, selector in itertools.product(ROUTES, [
-                {"all": True}, {"from_uid": "ann"}, {"channel_type": 2}, {"channel_prefix": "room-"},
-                {**inside, "channel_type": 3}, {**inside, "channel_prefix": "room"},
-                {"channel_type": 2, "channel_id": "other"}]):
+        for route, selector in itertools.product(
+            ROUTES,
+            [
+                {"all": True},
+                {"from_uid": "ann"},
+                {"channel_type": 2},
+                {"channel_prefix": "room-"},
+                {**inside, "channel_type": 3},
+                {**inside, "channel_prefix": "room"},
+                {"channel_type": 2, "channel_id": "other"},
+            ],
+        ):
             it.ask("part", "POST", route, selector, expect=403)
         it.ask("part", "POST", ROUTES[2], {**inside, "block": True}, expect=403)
         it.ask("part", "DELETE", "/v1/users/ann/block", expect=403)
         it.ask("twin", "POST", ROUTES[1], inside, expect=403)
-        for target in ["/v1/channels?channel_type=2", "/v1/channels?channel_prefix=room-", "/v1/channels?channel_type=2&channel_prefix=r", "/v1/deletes",
-                       "/v1/deletes?channel_type=2&channel_prefix=r", "/v1/deletes?channel_type=2&channel_id=other",
-                       "/v1/jobs/1-1-1", "/v1/jobs/members-1", "/v1/blocks"]:
+        for target in [
+            "/v1/channels?channel_type=2",
+            "/v1/channels?channel_prefix=room-",
+            "/v1/channels?channel_type=2&channel_prefix=r",
+            "/v1/deletes",
+            "/v1/deletes?channel_type=2&channel_prefix=r",
+            "/v1/deletes?channel_type=2&channel_id=other",
+            "/v1/jobs/1-1-1",
+            "/v1/jobs/members-1",
+            "/v1/blocks",
+        ]:
             it.ask("part", "GET", target, expect=403)
 
         counted = it.ask("part", "POST", ROUTES[0], inside, expect=200).json
         equal((counted["messages"], "blocked" in counted), (3, False))
         equal(len(it.ask("part", "POST", ROUTES[1], inside, expect=200).body.splitlines()), 4)
         own = it.ask("part", "POST", ROUTES[2], {**inside, "erase": True}, expect=202).headers["location"]
-        other = it.ask("gdpr", "POST", ROUTES[2], {"from_uid": "bob", "erase": True, "operator": "part"},
-                       expect=202).headers["location"]
+        other = it.ask(
+            "gdpr", "POST", ROUTES[2], {"from_uid": "bob", "erase": True, "operator": "part"}, expect=202
+        ).headers["location"]
         for who, job in [("part", own), ("gdpr", other)]:
             wait_until(lambda: it.ask(who, "GET", job + "/certificate").status == 200, 60, "there is a certificate")
         equal(it.ask("part", "GET", own, expect=200).json["messages"], 3)
@@ -137,16 +193,26 @@ def test_token_for_a_prefix(_daemon):
         listed = it.ask("part", "GET", "/v1/channels?channel_type=2&channel_prefix=room-", expect=200).json["channels"]
         equal(sorted(one["channel_id"] for one in listed), rooms)
         listed = it.ask("part", "GET", "/v1/deletes?channel_type=2&channel_prefix=room-", expect=200).json["deletes"]
-        equal(sorted((one["channel_type"], one["channel_id"]) for one in listed), sorted((2, room) for room in rooms * 2))
+        equal(
+            sorted((one["channel_type"], one["channel_id"]) for one in listed), sorted((2, room) for room in rooms * 2)
+        )
 
 
 def test_lethectl(_daemon):
     with Daemon() as daemon:
+
         def ctl(*words, expect=0):
-            done = subprocess.run([LETHECTL, "messages", *words], env=dict(os.environ, LETHE_SERVER=daemon.address),
-                                  stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+            done = subprocess.run(
+                [LETHECTL, "messages", *words],
+                env=dict(os.environ, LETHE_SERVER=daemon.address),
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                check=False,
+            )
             equal(done.returncode, expect, done.stderr)
             return done.stdout
+
         Client(daemon).post("/v1/messages:batch", {"messages": messages("old")}, expect=200)
         users = os.path.join(daemon.directory, "users.txt")
         with open(users, "w", encoding="ascii") as file:

@@ -6,13 +6,15 @@ import subprocess
 import urllib.parse
 
 from tests.lib import JSON, LETHED, Daemon, check, equal
+
 from .lib import Client, lethectl, path_of, seqs
 
 
 def test_send_and_location(daemon):
     client, channel = Client(daemon), (2, "send-1")
-    reply = client.post("/v1/channels/2/send-1/messages",
-                        {"payload": "hello", "from_uid": "u1", "client_msg_no": "c-1"}, expect=201)
+    reply = client.post(
+        "/v1/channels/2/send-1/messages", {"payload": "hello", "from_uid": "u1", "client_msg_no": "c-1"}, expect=201
+    )
     sent = reply.json
     equal((sent["channel_type"], sent["channel_id"], sent["message_seq"]), (2, "send-1", 1))
     equal((sent["client_msg_no"], sent["duplicate"]), ("c-1", False))
@@ -20,19 +22,35 @@ def test_send_and_location(daemon):
     equal(reply.headers["location"], "/v1/channels/2/send-1/messages/1")
     check(int(reply.headers["lethe-applied-index"]) >= sent["log_index"])
     message = client.get(reply.headers["location"], expect=200).json
-    equal(message, {"message_seq": 1, "message_id": sent["message_id"], "client_msg_no": "c-1",
-                    "from_uid": "u1", "timestamp": sent["timestamp"], "payload": "hello",
-                    "payload_encoding": "utf8"})
+    equal(
+        message,
+        {
+            "message_seq": 1,
+            "message_id": sent["message_id"],
+            "client_msg_no": "c-1",
+            "from_uid": "u1",
+            "timestamp": sent["timestamp"],
+            "payload": "hello",
+            "payload_encoding": "utf8",
+        },
+    )
     equal([client.send(channel)["message_seq"] for _ in range(3)], [2, 3, 4])
 
 
 def test_encodings(daemon):
     """A payload is returned as it was sent."""
     client, channel = Client(daemon), (2, "encodings")
-    cases = [("base64", base64.b64encode(bytes(range(256))).decode()), ("base64", ""),
-             ("utf8", "grüß dich \U0001f600 \" \\ \n \x00 end"), ("utf8", ""),
-             ("json", {"a": [1, 2.5, None, True, {"b": "ü"}], "": {}}), ("json", "text"),
-             ("json", None), ("json", []), ("json", -7)]
+    cases = [
+        ("base64", base64.b64encode(bytes(range(256))).decode()),
+        ("base64", ""),
+        ("utf8", 'grüß dich \U0001f600 " \\ \n \x00 end'),
+        ("utf8", ""),
+        ("json", {"a": [1, 2.5, None, True, {"b": "ü"}], "": {}}),
+        ("json", "text"),
+        ("json", None),
+        ("json", []),
+        ("json", -7),
+    ]
     for encoding, payload in cases:
         seq = client.send(channel, payload, payload_encoding=encoding)["message_seq"]
         got = client.get(f"{path_of(channel)}/messages/{seq}", expect=200).json
@@ -42,14 +60,19 @@ def test_encodings(daemon):
 def stored(client, channel):
     """(encoding, stored bytes) of each message"""
     raw = {"Accept": "application/octet-stream"}
-    return [(m["payload_encoding"], client.get(f"{path_of(channel)}/messages/{m['message_seq']}", raw, expect=200).body)
-            for m in client.page(channel)["messages"]]
+    return [
+        (m["payload_encoding"], client.get(f"{path_of(channel)}/messages/{m['message_seq']}", raw, expect=200).body)
+        for m in client.page(channel)["messages"]
+    ]
 
 
 def test_type_chooses_the_encoding(daemon):
     """Text is stored as text, even if it is valid base64 or JSON."""
     client, channel = Client(daemon), (2, "by-type")
-    items = [{"channel_type": 2, "channel_id": "by-type", "payload": payload} for payload in ("test", "[1]", {"a": 1}, [1, "b"])]
+    items = [
+        {"channel_type": 2, "channel_id": "by-type", "payload": payload}
+        for payload in ("test", "[1]", {"a": 1}, [1, "b"])
+    ]
     lines = "".join(json.dumps(item) + "\n" for item in items)
     for item in items:
         client.send(channel, item["payload"])
@@ -57,14 +80,22 @@ def test_type_chooses_the_encoding(daemon):
     client.post("/v1/messages:batch", lines, {"Content-Type": "application/x-ndjson"}, expect=200)
     code, out, err = lethectl(daemon, f"printf %s '{lines}' | lethectl import")
     check(code == 0, out, err)
-    equal(stored(client, channel), [("utf8", b"test"), ("utf8", b"[1]"), ("json", b'{"a":1}'), ("json", b'[1,"b"]')] * 4)
+    equal(
+        stored(client, channel), [("utf8", b"test"), ("utf8", b"[1]"), ("json", b'{"a":1}'), ("json", b'[1,"b"]')] * 4
+    )
 
 
 def test_copies_keep_bytes_and_encoding(daemon):
     """What a page or an export returns can be sent or imported again."""
     client, channel = Client(daemon), (2, "original")
-    cases = [("utf8", "test", b"test"), ("base64", "test", b"\xb5\xeb\x2d"), ("json", "test", b'"test"'),
-             ("json", {"a": [1]}, b'{"a":[1]}'), ("json", None, b"null"), ("json", 7, b"7")]
+    cases = [
+        ("utf8", "test", b"test"),
+        ("base64", "test", b"\xb5\xeb\x2d"),
+        ("json", "test", b'"test"'),
+        ("json", {"a": [1]}, b'{"a":[1]}'),
+        ("json", None, b"null"),
+        ("json", 7, b"7"),
+    ]
     for encoding, payload, _ in cases:
         client.send(channel, payload, payload_encoding=encoding)
     for message in client.page(channel)["messages"]:
@@ -86,8 +117,13 @@ def test_json_payload_keeps_its_text(daemon):
 
 def test_raw_bodies(daemon):
     client, target = Client(daemon), "/v1/channels/2/raw-body/messages"
-    client.ask("POST", target + "?from_uid=u%201&client_msg_no=n1", b"\x00\xff\x01",
-               {"Content-Type": "application/octet-stream"}, expect=201)
+    client.ask(
+        "POST",
+        target + "?from_uid=u%201&client_msg_no=n1",
+        b"\x00\xff\x01",
+        {"Content-Type": "application/octet-stream"},
+        expect=201,
+    )
     client.ask("POST", target, b"", {"Content-Type": "application/octet-stream"}, 201)
     for kind in "text/plain;charset=UTF-8", "image/png":  # the first is the default of fetch()
         reply = client.ask("POST", target, '{"payload":"hi","from_uid":"u"}', {"Content-Type": kind}, 415)
@@ -106,8 +142,9 @@ def test_duplicates(daemon):
     equal(again, {**first, "duplicate": True})
     # The same number from another sender is a different message.
     equal(client.send(channel, client_msg_no="n1", from_uid="v")["message_seq"], 2)
-    reply = client.post(f"{path_of(channel)}/messages",
-                        {"payload": "aaa", "client_msg_no": "n1", "from_uid": "u"}, expect=422)
+    reply = client.post(
+        f"{path_of(channel)}/messages", {"payload": "aaa", "client_msg_no": "n1", "from_uid": "u"}, expect=422
+    )
     equal(reply.json["code"], "client_msg_no_reused")
     client.delete(f"{path_of(channel)}/messages?start_seq=1&end_seq=1", expect=200)
     gone = client.send(channel, client_msg_no="n1", from_uid="u", expect=200)
@@ -118,12 +155,16 @@ def test_duplicates(daemon):
 def test_expected_last_seq(daemon):
     client, channel = Client(daemon), (2, "expected")
     client.send(channel, expected_last_seq=0)
-    reply = client.post(f"{path_of(channel)}/messages", {"payload": "", "expected_last_seq": 0},
-                        expect=412)
+    reply = client.post(f"{path_of(channel)}/messages", {"payload": "", "expected_last_seq": 0}, expect=412)
     equal((reply.json["code"], reply.json["last_seq"]), ("seq_mismatch", 1))
     client.send(channel, expected_last_seq=1)
-    client.ask("POST", f"{path_of(channel)}/messages?expected_last_seq=2", b"x",
-               {"Content-Type": "application/octet-stream"}, expect=201)
+    client.ask(
+        "POST",
+        f"{path_of(channel)}/messages?expected_last_seq=2",
+        b"x",
+        {"Content-Type": "application/octet-stream"},
+        expect=201,
+    )
     tag = client.get(path_of(channel), expect=200).headers["etag"]
     client.post(f"{path_of(channel)}/messages", {"payload": ""}, {"If-Match": tag}, expect=201)
     reply = client.post(f"{path_of(channel)}/messages", {"payload": ""}, {"If-Match": tag}, expect=412)
@@ -169,8 +210,11 @@ def test_if_match(daemon):
     send("*", 201)
     equal(client.page(channel)["last_seq"], 5)
     new = path_of((2, "if-match-new"))
-    for method, target, body in (("POST", f"{new}/messages", {"payload": ""}), ("POST", f"{new}/deletes", {"keep": 0}),
-                                 ("DELETE", new, None)):
+    for method, target, body in (
+        ("POST", f"{new}/messages", {"payload": ""}),
+        ("POST", f"{new}/deletes", {"keep": 0}),
+        ("DELETE", new, None),
+    ):
         client.ask(method, target, body, {**JSON, "If-Match": "*"}, 412)
     equal(client.get(new, expect=200).json["last_seq"], 0)
 
@@ -178,9 +222,14 @@ def test_if_match(daemon):
 def test_late_answers(daemon):
     """`If-Match: *` lets an answer into a living conversation only. A retry still gets its first result."""
     client, star = Client(daemon), {"If-Match": "*"}
-    for form, stored, body in (("messages", 201, lambda key: {"payload": "answer", "client_msg_no": key}),
-                               ("messages:batch?atomic=1", 200,
-                                lambda key: {"messages": [{"payload": "answer", "client_msg_no": key + n} for n in "12"]})):
+    for form, stored, body in (
+        ("messages", 201, lambda key: {"payload": "answer", "client_msg_no": key}),
+        (
+            "messages:batch?atomic=1",
+            200,
+            lambda key: {"messages": [{"payload": "answer", "client_msg_no": key + n} for n in "12"]},
+        ),
+    ):
         channel = (2, f"late-{stored}")
         target = f"{path_of(channel)}/{form}"
         client.fill(channel, 2)
@@ -216,6 +265,7 @@ def test_etags_of_edits(daemon):
 
     def edit(text, tag, status, **more):
         return client.ask("PUT", target, {"payload": text, **more}, {"If-Match": tag}, status)
+
     read = client.get(target, expect=200).headers["etag"]
     equal(edit("one", '"wrong"', 412).json["code"], "version_mismatch")
     edit("two", '"wrong"', 412, expected_version=1)
@@ -243,8 +293,27 @@ def test_idempotency_key(daemon):
 def test_channel_names(daemon):
     """Every valid name is a channel of its own."""
     client = Client(daemon)
-    names = ["a/b", "a", "b", "...", "a%b", "a@b", "ü\U0001f600", "a b", "a+b", "x" * 255,
-             "messages", "messages:batch", "?", "#", "a\\b", "'", '"', "%2F", "&=;"]
+    names = [
+        "a/b",
+        "a",
+        "b",
+        "...",
+        "a%b",
+        "a@b",
+        "ü\U0001f600",
+        "a b",
+        "a+b",
+        "x" * 255,
+        "messages",
+        "messages:batch",
+        "?",
+        "#",
+        "a\\b",
+        "'",
+        '"',
+        "%2F",
+        "&=;",
+    ]
     for name in names:
         sent = client.send((9, name), json.dumps(name), payload_encoding="json")
         equal((sent["channel_id"], sent["message_seq"]), (name, 1), name)
@@ -259,11 +328,14 @@ def test_null(daemon):
     """No member may be null: a client with an unset variable would ask for more than it means. Only a JSON payload can
     be null."""
     client = Client(daemon)
-    for path, body, name in [("/v1/channels/2/null/messages", {"payload": ""}, "client_msg_no"),
-                             ("/v1/channels/2/null/messages", {"payload": ""}, "expected_last_seq"),
-                             ("/v1/channels/2/null/deletes", {"start_seq": 1, "end_seq": 1}, "seqs"),
-                             ("/v1/admin/delete-log:collect", {}, "slot"), ("/v1/admin/checks", {}, "slot"),
-                             ("/v1/admin/compactions", {}, "node")]:
+    for path, body, name in [
+        ("/v1/channels/2/null/messages", {"payload": ""}, "client_msg_no"),
+        ("/v1/channels/2/null/messages", {"payload": ""}, "expected_last_seq"),
+        ("/v1/channels/2/null/deletes", {"start_seq": 1, "end_seq": 1}, "seqs"),
+        ("/v1/admin/delete-log:collect", {}, "slot"),
+        ("/v1/admin/checks", {}, "slot"),
+        ("/v1/admin/compactions", {}, "node"),
+    ]:
         reply = client.post(path, {**body, name: None}, expect=400)
         check(f"'{name}' must not be null" in reply.json["detail"], reply.json)
     client.post("/v1/channels/2/null/messages", {"payload": None, "payload_encoding": "json"}, expect=201)
@@ -282,12 +354,21 @@ def test_largest_message(_daemon):
         client.ask("POST", target, payload, raw, 201)
         client.ask("POST", target, payload + b"x", raw, 413)
         text = base64.b64encode(payload).decode()
-        client.post(f"{path_of(channel)}/messages:batch", {"messages": [{"payload": text, "payload_encoding": "base64"}]},
-                    expect=200)
-        code, out, err = lethectl(daemon, f"lethectl export {channel[0]}/{channel[1]} | lethectl import --channel 2/copy")
+        client.post(
+            f"{path_of(channel)}/messages:batch",
+            {"messages": [{"payload": text, "payload_encoding": "base64"}]},
+            expect=200,
+        )
+        code, out, err = lethectl(
+            daemon, f"lethectl export {channel[0]}/{channel[1]} | lethectl import --channel 2/copy"
+        )
         check(code == 0 and "stored 2 messages" in out, code, out, err)
         page = client.get("/v1/channels/2/copy/messages/1", expect=200).json
         equal((page["payload"] == text, page["from_uid"]), (True, names["from_uid"]))
-    refused = subprocess.run([LETHED, "--check-config", "--http-max-message-bytes", str(largest + 1)],
-                             capture_output=True, text=True, check=False)
+    refused = subprocess.run(
+        [LETHED, "--check-config", "--http-max-message-bytes", str(largest + 1)],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     check(refused.returncode != 0 and "4MiB" in refused.stderr + refused.stdout, refused)

@@ -6,6 +6,7 @@ import re
 import time
 
 from tests.lib import Daemon, check, equal, spans, wait_job, wait_until
+
 from .lib import Client, crc32c, path_of, seqs, varint
 from .test_access import Guarded
 
@@ -62,8 +63,10 @@ def test_inbox(daemon):
     client.fill((2, "inbox-2"), 1)
     more, got = sync(client, [item("inbox-1", read_seq=10), item("inbox-2"), item("inbox-none")], newest=1)
     equal((more, list(got)), (False, ["inbox-1", "inbox-2", "inbox-none"]))
-    equal([(seqs(one), one["unread"], one["last_seq"], one.get("gap")) for one in got.values()],
-          [([20], 10, 20, *spans([1, 19])), ([1], 1, 1, None), ([], 0, 0, None)])
+    equal(
+        [(seqs(one), one["unread"], one["last_seq"], one.get("gap")) for one in got.values()],
+        [([20], 10, 20, *spans([1, 19])), ([1], 1, 1, None), ([], 0, 0, None)],
+    )
     items = [item(name, one["position"], read_seq=10) for name, one in got.items()]
     equal(sync(client, items), (False, {}))
 
@@ -72,8 +75,10 @@ def test_inbox(daemon):
     more, got = sync(client, items, newest=20)
     room = got["inbox-1"]
     equal((more, list(got), seqs(room)), (False, ["inbox-1"], list(range(76, 96))))
-    equal((room["status"], room["last_seq"], room["unread"], room["deleted"], room["gap"]),
-          (200, 95, 77, spans([3, 3], [12, 19]), *spans([21, 75])))
+    equal(
+        (room["status"], room["last_seq"], room["unread"], room["deleted"], room["gap"]),
+        (200, 95, 77, spans([3, 3], [12, 19]), *spans([21, 75])),
+    )
 
 
 def test_the_unread_count_stops_after_many_deleted_ranges(daemon):
@@ -84,6 +89,7 @@ def test_the_unread_count_stops_after_many_deleted_ranges(daemon):
     def unread(read_seq):
         room = sync(client, [item("sieve", read_seq=read_seq)], newest=1)[1]["sieve"]
         return room["unread"], room.get("unread_is_lower_bound", False)
+
     equal([unread(seq) for seq in (0, 1000, 4000, 7000, 8000)], [(left, False) for left in (5000, 4500, 3000, 1000, 0)])
     equal(unread(3000), (1001, True))
     equal(unread(3001), (1000, True))
@@ -107,9 +113,18 @@ def test_large_replies_continue(daemon):
 
 def test_bad_requests(daemon):
     client = Client(daemon)
-    for body in ("", [], {}, {"channels": {}}, {"channels": [1]}, {"channels": [{"channel_id": "a"}]}, {"channels": [item("")]},
-                 {"channels": [item("a", after_seq=1)]}, {"channels": [item("a", read_seq=-1)]},
-                 {"channels": [], "newest": 0}):
+    for body in (
+        "",
+        [],
+        {},
+        {"channels": {}},
+        {"channels": [1]},
+        {"channels": [{"channel_id": "a"}]},
+        {"channels": [item("")]},
+        {"channels": [item("a", after_seq=1)]},
+        {"channels": [item("a", read_seq=-1)]},
+        {"channels": [], "newest": 0},
+    ):
         client.post(SYNC, body, expect=400)
     client.post(SYNC + "?wait=1h", {"channels": []}, expect=400)
     equal(sync(client, []), (False, {}))
@@ -120,10 +135,22 @@ def test_a_bad_position_fails_alone(daemon):
     own = {name: one["position"] for name, one in sync(client, [item(name) for name in "abcde"])[1].items()}
     with Daemon() as other:
         foreign = Client(other).page((2, "d"))["position"]
-    _, got = sync(client, [item("a", "nonsense"), item("b", own["a"]), item("c", forged(own["c"], 2**39, 0)),
-                           item("d", foreign), item("e", forged(own["e"], 1, 2**63)), item("good")], "?wait=30s")
-    equal([(one["status"], one.get("code")) for one in got.values()],
-          [(400, "bad_position")] * 3 + [(410, "unknown_history"), (400, "bad_position"), (200, None)])
+    _, got = sync(
+        client,
+        [
+            item("a", "nonsense"),
+            item("b", own["a"]),
+            item("c", forged(own["c"], 2**39, 0)),
+            item("d", foreign),
+            item("e", forged(own["e"], 1, 2**63)),
+            item("good"),
+        ],
+        "?wait=30s",
+    )
+    equal(
+        [(one["status"], one.get("code")) for one in got.values()],
+        [(400, "bad_position")] * 3 + [(410, "unknown_history"), (400, "bad_position"), (200, None)],
+    )
     check("another channel" in got["b"]["detail"] and "ahead" in got["c"]["detail"], got)
 
     # A client that asks again at once does not spin. A slow machine can only make this longer.
@@ -140,16 +167,22 @@ def test_collected_and_forgotten(_daemon):
         items = [item(name, one["position"]) for name, one in sync(client, [item(name) for name in names])[1].items()]
         delete(client, "old", [2, 2])
         delete(client, "old", [4, 4])
-        job = client.post("/v1/messages:delete", {"channel_type": 2, "channel_id": "gone", "forget_channels": True},
-                          expect=202).json["id"]
+        job = client.post(
+            "/v1/messages:delete", {"channel_type": 2, "channel_id": "gone", "forget_channels": True}, expect=202
+        ).json["id"]
         equal(wait_job(daemon, "/v1/jobs/" + job)["state"], "done")
 
         def is_collected():
             client.post("/v1/admin/delete-log:collect", {}, expect=200)
-            return (log := client.get("/v1/channels/2/old/deletes?all=true", expect=200).json)["floor"] >= log["deletes"][-1]["log_index"]
+            return (log := client.get("/v1/channels/2/old/deletes?all=true", expect=200).json)["floor"] >= log[
+                "deletes"
+            ][-1]["log_index"]
+
         wait_until(is_collected, 60, "the delete log is collected", 0.1)
         _, got = sync(client, items)
-        equal({name: one["deleted"] for name, one in got.items()}, {"old": spans([2, 2], [4, 4]), "gone": spans([1, 5])})
+        equal(
+            {name: one["deleted"] for name, one in got.items()}, {"old": spans([2, 2], [4, 4]), "gone": spans([1, 5])}
+        )
 
 
 def test_a_delete_ends_a_wait(daemon):
@@ -177,14 +210,19 @@ def test_ten_thousand_waits_fit_into_the_default_memory(_daemon):
             return found
 
         def is_cheap():
-            found = dict(re.findall(r"^lethe_http_(readers|inflight_bytes) (\d+)", client.get("/metrics").body.decode(), re.M))
+            found = dict(
+                re.findall(r"^lethe_http_(readers|inflight_bytes) (\d+)", client.get("/metrics").body.decode(), re.M)
+            )
             return found["readers"] == "1" and 200 * 128 < int(found["inflight_bytes"]) < (384 << 20) / 10000
+
         synced = pool.submit(until_news)
         try:
             wait_until(is_cheap, 60, "a wait that needs little memory", pause=0.05)
         finally:
             client.send((2, "room-0000123"))
-        equal({name: (one["last_seq"], one["unread"]) for name, one in synced.result().items()}, {"room-0000123": (1, 0)})
+        equal(
+            {name: (one["last_seq"], one["unread"]) for name, one in synced.result().items()}, {"room-0000123": (1, 0)}
+        )
 
 
 def test_tokens(_daemon):

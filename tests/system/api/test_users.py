@@ -9,11 +9,12 @@ import time
 import urllib.parse
 
 from tests.lib import LETHECTL, STEADY, Daemon, TemporaryCluster, check, equal, retry, wait_job, wait_until
+
 from .lib import Client, seqs
 from .test_access import Guarded, logged, make_token
 
 # Names that a message can have as its sender.
-NAMES = ["ann", "a/b", "..%2f", "ü 漢字 \"q\"", "x" * 255, "user+1@example.org?x=1#y", "messages"]
+NAMES = ["ann", "a/b", "..%2f", 'ü 漢字 "q"', "x" * 255, "user+1@example.org?x=1#y", "messages"]
 
 
 def user(name):
@@ -23,8 +24,12 @@ def user(name):
 def write(client, name, channels=3, messages=4, kind=2, prefix="users"):
     """Sends messages of this user, and as many of bob between them. Returns the channels."""
     rooms = [(kind, f"{prefix}-{abs(hash(name)) % 10**9}-{n}") for n in range(channels)]
-    items = [{"channel_type": room[0], "channel_id": room[1], "payload": f"{n}",
-              "from_uid": sender} for room in rooms for n in range(messages) for sender in (name, "bob")]
+    items = [
+        {"channel_type": room[0], "channel_id": room[1], "payload": f"{n}", "from_uid": sender}
+        for room in rooms
+        for n in range(messages)
+        for sender in (name, "bob")
+    ]
     equal(client.post("/v1/messages:batch", {"messages": items}, expect=200).json["failed"], 0)
     return rooms
 
@@ -63,13 +68,18 @@ def test_counts_and_deletes(daemon):
         rooms = write(client, name)
         equal(figures(client, name), (12, 3, 12, False), name)
         found = wait_for(client, begin(client, name, reason="gdpr", operator="me"))
-        equal((found["messages"], found["deletes"], found["progress"], found["from_uid"], found["reason"]),
-              (12, 3, 1, None, "gdpr"), name)
+        equal(
+            (found["messages"], found["deletes"], found["progress"], found["from_uid"], found["reason"]),
+            (12, 3, 1, None, "gdpr"),
+            name,
+        )
         equal(figures(client, name), (0, 0, 0, False), name)
         for room in rooms:
             equal(seqs(client.page(room, "after_seq=0")), [2, 4, 6, 8], name)
             deletes = client.get(f"/v1/channels/{room[0]}/{room[1]}/deletes", expect=200).json["deletes"]
-            equal([(one["reason"], one["operator"], one["request_id"]) for one in deletes], [("gdpr", "me", found["id"])])
+            equal(
+                [(one["reason"], one["operator"], one["request_id"]) for one in deletes], [("gdpr", "me", found["id"])]
+            )
 
 
 def test_filters(daemon):
@@ -80,10 +90,17 @@ def test_filters(daemon):
     between = int(time.time() * 1000) + 1
     time.sleep(0.01)
     write(client, "eve", prefix="home", kind=4, messages=1)
-    for more, wanted in [({}, (31, 10)), ({"channel_type": 3}, (4, 1)), ({"channel_prefix": "home"}, (19, 7)),
-                         ({"channel_prefix": "home", "channel_type": 2}, (12, 3)), ({"channel_type": 5}, (0, 0)),
-                         ({"before": between}, (28, 7)), ({"before": "-1h"}, (0, 0)), ({"before": "1970-01-01T00:00:00Z"}, (0, 0)),
-                         ({"before": int(time.time() + 3600) * 1000}, (31, 10))]:
+    for more, wanted in [
+        ({}, (31, 10)),
+        ({"channel_type": 3}, (4, 1)),
+        ({"channel_prefix": "home"}, (19, 7)),
+        ({"channel_prefix": "home", "channel_type": 2}, (12, 3)),
+        ({"channel_type": 5}, (0, 0)),
+        ({"before": between}, (28, 7)),
+        ({"before": "-1h"}, (0, 0)),
+        ({"before": "1970-01-01T00:00:00Z"}, (0, 0)),
+        ({"before": int(time.time() + 3600) * 1000}, (31, 10)),
+    ]:
         dry = client.post("/v1/messages:delete", {"from_uid": "eve", "dry_run": True, **more}, expect=200).json
         equal((dry["dry_run"], dry["messages"], dry["channels"]), (True, *wanted), more)
     equal(figures(client, "eve")[:2], (31, 10), "after dry runs")
@@ -108,7 +125,7 @@ def test_export(daemon):
     equal(found, {room: list(range(1, 60, 2)) + [61] * (room == rooms[0]) for room in rooms})
     for at in (0, 100, 239, 240):  # the export can continue after any line
         rest = export(client, "kim", f"?cursor={lines[at]['cursor']}").lines
-        equal(rest[:-1], lines[at + 1:], at)
+        equal(rest[:-1], lines[at + 1 :], at)
         equal(rest[-1], {"done": True, "messages": 241, "channels": 8}, at)
     export(client, "bob", f"?cursor={lines[0]['cursor']}", expect=400)
     equal(export(client, "nobody").lines, [{"done": True, "messages": 0, "channels": 0}])
@@ -139,8 +156,10 @@ def test_block(daemon):
     path, probe = "/v1/channels/2/users-block/messages", {"payload": "hi", "from_uid": "mallory"}
     client.post(path, probe | {"expected_last_seq": 9}, expect=412)
     client.post(path, probe | {"expected_last_seq": 1}, expect=403)
-    for messages in ([probe | {"client_msg_no": "n"}, probe | {"client_msg_no": "n", "payload": "other"}],
-                     [probe | {"expected_last_seq": 9}]):
+    for messages in (
+        [probe | {"client_msg_no": "n"}, probe | {"client_msg_no": "n", "payload": "other"}],
+        [probe | {"expected_last_seq": 9}],
+    ):
         answer = client.post(path + ":batch?atomic=1", {"messages": messages})
         check(answer.status != 400 and b"user_blocked" not in answer.body, answer.body)
     client.send(room, from_uid="bob")
@@ -173,13 +192,18 @@ def test_wukong_senders(daemon):
     client = Client(daemon)
     for channel in ({"channel_id": "zoe", "channel_type": 1}, {"channel_id": "users-group", "channel_type": 2}):
         client.post("/message/send", {**channel, "from_uid": "wim", "payload": "aGk="}, expect=200)
-    client.post("/message/send", {"channel_id": "wim", "channel_type": 1, "from_uid": "zoe", "payload": "aGk="}, expect=200)
+    client.post(
+        "/message/send", {"channel_id": "wim", "channel_type": 1, "from_uid": "zoe", "payload": "aGk="}, expect=200
+    )
     equal(figures(client, "wim")[:2], (2, 2))
     equal(wait_for(client, begin(client, "wim", block=True))["messages"], 2)
-    left = client.post("/channel/messagesync", {"login_uid": "zoe", "channel_id": "wim", "channel_type": 1, "limit": 10},
-                       expect=200).json["messages"]
+    left = client.post(
+        "/channel/messagesync", {"login_uid": "zoe", "channel_id": "wim", "channel_type": 1, "limit": 10}, expect=200
+    ).json["messages"]
     equal([message["from_uid"] for message in left], ["zoe"])
-    refused = client.post("/message/send", {"channel_id": "zoe", "channel_type": 1, "from_uid": "wim", "payload": "aGk="})
+    refused = client.post(
+        "/message/send", {"channel_id": "zoe", "channel_type": 1, "from_uid": "wim", "payload": "aGk="}
+    )
     check(refused.status in (400, 403) and "refused" in refused.json["msg"], refused)
 
 
@@ -188,7 +212,11 @@ def test_bad_requests(daemon):
     for name, words in [("x" * 256, "256 bytes"), ("%ff", "UTF-8"), ("a%0ab", "control characters")]:
         refused = client.delete(f"/v1/users/{name}/block", expect=400)
         check(words in refused.json["detail"], words, refused)
-    for more, words in [({"before": 17600000000000}, "future"), ({"before": "yesterday"}, "RFC 3339"), ({"prefix": "a"}, "prefix")]:
+    for more, words in [
+        ({"before": 17600000000000}, "future"),
+        ({"before": "yesterday"}, "RFC 3339"),
+        ({"prefix": "a"}, "prefix"),
+    ]:
         refused = client.post("/v1/messages:delete", {"from_uid": "ann", **more}, expect=400)
         check(words in refused.json["detail"], words, refused)
     client.get("/v1/jobs/delete-0123456789abcdef", expect=404)
@@ -221,17 +249,21 @@ def test_cancel(_daemon):
         first.stop(30)
         cluster.start([first], timeout=60)
         client = Client(first)
-        equal(retry(lambda: (wait_for(client, job, "cancelled")["from_uid"], figures(client, "ann")), 60, "a restart"),
-              (None, left))
+        equal(
+            retry(lambda: (wait_for(client, job, "cancelled")["from_uid"], figures(client, "ann")), 60, "a restart"),
+            (None, left),
+        )
         equal(wait_for(client, done)["progress"], 1)
 
 
 def test_parallel_erasures_all_begin(_daemon):
     """Each takes a place in the node's queue for each slot. One that has begun in some slots waits for room in the others."""
     with Daemon("--cluster-slot-count", "64") as daemon:
+
         def erase(number):
             reply = Client(daemon).post("/v1/messages:delete", {"from_uid": f"parallel-{number}"})
             return reply.status
+
         with concurrent.futures.ThreadPoolExecutor(12) as pool:
             equal(set(pool.map(erase, range(120))) - {503}, {202})
 
@@ -267,12 +299,29 @@ def test_jobs_with_a_node_down(_daemon):
         equal({one["node"] for one in waiting["items"][0]["nodes"] if one["result"] == "pending"}, {3})
         client.post(jobs[-1] + ":cancel", {}, expect=409)
         for state in ("open", "running"):
-            equal(sorted("/v1/jobs/" + one["id"] for one in pages(client, f"/v1/jobs?state={state}&limit=7", "jobs")
-                         if one["kind"] == "delete_messages"), sorted(jobs))
+            equal(
+                sorted(
+                    "/v1/jobs/" + one["id"]
+                    for one in pages(client, f"/v1/jobs?state={state}&limit=7", "jobs")
+                    if one["kind"] == "delete_messages"
+                ),
+                sorted(jobs),
+            )
         equal(len(pages(client, "/v1/blocks?limit=7", "blocks")), len(users))
         cluster.start([third], timeout=60)
-        wait_until(lambda: not pages(client, "/v1/jobs?state=running", "jobs"), 60, "the jobs end with no further request")
-        equal(len([one for one in pages(client, "/v1/jobs?state=done&limit=7", "jobs") if one["kind"] == "delete_messages"]), len(jobs))
+        wait_until(
+            lambda: not pages(client, "/v1/jobs?state=running", "jobs"), 60, "the jobs end with no further request"
+        )
+        equal(
+            len(
+                [
+                    one
+                    for one in pages(client, "/v1/jobs?state=done&limit=7", "jobs")
+                    if one["kind"] == "delete_messages"
+                ]
+            ),
+            len(jobs),
+        )
 
 
 def test_tokens_and_logs(_daemon):
@@ -282,18 +331,32 @@ def test_tokens_and_logs(_daemon):
         it.daemon.reload("reloaded the tokens")
         it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "hi", "from_uid": "Winston"}, expect=201)
         winston = {"from_uid": "Winston"}
-        for who, verb, status in [("app", "count", 200), ("part", "count", 403), (None, "count", 401), ("part", "export", 403),
-                                  ("app", "export", 200), ("part", "delete", 403), ("app", "delete", 403)]:
+        for who, verb, status in [
+            ("app", "count", 200),
+            ("part", "count", 403),
+            (None, "count", 401),
+            ("part", "export", 403),
+            ("app", "export", 200),
+            ("part", "delete", 403),
+            ("app", "delete", 403),
+        ]:
             it.ask(who, "POST", "/v1/messages:" + verb, winston, expect=status)
         it.ask("app", "DELETE", "/v1/users/Winston/block", expect=403)
         job = it.ask("gdpr", "POST", "/v1/messages:delete", {**winston, "reason": "Winston"}, expect=202).json["id"]
-        wait_until(lambda: it.ask("gdpr", "GET", "/v1/jobs/" + job, expect=200).json["state"] == "done", 60, "the job ends")
+        wait_until(
+            lambda: it.ask("gdpr", "GET", "/v1/jobs/" + job, expect=200).json["state"] == "done", 60, "the job ends"
+        )
         deletes = it.ask("app", "GET", "/v1/deletes", expect=200).json["deletes"]
         equal([one["operator"] for one in deletes], ["gdpr"])
         users = "path=/v1/messages:delete"
-        logged(it.daemon, "audit", f"operator=part method=POST {users} status=403",
-               f"operator=app method=POST {users} status=403", "/block status=403",
-               f"operator=gdpr method=POST {users} job={job} status=202 result=ok")
+        logged(
+            it.daemon,
+            "audit",
+            f"operator=part method=POST {users} status=403",
+            f"operator=app method=POST {users} status=403",
+            "/block status=403",
+            f"operator=gdpr method=POST {users} job={job} status=202 result=ok",
+        )
         check("Winston" not in it.daemon.log_text(), "the log has the name")
 
 
@@ -311,6 +374,7 @@ def test_a_job_expires_as_a_whole(_daemon):
             reply = client.get(f"/v1/jobs/{job['id']}")
             check(reply.status == 404 or reply.json["state"] == "done", reply)
             return reply.status == 404
+
         wait_until(is_gone, 60, "the job expires")
         equal(client.get("/v1/jobs", expect=200).json["jobs"], [])
 
@@ -319,14 +383,23 @@ def test_the_access_log_has_no_user_of_a_request_without_a_route(_daemon):
     with Daemon("--log-access=true") as daemon:
         daemon.ask("PUT", "/v1/users/Winston/block", expect=405)
         daemon.ask("DELETE", "/v1/users/Winston/message", expect=404)
-        wait_until(lambda: "status=404" in daemon.log_text() and "status=405" in daemon.log_text(), 60, "both are logged")
+        wait_until(
+            lambda: "status=404" in daemon.log_text() and "status=405" in daemon.log_text(), 60, "both are logged"
+        )
         check("Winston" not in daemon.log_text(), "the log has the name")
 
 
 def test_names_and_payloads_do_not_control_the_terminal(daemon):
     Client(daemon).send((2, "users-terminal"), "a\u009b2J\u2067", from_uid="tty\u202e")
-    for words in ("get 2/users-terminal 1", "get 2/users-terminal 1 -o json", "get 2/users-terminal 1 --raw",
-                  "export 2/users-terminal", "user show tty\u202e", "get 2/none\u202e 1", "no\u202ecommand"):
+    for words in (
+        "get 2/users-terminal 1",
+        "get 2/users-terminal 1 -o json",
+        "get 2/users-terminal 1 --raw",
+        "export 2/users-terminal",
+        "user show tty\u202e",
+        "get 2/none\u202e 1",
+        "no\u202ecommand",
+    ):
         master, terminal = pty.openpty()
         subprocess.run([LETHECTL, "-s", daemon.address, *words.split()], stdout=terminal, stderr=terminal, timeout=60)
         os.close(terminal)

@@ -5,11 +5,24 @@ import time
 import zlib
 
 from tests.lib import check, equal
+
 from .lib import Client, path_of
 
 GROUP = {"channel_id": "wk-group", "channel_type": 2}
-MESSAGE_KEYS = ["header", "setting", "message_id", "message_idstr", "client_msg_no", "message_seq", "from_uid",
-                "channel_id", "channel_type", "expire", "timestamp", "payload"]
+MESSAGE_KEYS = [
+    "header",
+    "setting",
+    "message_id",
+    "message_idstr",
+    "client_msg_no",
+    "message_seq",
+    "from_uid",
+    "channel_id",
+    "channel_type",
+    "expire",
+    "timestamp",
+    "payload",
+]
 
 
 def b64(text):
@@ -34,16 +47,23 @@ def refused(client, path, body, status=400):
 
 def test_send(daemon):
     client, before = Client(daemon), int(time.time())
-    body = {"header": {"no_persist": 0, "red_dot": 1, "sync_once": 0}, "client_msg_no": "wk-1", "from_uid": "u1",
-            "channel_id": "wk-send", "channel_type": 2, "expire": 3600, "setting": 2, "topic": "t1",
-            "payload": b64('{"type":1}')}
+    body = {
+        "header": {"no_persist": 0, "red_dot": 1, "sync_once": 0},
+        "client_msg_no": "wk-1",
+        "from_uid": "u1",
+        "channel_id": "wk-send",
+        "channel_type": 2,
+        "expire": 3600,
+        "setting": 2,
+        "topic": "t1",
+        "payload": b64('{"type":1}'),
+    }
     reply = client.post("/message/send", body, expect=200).json
     equal(list(reply), ["status", "data"])
     equal(reply["status"], 200)
     data = reply["data"]
     equal(list(data), ["message_id", "message_idstr", "message_seq", "client_msg_no"])
-    equal((data["message_idstr"], data["message_seq"], data["client_msg_no"]),
-          (str(data["message_id"]), 1, "wk-1"))
+    equal((data["message_idstr"], data["message_seq"], data["client_msg_no"]), (str(data["message_id"]), 1, "wk-1"))
     # The same message again is a duplicate. Another message with the same number is refused.
     equal(client.post("/message/send", body, expect=200).json, reply)
     refused(client, "/message/send", {**body, "payload": b64("other")})
@@ -51,10 +71,23 @@ def test_send(daemon):
     equal(list(message), MESSAGE_KEYS[:9] + ["topic"] + MESSAGE_KEYS[9:])
     check(before <= message["timestamp"] <= time.time() + 1)
     del message["timestamp"]
-    equal(message, {"header": {"no_persist": 0, "red_dot": 1, "sync_once": 0}, "setting": 2,
-                    "message_id": data["message_id"], "message_idstr": data["message_idstr"],
-                    "client_msg_no": "wk-1", "message_seq": 1, "from_uid": "u1", "channel_id": "wk-send",
-                    "channel_type": 2, "topic": "t1", "expire": 3600, "payload": b64('{"type":1}')})
+    equal(
+        message,
+        {
+            "header": {"no_persist": 0, "red_dot": 1, "sync_once": 0},
+            "setting": 2,
+            "message_id": data["message_id"],
+            "message_idstr": data["message_idstr"],
+            "client_msg_no": "wk-1",
+            "message_seq": 1,
+            "from_uid": "u1",
+            "channel_id": "wk-send",
+            "channel_type": 2,
+            "topic": "t1",
+            "expire": 3600,
+            "payload": b64('{"type":1}'),
+        },
+    )
     # The native API has the message too.
     native = client.page((2, "wk-send"))["messages"][0]
     equal((native["payload"], native["message_id"]), (b64('{"type":1}'), data["message_idstr"]))
@@ -63,12 +96,28 @@ def test_send(daemon):
 def test_send_is_checked(daemon):
     client = Client(daemon)
     good = {"channel_id": "wk-bad", "channel_type": 2, "payload": ""}
-    for change in [{"payload": None}, {"payload": "!"}, {"payload": 1}, {"channel_id": ""}, {"channel_id": None},
-                   {"channel_id": "x" * 256}, {"channel_type": None}, {"channel_type": 256},
-                   {"channel_type": -1}, {"channel_type": "2"}, {"header": 1}, {"header": {"red_dot": 256}},
-                   {"expire": -1}, {"expire": 2 ** 32}, {"setting": 256}, {"topic": "x" * 256},
-                   {"client_msg_no": "x" * 129}, {"from_uid": "x" * 256}, {"from_uid": "a\nb"},
-                   {"payload": b64("x" * (1024 * 1024 + 1))}]:
+    for change in [
+        {"payload": None},
+        {"payload": "!"},
+        {"payload": 1},
+        {"channel_id": ""},
+        {"channel_id": None},
+        {"channel_id": "x" * 256},
+        {"channel_type": None},
+        {"channel_type": 256},
+        {"channel_type": -1},
+        {"channel_type": "2"},
+        {"header": 1},
+        {"header": {"red_dot": 256}},
+        {"expire": -1},
+        {"expire": 2**32},
+        {"setting": 256},
+        {"topic": "x" * 256},
+        {"client_msg_no": "x" * 129},
+        {"from_uid": "x" * 256},
+        {"from_uid": "a\nb"},
+        {"payload": b64("x" * (1024 * 1024 + 1))},
+    ]:
         refused(client, "/message/send", {**good, **change})
     refused(client, "/message/send", [])
     reply = client.post("/message/send", "{", expect=400)
@@ -81,24 +130,49 @@ def test_person_channels(daemon):
     client = Client(daemon)
 
     def send(from_uid, channel_id):
-        return client.post("/message/send", {"from_uid": from_uid, "channel_id": channel_id, "channel_type": 1,
-                                             "payload": b64("hi")}, expect=200).json["data"]["message_seq"]
+        return client.post(
+            "/message/send",
+            {"from_uid": from_uid, "channel_id": channel_id, "channel_type": 1, "payload": b64("hi")},
+            expect=200,
+        ).json["data"]["message_seq"]
+
     first, second = sorted(["alice", "bob@x.org"], key=lambda uid: zlib.crc32(uid.encode()), reverse=True)
-    equal([send("alice", "bob@x.org"), send("bob@x.org", "alice"), send("alice", f"{first}@{second}"),
-           send("bob@x.org", f"{first}@{second}"), send("bob@x.org", f"{second}@{first}")], [1, 2, 3, 4, 5])
+    equal(
+        [
+            send("alice", "bob@x.org"),
+            send("bob@x.org", "alice"),
+            send("alice", f"{first}@{second}"),
+            send("bob@x.org", f"{first}@{second}"),
+            send("bob@x.org", f"{second}@{first}"),
+        ],
+        [1, 2, 3, 4, 5],
+    )
     equal(client.get(path_of((1, f"{first}@{second}")), expect=200).json["last_seq"], 5)
-    for login, peer in [("alice", "bob@x.org"), ("bob@x.org", "alice"), ("alice", f"{first}@{second}"),
-                        ("", f"{first}@{second}")]:
+    for login, peer in [
+        ("alice", "bob@x.org"),
+        ("bob@x.org", "alice"),
+        ("alice", f"{first}@{second}"),
+        ("", f"{first}@{second}"),
+    ]:
         page = sync(client, login_uid=login, channel_id=peer, channel_type=1)
         # Each message has the receiver as its channel.
-        equal([(m["from_uid"], m["channel_id"]) for m in page["messages"]],
-              [("alice", "bob@x.org"), ("bob@x.org", "alice"), ("alice", "bob@x.org"),
-               ("bob@x.org", "alice"), ("bob@x.org", "alice")], login)
-        query = f"login_uid={login}&channel_id={peer}&channel_type=1" if login else \
-            f"channel_id={peer}&channel_type=1"
+        equal(
+            [(m["from_uid"], m["channel_id"]) for m in page["messages"]],
+            [
+                ("alice", "bob@x.org"),
+                ("bob@x.org", "alice"),
+                ("alice", "bob@x.org"),
+                ("bob@x.org", "alice"),
+                ("bob@x.org", "alice"),
+            ],
+            login,
+        )
+        query = f"login_uid={login}&channel_id={peer}&channel_type=1" if login else f"channel_id={peer}&channel_type=1"
         equal(client.get(f"/channel/max_message_seq?{query}", expect=200).json, {"message_seq": 5})
     # In a group, the channel id is used unchanged.
-    client.post("/message/send", {"from_uid": "alice", "channel_id": "bob", "channel_type": 2, "payload": ""}, expect=200)
+    client.post(
+        "/message/send", {"from_uid": "alice", "channel_id": "bob", "channel_type": 2, "payload": ""}, expect=200
+    )
     equal(client.get(path_of((2, "bob")), expect=200).json["last_seq"], 1)
     # Two uids with the same CRC-32 also share one channel, with the greater uid first.
     equal(zlib.crc32(b"plumless"), zlib.crc32(b"buckeroo"))
@@ -129,8 +203,15 @@ def test_paging_tables(daemon):
             for start in (0, 1, 2, 4, 8, 12, 18, 19, 20, 21, 100):
                 for end in (0, 1, 3, 8, 12, 20, 21, 22, 100):
                     for limit in (1, 3, 4, len(visible), 100):
-                        page = sync(client, **GROUP, login_uid="u1", start_message_seq=start,
-                                    end_message_seq=end, limit=limit, pull_mode=mode)
+                        page = sync(
+                            client,
+                            **GROUP,
+                            login_uid="u1",
+                            start_message_seq=start,
+                            end_message_seq=end,
+                            limit=limit,
+                            pull_mode=mode,
+                        )
                         got = [message["message_seq"] for message in page["messages"]]
                         seqs, more = wanted_page(visible, mode, start, end, limit)
                         equal((got, page["more"]), (seqs, int(more)), (holes, mode, start, end, limit))
@@ -159,17 +240,26 @@ def test_paging_walks(daemon):
             break
         page = sync(client, channel_id="wk-walk", channel_type=2, start_message_seq=got[0] - 1, limit=0)
     equal(got, visible)
-    equal(sync(client, channel_id="nobody", channel_type=2),
-          {"start_message_seq": 0, "end_message_seq": 0, "more": 0, "messages": []})
-    equal(len(sync(client, channel_id="wk-walk", channel_type=2, limit=2 ** 40)["messages"]), len(visible))
-    for change in [{"limit": -1}, {"pull_mode": 2}, {"start_message_seq": -1}, {"end_message_seq": "1"},
-                   {"channel_type": None}]:
+    equal(
+        sync(client, channel_id="nobody", channel_type=2),
+        {"start_message_seq": 0, "end_message_seq": 0, "more": 0, "messages": []},
+    )
+    equal(len(sync(client, channel_id="wk-walk", channel_type=2, limit=2**40)["messages"]), len(visible))
+    for change in [
+        {"limit": -1},
+        {"pull_mode": 2},
+        {"start_message_seq": -1},
+        {"end_message_seq": "1"},
+        {"channel_type": None},
+    ]:
         refused(client, "/channel/messagesync", {"channel_id": "wk-walk", "channel_type": 2, **change})
 
 
 def test_other_audiences_are_refused(daemon):
     for more in [{"header": {"no_persist": 1}}, {"header": {"sync_once": 1}}, {"subscribers": ["u2"]}]:
-        refused(Client(daemon), "/message/send", {"channel_id": "wk-some", "channel_type": 2, "payload": "aGk=", **more})
+        refused(
+            Client(daemon), "/message/send", {"channel_id": "wk-some", "channel_type": 2, "payload": "aGk=", **more}
+        )
 
 
 def test_ends(daemon):
@@ -180,8 +270,11 @@ def test_ends(daemon):
     client.delete(f"{path_of((2, 'wk-end'))}/messages?start_seq=6&end_seq=7", expect=200)
     equal(client.get(f"/channel/max_message_seq{query}", expect=200).json, {"message_seq": 7})
     equal(client.get("/channel/max_message_seq?channel_id=nobody&channel_type=2", expect=200).json, {"message_seq": 0})
-    for target in ["/channel/max_message_seq?channel_type=2", "/channel/max_message_seq?channel_id=x&channel_type=y",
-                   "/channel/max_message_seq?channel_id=x&channel_type=2&more=1"]:
+    for target in [
+        "/channel/max_message_seq?channel_type=2",
+        "/channel/max_message_seq?channel_id=x&channel_type=y",
+        "/channel/max_message_seq?channel_id=x&channel_type=2&more=1",
+    ]:
         equal(sorted(client.get(target, expect=400).json), ["msg", "status"])
     equal(client.get("/health", expect=200).json, {"status": "ok"})
 
@@ -194,6 +287,7 @@ def test_delete_range(daemon):
         reply = client.post("/messages/deleteRange", {**name, **body}, expect=200).json
         equal((list(reply), reply["status"]), (["status", "data"], 200))
         return tuple(reply["data"][key] for key in ("deleted_count", "start_message_seq", "end_message_seq"))
+
     equal(delete(start_msg_seq=2, end_msg_seq=4), (3, 2, 4))
     equal(delete(start_msg_seq=2, end_msg_seq=4), (0, 2, 4))
     equal(delete(start_message_seq=4, end_message_seq=5), (1, 4, 5))
@@ -202,11 +296,16 @@ def test_delete_range(daemon):
     equal([m["message_seq"] for m in sync(client, channel_id="wk-del", channel_type=2)["messages"]], [1, 6, 7, 8])
     record = client.get(f"{path_of((2, 'wk-del'))}/deletes", expect=200).json["deletes"][0]
     equal((record["operator"], record["start_seq"], record["end_seq"]), ("root", 2, 4))
-    for change in [{"start_msg_seq": 0, "end_msg_seq": 1}, {"start_msg_seq": 3, "end_msg_seq": 2}, {"end_msg_seq": 2},
-                   {"start_msg_seq": 1}, {"start_msg_seq": "1", "end_msg_seq": 2},
-                   {"start_msg_seq": 6, "end_msg_seq": 6, "dry_run": True},
-                   {"start_msg_seq": 1, "start_message_seq": 6, "end_msg_seq": 6},
-                   {"start_msg_seq": 6, "end_msg_seq": 8, "end_message_seq": 6}]:
+    for change in [
+        {"start_msg_seq": 0, "end_msg_seq": 1},
+        {"start_msg_seq": 3, "end_msg_seq": 2},
+        {"end_msg_seq": 2},
+        {"start_msg_seq": 1},
+        {"start_msg_seq": "1", "end_msg_seq": 2},
+        {"start_msg_seq": 6, "end_msg_seq": 6, "dry_run": True},
+        {"start_msg_seq": 1, "start_message_seq": 6, "end_msg_seq": 6},
+        {"start_msg_seq": 6, "end_msg_seq": 8, "end_message_seq": 6},
+    ]:
         refused(client, "/messages/deleteRange", {**name, **change})
     equal(client.page((2, "wk-del"))["first_seq"], 1, "nothing was deleted")
     equal(len(client.page((2, "wk-del"))["messages"]), 4, "nothing was deleted")

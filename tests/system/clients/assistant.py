@@ -18,8 +18,26 @@ import threading
 import time
 import types
 
-from tests.lib import (LETHECTL, LETHED, PATIENCE, ROOT, STEADY, Daemon, Runner, Skip, TemporaryCluster, ask, background, check,
-                           equal, free_port, retry, run, tests_in, wait_until)
+from tests.lib import (
+    LETHECTL,
+    LETHED,
+    PATIENCE,
+    ROOT,
+    STEADY,
+    Daemon,
+    Runner,
+    Skip,
+    TemporaryCluster,
+    ask,
+    background,
+    check,
+    equal,
+    free_port,
+    retry,
+    run,
+    tests_in,
+    wait_until,
+)
 from tests.lib.programs import CLIENT_PYTHON as PYTHON
 from tests.lib.search import find, read_files
 from tests.system.ui.run import Browser, shows, soon
@@ -34,7 +52,9 @@ class Model(http.server.BaseHTTPRequestHandler):
 
     def do_POST(self):
         call = queue.Queue()
-        call.turns = [one["content"] for one in json.loads(self.rfile.read(int(self.headers["Content-Length"])))["messages"]]
+        call.turns = [
+            one["content"] for one in json.loads(self.rfile.read(int(self.headers["Content-Length"])))["messages"]
+        ]
         self.send_response(200)
         self.end_headers()
         self.server.calls.put(call)
@@ -62,9 +82,15 @@ class Site:
         self.start(self.port)
 
     def start(self, port):
-        process = self.stack.enter_context(background(
-            [PYTHON, os.path.join(EXAMPLE, "server.py")], LETHE_SERVER=self.nodes.servers(), PORT=str(port),
-            MODEL_URL=f"http://127.0.0.1:{self.model.server_port}", no_proxy="*"))
+        process = self.stack.enter_context(
+            background(
+                [PYTHON, os.path.join(EXAMPLE, "server.py")],
+                LETHE_SERVER=self.nodes.servers(),
+                PORT=str(port),
+                MODEL_URL=f"http://127.0.0.1:{self.model.server_port}",
+                no_proxy="*",
+            )
+        )
         retry(lambda: ask(port, "GET", "/").status == 200, PATIENCE, "the server")
         return process
 
@@ -127,7 +153,9 @@ class Page:
             self.bytes += len(line)
             if line.startswith(b"data: "):
                 event = json.loads(line[6:])
-                self.draft = (self.draft if event["answering"] == self.last.get("answering") else "") + "".join(event["draft"])
+                self.draft = (self.draft if event["answering"] == self.last.get("answering") else "") + "".join(
+                    event["draft"]
+                )
                 self.turns = {key: one for key, one in self.turns.items() if key not in event["removed"]}
                 self.turns |= {one["id"]: one for one in event["turns"]}
                 self.last = event
@@ -154,6 +182,7 @@ def test_double_clicks_begin_one_answer(site):
     def at_once(path, text=""):
         with concurrent.futures.ThreadPoolExecutor(4) as pool:
             return sorted(pool.map(lambda _: user.ask("POST", path, text, expect=None).status, range(4)))
+
     equal(at_once("/ask/talk?key=a", "one"), [200] * 4)
     site.say("1", END)
     page.shows("one", "1")
@@ -222,20 +251,36 @@ def test_only_what_is_new_is_sent(site):
 
 def test_a_sidebar_of_many(site):
     user = User(site)
-    site.import_lines("".join(json.dumps({
-        "channel_type": 2, "channel_id": f"{user.id}/{number:024}", "from_uid": user.id, "timestamp": 1700000000000 + number,
-        "payload": {"role": "title", "text": f"The title of conversation {number}"}}) + "\n" for number in range(1000)))
+    site.import_lines(
+        "".join(
+            json.dumps(
+                {
+                    "channel_type": 2,
+                    "channel_id": f"{user.id}/{number:024}",
+                    "from_uid": user.id,
+                    "timestamp": 1700000000000 + number,
+                    "payload": {"role": "title", "text": f"The title of conversation {number}"},
+                }
+            )
+            + "\n"
+            for number in range(1000)
+        )
+    )
 
     def requests():
         lines = site.node.ask("GET", "/metrics").body.decode().splitlines()
-        return sum(float(line.split()[-1]) for line in lines if line.startswith("lethe_http_requests_total")
-                   and '"metrics"' not in line and '"sync"' not in line)
+        return sum(
+            float(line.split()[-1])
+            for line in lines
+            if line.startswith("lethe_http_requests_total") and '"metrics"' not in line and '"sync"' not in line
+        )
 
     def first_page():
         before = requests()
         reply = user.ask("GET", "/titles")
         equal(requests() - before, 1)
         return reply
+
     first = retry(first_page, PATIENCE, "one request, once the answers of other tests have ended")
     check(len(first.body) < 3000, len(first.body))
     second = user.ask("GET", f"/titles?cursor={first.headers['Next-Cursor']}")
@@ -246,8 +291,13 @@ def test_a_sidebar_of_many(site):
 
 def chatgpt(name, title, when, current, messages):
     """messages: (id, parent, role, text)"""
-    mapping = {key: {"parent": parent, "message": {"author": {"role": role}, "create_time": when + at, "content": {"parts": [text]}}}
-               for at, (key, parent, role, text) in enumerate(messages)}
+    mapping = {
+        key: {
+            "parent": parent,
+            "message": {"author": {"role": role}, "create_time": when + at, "content": {"parts": [text]}},
+        }
+        for at, (key, parent, role, text) in enumerate(messages)
+    }
     return {"id": name, "title": title, "create_time": when, "current_node": current, "mapping": mapping}
 
 
@@ -262,12 +312,24 @@ def import_chatgpt(site, owner, conversations):
 
 def test_imported_conversations(site):
     user = User(site)
-    messages = [("s", None, "system", "rules"), ("q", "s", "user", "soup?"), ("t", "q", "tool", "search"), ("a", "t", "assistant", "yes"),
-                ("b", "q", "assistant", "no"), ("r", "s", "user", "bread?")]
-    for name, title, when, current in ("new", "Newer", 1710000000, "a"), ("old", "Older", 1700000000, "b"), ("mid", None, 1705000000, "r"):
+    messages = [
+        ("s", None, "system", "rules"),
+        ("q", "s", "user", "soup?"),
+        ("t", "q", "tool", "search"),
+        ("a", "t", "assistant", "yes"),
+        ("b", "q", "assistant", "no"),
+        ("r", "s", "user", "bread?"),
+    ]
+    for name, title, when, current in (
+        ("new", "Newer", 1710000000, "a"),
+        ("old", "Older", 1700000000, "b"),
+        ("mid", None, 1705000000, "r"),
+    ):
         import_chatgpt(site, user.id, [chatgpt(name, title, when, current, messages)])
     equal([one["title"] for one in user.ask("GET", "/titles").json], ["Newer", "soup?", "Older"])
-    equal([Page(user, name).branch() for name in ("new", "old", "mid")], [["soup?", "yes"], ["soup?", "no"], ["bread?"]])
+    equal(
+        [Page(user, name).branch() for name in ("new", "old", "mid")], [["soup?", "yes"], ["soup?", "no"], ["bread?"]]
+    )
     user.ask("POST", "/ask/new", "why?")
     equal(site.say("because", END).turns, ["soup?", "yes", "why?"])
 
@@ -287,7 +349,10 @@ def test_a_legal_hold(site):
         page.shows("one", "1[stopped]", "two", "2")
     user.ask("DELETE", "/conversation/held", expect=423)
     report = user.erase()
-    check(report["state"] == "held" and report["deleted"] == 5 and report["held"] >= 5 and "certificate" not in report, report)
+    check(
+        report["state"] == "held" and report["deleted"] == 5 and report["held"] >= 5 and "certificate" not in report,
+        report,
+    )
     equal({one["conversation"] for one in user.ask("GET", "/export").json["messages"]}, {"held"})
     user.ask("POST", "/ask/other", "three", expect=403)
 
@@ -317,7 +382,9 @@ def test_a_repeated_erasure_is_the_same_one(site):
     site.say("1", END)
     Page(user).shows("one", "1")
     first = user.ask("DELETE", "/account?key=a").json
-    wait_until(lambda: user.ask("GET", f"/erasure/{first['job_id']}").json["state"] == "erased", PATIENCE, "the erasure")
+    wait_until(
+        lambda: user.ask("GET", f"/erasure/{first['job_id']}").json["state"] == "erased", PATIENCE, "the erasure"
+    )
     equal(user.ask("DELETE", "/account?key=a").json, first)
     other = User(site).ask("DELETE", "/account?key=a").json
     check(other["job_id"] != first["job_id"] and other["salt"] != first["salt"], other)
@@ -345,7 +412,12 @@ def test_messages_that_are_not_turns(site):
     site.say("1", END)
     Page(user).shows("one", "1")
     path = f"/v1/channels/2/{user.id}%2Ftalk/messages"
-    site.node.ask("POST", path, {"from_uid": user.id, "client_msg_no": "b", "payload": {"role": "like", "parent": "a"}}, expect=201)
+    site.node.ask(
+        "POST",
+        path,
+        {"from_uid": user.id, "client_msg_no": "b", "payload": {"role": "like", "parent": "a"}},
+        expect=201,
+    )
     equal(Page(user).branch(), ["one", "1"])
     site.node.ask("DELETE", path + "?start_seq=1&end_seq=3", expect=200)
     equal([one["title"] for one in user.ask("GET", "/titles").json], ["Untitled"])
@@ -356,11 +428,24 @@ def test_a_cluster_with_tokens_and_its_own_authority(_site):
     with tempfile.TemporaryDirectory() as folder:
         tokens, authority, port = os.path.join(folder, "tokens"), os.path.join(folder, "ca.crt"), free_port()
         run([os.path.join(ROOT, "scripts", "make-certs"), folder, "api", "1"])
-        token = run([LETHED, "token", "--file", tokens, "--name", "assistant", "--roles", "read,write,delete"])[1].strip()
-        flags = ["--http-tls-certificate", f"{folder}/node-1.crt", "--http-tls-key", f"{folder}/node-1.key", "--auth-tokens-file", tokens]
-        with Daemon("--cluster-slot-count=1", *flags, authority=authority) as node, \
-                background([PYTHON, os.path.join(EXAMPLE, "server.py")], PORT=str(port),
-                           LETHE_SERVER=f"https://{node.address}", LETHE_TOKEN=token, LETHE_CACERT=authority):
+        token = run([LETHED, "token", "--file", tokens, "--name", "assistant", "--roles", "read,write,delete"])[
+            1
+        ].strip()
+        flags = [
+            "--http-tls-certificate",
+            f"{folder}/node-1.crt",
+            "--http-tls-key",
+            f"{folder}/node-1.key",
+            "--auth-tokens-file",
+            tokens,
+        ]
+        with Daemon("--cluster-slot-count=1", *flags, authority=authority) as node, background(
+            [PYTHON, os.path.join(EXAMPLE, "server.py")],
+            PORT=str(port),
+            LETHE_SERVER=f"https://{node.address}",
+            LETHE_TOKEN=token,
+            LETHE_CACERT=authority,
+        ):
             retry(lambda: ask(port, "GET", "/").status == 200, PATIENCE, "the server")
             user = User(types.SimpleNamespace(port=port))
             user.ask("POST", "/ask/talk", "hello")
@@ -372,9 +457,16 @@ def test_requests_that_are_refused(site):
     user = User(site)
     ask(site.port, "GET", "/titles", expect=401)
     ask(site.port, "DELETE", "/account", headers=user.headers | {"Sec-Fetch-Site": "same-site"}, expect=403)
-    for path, text, status in [("/ask/talk", " ", 400), ("/ask/", "a", 404), ("/ask/talk?key=a-title", "a", 400),
-                               ("/ask/talk?parent=none", "a", 404), ("/regenerate/talk", "", 404), ("/choose/talk?turn=none", "", 404),
-                               ("/rename/talk", "a", 404), ("/../server.py", "", 404)]:
+    for path, text, status in [
+        ("/ask/talk", " ", 400),
+        ("/ask/", "a", 404),
+        ("/ask/talk?key=a-title", "a", 400),
+        ("/ask/talk?parent=none", "a", 404),
+        ("/regenerate/talk", "", 404),
+        ("/choose/talk?turn=none", "", 404),
+        ("/rename/talk", "a", 404),
+        ("/../server.py", "", 404),
+    ]:
         user.ask("POST", path, text, expect=status)
     equal(user.ask("GET", "/export").json, {"account": user.id, "messages": []})
 
@@ -386,9 +478,20 @@ SOUP = """A **red lentil soup** takes about 25 minutes.
 3. Simmer for 15 minutes, blend, and finish with **lemon**.
 
 It keeps for three days, and is even better on the second."""
-TITLES = ["A week in Lisbon by train", "Why is my query slow?", "Letter to the landlord", "Explain Raft to a beginner",
-          "Birthday ideas for a six-year-old", "Which bicycle for commuting?", "Plants for a dark balcony",
-          "A cover letter, second try", "How do tides work?", "Names for a grey cat", "Packing list for the Alps", "Chess openings"]
+TITLES = [
+    "A week in Lisbon by train",
+    "Why is my query slow?",
+    "Letter to the landlord",
+    "Explain Raft to a beginner",
+    "Birthday ideas for a six-year-old",
+    "Which bicycle for commuting?",
+    "Plants for a dark balcony",
+    "A cover letter, second try",
+    "How do tides work?",
+    "Names for a grey cat",
+    "Packing list for the Alps",
+    "Chess openings",
+]
 
 
 def test_in_a_browser(site):
@@ -398,20 +501,44 @@ def test_in_a_browser(site):
         browser, secret = Browser(stack, 1100, 680), secrets.token_hex(12)
         browser.go(types.SimpleNamespace(address=f"localhost:{site.port}"), "/")
         owner = browser.run(ACCOUNT)
-        import_chatgpt(site, owner, [chatgpt(f"c{at}", TITLES[at % len(TITLES)], int(time.time()) - 60 - 6000 * at**2, "q", [("q", None, "user", secret)])
-                                     for at in range(25)])
+        import_chatgpt(
+            site,
+            owner,
+            [
+                chatgpt(
+                    f"c{at}",
+                    TITLES[at % len(TITLES)],
+                    int(time.time()) - 60 - 6000 * at**2,
+                    "q",
+                    [("q", None, "user", secret)],
+                )
+                for at in range(25)
+            ],
+        )
 
         def click(selector):
-            soon(browser, selector, "const e = document.querySelector(arguments[0]); return e?.checkVisibility() && !e.disabled", selector)
+            soon(
+                browser,
+                selector,
+                "const e = document.querySelector(arguments[0]); return e?.checkVisibility() && !e.disabled",
+                selector,
+            )
             browser.click(selector)
 
         def counts(selector, count):
-            soon(browser, f"{count} of {selector}", "return document.querySelectorAll(arguments[0]).length == arguments[1]", selector, count)
+            soon(
+                browser,
+                f"{count} of {selector}",
+                "return document.querySelectorAll(arguments[0]).length == arguments[1]",
+                selector,
+                count,
+            )
 
         def ask_model(text, *words):
             browser.type("#text", text)
             browser.run("for (const _ of [1, 2]) document.querySelector('#ask').click()")
             return site.say(*words)
+
         shows(browser, "#welcome", "help")
         browser.shot("assistant-welcome")
 
@@ -435,8 +562,10 @@ def test_in_a_browser(site):
         shows(browser, "#turns", "beans", "Chili", "2 / 2")
         click(".user .left")
         shows(browser, "#turns", "lentil soup")
-        equal(ask_model("Can I freeze it?", "Yes, for about three months. Add the lemon after you reheat it.", END).turns,
-              [question, SOUP, "Can I freeze it?"])
+        equal(
+            ask_model("Can I freeze it?", "Yes, for about three months. Add the lemon after you reheat it.", END).turns,
+            [question, SOUP, "Can I freeze it?"],
+        )
         counts("#turns article", 4)
         click("#rename")
         browser.run("document.querySelector('#rename-dialog input').value = 'Dinner with lentils'")
@@ -448,8 +577,14 @@ def test_in_a_browser(site):
         click("#more")
         counts("#titles a", 26)
         browser.resize(390, 760)
-        browser.call("POST", "/goog/cdp/execute", {
-            "cmd": "Emulation.setEmulatedMedia", "params": {"features": [{"name": "prefers-color-scheme", "value": "dark"}]}})
+        browser.call(
+            "POST",
+            "/goog/cdp/execute",
+            {
+                "cmd": "Emulation.setEmulatedMedia",
+                "params": {"features": [{"name": "prefers-color-scheme", "value": "dark"}]},
+            },
+        )
         equal(browser.run("return document.documentElement.scrollWidth"), 390)
         browser.shot("assistant-narrow")
         click("#remove")
@@ -477,11 +612,21 @@ def test_in_a_browser(site):
         equal(site.found(secret), {}, "texts in the files")
         click("#done")
 
-        soon(browser, "a new page", "return !document.querySelector('#result').open && !document.querySelector('#welcome').hidden")
+        soon(
+            browser,
+            "a new page",
+            "return !document.querySelector('#result').open && !document.querySelector('#welcome').hidden",
+        )
         new_owner = browser.run(ACCOUNT)
         check(new_owner != owner, "a new account")
-        import_chatgpt(site, new_owner, [chatgpt(name, name, 1700000000, "q", [("q", None, "user", "hello")]) for name in ("free", "held")])
-        site.node.ask("PUT", "/v1/admin/holds/other", {"channel_prefix": f"{new_owner}/held", "reason": "a test"}, expect=200)
+        import_chatgpt(
+            site,
+            new_owner,
+            [chatgpt(name, name, 1700000000, "q", [("q", None, "user", "hello")]) for name in ("free", "held")],
+        )
+        site.node.ask(
+            "PUT", "/v1/admin/holds/other", {"channel_prefix": f"{new_owner}/held", "reason": "a test"}, expect=200
+        )
         for selector in "#menu", "#account", "#erase", "#erase-dialog .danger":
             click(selector)
         shows(browser, "#result", "not all is erased", "deleted 2 items", "keep 2 items")

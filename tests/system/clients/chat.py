@@ -14,11 +14,26 @@ import tempfile
 import time
 import types
 
-from tests.lib import (BUILD, LETHED, ROOT, Daemon, Runner, Skip, ask, background, check, equal, free_port, retry, run,
-                           tests_in)
+from tests.lib import (
+    BUILD,
+    LETHED,
+    ROOT,
+    Daemon,
+    Runner,
+    Skip,
+    ask,
+    background,
+    check,
+    equal,
+    free_port,
+    retry,
+    run,
+    tests_in,
+)
 from tests.lib.programs import CLIENT_PYTHON
 from tests.lib.search import find, read_files
 from tests.system.ui.run import SHOTS, Browser, shows, soon
+
 from .packages import need
 
 EXAMPLE = os.path.join(ROOT, "docs", "examples", "chat")
@@ -75,7 +90,17 @@ def need_example():
 
 @contextlib.contextmanager
 def running(program, folder, port, *flags, **environment):
-    words = [CLIENT_PYTHON, os.path.join(EXAMPLE, program), "--data", folder, "--client", BUNDLE, "--port", str(port), *flags]
+    words = [
+        CLIENT_PYTHON,
+        os.path.join(EXAMPLE, program),
+        "--data",
+        folder,
+        "--client",
+        BUNDLE,
+        "--port",
+        str(port),
+        *flags,
+    ]
     with tempfile.NamedTemporaryFile("r") as log:
         with background(words, log.name, **environment):
             retry(lambda: ask(port, "GET", "/").status == 200, 60, program)
@@ -90,13 +115,18 @@ def gateway():
     need_example()
     with tempfile.TemporaryDirectory() as folder:
         tokens, port = os.path.join(folder, "tokens"), free_port()
-        token, operator = (run([LETHED, "token", "--file", tokens, "--name", name, "--roles", roles])[1].strip()
-                           for name, roles in (("chat", ROLES), ("operator", "admin,read,delete")))
+        token, operator = (
+            run([LETHED, "token", "--file", tokens, "--name", name, "--roles", roles])[1].strip()
+            for name, roles in (("chat", ROLES), ("operator", "admin,read,delete"))
+        )
         run([CLIENT_PYTHON, "-c", ADD_USERS, os.path.join(folder, "team.db"), "Ann", "Eve"], cwd=EXAMPLE)
-        with Daemon("--cluster-slot-count=1", "--auth-tokens-file", tokens) as node, \
-                running("server.py", folder, port, LETHE_SERVER=node.address, LETHE_TOKEN=token):
+        with Daemon("--cluster-slot-count=1", "--auth-tokens-file", tokens) as node, running(
+            "server.py", folder, port, LETHE_SERVER=node.address, LETHE_TOKEN=token
+        ):
+
             def as_operator(method, path, body=None):
                 return node.ask(method, path, body, {"Authorization": f"Bearer {operator}"}, expect=200).json
+
             yield as_operator, User(port, "Ann"), User(port, "Eve")
 
 
@@ -111,19 +141,29 @@ def test_another_room_is_closed(_operator, ann, eve):
     cursor = ann.ask("GET", messages_of(private) + "?limit=1&order=desc").json["next_cursor"]
     twice = json.dumps(sync_of(shared)).replace("}]", f', "channel_id": "{private}"}}]')
     attacks = [
-        (403, "GET", messages_of(private)), (403, "GET", messages_of(private, 3)), (403, "GET", messages_of(shared, 4)),
-        (403, "GET", messages_of("room-unknown")), (403, "GET", messages_of(shared, "02")),
-        (403, "POST", messages_of(private), message), (403, "PUT", messages_of(private) + "/1", message),
+        (403, "GET", messages_of(private)),
+        (403, "GET", messages_of(private, 3)),
+        (403, "GET", messages_of(shared, 4)),
+        (403, "GET", messages_of("room-unknown")),
+        (403, "GET", messages_of(shared, "02")),
+        (403, "POST", messages_of(private), message),
+        (403, "PUT", messages_of(private) + "/1", message),
         (403, "POST", f"/v1/channels/2/{private}/deletes", {"seqs": [1]}),
-        (403, "POST", "/v1/channels:sync", sync_of(private)), (403, "POST", "/v1/channels:sync", sync_of(shared, private)),
-        (403, "POST", "/v1/channels:sync", twice), (403, "POST", "/v1/channels:sync", sync_of(f"{shared}/../{private}")),
+        (403, "POST", "/v1/channels:sync", sync_of(private)),
+        (403, "POST", "/v1/channels:sync", sync_of(shared, private)),
+        (403, "POST", "/v1/channels:sync", twice),
+        (403, "POST", "/v1/channels:sync", sync_of(f"{shared}/../{private}")),
         (400, "GET", f"{messages_of(shared)}?cursor={cursor}"),
-        (404, "GET", messages_of(f"{shared}/../{private}")), (404, "GET", messages_of(f"{shared}%2f..%2f{private}")),
-        (403, "GET", f"/api/objects/{name}"), (403, "PUT", f"/api/objects/{new_object(private)}", "x"),
-        (403, "GET", f"/api/objects/2/{shared}/../../{name}"), (403, "GET", "/api/objects/../team.db"),
+        (404, "GET", messages_of(f"{shared}/../{private}")),
+        (404, "GET", messages_of(f"{shared}%2f..%2f{private}")),
+        (403, "GET", f"/api/objects/{name}"),
+        (403, "PUT", f"/api/objects/{new_object(private)}", "x"),
+        (403, "GET", f"/api/objects/2/{shared}/../../{name}"),
+        (403, "GET", "/api/objects/../team.db"),
         (400, "POST", messages_of(shared), {**message, "payload": {"text": "", "file": file}}),
         (403, "PUT", f"/api/rooms/{private}", {"name": "x", "members": [eve.id]}),
-        (403, "PUT", f"/api/rooms/{private}/read", {"seq": 1}), (404, "GET", "/../gateway.py"),
+        (403, "PUT", f"/api/rooms/{private}/read", {"seq": 1}),
+        (404, "GET", "/../gateway.py"),
     ]
     for status, *request in attacks:
         check(secret.encode() not in eve.ask(*request, expect=status).body, request)
@@ -135,11 +175,21 @@ def test_other_routes_of_lethe_do_not_exist(_operator, ann, eve):
     room = ann.create_room(eve)
     ann.send(room, "hello")
     channel = f"/v1/channels/2/{room}"
-    for request in (("GET", "/v1/channels"), ("GET", channel), ("DELETE", channel), ("GET", channel + "/deletes"),
-                    ("DELETE", channel + "/messages?start_seq=1&end_seq=1"), ("DELETE", channel + "/messages/1"),
-                    ("GET", channel + "/messages:tail"), ("POST", channel + "/messages:batch", {}),
-                    ("PUT", channel + "/retention", {"max_age": "1s"}), ("GET", "/v1/changes"), ("GET", "/v1/deletes"),
-                    ("POST", "/v1/messages:delete", {"from_uid": ann.id}), ("POST", "/v1/messages:export", {})):
+    for request in (
+        ("GET", "/v1/channels"),
+        ("GET", channel),
+        ("DELETE", channel),
+        ("GET", channel + "/deletes"),
+        ("DELETE", channel + "/messages?start_seq=1&end_seq=1"),
+        ("DELETE", channel + "/messages/1"),
+        ("GET", channel + "/messages:tail"),
+        ("POST", channel + "/messages:batch", {}),
+        ("PUT", channel + "/retention", {"max_age": "1s"}),
+        ("GET", "/v1/changes"),
+        ("GET", "/v1/deletes"),
+        ("POST", "/v1/messages:delete", {"from_uid": ann.id}),
+        ("POST", "/v1/messages:export", {}),
+    ):
         eve.ask(*request, expect=404)
 
 
@@ -148,8 +198,18 @@ def test_a_member_acts_only_as_herself(operator, ann, eve):
     path, deletes = messages_of(room), f"/v1/channels/2/{room}/deletes"
     ann.send(room, "from Ann", client_msg_no="same")
     for _ in range(2):  # a retry is stored once, and Ann's key is not Eve's
-        equal(eve.send(room, "from Eve", client_msg_no="same", from_uid=ann.id, timestamp=1, ttl="1s",
-                       payload={"text": "from Eve", "html": "<b>"}), 2)
+        equal(
+            eve.send(
+                room,
+                "from Eve",
+                client_msg_no="same",
+                from_uid=ann.id,
+                timestamp=1,
+                ttl="1s",
+                payload={"text": "from Eve", "html": "<b>"},
+            ),
+            2,
+        )
     stored = operator("GET", path + "/2")
     equal((stored["from_uid"], stored["payload"]), (eve.id, {"text": "from Eve"}))
     check(stored["timestamp"] > 1 and "expires_at" not in stored, stored)
@@ -165,7 +225,11 @@ def test_a_member_acts_only_as_herself(operator, ann, eve):
     eve.ask("PUT", name, "Eve's", expect=409)
     equal(eve.ask("GET", name).body, b"Ann's")
 
-    eve.ask("POST", deletes, {"seqs": [2], "ranges": [{"start_seq": 1, "end_seq": 1}], "operator": ann.id, "reason": "forged"})
+    eve.ask(
+        "POST",
+        deletes,
+        {"seqs": [2], "ranges": [{"start_seq": 1, "end_seq": 1}], "operator": ann.id, "reason": "forged"},
+    )
     equal(ann.texts(room), ["from Ann"])
     equal([(one["operator"], one["reason"]) for one in operator("GET", deletes)["deletes"]], [("chat", "")])
 
@@ -175,7 +239,10 @@ def test_a_moderator_stays_hidden(operator, ann, eve):
     seq, deletes = eve.send(room, "spam"), f"/v1/channels/2/{room}/deletes"
     position = eve.ask("POST", "/v1/channels:sync", sync_of(room)).json["channels"][0]["position"]
     ann.ask("POST", deletes, {"seqs": [seq]})
-    equal([(one["operator"], one["reason"]) for one in operator("GET", deletes)["deletes"]], [("chat", f"moderation by {ann.id}")])
+    equal(
+        [(one["operator"], one["reason"]) for one in operator("GET", deletes)["deletes"]],
+        [("chat", f"moderation by {ann.id}")],
+    )
     sync = eve.ask("POST", "/v1/channels:sync", sync_of(room, position=position))
     equal(sync.json["channels"][0]["deleted"], [{"start_seq": seq, "end_seq": seq}])
     for reply in (sync, eve.ask("GET", messages_of(room)), eve.ask("POST", deletes, {"seqs": [seq]}, expect=410)):
@@ -198,12 +265,18 @@ def test_a_removed_member_cannot_finish_a_request(_operator, ann, eve):
     room = ann.create_room(eve)
     eve.send(room, "hello")
     body = json.dumps({"payload": {"text": "late"}, "client_msg_no": "1", "expected_version": 1, "seqs": [1]}).encode()
-    requests = [("POST", messages_of(room)), ("PUT", messages_of(room) + "/1"),
-                ("POST", f"/v1/channels/2/{room}/deletes"), ("PUT", "/api/objects/" + new_object(room))]
+    requests = [
+        ("POST", messages_of(room)),
+        ("PUT", messages_of(room) + "/1"),
+        ("POST", f"/v1/channels/2/{room}/deletes"),
+        ("PUT", "/api/objects/" + new_object(room)),
+    ]
     with contextlib.ExitStack() as stack:
         connections = []
         for method, path in requests:
-            connection = stack.enter_context(contextlib.closing(http.client.HTTPConnection("127.0.0.1", eve.port, timeout=60)))
+            connection = stack.enter_context(
+                contextlib.closing(http.client.HTTPConnection("127.0.0.1", eve.port, timeout=60))
+            )
             connection.request(method, path, headers={**eve.cookie, "Content-Length": len(body)})
             connections.append(connection)
         time.sleep(0.5)  # if a request has not arrived by then, it is refused as well
@@ -231,11 +304,13 @@ def test_malformed_requests(_operator, _ann, eve):
     room = eve.create_room()
     eve.send(room, "hello")
     file = {"object": new_object(room), "key": "0" * 64, "size": 1, "name": "x"}
-    valid = [("POST", messages_of(room), {"client_msg_no": "1", "payload": {"text": "x", "file": file}}),
-             ("POST", messages_of(room, 3), {"client_msg_no": "1", "payload": {"seq": 1, "emoji": "\U0001f44d"}}),
-             ("PUT", messages_of(room) + "/1", {"expected_version": 1, "payload": {"text": "x"}}),
-             ("POST", "/v1/channels:sync", sync_of(room, position="x", read_seq=0)),
-             ("POST", "/api/rooms", {"name": "x", "members": [eve.id]})]
+    valid = [
+        ("POST", messages_of(room), {"client_msg_no": "1", "payload": {"text": "x", "file": file}}),
+        ("POST", messages_of(room, 3), {"client_msg_no": "1", "payload": {"seq": 1, "emoji": "\U0001f44d"}}),
+        ("PUT", messages_of(room) + "/1", {"expected_version": 1, "payload": {"text": "x"}}),
+        ("POST", "/v1/channels:sync", sync_of(room, position="x", read_seq=0)),
+        ("POST", "/api/rooms", {"name": "x", "members": [eve.id]}),
+    ]
 
     def damaged(value):
         """Yields the value with each of its parts replaced."""
@@ -244,12 +319,13 @@ def test_malformed_requests(_operator, _ann, eve):
             yield from ({**value, name: other} for name in value for other in damaged(value[name]))
         elif isinstance(value, list):
             yield from ([other] for other in damaged(value[0]))
+
     for method, path, body in valid:
         for text in (*map(json.dumps, damaged(body)), "{", "[" * 5000):
             eve.ask(method, path, text, expect=400)
         eve.ask(method, path, body)
     eve.ask("POST", messages_of(room), {"client_msg_no": "2", "payload": {"text": "x" * 4001}}, expect=400)
-    eve.ask("PUT", "/api/objects/" + new_object(room), b"", headers={"Content-Length": str(2 ** 30)}, expect=413)
+    eve.ask("PUT", "/api/objects/" + new_object(room), b"", headers={"Content-Length": str(2**30)}, expect=413)
 
 
 def test_the_page():
@@ -290,10 +366,16 @@ def test_the_page():
         lacks(browser, doomed)
         ask(port + 1, "POST", "/v1/messages:delete", {"from_uid": bob.id, "erase": True}, expect=202)
         lacks(browser, "The migration ran")
-        soon(browser, "Bob's reaction is gone", "return document.querySelectorAll('#message-4 .reactions button').length === 1")
+        soon(
+            browser,
+            "Bob's reaction is gone",
+            "return document.querySelectorAll('#message-4 .reactions button').length === 1",
+        )
 
         with contextlib.closing(sqlite3.connect(os.path.join(data, "team.db"))) as database, database:
-            database.execute("DELETE FROM users WHERE id = ?", (bob.id,))  # as in the sqlite3 shell, without foreign keys
+            database.execute(
+                "DELETE FROM users WHERE id = ?", (bob.id,)
+            )  # as in the sqlite3 shell, without foreign keys
         bob.ask("GET", messages_of(room), expect=401)
 
         cookie = {"Cookie": "session=" + browser.call("GET", "/cookie/session")["value"]}
@@ -307,14 +389,18 @@ def test_the_page():
         ask(port, "GET", "/api/team", headers=cookie, expect=401)
         sign_in(browser)
         shows(browser, "#inbox", "Launch")
-        equal([text for text in browser.complaints() if "Failed to load resource" not in text], [], "errors of the page")
+        equal(
+            [text for text in browser.complaints() if "Failed to load resource" not in text], [], "errors of the page"
+        )
 
 
 def look(browser, name):
     """Saves screenshots: wide and narrow, light and dark."""
     for scheme, width in (("dark", 390), ("light", 390), ("dark", 1000), ("light", 1000)) if SHOTS else ():
         features = [{"name": "prefers-color-scheme", "value": scheme}]
-        browser.call("POST", "/goog/cdp/execute", {"cmd": "Emulation.setEmulatedMedia", "params": {"features": features}})
+        browser.call(
+            "POST", "/goog/cdp/execute", {"cmd": "Emulation.setEmulatedMedia", "params": {"features": features}}
+        )
         browser.resize(width, 620)
         browser.shot(f"chat-{name}-{scheme}-{width}")
 
@@ -340,7 +426,11 @@ def press(browser, seq, button):
 
 
 def lacks(browser, text):
-    retry(lambda: text not in browser.text("body") + browser.run(SAVED), 60, f"neither the page nor its cache has '{text}'")
+    retry(
+        lambda: text not in browser.text("body") + browser.run(SAVED),
+        60,
+        f"neither the page nor its cache has '{text}'",
+    )
 
 
 def scroll_through_a_room(browser, bob):
@@ -348,11 +438,17 @@ def scroll_through_a_room(browser, bob):
     shows(browser, f"[href='#{room}']", "Dara: Lunch", "99+")
     look(browser, "inbox")
     for number, seq in enumerate([2] + [121] * 60):  # the first one is not among the newest reactions
-        bob.ask("POST", messages_of(room, 3), {"client_msg_no": str(number), "payload": {"seq": seq, "emoji": "\U0001f440"}})
+        bob.ask(
+            "POST", messages_of(room, 3), {"client_msg_no": str(number), "payload": {"seq": seq, "emoji": "\U0001f440"}}
+        )
     enter(browser, room)
     soon(browser, "the room is read", "return !document.querySelector('[aria-current] .unread')")
     equal(browser.run("return document.querySelectorAll('article').length"), 50, "messages at first")
-    soon(browser, "all messages", "document.querySelector('#messages').scrollTop = 0; return !!document.querySelector('#message-1')")
+    soon(
+        browser,
+        "all messages",
+        "document.querySelector('#messages').scrollTop = 0; return !!document.querySelector('#message-1')",
+    )
     shows(browser, "#message-2 .reactions", "1")
     bob.ask("POST", f"/v1/channels/2/{room}/deletes", {"seqs": [1]})
     lacks(browser, "note 1:")
@@ -379,8 +475,11 @@ def talk(browser, bob, folder):
     shows(browser, "#message-4 .reactions", "\U0001f44d 1")
 
     downloads = os.path.join(folder, "downloads")
-    browser.call("POST", "/goog/cdp/execute",
-                 {"cmd": "Browser.setDownloadBehavior", "params": {"behavior": "allow", "downloadPath": downloads}})
+    browser.call(
+        "POST",
+        "/goog/cdp/execute",
+        {"cmd": "Browser.setDownloadBehavior", "params": {"behavior": "allow", "downloadPath": downloads}},
+    )
     browser.click("#message-5 .file")
     wanted = {os.path.join(downloads, "launch-plan.pdf"): content.encode()}
     retry(lambda: read_files(downloads) == wanted, 60, "the download")

@@ -4,6 +4,7 @@ import re
 import urllib.parse
 
 from tests.lib import check, equal
+
 from .drivers import proxied
 
 OPERATOR_TAGS = {"health", "cluster", "admin", "wukongim"}  # but an application follows its own jobs

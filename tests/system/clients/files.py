@@ -12,21 +12,43 @@ import tempfile
 import time
 import urllib.parse
 
-from tests.lib import (BUILD, LETHECTL, ROOT, STEADY, Daemon, Runner, Skip, TemporaryCluster, ask, background, check, equal,
-                           free_port, retry, run, tests_in)
+from tests.lib import (
+    BUILD,
+    LETHECTL,
+    ROOT,
+    STEADY,
+    Daemon,
+    Runner,
+    Skip,
+    TemporaryCluster,
+    ask,
+    background,
+    check,
+    equal,
+    free_port,
+    retry,
+    run,
+    tests_in,
+)
 from tests.lib.programs import CLIENT_PYTHON
 from tests.lib.search import find, read_files
+
 from .packages import need
 
 HERE = os.path.dirname(__file__)
 EXAMPLE = os.path.join(ROOT, "docs", "examples", "sealed_files.py")
 BUNDLE = os.path.join(BUILD, "files", "lethe.mjs")
-PROGRAMS = {"Python": [CLIENT_PYTHON, os.path.join(HERE, "files_driver.py")],
-            "TypeScript": ["node", os.path.join(HERE, "files_driver.mjs"), BUNDLE]}
+PROGRAMS = {
+    "Python": [CLIENT_PYTHON, os.path.join(HERE, "files_driver.py")],
+    "TypeScript": ["node", os.path.join(HERE, "files_driver.mjs"), BUNDLE],
+}
 ODD_CHANNEL = "255/../A b_%/\u00e9\U0001f600"
 DAY = 86400
 # Made from the description of the format, without a client. Later versions must open it.
-SAMPLE = {"file": {"key": "00" * 32}, "sealed": "4c534631000000000000000000000000a6c22c512201472245c19f082beec6fc52b9e727c4"}
+SAMPLE = {
+    "file": {"key": "00" * 32},
+    "sealed": "4c534631000000000000000000000000a6c22c512201472245c19f082beec6fc52b9e727c4",
+}
 
 
 def need_python():
@@ -66,10 +88,15 @@ def test_each_client_opens_the_files_of_both(_node):
     bad = [[file, one] for one in (*flipped, *cut, sealed + "00")]
     bad += [[other, sealed] for other in (made[0]["file"], {"key": "00"}, {"key": 7}, {}, None)]
     for language in PROGRAMS:
-        results = call(language, *(["open", one["file"], one["sealed"]] for one in (*made, SAMPLE)),
-                       *(["open", *one] for one in bad))
-        check(results[:len(made) + 1] == [*contents, *contents, b"hello".hex()], language, "has opened another content")
-        equal(results[len(made) + 1:], [{"error": "bad_file"}] * len(bad), language)
+        results = call(
+            language,
+            *(["open", one["file"], one["sealed"]] for one in (*made, SAMPLE)),
+            *(["open", *one] for one in bad),
+        )
+        check(
+            results[: len(made) + 1] == [*contents, *contents, b"hello".hex()], language, "has opened another content"
+        )
+        equal(results[len(made) + 1 :], [{"error": "bad_file"}] * len(bad), language)
 
 
 def test_a_sweep_removes_only_objects_without_a_message(node):
@@ -81,24 +108,42 @@ def test_a_sweep_removes_only_objects_without_a_message(node):
 
     def send(payload, to=path, **members):
         return f"{to}/{node.ask('POST', to, {'payload': payload, **members}, expect=201).json['message_seq']}"
-    send({"parts": [{"files": [files["in JSON"]]}], "id": 2 ** 64})
+
+    send({"parts": [{"files": [files["in JSON"]]}], "id": 2**64})
     send(json.dumps(files["in text"]).replace("/", "\\/"))
-    send(base64.b64encode(b"\xff\xe2" + files["in bytes"]["object"].encode() + b"00").decode(), payload_encoding="base64")
+    send(
+        base64.b64encode(b"\xff\xe2" + files["in bytes"]["object"].encode() + b"00").decode(), payload_encoding="base64"
+    )
     node.ask("DELETE", send(files["deleted"]), expect=200)
-    node.ask("PUT", send(files["edited away"]), {"payload": files["added by an edit"], "expected_version": 1}, expect=200)
+    node.ask(
+        "PUT", send(files["edited away"]), {"payload": files["added by an edit"], "expected_version": 1}, expect=200
+    )
     send(files["named in another channel"], "/v1/channels/2/other/messages")
     node.ask("POST", path + ":batch", {"messages": [{"payload": None, "payload_encoding": "json"}] * 200})
     send(files["late in the channel"])
 
     old, file_id = time.time() - DAY - 600, "sealed-" + "0" * 32
-    strangers = ["logo.png", "2/other/" + "0" * 32, f"x/2/other/{file_id}", f"256/a/{file_id}", f"02/a/{file_id}",
-                 f"2/_61/{file_id}", f"2/_ff/{file_id}", f"2/_2e_2e/{file_id}", f"2/a/{file_id}\n"]
+    strangers = [
+        "logo.png",
+        "2/other/" + "0" * 32,
+        f"x/2/other/{file_id}",
+        f"256/a/{file_id}",
+        f"02/a/{file_id}",
+        f"2/_61/{file_id}",
+        f"2/_ff/{file_id}",
+        f"2/_2e_2e/{file_id}",
+        f"2/a/{file_id}\n",
+    ]
     objects = {name: old for name in (*strangers, *(file["object"] for file in files.values()))}
     objects[files["young"]["object"]] = time.time() - DAY + 600
     orphans = [files[what]["object"] for what in gone]
     for language in PROGRAMS:
-        dry, real, unreachable = call(language, ["sweep", node.address, objects, True], ["sweep", node.address, objects, False],
-                                      ["sweep", f"127.0.0.1:{free_port()}", objects, False])
+        dry, real, unreachable = call(
+            language,
+            ["sweep", node.address, objects, True],
+            ["sweep", node.address, objects, False],
+            ["sweep", f"127.0.0.1:{free_port()}", objects, False],
+        )
         equal(dry, {"result": orphans, "removed": []}, f"{language}, a dry run")
         equal(real, {"result": orphans, "removed": orphans}, language)
         equal(unreachable, {"result": {"error": "no_reply"}, "removed": []}, f"{language}, without a node")
@@ -129,8 +174,11 @@ def test_an_erasure_leaves_no_key_of_a_file():
             shutil.copytree(bucket, copy)
             retry(lambda: set(find(read_files(nodes.directory), keys)) == {"ann", "bob"}, 60, "both keys in the files")
 
-            run([LETHECTL, "erase", "ann", "--yes", "--file", os.path.join(folder, "ann.json")], 120,
-                LETHE_SERVER=f"http://{nodes.node(1).address}")
+            run(
+                [LETHECTL, "erase", "ann", "--yes", "--file", os.path.join(folder, "ann.json")],
+                120,
+                LETHE_SERVER=f"http://{nodes.node(1).address}",
+            )
             equal(example("sweep", "--grace=0"), f"removed {files['ann']['object']}\n")
             equal(example("read", "2/room", 2), texts["bob"])
         nodes.close()

@@ -11,7 +11,10 @@ import sys
 from tests.lib import BUILD, ROOT, Daemon, Runner, Skip, equal, run, tests_in
 
 GO = shutil.which("go", path=os.environ["PATH"] + ":/usr/local/go/bin")
-GENERATORS = ["github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen@v2.9.0", "github.com/ogen-go/ogen/cmd/ogen@v1.25.0"]
+GENERATORS = [
+    "github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen@v2.9.0",
+    "github.com/ogen-go/ogen/cmd/ogen@v1.25.0",
+]
 RUNTIME = "github.com/oapi-codegen/runtime@v1.9.1"  # used by the generated code
 CONTRACT = os.path.join(ROOT, "api", "openapi.yaml")
 FOLDER = os.path.join(BUILD, "go-client")

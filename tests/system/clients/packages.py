@@ -8,6 +8,7 @@ import tempfile
 
 from tests.lib import BUILD, ROOT, Skip, check, equal, run
 from tests.lib.programs import CLIENT_PYTHON
+
 from .drivers import CLIENTS, COMPILED
 
 LOCAL_STORAGE = """

@@ -11,6 +11,7 @@ import sys
 
 from tests.lib import Runner, Skip, TemporaryCluster, free_port, run, tests_in
 from tests.lib.programs import CLIENT_PYTHON
+
 from . import contract, packages, suite
 from .drivers import COMPILED, HERE, IS_FULL, BrowserDriver, ProcessDriver
 

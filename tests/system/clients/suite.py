@@ -9,8 +9,21 @@ import urllib.parse
 import zlib
 
 from tests.lib import LETHECTL, LETHED, check, equal, retry, run
-from .drivers import (IS_FULL, ProcessDriver, altered, cut, dropped, instead, intact, lost, problem, proxied, refusal,
-                      with_headers)
+
+from .drivers import (
+    IS_FULL,
+    ProcessDriver,
+    altered,
+    cut,
+    dropped,
+    instead,
+    intact,
+    lost,
+    problem,
+    proxied,
+    refusal,
+    with_headers,
+)
 
 ROUNDS = [1, 2, 3, 4, 5, 6] if IS_FULL else [1, 2]  # of kills_and_pauses, and the payloads that it leaves
 SLOTS = 8  # the message ids of slots 4 to 7 are above 2^53

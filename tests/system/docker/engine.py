@@ -34,6 +34,7 @@ def need_engine(base):
 def run_in_turn(tests, options, prepare):
     """Runs tests that build on each other, and returns the exit code. prepare(options) returns what they test, with
     the methods down() and logs()."""
+
     @contextlib.contextmanager
     def containers():
         with open(os.path.join(tempfile.gettempdir(), options.project + ".lock"), "w", encoding="utf-8") as lock:
@@ -48,4 +49,9 @@ def run_in_turn(tests, options, prepare):
                 raise
             finally:
                 one.down()
-    return Runner().run_all({f"{test.__name__}: {test.__doc__}": test for test in tests}, containers, in_turn=True).finish()
+
+    return (
+        Runner()
+        .run_all({f"{test.__name__}: {test.__doc__}": test for test in tests}, containers, in_turn=True)
+        .finish()
+    )

@@ -16,6 +16,7 @@ import tempfile
 
 from tests.lib import NO_REPLY, Connection, Failure, check, retry
 from tests.system.kubernetes.run import template_of
+
 from .engine import docker
 
 DOMAIN = "default.svc.cluster.local"
@@ -75,13 +76,19 @@ class Kube:
 
     def mount(self, pod, spec, mount):
         group = spec["securityContext"].get("fsGroup", 0)
-        volumes = {one["metadata"]["name"]: {"persistentVolumeClaim": {"claimName": f"{one['metadata']['name']}-{pod}"}}
-                   for one in self.set["volumeClaimTemplates"] if pod in self.pods}
+        volumes = {
+            one["metadata"]["name"]: {"persistentVolumeClaim": {"claimName": f"{one['metadata']['name']}-{pod}"}}
+            for one in self.set["volumeClaimTemplates"]
+            if pod in self.pods
+        }
         volume = {**volumes, **{one["name"]: one for one in spec["volumes"]}}[mount["name"]]
         if "emptyDir" in volume:
             return ["--tmpfs", mount["mountPath"]]
-        source = (self.project_secret(pod, volume, group) if "secret" in volume else
-                  self.claim(volume["persistentVolumeClaim"]["claimName"], group))
+        source = (
+            self.project_secret(pod, volume, group)
+            if "secret" in volume
+            else self.claim(volume["persistentVolumeClaim"]["claimName"], group)
+        )
         return ["-v", f"{source}:{mount['mountPath']}:{'ro' if mount.get('readOnly') else 'rw'}"]
 
     def update_secrets(self):
@@ -97,13 +104,31 @@ class Kube:
         spec = template["spec"]
         (container,) = spec["containers"]
         user, limits = spec["securityContext"], container["securityContext"]
-        environment = {name: value.decode() for source in container.get("envFrom", [])
-                       for name, value in self.secret(source["secretRef"]["name"]).items()}
+        environment = {
+            name: value.decode()
+            for source in container.get("envFrom", [])
+            for name, value in self.secret(source["secretRef"]["name"]).items()
+        }
         environment.update({one["name"]: one["value"] for one in container.get("env", [])})
-        words = ["--name", self.container(pod), "--label", f"lethe.project={self.project}", "--hostname", pod,
-                 "--network", self.project, "--dns-search", DOMAIN, "--dns-option", "ndots:5", "--no-healthcheck",
-                 "--user", f"{user['runAsUser']}:{user['runAsGroup']}",
-                 "--memory", container["resources"]["limits"]["memory"].removesuffix("i")]
+        words = [
+            "--name",
+            self.container(pod),
+            "--label",
+            f"lethe.project={self.project}",
+            "--hostname",
+            pod,
+            "--network",
+            self.project,
+            "--dns-search",
+            DOMAIN,
+            "--dns-option",
+            "ndots:5",
+            "--no-healthcheck",
+            "--user",
+            f"{user['runAsUser']}:{user['runAsGroup']}",
+            "--memory",
+            container["resources"]["limits"]["memory"].removesuffix("i"),
+        ]
         words += ["--read-only"] * limits["readOnlyRootFilesystem"]
         words += ["--security-opt=no-new-privileges"] * (not limits["allowPrivilegeEscalation"])
         words += [f"--cap-drop={name}" for name in limits["capabilities"]["drop"]]
@@ -112,10 +137,16 @@ class Kube:
         if "workingDir" in container:
             words += ["--workdir", container["workingDir"]]
         if pod in self.pods:  # the port is for the tests, because the address of a pod changes
-            words += ["--network-alias", f"{pod}.{self.set['serviceName']}.{DOMAIN}",
-                      "--publish", f"127.0.0.1:{self.ports[pod]}:{self.port_of('https')}"]
-        program, *arguments = (re.sub(r"\$\((\w+)\)", lambda found: environment[found[1]], word)
-                               for word in container["command"] + container.get("args", []))
+            words += [
+                "--network-alias",
+                f"{pod}.{self.set['serviceName']}.{DOMAIN}",
+                "--publish",
+                f"127.0.0.1:{self.ports[pod]}:{self.port_of('https')}",
+            ]
+        program, *arguments = (
+            re.sub(r"\$\((\w+)\)", lambda found: environment[found[1]], word)
+            for word in container["command"] + container.get("args", [])
+        )
         return [*words, "--entrypoint", program, self.image, *arguments]
 
     def port_of(self, name):
@@ -138,7 +169,9 @@ class Kube:
     def stop(self, pod):
         if pod in self.pods and self.exists(pod):
             docker("exec", self.container(pod), *self.lethed["lifecycle"]["preStop"]["exec"]["command"])
-            docker("stop", "-t", str(self.set["template"]["spec"]["terminationGracePeriodSeconds"]), self.container(pod))
+            docker(
+                "stop", "-t", str(self.set["template"]["spec"]["terminationGracePeriodSeconds"]), self.container(pod)
+            )
             code = docker("inspect", "--format", "{{.State.ExitCode}}", self.container(pod))
             check(code == "0", f"{pod} exited with {code}")
         self.kill(pod)
@@ -153,8 +186,9 @@ class Kube:
         """Whether the probe succeeds now."""
         probe = self.lethed[name]
         check(self.port_of(probe["httpGet"]["port"]) == self.port_of("https"), "the port of the probe is not published")
-        connection = Connection(self.ports[pod], probe["timeoutSeconds"],
-                                UNVERIFIED if probe["httpGet"].get("scheme") == "HTTPS" else None)
+        connection = Connection(
+            self.ports[pod], probe["timeoutSeconds"], UNVERIFIED if probe["httpGet"].get("scheme") == "HTTPS" else None
+        )
         try:
             return 200 <= connection.ask("GET", probe["httpGet"]["path"]).status < 400
         except NO_REPLY:

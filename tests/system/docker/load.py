@@ -23,10 +23,32 @@ class Load:
     def __enter__(self):
         with contextlib.ExitStack() as stack:
             self.log = stack.enter_context(tempfile.NamedTemporaryFile("r", encoding="utf-8"))
-            self.process = stack.enter_context(background(
-                [LETHE_BENCH, "mixed", *self.one.bench_flags(), "--clients", "9", "--rate", "150", "--patience", "1s",
-                 "--duration", "3600s", "--channels", "24", "--preload", "20", "--numbers", "--verify", "--verify-local",
-                 "--quiet"], self.log.name))
+            self.process = stack.enter_context(
+                background(
+                    [
+                        LETHE_BENCH,
+                        "mixed",
+                        *self.one.bench_flags(),
+                        "--clients",
+                        "9",
+                        "--rate",
+                        "150",
+                        "--patience",
+                        "1s",
+                        "--duration",
+                        "3600s",
+                        "--channels",
+                        "24",
+                        "--preload",
+                        "20",
+                        "--numbers",
+                        "--verify",
+                        "--verify-local",
+                        "--quiet",
+                    ],
+                    self.log.name,
+                )
+            )
             self.wait_for_writes()
             self.stack = stack.pop_all()
         return self
@@ -65,7 +87,9 @@ class Load:
         self.process.send_signal(signal.SIGINT)
         self.process.wait(PATIENCE)  # exits with 1 also if a request has failed
         text = self.log.read()
-        verdicts = re.findall(r"^verified.*: ([1-9].* acknowledged messages, .*, [1-9].* deleted);.*; no errors$", text, re.M)
+        verdicts = re.findall(
+            r"^verified.*: ([1-9].* acknowledged messages, .*, [1-9].* deleted);.*; no errors$", text, re.M
+        )
         equal(len(verdicts), 2, text[-3000:])  # through the leaders, and on each replica
         retry(self.are_equal, PATIENCE, "all replicas are equal")
         self.note = verdicts[0]
@@ -77,10 +101,12 @@ def id_of(one, node):
 
 def wait_refusal(one, node, words):
     """Waits until /readyz gives this reason."""
+
     def refuses():
         status, reply = one.call(node, "GET", "/readyz")
         check(status == 503 and words in json.dumps(reply), f"node {node}: {status} {reply}")
         return True
+
     retry(refuses, PATIENCE, f"node {node} says '{words}'")
 
 

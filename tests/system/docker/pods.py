@@ -14,6 +14,7 @@ import tempfile
 from tests.lib import ROOT, Connection, Skip, background, check, equal, free_port, retry, run
 from tests.system.kubernetes.run import MANIFESTS, load
 from tests.system.ops.offsite import build_s3_server
+
 from .engine import docker
 from .kubectl import UNVERIFIED, Kube
 from .load import NODES, PATIENCE, Load, check_replaced, check_waiting, id_of, wait_refusal
@@ -35,9 +36,17 @@ class Pods(Kube):
             raise Skip("the volumes of pods need root")
         objects, first = list(load().values()), free_port(len(NODES))
         folder = pathlib.Path(tempfile.mkdtemp(prefix="lethe-pods-"))
-        (folder / "setup.json").write_text(json.dumps({
-            "project": project, "image": image, "objects": objects,
-            "ports": {f"lethe-{n}": first + n for n in range(len(NODES))}}), encoding="utf-8")
+        (folder / "setup.json").write_text(
+            json.dumps(
+                {
+                    "project": project,
+                    "image": image,
+                    "objects": objects,
+                    "ports": {f"lethe-{n}": first + n for n in range(len(NODES))},
+                }
+            ),
+            encoding="utf-8",
+        )
         (folder / "scripts").symlink_to(os.path.join(ROOT, "scripts"))
         super().__init__(folder)
         self.servers, self.has_begun = contextlib.ExitStack(), False
@@ -54,12 +63,19 @@ class Pods(Kube):
     def call(self, node, method, path, body=None, token=None):
         token = token or self.token("app" if path.startswith("/v1/channels") else "ops")
         with contextlib.closing(Connection(self.ports[self.pods[node - 1]], 30, UNVERIFIED)) as connection:
-            reply = connection.ask(method, path, body, {"Accept": "application/json", "Authorization": f"Bearer {token}"})
+            reply = connection.ask(
+                method, path, body, {"Accept": "application/json", "Authorization": f"Bearer {token}"}
+            )
         return reply.status, reply.json
 
     def bench_flags(self):
-        return ["--target", ",".join(f"https://127.0.0.1:{port}" for port in self.ports.values()), "--insecure",
-                "--token", self.token("app")]
+        return [
+            "--target",
+            ",".join(f"https://127.0.0.1:{port}" for port in self.ports.values()),
+            "--insecure",
+            "--token",
+            self.token("app"),
+        ]
 
     def down(self):
         self.servers.close()
@@ -70,14 +86,19 @@ class Pods(Kube):
             shutil.rmtree(self.folder)
 
     def logs(self):
-        return "\n".join(f"--- {pod}\n{docker('logs', '--tail', '25', self.container(pod), may_fail=True)}" for pod in self.pods)
+        return "\n".join(
+            f"--- {pod}\n{docker('logs', '--tail', '25', self.container(pod), may_fail=True)}" for pod in self.pods
+        )
 
 
 def pods_start_in_any_order(one):
     """the commands of 'Install': a pod that is alone is alive, but not ready"""
     one.has_begun = True
     docker("network", "create", one.project)  # only to find a free subnet: fixed addresses need a given one
-    subnet, gateway = docker("network", "inspect", "--format", "{{(index .IPAM.Config 0).Subnet}}", one.project), one.gateway()
+    subnet, gateway = (
+        docker("network", "inspect", "--format", "{{(index .IPAM.Config 0).Subnet}}", one.project),
+        one.gateway(),
+    )
     docker("network", "rm", one.project)
     docker("network", "create", "--subnet", subnet, "--gateway", gateway, one.project)
     secrets, apply, rest = commands("Install")[0].partition("kubectl apply")
@@ -108,19 +129,28 @@ def pods_are_updated(one):
 
 def pods_read_new_secrets(one):
     """a new certificate and a new token are used without a restart"""
+
     def served(pod):
         return ssl.get_server_certificate(("127.0.0.1", one.ports[pod]))
 
     before = served("lethe-0")
     one.sh(commands("Install")[0].partition("lethed token")[0])
     token = one.sh("lethed token --file certs/tokens --name new --roles read").strip()
-    for name, target in (("tokens", "lethe-tokens/tokens"), ("node-lethe-0.crt", "lethe-tls/tls.crt"),
-                         ("node-lethe-0.key", "lethe-tls/tls.key")):
+    for name, target in (
+        ("tokens", "lethe-tokens/tokens"),
+        ("node-lethe-0.crt", "lethe-tls/tls.crt"),
+        ("node-lethe-0.key", "lethe-tls/tls.key"),
+    ):
         shutil.copy(one.folder / "certs" / name, one.folder / "secrets" / target)
     one.update_secrets()
     for node, pod in zip(NODES, one.pods):
-        retry(lambda n=node, p=pod: served(p) != before and one.call(n, "GET", "/v1/cluster", token=token)[0] == 200 and
-              "reloaded the certificate for peers" in docker("logs", one.container(p)), PATIENCE, f"{pod} uses the new files")
+        retry(
+            lambda n=node, p=pod: served(p) != before
+            and one.call(n, "GET", "/v1/cluster", token=token)[0] == 200
+            and "reloaded the certificate for peers" in docker("logs", one.container(p)),
+            PATIENCE,
+            f"{pod} uses the new files",
+        )
 
 
 def pod_loses_its_volume(one):
@@ -164,6 +194,7 @@ def pods_lose_two_volumes(one):
 
 def jobs_save_and_restore(one):
     """the CronJobs send a full and a differential backup to a bucket; the commands of 'Restore' do not bring a deleted message back"""
+
     def must(method, path, body=None):
         retry(lambda: one.call(1, method, path, body)[0] in (200, 201), PATIENCE, f"{method} {path}")
 
@@ -176,7 +207,10 @@ def jobs_save_and_restore(one):
         must("POST", MESSAGES, {"payload": text, "client_msg_no": text})
     text = one.run_job("lethe-backup")
     equal(len(re.findall("^sent ", text, re.M)), 1, text)
-    must("DELETE", MESSAGES + "?start_seq={0}&end_seq={0}".format(one.call(1, "GET", MESSAGES + "?after_seq=0")[1]["last_seq"]))
+    must(
+        "DELETE",
+        MESSAGES + "?start_seq={0}&end_seq={0}".format(one.call(1, "GET", MESSAGES + "?after_seq=0")[1]["last_seq"]),
+    )
     one.run_job("lethe-differential")
     must("POST", MESSAGES, {"payload": "after the backup", "client_msg_no": "after"})
     one.sh("".join(commands("Restore")))
@@ -185,5 +219,11 @@ def jobs_save_and_restore(one):
         equal((status, [message["payload"] for message in page.get("messages", [])]), (200, ["stays"]), page)
 
 
-TESTS = [pods_start_in_any_order, pods_are_updated, pods_read_new_secrets, pod_loses_its_volume, pods_lose_two_volumes,
-         jobs_save_and_restore]
+TESTS = [
+    pods_start_in_any_order,
+    pods_are_updated,
+    pods_read_new_secrets,
+    pod_loses_its_volume,
+    pods_lose_two_volumes,
+    jobs_save_and_restore,
+]

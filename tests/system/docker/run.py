@@ -19,6 +19,7 @@ import time
 import urllib.parse
 
 from tests.lib import ROOT, Skip, ask, check, free_port, retry
+
 from . import pods
 from .engine import command, docker, run_in_turn
 from .load import NODES, PATIENCE, Load, check_replaced, check_waiting, id_of, wait_refusal
@@ -46,7 +47,9 @@ class Set:
         self.image, self.base = options.image, options.base
         first = free_port(len(NODES) + 2)
         self.ports = dict(zip(NODES, range(first, first + len(NODES))))
-        self.environment = dict(LETHE_IMAGE=self.image, LETHE_BASE=self.base, DOCKER_BUILDKIT="0", COMPOSE_DOCKER_CLI_BUILD="0")
+        self.environment = dict(
+            LETHE_IMAGE=self.image, LETHE_BASE=self.base, DOCKER_BUILDKIT="0", COMPOSE_DOCKER_CLI_BUILD="0"
+        )
         self.prometheus_port, self.grafana_port = first + len(NODES), first + len(NODES) + 1
         self.environment.update(PROMETHEUS_PORT=str(self.prometheus_port), GRAFANA_PORT=str(self.grafana_port))
         self.environment.update({f"LETHE_PORT{n}": str(port) for n, port in self.ports.items()})
@@ -54,8 +57,9 @@ class Set:
         self.deleted = {channel: set() for channel in CHANNELS}
 
     def compose(self, *words, seconds=120, may_fail=False):
-        return command([*self.compose_words, "-f", COMPOSE_FILE, "-p", self.project, *words], seconds, may_fail,
-                       **self.environment)[1]
+        return command(
+            [*self.compose_words, "-f", COMPOSE_FILE, "-p", self.project, *words], seconds, may_fail, **self.environment
+        )[1]
 
     def follow_readme(self, heading, **environment):
         """Runs the commands of this item of README.md."""
@@ -73,16 +77,35 @@ class Set:
 
     def copy_volume(self, source, target):
         """The node of a volume must not run."""
-        docker("run", "--rm", "-u", "0", "-v", f"{self.project}_{source}:/from", "-v", f"{self.project}_{target}:/to",
-               "--entrypoint", "sh", self.image, "-c", "rm -rf /to/* && cp -a /from/. /to")
+        docker(
+            "run",
+            "--rm",
+            "-u",
+            "0",
+            "-v",
+            f"{self.project}_{source}:/from",
+            "-v",
+            f"{self.project}_{target}:/to",
+            "--entrypoint",
+            "sh",
+            self.image,
+            "-c",
+            "rm -rf /to/* && cp -a /from/. /to",
+        )
 
     def bench_flags(self):
         return ["--target", ",".join(f"127.0.0.1:{port}" for port in self.ports.values())]
 
     def container(self, node):
         # By labels, because Compose v2 does not list stopped containers.
-        found = docker("ps", "-aq", "--filter", f"label=com.docker.compose.project={self.project}",
-                       "--filter", f"label=com.docker.compose.service=node{node}").split()
+        found = docker(
+            "ps",
+            "-aq",
+            "--filter",
+            f"label=com.docker.compose.project={self.project}",
+            "--filter",
+            f"label=com.docker.compose.service=node{node}",
+        ).split()
         check(len(found) == 1, f"node {node} has the containers {found}")
         return found[0]
 
@@ -112,8 +135,7 @@ class Set:
     def send(self, node, channel, number):
         """Sends a message, and repeats it with the same client_msg_no after 503 and 504."""
         payload = f"{channel} {number} through {node}"
-        body = {"payload": payload, "from_uid": "tester",
-                "client_msg_no": f"no-{number}"}
+        body = {"payload": payload, "from_uid": "tester", "client_msg_no": f"no-{number}"}
 
         def once():
             status, reply = self.call(node, "POST", self.path(channel, "/messages"), body)
@@ -129,18 +151,18 @@ class Set:
                 self.send(nodes[number % len(nodes)], channel, number)
 
     def delete(self, node, channel, start, end):
-        status, reply = self.call(node, "DELETE", self.path(
-            channel, f"/messages?start_seq={start}&end_seq={end}&reason=test"))
+        status, reply = self.call(
+            node, "DELETE", self.path(channel, f"/messages?start_seq={start}&end_seq={end}&reason=test")
+        )
         check(status == 200, f"delete through node {node}: {status} {reply}")
         self.deleted[channel].update(range(start, end + 1))
 
     def messages(self, node, channel, consistency):
         status, reply = self.call(
-            node, "GET", self.path(channel, f"/messages?start_seq=1&limit=1000&"
-                                            f"consistency={consistency}"))
+            node, "GET", self.path(channel, f"/messages?start_seq=1&limit=1000&" f"consistency={consistency}")
+        )
         check(status == 200, f"{consistency} read at node {node}: {status} {reply}")
-        check(reply["read"]["served_by"] == id_of(self, node),
-              f"node {node} did not serve itself: {reply['read']}")
+        check(reply["read"]["served_by"] == id_of(self, node), f"node {node} did not serve itself: {reply['read']}")
         return [(m["message_seq"], m["payload"]) for m in reply["messages"]]
 
     def expected(self, channel):
@@ -149,9 +171,12 @@ class Set:
     def check_view(self, node, consistency):
         for channel in CHANNELS:
             found, wanted = self.messages(node, channel, consistency), self.expected(channel)
-            check(found == wanted, f"node {node}, {consistency}, {channel}: {len(found)} messages, "
-                                   f"{len(wanted)} acknowledged and not deleted; first difference: "
-                                   f"{next((p for p in zip(found, wanted) if p[0] != p[1]), None)}")
+            check(
+                found == wanted,
+                f"node {node}, {consistency}, {channel}: {len(found)} messages, "
+                f"{len(wanted)} acknowledged and not deleted; first difference: "
+                f"{next((p for p in zip(found, wanted) if p[0] != p[1]), None)}",
+            )
         return True
 
     def digests(self, node):
@@ -177,8 +202,9 @@ class Set:
         retry(self.are_equal, seconds, "all slots are equal on all nodes")
 
     def peers_network(self):
-        names = docker("network", "ls", "--format", "{{.Name}}", "--filter",
-                       f"label=com.docker.compose.project={self.project}").split()
+        names = docker(
+            "network", "ls", "--format", "{{.Name}}", "--filter", f"label=com.docker.compose.project={self.project}"
+        ).split()
         found = [name for name in names if name.endswith("peers")]
         check(len(found) == 1, f"which of {names} is the peers' network?")
         return found[0]
@@ -194,12 +220,28 @@ class Set:
 
 # ---- tests; each continues with the state of the previous one ------------------------------------
 
+
 def image_builds(one):
     """the image builds from a clean context, and is small"""
     version = open(os.path.join(ROOT, "VERSION"), encoding="utf-8").read().strip()
     before = docker("images", "-q", "--no-trunc", one.image)
-    command(["docker", "build", "-q", "--force-rm", "--build-arg", f"BASE={one.base}", "--build-arg",
-         f"VERSION={version}", "-t", one.image, ROOT], 900, **one.environment)
+    command(
+        [
+            "docker",
+            "build",
+            "-q",
+            "--force-rm",
+            "--build-arg",
+            f"BASE={one.base}",
+            "--build-arg",
+            f"VERSION={version}",
+            "-t",
+            one.image,
+            ROOT,
+        ],
+        900,
+        **one.environment,
+    )
     if before and before != docker("images", "-q", "--no-trunc", one.image):
         docker("rmi", before, may_fail=True)  # from the last run
     size = int(docker("image", "inspect", "--format", "{{.Size}}", one.image))
@@ -216,29 +258,41 @@ def image_is_sane(one):
     check(config["Entrypoint"] == ["lethed"], f"entry point {config['Entrypoint']}")
     check(set(config["ExposedPorts"]) == {"5001/tcp", "11110/tcp"}, f"{config['ExposedPorts']}")
     for program in ("gcc", "make"):
-        code = command(["docker", "run", "--rm", "--entrypoint", "which", one.image, program], 60,
-                   may_fail=True)[0]
+        code = command(["docker", "run", "--rm", "--entrypoint", "which", one.image, program], 60, may_fail=True)[0]
         check(code == 1, f"{program} is in the image")
-    docker("run", "--rm", "--entrypoint", "ls", one.image, "/etc/ssl/certs/ca-certificates.crt")  # for HTTPS without --cacert
-    owner = docker("run", "--rm", "--entrypoint", "stat", one.image, "-c", "%u:%g:%a",
-                   "/var/lib/lethe")
+    docker(
+        "run", "--rm", "--entrypoint", "ls", one.image, "/etc/ssl/certs/ca-certificates.crt"
+    )  # for HTTPS without --cacert
+    owner = docker("run", "--rm", "--entrypoint", "stat", one.image, "-c", "%u:%g:%a", "/var/lib/lethe")
     check(owner == "10001:10001:750", f"the data directory is {owner}")
 
 
 def refuses_to_be_open(one):
     """a single container refuses non-loopback addresses without authentication"""
-    code, text = command(["docker", "run", "--rm", "-e", "LETHE_HTTP_LISTEN=0.0.0.0:5001", one.image],
-                     60, may_fail=True)
+    code, text = command(
+        ["docker", "run", "--rm", "-e", "LETHE_HTTP_LISTEN=0.0.0.0:5001", one.image], 60, may_fail=True
+    )
     check(code != 0 and "allow_insecure" in text, f"exited with {code}: {text}")
 
 
 def runs_read_only(one):
     """runs with a read-only root file system and without capabilities"""
     name = f"{one.project}-alone"
-    docker("run", "-d", "--name", name, "--read-only", "--tmpfs", "/tmp", "--cap-drop", "ALL", "--security-opt",
-           "no-new-privileges", one.image)
-    retry(lambda: docker(
-        "inspect", "--format", "{{.State.Health.Status}}", name) == "healthy", 90, "it is healthy")
+    docker(
+        "run",
+        "-d",
+        "--name",
+        name,
+        "--read-only",
+        "--tmpfs",
+        "/tmp",
+        "--cap-drop",
+        "ALL",
+        "--security-opt",
+        "no-new-privileges",
+        one.image,
+    )
+    retry(lambda: docker("inspect", "--format", "{{.State.Health.Status}}", name) == "healthy", 90, "it is healthy")
     check("seq 1," in docker("exec", name, "lethectl", "send", "2/room", "hello"), "it does not accept a message")
     changed = docker("diff", name)
     check(changed == "", f"it changed its root file system: {changed}")
@@ -300,8 +354,10 @@ def survives_a_kill(one):
     docker("kill", one.container(2))
     one.send_round((1, 3), 30, 8)
     one.delete(3, CHANNELS[1], 20, 33)
-    check(one.health(1) == "healthy" and one.inspect(2, "{{.State.Running}}") == "false",
-          "node 1 is not healthy, or node 2 runs")
+    check(
+        one.health(1) == "healthy" and one.inspect(2, "{{.State.Running}}") == "false",
+        "node 1 is not healthy, or node 2 runs",
+    )
     docker("start", one.container(2))
     one.wait_ready(NODES)
     one.check_equal()
@@ -380,22 +436,77 @@ def saves_over_tls(one):
     name = f"{one.project}-alone"
     with tempfile.TemporaryDirectory() as folder:
         os.chmod(folder, 0o777)
-        command(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "1", "-subj", "/CN=localhost", "-addext",
-                 "subjectAltName=DNS:localhost", "-keyout", f"{folder}/key.pem", "-out", f"{folder}/cert.pem"])
+        command(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "rsa:2048",
+                "-nodes",
+                "-days",
+                "1",
+                "-subj",
+                "/CN=localhost",
+                "-addext",
+                "subjectAltName=DNS:localhost",
+                "-keyout",
+                f"{folder}/key.pem",
+                "-out",
+                f"{folder}/cert.pem",
+            ]
+        )
         os.chmod(f"{folder}/key.pem", 0o644)
-        docker("run", "-d", "--name", name, "-v", f"{folder}:/shared:ro", "-e", "LETHE_HTTP_TLS_CERTIFICATE=/shared/cert.pem",
-               "-e", "LETHE_HTTP_TLS_KEY=/shared/key.pem", one.image)
-        client = ["docker", "run", "--rm", "--network", f"container:{name}", "-v", f"{folder}:/shared", "-e",
-                  "LETHE_SERVER=https://localhost:5001", "--entrypoint", "lethectl", one.image]
+        docker(
+            "run",
+            "-d",
+            "--name",
+            name,
+            "-v",
+            f"{folder}:/shared:ro",
+            "-e",
+            "LETHE_HTTP_TLS_CERTIFICATE=/shared/cert.pem",
+            "-e",
+            "LETHE_HTTP_TLS_KEY=/shared/key.pem",
+            one.image,
+        )
+        client = [
+            "docker",
+            "run",
+            "--rm",
+            "--network",
+            f"container:{name}",
+            "-v",
+            f"{folder}:/shared",
+            "-e",
+            "LETHE_SERVER=https://localhost:5001",
+            "--entrypoint",
+            "lethectl",
+            one.image,
+        ]
         trusting = [*client, "--cacert", "/shared/cert.pem"]
         for _ in range(8):  # many records of TLS
             retry(lambda: command([*trusting, "send", "2/room", os.urandom(50000).hex()]), 90, "it accepts a message")
         code, text = command([*client, "backup", "--file", "/shared/backup"], may_fail=True)
-        check(code != 0 and "certificate" in text and len(os.listdir(folder)) == 2, f"{code} {text} {os.listdir(folder)}")
+        check(
+            code != 0 and "certificate" in text and len(os.listdir(folder)) == 2, f"{code} {text} {os.listdir(folder)}"
+        )
         command([*trusting, "backup", "--file", "/shared/backup"])
         docker("rm", "-f", "-v", name)
-        docker("run", "--rm", "-v", f"{folder}:/shared:ro", one.image, "restore", "--from", "/shared/backup", "--data-dir",
-               "/var/lib/lethe", "--yes", seconds=120)
+        docker(
+            "run",
+            "--rm",
+            "-v",
+            f"{folder}:/shared:ro",
+            one.image,
+            "restore",
+            "--from",
+            "/shared/backup",
+            "--data-dir",
+            "/var/lib/lethe",
+            "--yes",
+            seconds=120,
+        )
 
 
 def replaces_a_lost_volume(one):
@@ -484,22 +595,44 @@ def is_watched(one):
     if not docker("images", "-q", grafana):
         return f"{note}; Grafana not tried: no image {grafana}"
     one.compose("--profile", "watch", "up", "-d", "--no-build", "grafana")
-    retry(lambda: ask(one.grafana_port, "GET", "/api/dashboards/uid/lethe", expect=200).json, 60, "Grafana has the dashboard")
+    retry(
+        lambda: ask(one.grafana_port, "GET", "/api/dashboards/uid/lethe", expect=200).json,
+        60,
+        "Grafana has the dashboard",
+    )
     return f"{note}; Grafana has the dashboard"
 
 
-TESTS = [image_is_sane, runs_read_only, refuses_to_be_open, starts_in_any_order, all_become_healthy,
-         any_node_answers, deletes_reach_all, survives_a_kill, comes_back_by_itself,
-         survives_a_partition, restarts_as_a_whole, survives_new_containers, lethectl_works_inside, saves_over_tls,
-         is_watched, replaces_a_lost_volume, refuses_an_old_volume, waits_after_two_lost_volumes, saves_and_restores]
+TESTS = [
+    image_is_sane,
+    runs_read_only,
+    refuses_to_be_open,
+    starts_in_any_order,
+    all_become_healthy,
+    any_node_answers,
+    deletes_reach_all,
+    survives_a_kill,
+    comes_back_by_itself,
+    survives_a_partition,
+    restarts_as_a_whole,
+    survives_new_containers,
+    lethectl_works_inside,
+    saves_over_tls,
+    is_watched,
+    replaces_a_lost_volume,
+    refuses_an_old_volume,
+    waits_after_two_lost_volumes,
+    saves_and_restores,
+]
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--base", default=os.environ.get("BASE", "lethe-base:trixie"))
     parser.add_argument("--project", default="lethe-docker-test")
-    parser.add_argument("--remove-image", action="store_true",
-                        help="as a rule it stays: its layers make the next run fast")
+    parser.add_argument(
+        "--remove-image", action="store_true", help="as a rule it stays: its layers make the next run fast"
+    )
     parser.add_argument("--image", help="test this image instead of building one")
     parser.add_argument("--only", choices=("compose", "pods"))
     options = parser.parse_args()

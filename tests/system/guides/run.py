@@ -84,8 +84,16 @@ def run_script(steps, folder, environment, replace):
         os.symlink(os.path.join(ROOT, name), os.path.join(start, name))
     fault = ""
     try:
-        done = subprocess.run(["bash", path], cwd=start, env=environment, timeout=SECONDS, check=False,
-                              stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        done = subprocess.run(
+            ["bash", path],
+            cwd=start,
+            env=environment,
+            timeout=SECONDS,
+            check=False,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+        )
         fault = done.stderr
     except subprocess.TimeoutExpired:
         fault = f"the script did not end within {SECONDS} s"
@@ -111,21 +119,32 @@ def faults_by_section(page, results):
             ended = "did not end" if code is None else f"exited with {code}, expected {step.exit}"
             fault = f"{ended}{'; ' + fault if fault else ''}"
         if fault:
-            faults.append(f"{page}:{step.line}: {fault}\n    " + "\n    ".join(step.commands) +
-                          "\n  output:\n    " + output[-3000:].replace("\n", "\n    "))
+            faults.append(
+                f"{page}:{step.line}: {fault}\n    "
+                + "\n    ".join(step.commands)
+                + "\n  output:\n    "
+                + output[-3000:].replace("\n", "\n    ")
+            )
     return sections
 
 
 def run_page(runner, page, text):
     for nodes, steps in read_page(text):
-        with ScriptCluster(nodes, STEADY if nodes > 1 else ()) as cluster, tempfile.TemporaryDirectory(prefix="lethe-guide-") as folder:
+        with ScriptCluster(nodes, STEADY if nodes > 1 else ()) as cluster, tempfile.TemporaryDirectory(
+            prefix="lethe-guide-"
+        ) as folder:
             os.mkdir(os.path.join(folder, "tmp"))
 
             def replace(commands, cluster=cluster, folder=folder):
                 commands = re.sub(r"/tmp/lethe|\bbuild(?=/\w+\.)", os.path.join(folder, "tmp"), commands)
                 return re.sub(r"localhost:500([123])", lambda m: f"localhost:{cluster.port(int(m[1]))}", commands)
-            environment = dict(os.environ, **cluster.environment, PATH=BIN + ":" + os.environ["PATH"],
-                               LETHE_SERVER=f"http://{cluster.server(1)}")
+
+            environment = dict(
+                os.environ,
+                **cluster.environment,
+                PATH=BIN + ":" + os.environ["PATH"],
+                LETHE_SERVER=f"http://{cluster.server(1)}",
+            )
             results = run_script(steps, folder, environment, replace)
         for section, faults in faults_by_section(page, results).items():
             runner.run(f"{page}: {section}", check, not faults, "\n".join(faults))
@@ -159,7 +178,7 @@ echo b a
 
 def check_self():
     """Checks this program with a page whose last three sections are wrong."""
-    (_, steps), = read_page(SELF)
+    ((_, steps),) = read_page(SELF)
     with tempfile.TemporaryDirectory() as folder:
         sections = faults_by_section("", run_script(steps, folder, os.environ, str))
     equal([name for name, faults in sections.items() if faults], ["two", "three", "four"], "sections reported as wrong")
@@ -168,7 +187,11 @@ def check_self():
 def main():
     runner = Runner()
     check_self()
-    for page in sys.argv[1:] or ["README.md", "docs/tutorial.md", *sorted(glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True))]:
+    for page in sys.argv[1:] or [
+        "README.md",
+        "docs/tutorial.md",
+        *sorted(glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True)),
+    ]:
         with open(os.path.join(ROOT, page), encoding="utf-8") as file:
             text = file.read()
         if page in sys.argv or re.search("^#>", text, re.M):

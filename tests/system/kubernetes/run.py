@@ -10,8 +10,8 @@ import shutil
 import subprocess
 import sys
 
-from tests.system.clients.generated import GO
 from tests.lib import BUILD, ROOT, Runner, Skip, check, equal, run, tests_in
+from tests.system.clients.generated import GO
 
 MANIFESTS = pathlib.Path(ROOT, "conf", "kubernetes")
 MODULES = ("k8s.io/api@v0.36.6", "sigs.k8s.io/yaml@v1.6.0")
@@ -45,7 +45,9 @@ def load():
     for path in sorted(MANIFESTS.rglob("*.yaml")):
         done = decode(path.read_text(encoding="utf-8"))
         check(done.returncode == 0, f"{path}: {done.stderr}")
-        objects.update({(one["kind"], one["metadata"]["name"]): one for one in map(json.loads, done.stdout.splitlines())})
+        objects.update(
+            {(one["kind"], one["metadata"]["name"]): one for one in map(json.loads, done.stdout.splitlines())}
+        )
     return objects
 
 
@@ -57,16 +59,23 @@ def template_of(one):
 
 def test_mistakes_are_refused(_objects):
     text = (MANIFESTS / "nodes.yaml").read_text(encoding="utf-8")
-    for right, wrong, error in (("fsGroup:", "fsgroup:", "unknown field"), ('"5"]', "5]", "cannot unmarshal"),
-                                ("memory: 2Gi", "memory: 2GiB", "quantities"), ("policy/v1", "policy/v2", "unknown kind"),
-                                ("  replicas: 3\n", "  replicas: 3\n" * 2, "already set")):
+    for right, wrong, error in (
+        ("fsGroup:", "fsgroup:", "unknown field"),
+        ('"5"]', "5]", "cannot unmarshal"),
+        ("memory: 2Gi", "memory: 2GiB", "quantities"),
+        ("policy/v1", "policy/v2", "unknown kind"),
+        ("  replicas: 3\n", "  replicas: 3\n" * 2, "already set"),
+    ):
         done = decode(text.replace(right, wrong))
         check(done.returncode == 1 and error in done.stderr, f"{wrong}: {done.stderr}")
 
 
 def test_selectors_match_only_the_nodes(objects):
-    pods = {key: template_of(one)["metadata"].get("labels", {}) for key, one in objects.items()
-            if key[0] in ("StatefulSet", "CronJob", "Pod")}
+    pods = {
+        key: template_of(one)["metadata"].get("labels", {})
+        for key, one in objects.items()
+        if key[0] in ("StatefulSet", "CronJob", "Pod")
+    }
     for key, one in objects.items():
         selector = one["spec"].get("selector") or one["spec"].get("podSelector")
         if selector:
@@ -77,8 +86,10 @@ def test_selectors_match_only_the_nodes(objects):
 def test_nodes_find_each_other_before_they_are_ready(objects):
     nodes = objects["StatefulSet", "lethe"]["spec"]
     service = objects["Service", nodes["serviceName"]]["spec"]
-    equal((service["clusterIP"], service["publishNotReadyAddresses"], nodes["podManagementPolicy"]),
-          ("None", True, "Parallel"))
+    equal(
+        (service["clusterIP"], service["publishNotReadyAddresses"], nodes["podManagementPolicy"]),
+        ("None", True, "Parallel"),
+    )
     container = nodes["template"]["spec"]["containers"][0]
     ports = {port["name"]: port["containerPort"] for port in container["ports"]}
     for port in service["ports"] + objects["Service", "lethe"]["spec"]["ports"]:
@@ -91,8 +102,10 @@ def test_only_nodes_reach_the_port_for_peers(objects):
     nodes, policy = objects["StatefulSet", "lethe"]["spec"], objects["NetworkPolicy", "lethe"]["spec"]
     ports = {port["containerPort"]: port["name"] for port in nodes["template"]["spec"]["containers"][0]["ports"]}
     equal((policy["podSelector"], policy["policyTypes"]), (nodes["selector"], ["Ingress"]))
-    equal([([ports[port["port"]] for port in rule["ports"]], rule.get("from")) for rule in policy["ingress"]],
-          [(["peers"], [{"podSelector": nodes["selector"]}]), (["https"], None)])
+    equal(
+        [([ports[port["port"]] for port in rule["ports"]], rule.get("from")) for rule in policy["ingress"]],
+        [(["peers"], [{"podSelector": nodes["selector"]}]), (["https"], None)],
+    )
 
 
 @contextlib.contextmanager

@@ -30,6 +30,7 @@ def transfer(cluster, slot, node):
 
 def test_replicas(cluster):
     """each of 64 slots has a leader and two followers, which catch up"""
+
     def level():
         replicas = json.loads(good(cluster, "replicas", "-o", "json"))["replicas"]
         check(len(replicas) == 192, f"{len(replicas)} replicas")
@@ -48,8 +49,7 @@ def test_deletes(cluster):
     for number in range(30):
         good(cluster, "send", f"2/ctl-{number % 3}", f"text {number}")
     for start in range(1, 9):
-        good(cluster, "delete", "2/ctl-0", str(start), "--yes", "--operator", "alice",
-             "--reason", 'a "quoted", reason')
+        good(cluster, "delete", "2/ctl-0", str(start), "--yes", "--operator", "alice", "--reason", 'a "quoted", reason')
     good(cluster, "delete", "2/ctl-1", "1-4", "--yes", "--operator", "bob")
     listed = json.loads(good(cluster, "deletes", "-o", "json"))
     check(len(listed["deletes"]) == 9 and not listed["more"], str(listed))
@@ -77,8 +77,7 @@ def test_log(cluster):
     slot = json.loads(good(cluster, "deletes", "2/ctl-log", "-o", "json"))["deletes"][0]["slot"]
     code, _, err = ctl(cluster, "log", "compact", "--slot", str(slot))
     check(code == 6 and "--yes" in err, f"{code} {err}")
-    items = json.loads(good(cluster, "log", "compact", "--slot", str(slot), "--yes", "-o",
-                            "json"))["items"]
+    items = json.loads(good(cluster, "log", "compact", "--slot", str(slot), "--yes", "-o", "json"))["items"]
     check(len(items) == 3 and all(i["first_index_after"] > 1 for i in items), str(items))
     out = good(cluster, "log", "collect", "--slot", str(slot))
     check(str(slot) in out, out)
@@ -117,6 +116,7 @@ def test_check(cluster):
 
 def test_jobs_of_other_nodes(cluster):
     """any node starts jobs on other nodes, and shows them"""
+
     def job_at(node, job):
         return json.loads(good(cluster, "job", "show", job, "-o", "json", nodes=[node]))
 
@@ -130,7 +130,17 @@ def test_jobs_of_other_nodes(cluster):
 def test_commands_in_documents(cluster):
     """the pages for operators and the README of the containers name only commands and flags that exist"""
     seen = 0
-    guides = ("install", "tokens", "monitor", "back-up", "restore", "lose-a-volume", "lose-the-majority", "grow", "upgrade")
+    guides = (
+        "install",
+        "tokens",
+        "monitor",
+        "back-up",
+        "restore",
+        "lose-a-volume",
+        "lose-the-majority",
+        "grow",
+        "upgrade",
+    )
     for path in (*(f"docs/guides/{name}.md" for name in guides), "docs/reference/alerts.md", "conf/compose/README.md"):
         with open(os.path.join(ROOT, path), encoding="utf-8") as file:
             text = file.read()
@@ -157,8 +167,12 @@ def test_status(cluster):
 
     def is_healthy():  # a node that pauses counts as down for a moment
         out = good(cluster, "status", nodes=[3])
-        for line in ("healthy", "nodes     3: 3 ready", "slots     64: 64 with a leader, 0 degraded",
-                     "replicas  192: "):
+        for line in (
+            "healthy",
+            "nodes     3: 3 ready",
+            "slots     64: 64 with a leader, 0 degraded",
+            "replicas  192: ",
+        ):
             check(line in out, out)
         shown = json.loads(good(cluster, "status", "-o", "json"))
         check(shown["healthy"] and [n["id"] for n in shown["nodes"]] == [1, 2, 3], str(shown))
@@ -174,8 +188,7 @@ def asked_by(cluster, process):
     mine = {os.readlink(os.path.join(folder, name)) for name in os.listdir(folder)}
     with open("/proc/net/tcp", encoding="ascii") as file:
         rows = [line.split() for line in file.readlines()[1:]]
-    ports = {int(row[2].split(":")[1], 16) for row in rows
-             if row[3] == "01" and f"socket:[{row[9]}]" in mine}
+    ports = {int(row[2].split(":")[1], 16) for row in rows if row[3] == "01" and f"socket:[{row[9]}]" in mine}
     return [node.id for node in cluster.nodes if node.port in ports]
 
 
@@ -185,8 +198,9 @@ def test_tail(cluster):
     path = os.path.join(cluster.directory, "tail.out")
     good(cluster, "send", "2/tail", "0")
     with open(path, "w", encoding="utf-8") as file:
-        process = subprocess.Popen([LETHECTL, "tail", "2/tail", "-f", "-o", "ndjson"],
-                                   env=environment, stdout=file, stdin=subprocess.DEVNULL)
+        process = subprocess.Popen(
+            [LETHECTL, "tail", "2/tail", "-f", "-o", "ndjson"], env=environment, stdout=file, stdin=subprocess.DEVNULL
+        )
 
     def seen():
         with open(path, encoding="utf-8") as file:
@@ -208,9 +222,11 @@ def test_tail(cluster):
         others = [node for node in (1, 2, 3) if node != asked[0]]
         cluster.node(asked[0]).kill()
         for number in range(6, 11):
-            retry(lambda n=number: ctl(
-                cluster, "send", "2/tail", str(n), "--client-msg-no", f"t{n}")[0] == 0, 60,
-                  "a send succeeds with a node down")
+            retry(
+                lambda n=number: ctl(cluster, "send", "2/tail", str(n), "--client-msg-no", f"t{n}")[0] == 0,
+                60,
+                "a send succeeds with a node down",
+            )
         retry(lambda: len(seen()) == 11, 60, "all messages are shown")
         check(seen() == [str(n) for n in range(11)], str(seen()))
         good(cluster, "delete", "2/tail", "3-4", "--yes", "--reason", "while one is down")
@@ -233,14 +249,28 @@ def test_user(cluster):
     path = os.path.join(cluster.directory, "user.in")
     with open(path, "w", encoding="utf-8") as file:
         for number in range(count):
-            print(json.dumps({"channel_type": 2, "channel_id": f"user-{number % 40}", "payload": f"{number:10000}",
-                              "from_uid": "ann/1"}), file=file)
+            print(
+                json.dumps(
+                    {
+                        "channel_type": 2,
+                        "channel_id": f"user-{number % 40}",
+                        "payload": f"{number:10000}",
+                        "from_uid": "ann/1",
+                    }
+                ),
+                file=file,
+            )
     good(cluster, "import", path)
     good(cluster, "send", "2/user-1", "stays", "--from-uid", "bob")
     check(json.loads(good(cluster, "user", "show", "ann/1", "-o", "json"))["messages"] == count, "messages")
     environment = dict(os.environ, LETHE_SERVER=cluster.servers())
-    with subprocess.Popen([LETHECTL, "user", "export", "ann/1", "--quiet"], env=environment, text=True,
-                          stdout=subprocess.PIPE, stdin=subprocess.DEVNULL) as process:
+    with subprocess.Popen(
+        [LETHECTL, "user", "export", "ann/1", "--quiet"],
+        env=environment,
+        text=True,
+        stdout=subprocess.PIPE,
+        stdin=subprocess.DEVNULL,
+    ) as process:
         lines = [process.stdout.readline()]  # the rest is larger than all buffers between the programs
         asked = asked_by(cluster, process)
         check(len(asked) == 1, f"it reads from {asked}")
@@ -255,11 +285,16 @@ def test_user(cluster):
     check(code == 7 and "repeat this command" in err, f"{code} {out} {err}")
     job = re.search(r"lethectl job wait (delete-\w+)", err)[1]
     retry(lambda: ctl(cluster, "user", "export", "ann/1")[:2] == (0, ""), 60, "no messages are left")
-    retry(lambda: f"waits for node {asked[0]} (it is down)" in ctl(cluster, "job", "wait", job, "--wait=1s")[2], 60,
-          "the job waits for the node")
+    retry(
+        lambda: f"waits for node {asked[0]} (it is down)" in ctl(cluster, "job", "wait", job, "--wait=1s")[2],
+        60,
+        "the job waits for the node",
+    )
     cluster.node(asked[0]).start().wait_ready()
     out = retry(lambda: good(cluster, *erase), 60, "the erasure continues")
-    check(out.startswith(f"VALID: {count:,} messages were erased") and "Whose:       ann/1\n" in out and job in out, out)
+    check(
+        out.startswith(f"VALID: {count:,} messages were erased") and "Whose:       ann/1\n" in out and job in out, out
+    )
     out = good(cluster, "messages", "delete", "--from-uid", "ann/1", "--yes", "--block")
     check(out.startswith("deleted 0 messages of ann/1 on all nodes\n"), out)
     code, _, err = ctl(cluster, "send", "2/user-1", "x", "--from-uid", "ann/1")
@@ -299,7 +334,10 @@ def test_erase_drill(cluster):
     code, _, err = ctl(cluster, "erase-drill", "--data-dir", os.path.join(dirs[0], "db", "nothing"))
     check(code == 8 and "not found before the delete" in err, f"{code} {err}")
     found = json.loads(good(cluster, "erase-drill", "--data-dir", dirs[0], "--wait=60s", "-o", "json", seconds=120))
-    check((found["before"][0]["values"], found["after"][0]["values"], found["after"][0]["hashes"]) == (85, 0, 0), str(found))
+    check(
+        (found["before"][0]["values"], found["after"][0]["values"], found["after"][0]["hashes"]) == (85, 0, 0),
+        str(found),
+    )
 
 
 def test_certificate(cluster):
@@ -309,7 +347,10 @@ def test_certificate(cluster):
             file.write(text)
     check(len(json.loads(good(cluster, "certificate", "keys", "-o", "json"))["keys"]) == 3, "keys")
     shown = json.loads(good(cluster, "certificate", "verify", path, "--keys", keys, "-o", "json"))
-    check(shown["signatures_valid"] and shown["keys_saved"] and shown["certificate"]["remains"]["removed_nodes"] == [], str(shown))
+    check(
+        shown["signatures_valid"] and shown["keys_saved"] and shown["certificate"]["remains"]["removed_nodes"] == [],
+        str(shown),
+    )
     code, out, _ = ctl(cluster, "certificate", "verify", path, "-o", "json")
     check(code == 8 and json.loads(out)["keys_saved"] is None, f"{code} {out}")
 
@@ -318,13 +359,15 @@ def test_node_refusals(cluster):
     """refused changes have no effect"""
     for words in (("add", "1@127.0.0.1:1"), ("remove", "9"), ("replace", "9", "4@127.0.0.1:1")):
         code, out, err = ctl(cluster, "node", *words, "--yes", "--no-wait")
-        check(code == 1 and any(status in err for status in ("404", "409", "422", "501")),
-              f"{words}: {code} {out} {err}")
+        check(
+            code == 1 and any(status in err for status in ("404", "409", "422", "501")), f"{words}: {code} {out} {err}"
+        )
     check(len(json.loads(good(cluster, "node", "list", "-o", "json"))["nodes"]) == 3, "nodes")
 
 
 def test_node_order(cluster):
     """a change of nodes is listed as one job, although every node reports it"""
+
     def taken(*words):  # refused while another change is stored
         code, out, err = ctl(cluster, *words)
         check(code == 0 or "try again in a moment" in err, f"{' '.join(words)}: {code} {out} {err}")
@@ -341,8 +384,12 @@ def new_node(cluster, stack, node_id):
     own = cluster.node(1).settings["cluster"]
     address = f"127.0.0.1:{free_port()}"
     member = f"{node_id}@{address}"
-    node = Node(os.path.join(cluster.directory, f"new-{node_id}"), node_id,
-                {"cluster": dict(own, listen=address, members=[*own["members"], member])}, defaults={})
+    node = Node(
+        os.path.join(cluster.directory, f"new-{node_id}"),
+        node_id,
+        {"cluster": dict(own, listen=address, members=[*own["members"], member])},
+        defaults={},
+    )
     stack.callback(node.start().kill)
     retry(lambda: ctl(cluster, "node", "add", member, "--dry-run")[0] == 0, 60, f"{member} listens")
     return node, member
@@ -350,6 +397,7 @@ def new_node(cluster, stack, node_id):
 
 def test_new_nodes(cluster):
     """a node is added, replaced after its loss, and removed"""
+
     def nodes():
         return [one["id"] for one in json.loads(good(cluster, "node", "list", "-o", "json"))["nodes"]]
 

@@ -7,16 +7,17 @@ import pathlib
 import shutil
 import tempfile
 
+from tests.lib import BIN, BUILD, NO_REPLY, ROOT, Node, Skip, ask, background, check, equal, free_port, run, wait_until
 from tests.system.clients.generated import GO
-from tests.lib import (BIN, BUILD, NO_REPLY, ROOT, Node, Skip, ask, background, check, equal, free_port, run,
-                           wait_until)
 
 SCRIPT = os.path.join(ROOT, "scripts", "ops", "offsite")
 S3_SERVER = "github.com/johannesboyne/gofakes3/cmd/gofakes3"
 
 
 def files_below(folder):
-    return {str(path.relative_to(folder)): path.read_bytes() for path in pathlib.Path(folder).rglob("*") if path.is_file()}
+    return {
+        str(path.relative_to(folder)): path.read_bytes() for path in pathlib.Path(folder).rglob("*") if path.is_file()
+    }
 
 
 class Site:
@@ -31,9 +32,14 @@ class Site:
         self.identity, self.restored = self.folder / "identity", self.folder / "restored"
         for name in ("bin", "tmp"):
             (self.folder / name).mkdir()
-        self.environment = dict(environment, PATH=f"{self.folder}/bin:{BIN}:{os.environ['PATH']}",
-                                TMPDIR=str(self.folder / "tmp"), LETHE_SERVER=cluster.servers(),
-                                RCLONE_CONFIG=str(self.folder / "rclone.conf"), RCLONE_RETRIES="1")
+        self.environment = dict(
+            environment,
+            PATH=f"{self.folder}/bin:{BIN}:{os.environ['PATH']}",
+            TMPDIR=str(self.folder / "tmp"),
+            LETHE_SERVER=cluster.servers(),
+            RCLONE_CONFIG=str(self.folder / "rclone.conf"),
+            RCLONE_RETRIES="1",
+        )
         run(["age-keygen", "-o", self.identity])
         self.recipient = run(["age-keygen", "-y", self.identity])[1].strip()
 
@@ -45,8 +51,12 @@ class Site:
 
     def run(self, *words, error=None):
         """Returns the output. error: the script must fail with this text."""
-        code, out, err = run([SCRIPT, "--backups", self.backups, "--keys", self.keys, "--recipient", self.recipient,
-                              *words], 240, True, **self.environment)
+        code, out, err = run(
+            [SCRIPT, "--backups", self.backups, "--keys", self.keys, "--recipient", self.recipient, *words],
+            240,
+            True,
+            **self.environment,
+        )
         check(code == 0 if error is None else code == 1 and error in err, f"offsite {words}: {code} {out} {err}")
         equal(os.listdir(self.folder / "tmp"), [])
         return out
@@ -55,8 +65,17 @@ class Site:
         return self.run("list").split()
 
     def restore(self, name, identity=None, flags=("--yes",), error=None):
-        out = self.run("restore", "--identity", identity or self.identity, name, "--", "--data-dir", self.restored,
-                       *flags, error=error)
+        out = self.run(
+            "restore",
+            "--identity",
+            identity or self.identity,
+            name,
+            "--",
+            "--data-dir",
+            self.restored,
+            *flags,
+            error=error,
+        )
         equal(self.restored.exists(), error is None)
         return out
 
@@ -86,7 +105,9 @@ class Site:
         """Runs the shell code `instead` if the arguments of the program match. There, real is the program."""
         path = self.folder / "bin" / program
         real = shutil.which(program, path=self.environment["PATH"])
-        path.write_text(f'#!/bin/sh\nreal() {{ "{real}" "$@"; }}\ncase "$*" in\n{pattern}) {instead} ;;\n*) real "$@" ;;\nesac\n')
+        path.write_text(
+            f'#!/bin/sh\nreal() {{ "{real}" "$@"; }}\ncase "$*" in\n{pattern}) {instead} ;;\n*) real "$@" ;;\nesac\n'
+        )
         path.chmod(0o755)
         yield
         path.unlink()
@@ -119,7 +140,9 @@ def round_trip(site, channel):
         old = name.split("-until-")[0] + "-until-20200101T000000Z"
         site.rclone("moveto", f"{site.keys}/{name}.key", f"{site.keys}/{old}.key")
         site.rclone("moveto", f"{site.backups}/{name.split('/')[1]}.age", f"{site.backups}/{old.split('/')[1]}.age")
-        site.run("differential", "--server", "127.0.0.1:1", error="the differential backup has failed")  # it expires without the cluster
+        site.run(
+            "differential", "--server", "127.0.0.1:1", error="the differential backup has failed"
+        )  # it expires without the cluster
         equal((site.names(), site.files(site.backups)), ([new], [new.split("/")[1] + ".age"]))
         site.run("differential", "--server", restored.address)
         check(differential not in site.differentials() and len(site.differentials()) == 1, site.differentials())
@@ -140,6 +163,7 @@ def test_undo(cluster):
             page = new.insist("GET", path + "?start_seq=1", expect=200).json
         shutil.rmtree(site.restored)
         return [message["payload"] for message in page["messages"]]
+
     with Site(cluster) as site:
         for text in ("mistake", "deleted"):
             node.insist("POST", path, {"payload": text, "client_msg_no": text})
@@ -159,11 +183,14 @@ def test_damaged_newest(cluster):
     node, path = cluster.node(1), "/v1/channels/2/damaged/messages"
 
     def restored(*words):
-        out = site.run("restore", "--identity", site.identity, "latest", *words, "--", "--data-dir", site.restored, "--yes")
+        out = site.run(
+            "restore", "--identity", site.identity, "latest", *words, "--", "--data-dir", site.restored, "--yes"
+        )
         with site.restored_node() as new:
             page = new.insist("GET", path + "?start_seq=1", expect=200).json
         shutil.rmtree(site.restored)
         return [message["payload"] for message in page["messages"]], "are undone" in out
+
     with Site(cluster) as site:
         for text in ("kept", "deleted"):
             node.insist("POST", path, {"payload": text, "client_msg_no": text})
@@ -187,7 +214,10 @@ def test_remove(cluster):
         check("-until-21" in name, name)
         with site.broken("rclone", "*delete*/keys", "exit 1"):
             site.run("remove", name, error="the backup can still be read")
-        check("has no differential backup" in site.restore(name), "a restore without a differential backup does not say so")
+        check(
+            "has no differential backup" in site.restore(name),
+            "a restore without a differential backup does not say so",
+        )
         shutil.rmtree(site.restored)
         with site.broken("rclone", "*delete*/backups", "echo locked >&2; exit 1"):
             check("stays: locked" in site.run("remove", name), "a locked bucket")
@@ -202,10 +232,12 @@ def test_failed_sends(cluster):
         site.run("differential")
         names, before, copies = site.names(), files_below(site.keys), files_below(site.backups)
         recorded_at = site.recorded_at()
-        for program, pattern, instead in (("lethectl", "*--server*", 'real "$@"; exit 1'),
-                                          ("lethectl", "*--server*", 'real "$@" | head -c -1'),
-                                          ("age", "*", 'real "$@" && [ ! -p /dev/stdout ]'),
-                                          ("rclone", "*rcat*", 'head -c 100 | real "$@"; exit 1')):
+        for program, pattern, instead in (
+            ("lethectl", "*--server*", 'real "$@"; exit 1'),
+            ("lethectl", "*--server*", 'real "$@" | head -c -1'),
+            ("age", "*", 'real "$@" && [ ! -p /dev/stdout ]'),
+            ("rclone", "*rcat*", 'head -c 100 | real "$@"; exit 1'),
+        ):
             with site.broken(program, pattern, instead):
                 for command in ("backup", "differential"):
                     site.run(command, error="backup has failed")
@@ -226,7 +258,9 @@ def test_failed_restores(cluster):
         for command in ("backup", "backup", "differential"):
             site.run(command)
         for name, content in {**files_below(site.keys), **files_below(site.backups)}.items():
-            check(name.endswith(".manifest") or content.startswith(b"age-encryption.org/v1\n"), f"{name} is not encrypted")
+            check(
+                name.endswith(".manifest") or content.startswith(b"age-encryption.org/v1\n"), f"{name} is not encrypted"
+            )
         name, other = site.names()
         copy, key = site.backups / f"{name.split('/')[1]}.age", site.keys / f"{name}.key"
         differential = site.keys / site.differentials()[0]
@@ -234,8 +268,11 @@ def test_failed_restores(cluster):
         site.restore(name, flags=(), error="--yes")
         run(["age-keygen", "-o", site.folder / "wrong"])
         site.restore(name, identity=site.folder / "wrong", error="is the wrong identity")
-        for path, content in ((key, (site.keys / f"{other}.key").read_bytes()), (copy, copy.read_bytes()[:-1]),
-                              (differential, differential.read_bytes()[:-1])):
+        for path, content in (
+            (key, (site.keys / f"{other}.key").read_bytes()),
+            (copy, copy.read_bytes()[:-1]),
+            (differential, differential.read_bytes()[:-1]),
+        ):
             intact = path.read_bytes()
             path.write_bytes(content)
             site.restore(name, error="lethed restore has failed")
@@ -259,11 +296,17 @@ def build_s3_server():
 
 def test_s3(cluster):
     port = free_port()
-    settings = {"TYPE": "s3", "PROVIDER": "Other", "ENDPOINT": f"http://127.0.0.1:{port}", "ACCESS_KEY_ID": "id",
-                "SECRET_ACCESS_KEY": "secret"}
+    settings = {
+        "TYPE": "s3",
+        "PROVIDER": "Other",
+        "ENDPOINT": f"http://127.0.0.1:{port}",
+        "ACCESS_KEY_ID": "id",
+        "SECRET_ACCESS_KEY": "secret",
+    }
     environment = {f"RCLONE_CONFIG_FAKE_{name}": value for name, value in settings.items()}
     # With the low cutoff, even a small backup is sent as a large one is. rclone 1.60 fails if AWS_CA_BUNDLE is set.
-    with Site(cluster, "fake:", RCLONE_STREAMING_UPLOAD_CUTOFF="1k", AWS_CA_BUNDLE="", **environment) as site, \
-            background([build_s3_server(), "-backend", "memory", "-host", f"127.0.0.1:{port}"]):
+    with Site(
+        cluster, "fake:", RCLONE_STREAMING_UPLOAD_CUTOFF="1k", AWS_CA_BUNDLE="", **environment
+    ) as site, background([build_s3_server(), "-backend", "memory", "-host", f"127.0.0.1:{port}"]):
         wait_until(lambda: ask(port, "GET", "/").status == 200, 60, "the S3 server answers", ignore=NO_REPLY)
         round_trip(site, "s3")

@@ -15,8 +15,24 @@ import sys
 import tempfile
 import threading
 
-from tests.lib import (LETHECTL, LETHED, LETHE_BENCH, NEXT, NO_REPLY, ROOT, STEADY, Failure, Runner,
-                           TemporaryCluster, ask, check, run, tests_in, wait_until)
+from tests.lib import (
+    LETHE_BENCH,
+    LETHECTL,
+    LETHED,
+    NEXT,
+    NO_REPLY,
+    ROOT,
+    STEADY,
+    Failure,
+    Runner,
+    TemporaryCluster,
+    ask,
+    check,
+    run,
+    tests_in,
+    wait_until,
+)
+
 from . import ctl, offsite
 from .script_cluster import SCRIPT, ScriptCluster
 
@@ -51,14 +67,12 @@ class Scripted:
             def answer(self):
                 size = int(self.headers.get("Content-Length", 0))
                 body = self.rfile.read(size).decode()
-                outer.requests.append((self.command, self.path, body,
-                                       self.headers.get("Authorization")))
+                outer.requests.append((self.command, self.path, body, self.headers.get("Authorization")))
                 status, reply, headers = (outer.answers.pop(0) + (None,))[:3]
                 if status is None:  # close the connection without a reply
                     self.close_connection = True
                     return
-                reply = (reply if isinstance(reply, str) else json.dumps(
-                    reply, separators=(",", ":"))).encode()
+                reply = (reply if isinstance(reply, str) else json.dumps(reply, separators=(",", ":"))).encode()
                 self.send_response(status)
                 for name, value in (headers or {}).items():
                     self.send_header(name, value)
@@ -87,29 +101,56 @@ class Scripted:
 
 # ---- tests without nodes ---------------------------------------------------------------------------
 
+
 def test_help():
     for name in SCRIPTS:
         for flag in ("--help", "-h"):
             code, out, err = ops(name, flag)
-            check(code == 0 and out.startswith(name + ": ") and f"scripts/ops/{name}" in out
-                  and "Exit codes:" in out and not err, f"{name} {flag}: {code} {out} {err}")
+            check(
+                code == 0
+                and out.startswith(name + ": ")
+                and f"scripts/ops/{name}" in out
+                and "Exit codes:" in out
+                and not err,
+                f"{name} {flag}: {code} {out} {err}",
+            )
 
 
 def test_usage_errors_send_nothing():
-    lines = [(name, "--nothing") for name in SCRIPTS] + [
-        ("rolling-restart",), ("rolling-restart", "1"), ("rolling-restart", "--command"),
-        ("rolling-restart", "--command", "true", "x"),
-        ("rolling-restart", "--command", "true", "--wait", "long"),
-        ("rolling-restart", "--command", "true", "--server"), ("rolling-restart", "--command", "true", "--timeout", "1s"),
-        ("offsite", "list"), ("offsite", "list", "--keys")] + [
-        ("offsite", "--backups", "b", "--keys", "k", *words.split()) for words in (
-            "", "lost", "list x", "list -- x", "differential", "backup --recipient r x", "remove", "remove x y",
-            "backup --recipient r --expire-days 0", "restore --identity i -- --yes", "restore x -- --yes")]
+    lines = (
+        [(name, "--nothing") for name in SCRIPTS]
+        + [
+            ("rolling-restart",),
+            ("rolling-restart", "1"),
+            ("rolling-restart", "--command"),
+            ("rolling-restart", "--command", "true", "x"),
+            ("rolling-restart", "--command", "true", "--wait", "long"),
+            ("rolling-restart", "--command", "true", "--server"),
+            ("rolling-restart", "--command", "true", "--timeout", "1s"),
+            ("offsite", "list"),
+            ("offsite", "list", "--keys"),
+        ]
+        + [
+            ("offsite", "--backups", "b", "--keys", "k", *words.split())
+            for words in (
+                "",
+                "lost",
+                "list x",
+                "list -- x",
+                "differential",
+                "backup --recipient r x",
+                "remove",
+                "remove x y",
+                "backup --recipient r --expire-days 0",
+                "restore --identity i -- --yes",
+                "restore x -- --yes",
+            )
+        ]
+    )
     with Scripted() as server:
         for name, *words in lines:
             code, out, err = ops(name, *words, server=server.name)
-            check(code == 2 and err.startswith(name + ": ") and not out,
-                  f"{name} {words}: {code} {out} {err}")
+            check(code == 2 and err.startswith(name + ": ") and not out, f"{name} {words}: {code} {out} {err}")
         check(server.requests == [], f"sent: {server.requests}")
 
 
@@ -129,10 +170,16 @@ def test_refusals():
 
 def test_other_servers():
     """a server that is down, closes the connection or replies with 503 is skipped; the token is sent"""
-    with Scripted(*[(503, {"code": "no_leader"})] * 2) as refusing, \
-            Scripted((None, "")) as closing, Scripted((403, {"code": "forbidden"})) as last:
-        code, _, err = ops("rolling-restart", "--command", "true", token="s3cret",
-                           server=f"127.0.0.1:1,{refusing.name},{closing.name},http://{last.name}/")
+    with Scripted(*[(503, {"code": "no_leader"})] * 2) as refusing, Scripted((None, "")) as closing, Scripted(
+        (403, {"code": "forbidden"})
+    ) as last:
+        code, _, err = ops(
+            "rolling-restart",
+            "--command",
+            "true",
+            token="s3cret",
+            server=f"127.0.0.1:1,{refusing.name},{closing.name},http://{last.name}/",
+        )
         check(code == 1 and "403 forbidden" in err, f"{code} {err}")
         check(last.requests == [("GET", "/v1/cluster", "", "Bearer s3cret")], f"{last.requests}")
         code, _, err = ops("rolling-restart", "--command", "true", server=refusing.name)
@@ -155,13 +202,21 @@ def test_servers_with_tls():
         tls.load_cert_chain(f"{folder}/node-1.crt", f"{folder}/node-1.key")
         with Scripted(*[said_by(2)] * 2, tls=tls) as second, Scripted(tls=tls) as first:
             first.answers = [nodes_at(first.name, second.name), *[said_by(1)] * 2]
-            code, _, err = ops("rolling-restart", "--wait", "0", "--command", 'echo "$SERVER" >&2',
-                               server=f"https://{first.name}", LETHE_CACERT=f"{folder}/ca.crt")
+            code, _, err = ops(
+                "rolling-restart",
+                "--wait",
+                "0",
+                "--command",
+                'echo "$SERVER" >&2',
+                server=f"https://{first.name}",
+                LETHE_CACERT=f"{folder}/ca.crt",
+            )
             check(code == 0 and err.split() == [first.name, second.name], f"{code} {err}")
 
 
 def test_only_the_node_itself_says_that_it_can_stop():
     """behind a proxy, the replies of other nodes do not count, and the command gets the node's own address"""
+
     def restart(*answers):
         with Scripted(nodes_at("127.0.0.1:1", "127.0.0.1:2"), *answers) as proxy:
             return ops("rolling-restart", "--wait", "0", "--command", 'echo "ran $SERVER" >&2', "2", server=proxy.name)
@@ -184,8 +239,11 @@ def test_a_502_is_no_reply():
 
 def test_failed_up_leaves_nothing_running():
     """cluster.sh up names a port that is in use, or the node that exits, and stops what it started"""
-    for name, reason in {"HTTP_PORT": "port {port} of node 2 is in use", "PEER_PORT": "port {port} of node 2 is in use",
-                         "FLAGS": " exited"}.items():
+    for name, reason in {
+        "HTTP_PORT": "port {port} of node 2 is in use",
+        "PEER_PORT": "port {port} of node 2 is in use",
+        "FLAGS": " exited",
+    }.items():
         with ScriptCluster(0) as cluster:
             if name == "FLAGS":
                 cluster.environment[name] = "--http-tls-certificate none --http-tls-key none"
@@ -214,23 +272,23 @@ def test_a_pid_that_another_process_has():
 
 # ---- tests with three nodes ------------------------------------------------------------------------
 
+
 def test_rolling_restart_waits_for_the_missing(cluster):
     """while a node is down, no other node is stopped"""
     cluster.sh("kill", "3")
     wait_until(lambda: ask(cluster.port(1), "GET", "/readyz?maintenance=1").status != 200, 60, "node 1 notices it")
     before = get(cluster, 1, "/version")
-    code, out, err = ops("rolling-restart", "--wait", "3", "--command", "echo ran >&2", "1",
-                         server=cluster.servers())
-    check(code == 1 and "not safe to stop after 3 s" in err and "ran" not in err,
-          f"{code} {out} {err}")
+    code, out, err = ops("rolling-restart", "--wait", "3", "--command", "echo ran >&2", "1", server=cluster.servers())
+    check(code == 1 and "not safe to stop after 3 s" in err and "ran" not in err, f"{code} {out} {err}")
     check(get(cluster, 1, "/version") == before, "node 1 was restarted")
     cluster.sh("start", "3")
 
 
 def test_rolling_restart_stops_at_a_failure(cluster):
     marks = os.path.join(cluster.directory, "marks")
-    code, _, err = ops("rolling-restart", "--command", f'echo "$NODE $SERVER" >>{marks}; exit 7',
-                       server=cluster.servers())
+    code, _, err = ops(
+        "rolling-restart", "--command", f'echo "$NODE $SERVER" >>{marks}; exit 7', server=cluster.servers()
+    )
     check(code == 1 and "node 1: the command failed with exit code 7" in err, f"{code} {err}")
     with open(marks, encoding="utf-8") as file:
         check(file.read() == f"1 {cluster.server(1)}\n", "the script continued after the failure")
@@ -249,9 +307,12 @@ class Writer(threading.Thread):
         body = {"payload": str(number), "client_msg_no": f"n{number}"}
 
         def accepted():
-            reply = ask(self.cluster.port(random.choice(NODES)), "POST", f"/v1/channels/2/ops-{number % 8}/messages", body)
+            reply = ask(
+                self.cluster.port(random.choice(NODES)), "POST", f"/v1/channels/2/ops-{number % 8}/messages", body
+            )
             check(reply.status in (200, 201, 503, 504), f"message {number}:", reply)
             return reply.status < 300 and reply.json["message_seq"]
+
         seq = wait_until(accepted, 60, f"message {number} is accepted", ignore=NO_REPLY)
         self.acknowledged.append((number % 8, seq, str(number)))
 
@@ -273,8 +334,16 @@ class Writer(threading.Thread):
 
 def roll(cluster, lethed, *nodes):
     """Restarts these nodes, or all, with this program. Returns the output."""
-    code, out, err = ops("rolling-restart", "--wait", "60", "--command", f"{SCRIPT} stop $NODE && {SCRIPT} start $NODE",
-                         *nodes, server=cluster.servers(), **dict(cluster.environment, LETHED=lethed))
+    code, out, err = ops(
+        "rolling-restart",
+        "--wait",
+        "60",
+        "--command",
+        f"{SCRIPT} stop $NODE && {SCRIPT} start $NODE",
+        *nodes,
+        server=cluster.servers(),
+        **dict(cluster.environment, LETHED=lethed),
+    )
     check(code == 0, f"{code} {out} {err}")
     return out
 
@@ -296,8 +365,10 @@ def test_rolling_restart_under_load(cluster):
         for node in NODES:
             reply = get(cluster, node, f"/v1/channels/2/ops-{channel}/messages?start_seq=1&limit=10000")
             found = [(m["message_seq"], m["payload"]) for m in reply["messages"]]
-            check(found == wanted, f"node {node}, channel {channel}: {len(found)} messages, "
-                                   f"{len(wanted)} acknowledged")
+            check(
+                found == wanted,
+                f"node {node}, channel {channel}: {len(found)} messages, " f"{len(wanted)} acknowledged",
+            )
 
 
 class Bench:
@@ -305,9 +376,31 @@ class Bench:
 
     def __init__(self, cluster):
         self.process = subprocess.Popen(
-            [LETHE_BENCH, "mixed", "--target", cluster.servers(), "--clients", "12", "--rate", "300", "--duration", "300s",
-             "--channels", "24", "--numbers", "--verify", "--verify-local", "--json", "--quiet", "--journal",
-             os.path.join(cluster.directory, "journal")], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+            [
+                LETHE_BENCH,
+                "mixed",
+                "--target",
+                cluster.servers(),
+                "--clients",
+                "12",
+                "--rate",
+                "300",
+                "--duration",
+                "300s",
+                "--channels",
+                "24",
+                "--numbers",
+                "--verify",
+                "--verify-local",
+                "--json",
+                "--quiet",
+                "--journal",
+                os.path.join(cluster.directory, "journal"),
+            ],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+        )
 
     def finish(self):
         """results; only refused requests may have failed, no message may be missing, and no deleted one may
@@ -348,8 +441,10 @@ def test_rolling_upgrade_under_load(cluster):
         figures = bench.finish()
     finally:
         bench.end()
-    return (f"{figures['requests']} requests, {figures['refused']} refused, {figures['broken']} connections broken, "
-            f"{figures['verified']['acknowledged']} messages verified")
+    return (
+        f"{figures['requests']} requests, {figures['refused']} refused, {figures['broken']} connections broken, "
+        f"{figures['verified']['acknowledged']} messages verified"
+    )
 
 
 def steady_cluster():

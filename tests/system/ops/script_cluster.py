@@ -14,8 +14,13 @@ class ScriptCluster:
 
     def __init__(self, count=3, flags=()):
         self.count, self.directory, self.first_port = count, tempfile.mkdtemp(prefix="lethe-ops-"), free_port(6)
-        self.environment = {"CLUSTER_DIR": self.directory, "LETHED": LETHED, "HTTP_PORT": str(self.first_port),
-                            "PEER_PORT": str(self.first_port + 3), "FLAGS": " ".join(flags)}
+        self.environment = {
+            "CLUSTER_DIR": self.directory,
+            "LETHED": LETHED,
+            "HTTP_PORT": str(self.first_port),
+            "PEER_PORT": str(self.first_port + 3),
+            "FLAGS": " ".join(flags),
+        }
 
     def __enter__(self):
         if self.count:

@@ -10,6 +10,7 @@ import sys
 
 from tests.lib import check, equal, retry
 from tests.system.docker.engine import docker, run_in_turn
+
 from .machines import YOU, YOURS, Machines, blocks_of
 from .run import read_options
 
@@ -23,13 +24,19 @@ def server(node):
 
 
 def get(site, node, path):
-    return json.loads(site.as_you(f'curl -sSf --cacert $LETHE_CACERT -H "Authorization: Bearer $LETHE_TOKEN" {server(node)}{path}'))
+    return json.loads(
+        site.as_you(f'curl -sSf --cacert $LETHE_CACERT -H "Authorization: Bearer $LETHE_TOKEN" {server(node)}{path}')
+    )
 
 
 def send(site):
     site.sent += 1
     text = f"text-{site.sent}-end"
-    retry(lambda: site.as_you(f"lethectl send {ROOM} {text} --from-uid ann --client-msg-no {text}"), PATIENCE, "a send succeeds")
+    retry(
+        lambda: site.as_you(f"lethectl send {ROOM} {text} --from-uid ann --client-msg-no {text}"),
+        PATIENCE,
+        "a send succeeds",
+    )
     site.messages.append(text)
 
 
@@ -41,10 +48,12 @@ def delete_oldest(site):
 
 def check_messages(site, nodes=None):
     """The copy of each node has what was acknowledged, and nothing that was deleted."""
+
     def has_them(node):
         page = get(site, node, f"/v1/channels/{ROOM}/messages?consistency=local")
         equal([message["payload"] for message in page["messages"]], site.messages, f"the messages of {node}")
         return True
+
     for node in nodes or site.nodes:
         retry(lambda: has_them(node), PATIENCE, f"{node} has the messages")
 
@@ -54,8 +63,10 @@ def check_serves(site):
     check_messages(site)
     send(site)
     person = f"person-{site.sent}"
-    text = site.as_you(f"lethectl send 2/room-erased secret --from-uid {person}; "
-                       f"lethectl erase {person} --file {person}.json --keys keys.txt --yes")
+    text = site.as_you(
+        f"lethectl send 2/room-erased secret --from-uid {person}; "
+        f"lethectl erase {person} --file {person}.json --keys keys.txt --yes"
+    )
     check("VALID: 1 message was erased" in text, text)
     check_messages(site)
 
@@ -67,23 +78,36 @@ def lose_data(site, node):
 
 def wait_for_token(site, name, status):
     for node in site.nodes:
-        retry(lambda: site.as_you(f'curl -s -o /dev/null -w "%{{http_code}}" --cacert $LETHE_CACERT -H "Authorization: Bearer '
-                                  f'$(cat certs/{name}.token)" {server(node)}/v1/channels/{ROOM}/messages') == str(status),
-              PATIENCE, f"{node} replies {status} to {name}")
+        retry(
+            lambda: site.as_you(
+                f'curl -s -o /dev/null -w "%{{http_code}}" --cacert $LETHE_CACERT -H "Authorization: Bearer '
+                f'$(cat certs/{name}.token)" {server(node)}/v1/channels/{ROOM}/messages'
+            )
+            == str(status),
+            PATIENCE,
+            f"{node} replies {status} to {name}",
+        )
 
 
 # ---- tests; each continues with the state of the previous one ------------------------------------
+
 
 def install(site):
     """three nodes serve with TLS and tokens, and warn of nothing in their configuration"""
     site.start(YOURS, "db1", "db2", "db3")
     site.follow("install.md")
     for node in site.nodes:
-        equal(site.sh(node, "runuser -u lethe -- lethed --config /etc/lethe/lethe.yaml --check-config"),
-              "the configuration is valid", f"the configuration of {node}")
+        equal(
+            site.sh(node, "runuser -u lethe -- lethed --config /etc/lethe/lethe.yaml --check-config"),
+            "the configuration is valid",
+            f"the configuration of {node}",
+        )
         check("unencrypted" not in site.sh(node, "journalctl -u lethed"), f"{node} warns")
-        equal(site.as_you(f"curl -s -o /dev/null -w '%{{http_code}}' --cacert $LETHE_CACERT {server(node)}/v1/cluster"), "401",
-              "the status without a token")
+        equal(
+            site.as_you(f"curl -s -o /dev/null -w '%{{http_code}}' --cacert $LETHE_CACERT {server(node)}/v1/cluster"),
+            "401",
+            "the status without a token",
+        )
     for _ in range(8):
         send(site)
     check_serves(site)
@@ -91,8 +115,10 @@ def install(site):
 
 def tokens(site):
     """a token is added, rotated and revoked, and the certificates are renewed, without a restart"""
+
     def state(script):
         return [site.sh(node, script) for node in site.nodes]
+
     pids = state("systemctl show -p MainPID lethed")
     with site.guide("tokens.md") as step:
         step()
@@ -107,8 +133,11 @@ def tokens(site):
     for node, before in zip(site.nodes, old):
         new = site.as_you(f"cat certs/node-{node}.crt")
         check(new != before, f"{node} has no new certificate")
-        retry(lambda: new in site.as_you(f"openssl s_client -connect {node}.example.org:5001 </dev/null", may_fail=True),
-              PATIENCE, f"{node} presents its new certificate")
+        retry(
+            lambda: new in site.as_you(f"openssl s_client -connect {node}.example.org:5001 </dev/null", may_fail=True),
+            PATIENCE,
+            f"{node} presents its new certificate",
+        )
     equal(state("systemctl show -p MainPID lethed"), pids, "the processes")
     check_serves(site)
 
@@ -121,12 +150,25 @@ def monitor(site):
 def back_up(site):
     """the commands and the lines for cron write a full and a differential backup, and keep those of a week"""
     site.follow("back-up.md")
-    site.as_you("rm backups/* lethe.manifest; touch -d '6 days ago' backups/1.full; touch -d '8 days ago' backups/0.full")
+    site.as_you(
+        "rm backups/* lethe.manifest; touch -d '6 days ago' backups/1.full; touch -d '8 days ago' backups/0.full"
+    )
     for line in blocks_of("back-up.md", "crontab")[0].splitlines():
-        docker("exec", "-u", YOU, f"{site.project}-{YOURS}", "sh", "-c", 'exec env -i HOME="$HOME" PATH=/usr/bin:/bin sh -c "$0"',
-               line.split(None, 5)[5].replace("\\%", "%"), seconds=PATIENCE)
-    site.as_you("test ! -e backups/0.full && rm backups/1.full && lethectl backup verify backups/*.full && "
-                "lethectl backup verify backups/newest.diff")
+        docker(
+            "exec",
+            "-u",
+            YOU,
+            f"{site.project}-{YOURS}",
+            "sh",
+            "-c",
+            'exec env -i HOME="$HOME" PATH=/usr/bin:/bin sh -c "$0"',
+            line.split(None, 5)[5].replace("\\%", "%"),
+            seconds=PATIENCE,
+        )
+    site.as_you(
+        "test ! -e backups/0.full && rm backups/1.full && lethectl backup verify backups/*.full && "
+        "lethectl backup verify backups/newest.diff"
+    )
 
 
 def lose_a_volume(site):
@@ -205,16 +247,33 @@ def upgrade(site):
         site.put_package(host, version)
     with site.guide("upgrade.md") as step:
         step()
-        equal({get(site, node, "/version")["version"] for node in site.nodes}, {site.version}, "the versions before the restart")
+        equal(
+            {get(site, node, "/version")["version"] for node in site.nodes},
+            {site.version},
+            "the versions before the restart",
+        )
         step()
-        equal({get(site, node, "/version")["version"] for node in site.nodes}, {version}, "the versions after the restart")
+        equal(
+            {get(site, node, "/version")["version"] for node in site.nodes}, {version}, "the versions after the restart"
+        )
         before = get(site, "db1", "/v1/cluster")["feature_level"]
     retry(lambda: get(site, "db1", "/v1/cluster")["feature_level"] > before, PATIENCE, "the feature level has risen")
     check_serves(site)
 
 
-TESTS = [install, tokens, monitor, back_up, lose_a_volume, restore_as_root, restore_as_lethe, lose_the_majority_as_root,
-         lose_the_majority_as_lethe, grow, upgrade]
+TESTS = [
+    install,
+    tokens,
+    monitor,
+    back_up,
+    lose_a_volume,
+    restore_as_root,
+    restore_as_lethe,
+    lose_the_majority_as_root,
+    lose_the_majority_as_lethe,
+    grow,
+    upgrade,
+]
 
 if __name__ == "__main__":
     sys.exit(run_in_turn(TESTS, read_options(__doc__, "lethe-guides-test"), Machines))

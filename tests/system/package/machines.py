@@ -12,6 +12,7 @@ import time
 
 from tests.lib import BUILD, ROOT, Failure, check, retry
 from tests.system.docker.engine import command, docker
+
 from .run import RIGHTS, SYSTEMD_IMAGE, find_package, need_systemd
 
 IMAGE = "lethe-guides:latest"
@@ -41,7 +42,9 @@ def in_terminal(words):
     """Runs a program at a terminal, and answers its questions with yes. Returns (exit code, output)."""
     master, slave = os.openpty()
     output, deadline = "", time.monotonic() + SECONDS
-    with subprocess.Popen(words, stdin=slave, stdout=slave, stderr=slave) as process, open(master, "r+b", 0) as terminal:
+    with subprocess.Popen(words, stdin=slave, stdout=slave, stderr=slave) as process, open(
+        master, "r+b", 0
+    ) as terminal:
         os.close(slave)
         with contextlib.suppress(OSError):  # EIO at the end of the program
             while select.select([terminal], [], [], max(0, deadline - time.monotonic()))[0]:
@@ -74,9 +77,24 @@ class Machines:
             docker("network", "create", self.project)
         self.nodes += [host for host in hosts if host != YOURS]
         for host in hosts:
-            docker("run", "-d", "--name", f"{self.project}-{host}", "--label", f"lethe.project={self.project}", *RIGHTS,
-                   "--hostname", host, "--network", self.project, "--network-alias", f"{host}.example.org",
-                   "-v", "/var/lib/lethe", IMAGE)
+            docker(
+                "run",
+                "-d",
+                "--name",
+                f"{self.project}-{host}",
+                "--label",
+                f"lethe.project={self.project}",
+                *RIGHTS,
+                "--hostname",
+                host,
+                "--network",
+                self.project,
+                "--network-alias",
+                f"{host}.example.org",
+                "-v",
+                "/var/lib/lethe",
+                IMAGE,
+            )
         for host in hosts:
             retry(lambda: self.sh(host, "systemctl is-active ssh"), 120, f"{host} has started")
             self.empty_volume(host)
@@ -88,8 +106,10 @@ class Machines:
         docker("network", "rm", self.project, may_fail=True)
 
     def logs(self):
-        return "\n".join(f"--- {node}\n{self.sh(node, 'journalctl --no-pager -o cat -n 15 -u lethed', may_fail=True)}"
-                         for node in self.nodes)
+        return "\n".join(
+            f"--- {node}\n{self.sh(node, 'journalctl --no-pager -o cat -n 15 -u lethed', may_fail=True)}"
+            for node in self.nodes
+        )
 
     def sh(self, host, script, may_fail=False):
         """Runs commands of the test, as root."""
@@ -97,8 +117,17 @@ class Machines:
 
     def as_you(self, script, may_fail=False):
         """Runs commands of the test on your machine, in the folder of the installation."""
-        return docker("exec", "-u", YOU, f"{self.project}-{YOURS}", "sh", "-ec", f"cd ~/orders; . ./lethe.env; {script}",
-                      seconds=SECONDS, may_fail=may_fail)
+        return docker(
+            "exec",
+            "-u",
+            YOU,
+            f"{self.project}-{YOURS}",
+            "sh",
+            "-ec",
+            f"cd ~/orders; . ./lethe.env; {script}",
+            seconds=SECONDS,
+            may_fail=may_fail,
+        )
 
     def put_package(self, host, version):
         self.sh(host, "rm -f /srv/*.deb")
@@ -106,7 +135,9 @@ class Machines:
 
     def empty_volume(self, host):
         """Makes the volume like a new ext4 file system."""
-        self.sh(host, "cd /var/lib/lethe; find . -mindepth 1 -delete; mkdir -m 700 lost+found; chown 0:0 .; chmod 755 .")
+        self.sh(
+            host, "cd /var/lib/lethe; find . -mindepth 1 -delete; mkdir -m 700 lost+found; chown 0:0 .; chmod 755 ."
+        )
 
     def places_of(self, block, user):
         """Returns the hosts and the user that the first line of a block names. `user` chooses from "root or lethe"."""
@@ -119,10 +150,14 @@ class Machines:
     def type_in(self, host, user, block):
         """Runs a block unchanged. The shell of a user keeps its folder and its environment until the guide ends."""
         state = f"/run/lock/shell-{user}"
-        script = (f"if [ -e {state} ]; then . {state}; else cd {'~' if user == YOU else '/srv'}; fi\n"
-                  f"set -e\n{self.stop_at_failure(block)}"
-                  f'{{ export -p; echo "cd $PWD"; }} >{state}')
-        code, output = in_terminal(["docker", "exec", "-it", "-u", user, f"{self.project}-{host}", "bash", "-lc", script])
+        script = (
+            f"if [ -e {state} ]; then . {state}; else cd {'~' if user == YOU else '/srv'}; fi\n"
+            f"set -e\n{self.stop_at_failure(block)}"
+            f'{{ export -p; echo "cd $PWD"; }} >{state}'
+        )
+        code, output = in_terminal(
+            ["docker", "exec", "-it", "-u", user, f"{self.project}-{host}", "bash", "-lc", script]
+        )
         if code != 0 or re.search(r"^(lethe\w+: )?warning|unencrypted", output, re.I | re.M):
             raise Failure(f"{user}@{host}: exit code {code}, or a warning:\n{block}output:\n{output[-3000:]}")
         return output
@@ -144,6 +179,7 @@ class Machines:
             hosts, who = self.places_of(block, user)
             with concurrent.futures.ThreadPoolExecutor(len(hosts) if block.count("apt-get") else 1) as pool:
                 return "".join(pool.map(lambda host: self.type_in(host, who, block), hosts))
+
         yield step
         while blocks:
             step()

@@ -29,16 +29,33 @@ STOPSIGNAL SIGRTMIN+3
 CMD ["/lib/systemd/systemd"]
 """
 # Needed by systemd for the namespaces and filters of services.
-RIGHTS = ["--cap-add", "SYS_ADMIN", "--cap-add", "SYS_PTRACE", "--security-opt", "seccomp=unconfined",
-          "--security-opt", "apparmor=unconfined",
-          "--cgroupns=host", "-v", "/sys/fs/cgroup:/sys/fs/cgroup:rw", "--tmpfs", "/run", "--tmpfs", "/run/lock"]
+RIGHTS = [
+    "--cap-add",
+    "SYS_ADMIN",
+    "--cap-add",
+    "SYS_PTRACE",
+    "--security-opt",
+    "seccomp=unconfined",
+    "--security-opt",
+    "apparmor=unconfined",
+    "--cgroupns=host",
+    "-v",
+    "/sys/fs/cgroup:/sys/fs/cgroup:rw",
+    "--tmpfs",
+    "/run",
+    "--tmpfs",
+    "/run/lock",
+]
 EXPOSURE_MAX = 1.5
 STOP_MAX_S = 10
 
 
 def find_package(version):
-    found = [name for name in os.listdir(os.path.join(BUILD, "deb"))
-             if re.fullmatch(rf"lethe_{re.escape(version)}_[a-z0-9]+\.deb", name)]
+    found = [
+        name
+        for name in os.listdir(os.path.join(BUILD, "deb"))
+        if re.fullmatch(rf"lethe_{re.escape(version)}_[a-z0-9]+\.deb", name)
+    ]
     check(len(found) == 1, f"{len(found)} packages of version {version} in {BUILD}/deb: run make deb-next first")
     return found[0]
 
@@ -56,8 +73,18 @@ class Machine:
         self.count, self.sent = 0, []  # sent messages, and those that were not deleted
 
     def start(self):
-        docker("run", "-d", "--name", self.name, "--hostname", "lethe-package", *RIGHTS, "-v",
-               f"{BUILD}/deb:/packages:ro", SYSTEMD_IMAGE)
+        docker(
+            "run",
+            "-d",
+            "--name",
+            self.name,
+            "--hostname",
+            "lethe-package",
+            *RIGHTS,
+            "-v",
+            f"{BUILD}/deb:/packages:ro",
+            SYSTEMD_IMAGE,
+        )
 
         def is_up():
             state = self.sh("systemctl is-system-running", may_fail=True)
@@ -69,15 +96,19 @@ class Machine:
         docker("rm", "-f", self.name, may_fail=True)
 
     def logs(self):
-        return self.sh("journalctl --no-pager -n 40 -u lethed 2>&1; systemctl status --no-pager lethed 2>&1",
-                       may_fail=True)
+        return self.sh(
+            "journalctl --no-pager -n 40 -u lethed 2>&1; systemctl status --no-pager lethed 2>&1", may_fail=True
+        )
 
     def sh(self, script, seconds=60, may_fail=False):
         return docker("exec", self.name, "sh", "-c", script, seconds=seconds, may_fail=may_fail)
 
     def install(self, version):
-        return self.sh("export DEBIAN_FRONTEND=noninteractive; apt-get -q update >/dev/null; apt-get -q -y "
-                       f"install --no-install-recommends /packages/{self.packages[version]} 2>&1", 300)
+        return self.sh(
+            "export DEBIAN_FRONTEND=noninteractive; apt-get -q update >/dev/null; apt-get -q -y "
+            f"install --no-install-recommends /packages/{self.packages[version]} 2>&1",
+            300,
+        )
 
     def show(self, name):
         return self.sh(f"systemctl show -p {name} --value lethed")
@@ -104,9 +135,18 @@ class Machine:
 
 # ---- tests; each continues with the state of the previous one ------------------------------------
 
+
 def works_without_systemd(one):
     """without systemd: install, run manually as the user lethe, purge"""
-    text = docker("run", "--rm", "-v", f"{BUILD}/deb:/packages:ro", one.base, "sh", "-ec", f"""
+    text = docker(
+        "run",
+        "--rm",
+        "-v",
+        f"{BUILD}/deb:/packages:ro",
+        one.base,
+        "sh",
+        "-ec",
+        f"""
         export DEBIAN_FRONTEND=noninteractive
         apt-get -q update >/dev/null
         apt-get -q -y install --no-install-recommends /packages/{one.packages[one.version]} >/dev/null 2>&1
@@ -122,9 +162,16 @@ def works_without_systemd(one):
         wait
         dpkg --purge lethe
         [ ! -e /etc/lethe ] && [ -d /var/lib/lethe/db ] && [ ! -e /usr/bin/lethed ] && echo purged
-        """, seconds=300)
-    for line in (f"lethed {one.version}", "the configuration is valid", "seq 1,",
-                 "kept /var/lib/lethe, which is not empty", "purged"):
+        """,
+        seconds=300,
+    )
+    for line in (
+        f"lethed {one.version}",
+        "the configuration is valid",
+        "seq 1,",
+        "kept /var/lib/lethe, which is not empty",
+        "purged",
+    ):
         check(line in text, f"no '{line}' in: {text}")
 
 
@@ -133,16 +180,19 @@ def installs(one):
     one.start()
     text = one.install(one.version)
     check("systemctl enable --now lethed" in text, f"the next step is not explained: {text}")
-    check(one.sh("dpkg-query -W -f '${db:Status-Status} ${Version}' lethe") == f"installed {one.version}",
-          "dpkg does not have it")
+    check(
+        one.sh("dpkg-query -W -f '${db:Status-Status} ${Version}' lethe") == f"installed {one.version}",
+        "dpkg does not have it",
+    )
     check(one.sh("systemctl is-enabled lethed", may_fail=True) == "disabled", "the service was enabled")
     check(one.show("ActiveState") == "inactive", "the service was started")
     check(one.owner("/var/lib/lethe") == "lethe:lethe:750", f"data directory: {one.owner('/var/lib/lethe')}")
     check(one.sh("getent passwd lethe").endswith(":/var/lib/lethe:/usr/sbin/nologin"), "wrong user")
     check("/etc/lethe/lethe.yaml" in one.sh("dpkg-query -W -f '${Conffiles}' lethe"), "no conffile")
     check(one.sh("dpkg --verify lethe") == "", one.sh("dpkg --verify lethe"))
-    check(one.sh("ldd /usr/bin/lethed /usr/bin/lethectl | grep 'not found'",
-                 may_fail=True) == "", "a library is missing")
+    check(
+        one.sh("ldd /usr/bin/lethed /usr/bin/lethectl | grep 'not found'", may_fail=True) == "", "a library is missing"
+    )
 
 
 def unit_is_sound(one):
@@ -170,8 +220,12 @@ def starts_when_it_serves(one):
 def sandbox_is_in_force(one):
     """the process is not root, has no capabilities and no core files, and writes only to its folder"""
     status = one.sh(f"cat /proc/{one.pid()}/status")
-    for name, wanted in (("CapEff", "0000000000000000"), ("CapBnd", "0000000000000000"), ("NoNewPrivs", "1"),
-                         ("Seccomp", "2")):
+    for name, wanted in (
+        ("CapEff", "0000000000000000"),
+        ("CapBnd", "0000000000000000"),
+        ("NoNewPrivs", "1"),
+        ("Seccomp", "2"),
+    ):
         check(re.search(rf"^{name}:\s+{wanted}$", status, re.M), f"{name} is not {wanted}: {status}")
     check(not re.search(r"^Uid:\s+0\b", status, re.M), "it runs as root")
     mounts = [line.split() for line in one.sh(f"cat /proc/{one.pid()}/mountinfo").splitlines()]
@@ -209,8 +263,11 @@ def reloads(one):
     """systemctl reload: the process reloads its configuration"""
     before = one.pid()
     one.sh("sed -i 's/^  #level: .*/  level: debug/' /etc/lethe/lethe.yaml && systemctl reload lethed")
-    retry(lambda: "configuration reloaded" in one.sh(
-        "journalctl --no-pager -u lethed"), 5, "the configuration was read again")
+    retry(
+        lambda: "configuration reloaded" in one.sh("journalctl --no-pager -u lethed"),
+        5,
+        "the configuration was read again",
+    )
     check(one.pid() == before and one.show("ActiveState") == "active", "it is another process")
 
 
@@ -219,8 +276,10 @@ def wrong_configuration_is_told(one):
     one.sh("systemctl stop lethed; cp /etc/lethe/lethe.yaml /var/tmp/ && echo 'no_such_key: 1' >>/etc/lethe/lethe.yaml")
     one.sh("systemctl start lethed", may_fail=True)
     time.sleep(4)  # longer than RestartSec
-    check(one.show("ActiveState") == "failed" and one.show("ExecMainStatus") == "2",
-          f"{one.show('ActiveState')} {one.show('ExecMainStatus')}")
+    check(
+        one.show("ActiveState") == "failed" and one.show("ExecMainStatus") == "2",
+        f"{one.show('ActiveState')} {one.show('ExecMainStatus')}",
+    )
     check(one.show("NRestarts") == "0", f"tried again {one.show('NRestarts')} times")
     check("no_such_key" in one.sh("journalctl --no-pager -n 5 -u lethed"), "the journal has no reason")
     one.sh("cp /var/tmp/lethe.yaml /etc/lethe/lethe.yaml && systemctl start lethed")
@@ -235,8 +294,10 @@ def stops_in_time(one):
     one.sh("systemctl stop lethed")
     spent = time.monotonic() - began
     check(spent < STOP_MAX_S, f"{spent:.1f} s")
-    check((one.show("Result"), one.show("ExecMainStatus"), one.show("ActiveState")) == ("success", "0", "inactive"),
-          one.show("Result"))
+    check(
+        (one.show("Result"), one.show("ExecMainStatus"), one.show("ActiveState")) == ("success", "0", "inactive"),
+        one.show("Result"),
+    )
     time.sleep(3)
     check(one.show("ActiveState") == "inactive", "it was restarted")
     one.sh("systemctl start lethed")
@@ -253,11 +314,15 @@ def upgrades(one):
     one.send()
     check(one.sh("lethed --version") == f"lethed {one.next_version}", one.sh("lethed --version"))
     own = one.sh("lethed --config /etc/lethe/lethe.yaml --print-config | grep '# file, '").splitlines()
-    check([line.split()[:2] for line in own] == [["data_dir:", '"/var/lib/lethe"'], ["level:", "debug"]],
-          f"all other values must be the defaults of the later version: {own}")
+    check(
+        [line.split()[:2] for line in own] == [["data_dir:", '"/var/lib/lethe"'], ["level:", "debug"]],
+        f"all other values must be the defaults of the later version: {own}",
+    )
     one.sh("systemctl restart lethed")
-    check(one.next_version in one.sh("journalctl --no-pager -u lethed | grep starting | tail -n 1"),
-          "the later version does not run")
+    check(
+        one.next_version in one.sh("journalctl --no-pager -u lethed | grep starting | tail -n 1"),
+        "the later version does not run",
+    )
     check(one.sh("systemctl is-enabled lethed") == "enabled", "it is not enabled any more")
     one.send()
     one.check_messages()
@@ -265,8 +330,9 @@ def upgrades(one):
 
 def goes_back(one):
     """downgrade with the same data"""
-    one.sh(f"DEBIAN_FRONTEND=noninteractive dpkg -i /packages/{one.packages[one.version]} && "
-           "systemctl restart lethed")
+    one.sh(
+        f"DEBIAN_FRONTEND=noninteractive dpkg -i /packages/{one.packages[one.version]} && " "systemctl restart lethed"
+    )
     check(one.sh("lethed --version") == f"lethed {one.version}", one.sh("lethed --version"))
     one.check_messages()
 
@@ -274,8 +340,10 @@ def goes_back(one):
 def removes(one):
     """removal stops the process, and keeps configuration and messages for the next installation"""
     one.sh("DEBIAN_FRONTEND=noninteractive apt-get -q -y remove lethe", 120)
-    check(one.sh("pidof lethed; ls /usr/bin/lethe* /lib/systemd/system/lethed.service 2>/dev/null",
-                 may_fail=True) == "", "something is left")
+    check(
+        one.sh("pidof lethed; ls /usr/bin/lethe* /lib/systemd/system/lethed.service 2>/dev/null", may_fail=True) == "",
+        "something is left",
+    )
     check(one.sh("systemctl is-active lethed", may_fail=True) == "inactive", "it still runs")
     one.sh("test -f /etc/lethe/lethe.yaml && test -d /var/lib/lethe/db")
     one.install(one.version)
@@ -299,8 +367,21 @@ def purges(one):
     check(one.sh("getent passwd lethe", may_fail=True) == "", "the user is left")
 
 
-TESTS = [works_without_systemd, installs, unit_is_sound, starts_when_it_serves, sandbox_is_in_force,
-         is_started_again, reloads, wrong_configuration_is_told, stops_in_time, upgrades, goes_back, removes, purges]
+TESTS = [
+    works_without_systemd,
+    installs,
+    unit_is_sound,
+    starts_when_it_serves,
+    sandbox_is_in_force,
+    is_started_again,
+    reloads,
+    wrong_configuration_is_told,
+    stops_in_time,
+    upgrades,
+    goes_back,
+    removes,
+    purges,
+]
 
 
 def need_systemd(base):
@@ -316,8 +397,10 @@ def need_systemd(base):
 
 def read_options(description, project):
     parser = argparse.ArgumentParser(description=description.splitlines()[0])
-    parser.add_argument("--base", default=os.environ.get("BASE") or
-                        f"lethe-base:{platform.freedesktop_os_release().get('VERSION_CODENAME')}")
+    parser.add_argument(
+        "--base",
+        default=os.environ.get("BASE") or f"lethe-base:{platform.freedesktop_os_release().get('VERSION_CODENAME')}",
+    )
     parser.add_argument("--project", default=project)
     return parser.parse_args()
 

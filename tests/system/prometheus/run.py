@@ -13,8 +13,20 @@ import time
 
 import yaml
 
-from tests.lib import (NO_REPLY, ROOT, Daemon, Runner, TemporaryCluster, ask, background, check, free_port, retry,
-                           run, tests_in)
+from tests.lib import (
+    NO_REPLY,
+    ROOT,
+    Daemon,
+    Runner,
+    TemporaryCluster,
+    ask,
+    background,
+    check,
+    free_port,
+    retry,
+    run,
+    tests_in,
+)
 
 HERE = os.path.join(ROOT, "tests", "system", "prometheus")
 RULES = os.path.join(ROOT, "conf", "prometheus", "lethe.rules.yml")
@@ -149,8 +161,10 @@ def test_dashboard_can_be_imported():
         check(variable["name"] not in known, f"two variables {variable['name']}")
         check(variable["type"] in ("datasource", "query", "custom", "constant"), variable["type"])
         known[variable["name"]] = variable
-    check(known["datasource"]["type"] == "datasource" and known["datasource"]["query"] == "prometheus",
-          "no variable for the data source")
+    check(
+        known["datasource"]["type"] == "datasource" and known["datasource"]["query"] == "prometheus",
+        "no variable for the data source",
+    )
     source = {"type": "prometheus", "uid": "${datasource}"}
     for variable in known.values():
         check(variable["type"] != "query" or variable["datasource"] == source, f"{variable['name']}: source")
@@ -170,8 +184,7 @@ def test_dashboard_can_be_imported():
 
 
 def test_dashboard_expressions_parse():
-    rules = [{"record": f"panel:{i}", "expr": text}
-             for i, (_, text) in enumerate(panel_expressions())]
+    rules = [{"record": f"panel:{i}", "expr": text} for i, (_, text) in enumerate(panel_expressions())]
     with tempfile.NamedTemporaryFile("w", suffix=".yml", encoding="utf-8") as file:
         yaml.safe_dump({"groups": [{"name": "panels", "rules": rules}]}, file)
         file.flush()
@@ -188,8 +201,7 @@ def scrape(node):
 
 def figures(text, name, labels=""):
     """The values of all series of a metric whose labels contain the text."""
-    return [float(value) for has, value in re.findall(rf"^{name}(\{{.*\}})? (\S+)$", text, re.M)
-            if labels in has]
+    return [float(value) for has, value in re.findall(rf"^{name}(\{{.*\}})? (\S+)$", text, re.M) if labels in has]
 
 
 def total(nodes, name, labels=""):
@@ -197,8 +209,10 @@ def total(nodes, name, labels=""):
 
 
 # Keywords of PromQL. All other words are metric names.
-WORDS = set("""sum by rate increase histogram_quantile max min count changes time or and unless offset on
-without predict_linear last_over_time le bool""".split())
+WORDS = set(
+    """sum by rate increase histogram_quantile max min count changes time or and unless offset on
+without predict_linear last_over_time le bool""".split()
+)
 
 
 def series_of(text):
@@ -232,8 +246,10 @@ def test_every_metric_is_scraped(cluster):
                     if label in ("instance", "job"):  # added by Prometheus
                         continue
                     for value in values:
-                        check(any(re.search(rf'\b{label}="{value}"', row) for row in rows),
-                              f"{where}: {name} of node {node.id} has no {label}=\"{value}\"")
+                        check(
+                            any(re.search(rf'\b{label}="{value}"', row) for row in rows),
+                            f'{where}: {name} of node {node.id} has no {label}="{value}"',
+                        )
                 seen += 1
         check(seen > 100, f"only {seen} names were found in rules and dashboard")
 
@@ -242,9 +258,14 @@ def test_certificates_are_scraped():
     """A node with TLS exports the expiry of its certificate, about thirty days from now."""
     with tempfile.TemporaryDirectory(prefix="lethe-alerts-") as folder:
         run([os.path.join(ROOT, "scripts", "make-certs"), "--days", "30", folder, "c", "1"])
-        with Daemon("--http-tls-certificate", f"{folder}/node-1.crt", "--http-tls-key", f"{folder}/node-1.key",
-                    authority=f"{folder}/ca.crt") as daemon:
-            ends, = figures(scrape(daemon), CERTIFICATE, 'use="http"')
+        with Daemon(
+            "--http-tls-certificate",
+            f"{folder}/node-1.crt",
+            "--http-tls-key",
+            f"{folder}/node-1.key",
+            authority=f"{folder}/ca.crt",
+        ) as daemon:
+            (ends,) = figures(scrape(daemon), CERTIFICATE, 'use="http"')
     check(29 < (ends - time.time()) / 86400 < 31, f"ends at {ends}")
 
 
@@ -254,26 +275,41 @@ def test_a_node_that_is_down_shows(cluster):
     others, rooms = (first, second), [f"/v1/channels/2/room-{number}/messages" for number in range(40)]
     slots = {first.insist("POST", room, {"payload": "hi"}).json["slot"] for room in rooms}
     third.kill()
-    retry(lambda: total([first], "lethe_slots_without_leader") == 0 and total(others, "lethe_slots_led") == 64, 60,
-          "the other two nodes lead all slots")
+    retry(
+        lambda: total([first], "lethe_slots_without_leader") == 0 and total(others, "lethe_slots_led") == 64,
+        60,
+        "the other two nodes lead all slots",
+    )
     for room in rooms:
         for _ in range(LAG_THRESHOLD + 2):
             retry(lambda: first.ask("POST", room, {"payload": "hi"}, expect=201), 60, "a message is stored")
         retry(lambda: first.ask("DELETE", room + "?start_seq=1&end_seq=1", expect=200), 60, "a message is deleted")
     pending = "lethe_deletes_pending"
-    retry(lambda: [total(others, pending, f'replica="{n}"') for n in (1, 2, 3)] == [0, 0, 40], 60,
-          "all 40 deletes are pending on node 3, on no other node")
-    retry(lambda: max(max(figures(scrape(node), pending + "_oldest_seconds", 'replica="3"')) for node in others) > 2, 60,
-          "their age increases")
-    retry(lambda: total(others, "lethe_replica_lag_count") >= len(slots), 60,
-          "node 3 lags in all slots with messages, also in those that it led")
+    retry(
+        lambda: [total(others, pending, f'replica="{n}"') for n in (1, 2, 3)] == [0, 0, 40],
+        60,
+        "all 40 deletes are pending on node 3, on no other node",
+    )
+    retry(
+        lambda: max(max(figures(scrape(node), pending + "_oldest_seconds", 'replica="3"')) for node in others) > 2,
+        60,
+        "their age increases",
+    )
+    retry(
+        lambda: total(others, "lethe_replica_lag_count") >= len(slots),
+        60,
+        "node 3 lags in all slots with messages, also in those that it led",
+    )
     retry(lambda: total(others, "lethe_slots_at_risk") == 64, 60, "each slot is at risk")
     retry(lambda: total(others, "lethe_replicas", 'state="down"') == 64, 60, "each replica of node 3 is down")
     check(figures(scrape(first), "lethe_peer_up", 'peer="3"') == [0], "node 3 counts as up")
     third.start().wait_ready()
     gauges = [(pending,), ("lethe_slots_at_risk",), ("lethe_replica_lag_count",), ("lethe_replicas", 'state="down"')]
-    retry(lambda: all(total(cluster.nodes, *gauge) == 0 for gauge in gauges), 60,
-          "nothing is pending, behind or at risk any more")
+    retry(
+        lambda: all(total(cluster.nodes, *gauge) == 0 for gauge in gauges),
+        60,
+        "nothing is pending, behind or at risk any more",
+    )
     retry(lambda: total(cluster.nodes, "lethe_replica_lag_entries") < 64, 60, "no replica lags")
 
 
@@ -301,16 +337,23 @@ class Prometheus:
         for name, content in (("prometheus.yml", config), ("lethe.rules.yml", rules)):
             with open(os.path.join(folder, name), "w", encoding="utf-8") as file:
                 yaml.safe_dump(content, file)
-        self.command = ["prometheus", f"--config.file={folder}/prometheus.yml",
-                        f"--storage.tsdb.path={folder}/prometheus", f"--web.listen-address=127.0.0.1:{self.port}"]
+        self.command = [
+            "prometheus",
+            f"--config.file={folder}/prometheus.yml",
+            f"--storage.tsdb.path={folder}/prometheus",
+            f"--web.listen-address=127.0.0.1:{self.port}",
+        ]
 
     def get(self, path):
         return ask(self.port, "GET", "/api/v1/" + path, expect=200).json["data"]
 
     def firing(self):
         """{(name of the alert, severity)}, without the one for a slow disk, which a busy machine has."""
-        return {(one["labels"]["alertname"], one["labels"]["severity"]) for one in self.get("alerts")["alerts"]
-                if one["state"] == "firing" and one["labels"]["alertname"] != "LetheFsyncSlow"}
+        return {
+            (one["labels"]["alertname"], one["labels"]["severity"])
+            for one in self.get("alerts")["alerts"]
+            if one["state"] == "firing" and one["labels"]["alertname"] != "LetheFsyncSlow"
+        }
 
     def healthy_targets(self):
         return sum(one["health"] == "up" for one in self.get("targets")["activeTargets"])

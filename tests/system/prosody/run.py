@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from tests.lib import PATIENCE, ROOT, Runner, check, equal, run, tests_in, wait_until
 from tests.system.proxy.run import MAKE_CERTS
+
 from .server import HOST, ROOMS
 from .site import new_site
 from .user import ROOM, Phone, User, complete
@@ -29,8 +30,11 @@ def erasure_files(prosody, pattern):
 
 
 def wait_for_certificates(prosody, count):
-    wait_until(lambda: len(erasure_files(prosody, "*.json")) == count and not erasure_files(prosody, "*.pending"),
-               3 * PATIENCE, f"Prosody saves {count} certificates")
+    wait_until(
+        lambda: len(erasure_files(prosody, "*.json")) == count and not erasure_files(prosody, "*.pending"),
+        3 * PATIENCE,
+        f"Prosody saves {count} certificates",
+    )
 
 
 def wait_for_log(prosody, text):
@@ -49,9 +53,12 @@ def write_archive(prosody, host, archive, contact, ages):
     """In the format of the internal storage. archive: STORE/OWNER. ages: in seconds. Returns the folder of the host."""
     folder = prosody.data / host.replace(".", "%2e")
     (folder / archive).parent.mkdir(parents=True, exist_ok=True)
-    (folder / f"{archive}.list").write_text("".join(
-        f'item({{ name = "message", attr = {{}}, key = "{age}", when = {int(time.time()) - age}, with = "{contact}" }});\n'
-        for age in ages))
+    (folder / f"{archive}.list").write_text(
+        "".join(
+            f'item({{ name = "message", attr = {{}}, key = "{age}", when = {int(time.time()) - age}, with = "{contact}" }});\n'
+            for age in ages
+        )
+    )
     return folder
 
 
@@ -131,10 +138,23 @@ def test_deleting_an_account_erases_the_person_through_a_kill(site):
     keys.write_text(site.ctl("certificate", "keys"))
     archives, sent = erasure_files(prosody, "*.json")
     check("VALID" in site.ctl("certificate", "verify", sent, "--keys", keys, "--from-uid", ANN), "no valid certificate")
-    check("VALID" in site.ctl("certificate", "verify", archives, "--keys", keys, "--channel-prefix",
-                              f"xmpp/{prosody.folder.name}/{HOST}/ann/"), "no valid certificate")
-    table = (f"| her texts that others can still read | {without[0]} | {with_lethe[0]} |\n"
-             f"| files that have them | {without[1]} | {with_lethe[1]}, with a certificate |\n")
+    check(
+        "VALID"
+        in site.ctl(
+            "certificate",
+            "verify",
+            archives,
+            "--keys",
+            keys,
+            "--channel-prefix",
+            f"xmpp/{prosody.folder.name}/{HOST}/ann/",
+        ),
+        "no valid certificate",
+    )
+    table = (
+        f"| her texts that others can still read | {without[0]} | {with_lethe[0]} |\n"
+        f"| files that have them | {without[1]} | {with_lethe[1]}, with a certificate |\n"
+    )
     check(table in pathlib.Path(ROOT, "README.md").read_text(encoding="utf-8"), f"README.md must have:\n{table}{files}")
     return f"texts and files: {without} without Lethe, {with_lethe} with it"
 
@@ -153,8 +173,14 @@ def test_queued_messages_of_a_deleted_account_are_not_sent_or_stored(site):
         bob, cy = Phone(prosody, "bob"), Phone(prosody, "cy")
         with User(prosody, "ann") as ann, User(prosody, "bob") as desk:
             ann.join()
-            for to, kind in ((desk.client.boundjid, "carbon"), (BOB, "direct"), (ROOM, "room"), (f"cy@{HOST}", "direct"),
-                             (f"{ROOM}/bob-phone", "whispered"), (f"{ROOM}/cy-phone", "whispered")):
+            for to, kind in (
+                (desk.client.boundjid, "carbon"),
+                (BOB, "direct"),
+                (ROOM, "room"),
+                (f"cy@{HOST}", "direct"),
+                (f"{ROOM}/bob-phone", "whispered"),
+                (f"{ROOM}/cy-phone", "whispered"),
+            ):
                 ann.send(to, f"QUEUED-{kind}")
             desk.send(f"cy@{HOST}", "kept")
         bob.ask(f"<iq type='set' id='mam' to='{ROOM}'><query xmlns='urn:xmpp:mam:2'/></iq>")
@@ -173,7 +199,9 @@ def test_queued_messages_of_a_deleted_account_are_not_sent_or_stored(site):
             new_ann.join()
             new_ann.send(ROOM, "AFTER-RELOAD")
             new_ann.send(f"cy@{HOST}", "new")
-            equal((cy_again.texts(), cy_again.received), (["kept", "new"], ["kept", "new"]), "Cy's archive and messages")
+            equal(
+                (cy_again.texts(), cy_again.received), (["kept", "new"], ["kept", "new"]), "Cy's archive and messages"
+            )
         equal(site.files_with("QUEUED", prosody), [], "the files with her texts")
     equal(prosody.files_with("AFTER-RELOAD"), [], "the copies of a room's message")
 
@@ -229,7 +257,9 @@ def test_a_frozen_node_does_not_stop_the_server(site):
         ann.send(ROOM, "before")
         frozen.pause()
         try:
-            sends = [user.begin_sending(ROOM, f"{user.nickname}-{number}") for number in range(5) for user in (ann, bob)]
+            sends = [
+                user.begin_sending(ROOM, f"{user.nickname}-{number}") for number in range(5) for user in (ann, bob)
+            ]
             longest = complete(longest_ping_until(asyncio.gather(*sends)))
             logged = len(prosody.log())
             for number in range(10):
@@ -246,7 +276,10 @@ def test_a_frozen_node_does_not_stop_the_server(site):
 
 
 def test_an_existing_server_moves_its_archives(site):
-    for source, options in (("internal", ""), ("sql", 'default_storage = "internal"\nsql = { driver = "SQLite3", database = "db" }\n')):
+    for source, options in (
+        ("internal", ""),
+        ("sql", 'default_storage = "internal"\nsql = { driver = "SQLite3", database = "db" }\n'),
+    ):
         prosody = site.prosody(f'{options}storage = {{ archive = "{source}", muc_log = "{source}" }}', uses_lethe=False)
         with prosody, User(prosody, "bob") as bob, User(prosody, "ann") as ann:
             bob.join()
@@ -256,7 +289,10 @@ def test_an_existing_server_moves_its_archives(site):
             before = bob.archive(), bob.archive(room=ROOM)
         prosody.configure(site.options(prosody) + options)
         output = prosody.ctl("mod_storage_lethe", "import", source)
-        check(f"{HOST}, archive: 12 messages copied" in output and f"{ROOMS}, muc_log: 7 messages copied" in output, output)
+        check(
+            f"{HOST}, archive: 12 messages copied" in output and f"{ROOMS}, muc_log: 7 messages copied" in output,
+            output,
+        )
         old_copies = re.findall(r"old copies: (.*)", output)
         with prosody, User(prosody, "bob") as bob:
             equal((bob.archive(), bob.archive(room=ROOM)), before, "the ids and texts")
@@ -281,20 +317,31 @@ def test_an_import_says_what_it_has_left_out_or_put_late(site):
     prosody = site.prosody()
     config = prosody.folder / "prosody.cfg.lua"
     config.write_text(config.read_text() + 'storage = "internal"\n')  # in the section of the rooms
-    check("'internal' has no messages" in prosody.ctl("mod_storage_lethe", "import", "internal"), "an empty source is not reported")
+    check(
+        "'internal' has no messages" in prosody.ctl("mod_storage_lethe", "import", "internal"),
+        "an empty source is not reported",
+    )
     write_archive(prosody, HOST, "archive/ann", BOB, ages=[3600])
     write_archive(prosody, ROOMS, "muc_log/team", "message<groupchat", ages=[3600])
-    site.cluster.node(1).insist("POST", site.channel_path(prosody, f"{HOST}/ann/archive") + "/messages",
-                                body={"payload": "newer", "from_uid": ANN, "client_msg_no": "1"})
+    site.cluster.node(1).insist(
+        "POST",
+        site.channel_path(prosody, f"{HOST}/ann/archive") + "/messages",
+        body={"payload": "newer", "from_uid": ANN, "client_msg_no": "1"},
+    )
     output = prosody.ctl("mod_storage_lethe", "import", "internal")
     check(f"{ROOMS}: not moved" in output and "1 come after newer messages" in output, output)
-    equal(re.findall(r"old copies: (.*)", output), [f"{prosody.data}/{HOST}/archive"], "the folders that may be removed")
+    equal(
+        re.findall(r"old copies: (.*)", output), [f"{prosody.data}/{HOST}/archive"], "the folders that may be removed"
+    )
 
 
 def test_messages_expire_unless_they_are_held(site):
     prosody, year = site.prosody(), 366 * 86400
-    stores = ((HOST, "mam", "archive/ann", BOB), (HOST, "mam", "archive/bob", ANN),
-              (ROOMS, "muc_mam", "muc_log/team", "message<groupchat"))
+    stores = (
+        (HOST, "mam", "archive/ann", BOB),
+        (HOST, "mam", "archive/bob", ANN),
+        (ROOMS, "muc_mam", "muc_log/team", "message<groupchat"),
+    )
     for host, module, archive, contact in stores:
         folder = write_archive(prosody, host, archive, contact, ages=(3 * year, 2 * year, year // 2))
         (folder / "cron.dat").write_text(f'return {{ ["{module}/remove_expired_messages"] = 1 }}')  # the task is due
@@ -326,8 +373,11 @@ def test_the_erasure_in_other_archives_can_be_turned_off(site):
 
 def test_an_erasure_under_a_legal_hold_finishes_after_it(site):
     prosody, hour_ago, room = site.prosody(), int(time.time()) - 3600, f"{ROOMS}/team/muc_log"
-    site.cluster.node(1).insist("POST", site.channel_path(prosody, room) + "/messages",
-                                body={"payload": "old", "from_uid": ANN, "client_msg_no": "1", "timestamp": hour_ago * 1000})
+    site.cluster.node(1).insist(
+        "POST",
+        site.channel_path(prosody, room) + "/messages",
+        body={"payload": "old", "from_uid": ANN, "client_msg_no": "1", "timestamp": hour_ago * 1000},
+    )
     with site.hold(prosody, room), prosody:
         with User(prosody, "ann") as ann:
             ann.join()
@@ -350,8 +400,10 @@ def test_an_erasure_under_a_legal_hold_finishes_after_it(site):
 
 def test_a_node_must_prove_its_name(site):
     run([MAKE_CERTS, site.folder / "strangers", "orders", "1=127.0.0.1"])
-    cases = {f'lethe_ca_file = "{site.folder}/strangers/ca.crt"': "certificate verify failed",
-             f'lethe_servers = {{ "https://localhost:{site.cluster.node(1).port}" }}': "the certificate is not for localhost"}
+    cases = {
+        f'lethe_ca_file = "{site.folder}/strangers/ca.crt"': "certificate verify failed",
+        f'lethe_servers = {{ "https://localhost:{site.cluster.node(1).port}" }}': "the certificate is not for localhost",
+    }
     for option, error in cases.items():
         with site.prosody(option) as prosody, User(prosody, "bob") as bob:
             wait_for_log(prosody, error)
@@ -368,15 +420,20 @@ def test_chat_continues_with_a_wrong_token_until_it_is_replaced(site):
         check("(unauthorized)" in prosody.log(), "the log does not say why")
         (prosody.folder / "lethe.token").write_text(site.token)
         ann.send(BOB, "archived")
-        equal((bob.texts(), bob.received), (["archived"], ["not archived", "archived"]), "the archive, and the messages")
+        equal(
+            (bob.texts(), bob.received), (["archived"], ["not archived", "archived"]), "the archive, and the messages"
+        )
     equal(prosody.files_with("UNARCHIVED"), [], "the copies of a room's message, which no erasure would reach")
 
 
 def test_an_account_that_is_deleted_during_a_misconfiguration_is_erased_later(site):
     prosody = site.prosody()
     for name, mistake in (("ann", 'lethe_token_file = "missing"'), ("bob", 'lethe_servers = { "db1:5001" }')):
-        site.cluster.node(1).insist("POST", site.channel_path(prosody, f"{HOST}/cy/archive") + "/messages",
-                                    body={"payload": "hello", "from_uid": f"{name}@{HOST}", "client_msg_no": "1"})
+        site.cluster.node(1).insist(
+            "POST",
+            site.channel_path(prosody, f"{HOST}/cy/archive") + "/messages",
+            body={"payload": "hello", "from_uid": f"{name}@{HOST}", "client_msg_no": "1"},
+        )
         prosody.configure(site.options(prosody) + mistake)
         with prosody:
             prosody.ctl("deluser", f"{name}@{HOST}")

@@ -62,7 +62,8 @@ class Prosody:
 
     def configure(self, options):
         (self.folder / "prosody.cfg.lua").write_text(
-            CONFIG.format(folder=self.folder, root=ROOT, port=self.port, options=options, host=HOST, rooms=ROOMS))
+            CONFIG.format(folder=self.folder, root=ROOT, port=self.port, options=options, host=HOST, rooms=ROOMS)
+        )
 
     def command(self, name):
         return ["lua5.4", self.folder / name, "--config", self.folder / "prosody.cfg.lua"]
@@ -89,6 +90,7 @@ class Prosody:
             check(process.poll() is None, f"Prosody has exited:\n{(self.folder / 'output').read_text()[-2000:]}")
             with socket.socket() as probe:
                 return probe.connect_ex(("127.0.0.1", self.port)) == 0
+
         with contextlib.ExitStack() as stack:
             process = stack.enter_context(background([*self.command("prosody"), "-F"], self.folder / "output"))
             wait_until(is_listening, PATIENCE, "Prosody listens", pause=0.02)

@@ -9,6 +9,7 @@ import tempfile
 
 from tests.lib import LETHECTL, LETHED, PATIENCE, run, search, wait_until
 from tests.system.proxy.run import guide, install
+
 from .server import Prosody, installation
 
 NUMBERS = itertools.count(1)
@@ -44,8 +45,12 @@ class Site:
 
     def ctl(self, *words):
         node = self.cluster.awake()[0]
-        return run([LETHECTL, *words], LETHE_SERVER=f"https://{node.address}", LETHE_TOKEN=node.token,
-                   LETHE_CACERT=str(self.ca_file))[1]
+        return run(
+            [LETHECTL, *words],
+            LETHE_SERVER=f"https://{node.address}",
+            LETHE_TOKEN=node.token,
+            LETHE_CACERT=str(self.ca_file),
+        )[1]
 
     @staticmethod
     def channel_path(prosody, name):
@@ -59,15 +64,23 @@ class Site:
     def hold(self, prosody, name):
         """A legal hold on an archive during a block."""
         node, path = self.cluster.node(1), f"/v1/admin/holds/{prosody.folder.name}"
-        node.insist("PUT", path, {"channel_type": 7, "channel_prefix": f"xmpp/{prosody.folder.name}/{name}", "reason": "test"},
-                    expect=200)
+        node.insist(
+            "PUT",
+            path,
+            {"channel_type": 7, "channel_prefix": f"xmpp/{prosody.folder.name}/{name}", "reason": "test"},
+            expect=200,
+        )
         yield
         node.insist("DELETE", path + "?reason=test")
 
     def files_with(self, text, prosody):
         """The files of Prosody's data folder and of the nodes that have the text."""
+
         def read():
-            return [search.read_files(folder) for folder in (prosody.data, *(node.data_dir for node in self.cluster.nodes))]
+            return [
+                search.read_files(folder) for folder in (prosody.data, *(node.data_dir for node in self.cluster.nodes))
+            ]
+
         folders = wait_until(read, PATIENCE, "no file is removed while it is read", ignore=FileNotFoundError)
         return [path for files in folders for path in search.find(files, {text: [text.encode()]}).get(text, [])]
 

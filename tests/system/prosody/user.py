@@ -9,6 +9,7 @@ import socket
 import xml.etree.ElementTree as tree
 
 from tests.lib import PATIENCE, Skip, check
+
 from .server import HOST, ROOMS
 
 logging.getLogger("slixmpp").setLevel(logging.ERROR)
@@ -42,7 +43,11 @@ class User:
 
     def __enter__(self):
         if hasattr(self.client, "enable_plaintext"):  # since slixmpp 1.10
-            self.client.enable_plaintext, self.client.enable_starttls, self.client.enable_direct_tls = True, False, False
+            self.client.enable_plaintext, self.client.enable_starttls, self.client.enable_direct_tls = (
+                True,
+                False,
+                False,
+            )
             self.client.connect("127.0.0.1", self.port)
         else:
             self.client.connect(("127.0.0.1", self.port), force_starttls=False, disable_starttls=True)
@@ -63,7 +68,9 @@ class User:
     def join(self, history=0):
         """Joins the room, which then sends this many of its last messages."""
         presence = self.client.make_presence(pto=f"{ROOM}/{self.nickname}")
-        presence.append(tree.fromstring(f"<x xmlns='http://jabber.org/protocol/muc'><history maxstanzas='{history}'/></x>"))
+        presence.append(
+            tree.fromstring(f"<x xmlns='http://jabber.org/protocol/muc'><history maxstanzas='{history}'/></x>")
+        )
         presence.send()
         complete(self.ping())
 
@@ -77,10 +84,15 @@ class User:
 
     def archive(self, room=None, contact=None, after=None):
         """{id: text} of the user's or a room's archive, in its order. It is read in pages."""
+
         async def read():
-            pages = self.client["xep_0313"].iterate(jid=room and slixmpp.JID(room), with_jid=contact and slixmpp.JID(contact),
-                                                    rsm={"max": 25, **({"after": after} if after else {})})
+            pages = self.client["xep_0313"].iterate(
+                jid=room and slixmpp.JID(room),
+                with_jid=contact and slixmpp.JID(contact),
+                rsm={"max": 25, **({"after": after} if after else {})},
+            )
             return [item["mam_result"] async for item in pages]
+
         return {result["id"]: result["forwarded"]["stanza"]["body"] for result in complete(read())}
 
     def texts(self, **query):
@@ -89,9 +101,12 @@ class User:
     def retract(self, archive_id):
         """As a moderator of the room (XEP-0425). Returns whether the server has done it."""
         request = self.client.make_iq_set(ito=ROOM)
-        request.append(tree.fromstring(
-            f"<apply-to xmlns='urn:xmpp:fasten:0' id='{archive_id}'><moderate xmlns='urn:xmpp:message-moderate:0'>"
-            "<retract xmlns='urn:xmpp:message-retract:0'/></moderate></apply-to>"))
+        request.append(
+            tree.fromstring(
+                f"<apply-to xmlns='urn:xmpp:fasten:0' id='{archive_id}'><moderate xmlns='urn:xmpp:message-moderate:0'>"
+                "<retract xmlns='urn:xmpp:message-retract:0'/></moderate></apply-to>"
+            )
+        )
         try:
             complete(request.send(timeout=PATIENCE))
         except slixmpp.exceptions.IqError:
@@ -106,8 +121,10 @@ class Phone:
         self.port, self.name = prosody.port, name
         self.log_in()
         self.say("<iq type='set' id='bind'><bind xmlns='urn:ietf:params:xml:ns:xmpp-bind'/></iq>", until="</iq>")
-        enabled = self.ask("<enable xmlns='urn:xmpp:sm:3' resume='true'/><presence/>"
-                           "<iq type='set' id='carbons'><enable xmlns='urn:xmpp:carbons:2'/></iq>")
+        enabled = self.ask(
+            "<enable xmlns='urn:xmpp:sm:3' resume='true'/><presence/>"
+            "<iq type='set' id='carbons'><enable xmlns='urn:xmpp:carbons:2'/></iq>"
+        )
         self.session = re.search(r"<enabled[^>]* id='([^']+)'", enabled)[1]
         self.ask(f"<presence to='{ROOM}/{name}-phone'><x xmlns='http://jabber.org/protocol/muc'/></presence>")
 
@@ -116,7 +133,9 @@ class Phone:
         header = f"<stream:stream to='{HOST}' version='1.0' xmlns='jabber:client' xmlns:stream='http://etherx.jabber.org/streams'>"
         password = base64.b64encode(f"\0{self.name}\0secret".encode()).decode()
         self.say(header, until="</stream:features>")
-        self.say(f"<auth xmlns='urn:ietf:params:xml:ns:xmpp-sasl' mechanism='PLAIN'>{password}</auth>", until="<success")
+        self.say(
+            f"<auth xmlns='urn:ietf:params:xml:ns:xmpp-sasl' mechanism='PLAIN'>{password}</auth>", until="<success"
+        )
         self.say(header, until="</stream:features>")
 
     def say(self, xml, until):
@@ -137,7 +156,9 @@ class Phone:
         """Loses the connection, and returns what Prosody sends again on a new one."""
         self.socket.close()
         self.log_in()
-        return self.say(f"<resume xmlns='urn:xmpp:sm:3' h='0' previd='{self.session}'/>", until="<resumed") + self.ask("")
+        return self.say(f"<resume xmlns='urn:xmpp:sm:3' h='0' previd='{self.session}'/>", until="<resumed") + self.ask(
+            ""
+        )
 
     def end(self):
         """Prosody then stores the queue as offline messages, as it does when a session times out."""

@@ -35,35 +35,63 @@ class Session:
 
 def use_messages(ctl, name):
     room = f"2/{name}"
-    for line in (f"send {room} one --from-uid {name}", f"send {room} two", f"edit {room} 2 three", "channels", f"get {room}",
-                 f"tail {room}", "changes", f"export {room} --file {name}.lines", f"import {name}.lines --yes",
-                 f"user show {name}", f"user export {name}", f"messages count --from-uid {name}",
-                 f"messages export --from-uid {name}", f"delete {room} 2 --yes", f"deletes {room}",
-                 f"messages delete --from-uid {name}-2 --block --no-wait --yes", f"user unblock {name}-2",
-                 "retention set r --channel-type 9 --max-age 1h --yes", "retention list", "retention remove r --yes",
-                 "hold set h --channel-type 9 --reason case", "hold list", "hold lift h --reason settled --yes",
-                 f"retention limit {room} --max-messages 9 --yes", "consumer set c --channel-type 9", "consumer show c",
-                 "consumer list", "consumer remove c --yes"):
+    for line in (
+        f"send {room} one --from-uid {name}",
+        f"send {room} two",
+        f"edit {room} 2 three",
+        "channels",
+        f"get {room}",
+        f"tail {room}",
+        "changes",
+        f"export {room} --file {name}.lines",
+        f"import {name}.lines --yes",
+        f"user show {name}",
+        f"user export {name}",
+        f"messages count --from-uid {name}",
+        f"messages export --from-uid {name}",
+        f"delete {room} 2 --yes",
+        f"deletes {room}",
+        f"messages delete --from-uid {name}-2 --block --no-wait --yes",
+        f"user unblock {name}-2",
+        "retention set r --channel-type 9 --max-age 1h --yes",
+        "retention list",
+        "retention remove r --yes",
+        "hold set h --channel-type 9 --reason case",
+        "hold list",
+        "hold lift h --reason settled --yes",
+        f"retention limit {room} --max-messages 9 --yes",
+        "consumer set c --channel-type 9",
+        "consumer show c",
+        "consumer list",
+        "consumer remove c --yes",
+    ):
         ctl(line)
 
 
 def use_proof(ctl, cluster, name):
     up = cluster.others(ctl.down)
-    keys = [{"node": node.id, "key": node.ask("GET", "/version").json["certificate_key"], "name": str(node.id)}
-            for node in up]
+    keys = [
+        {"node": node.id, "key": node.ask("GET", "/version").json["certificate_key"], "name": str(node.id)}
+        for node in up
+    ]
     for _ in cluster.nodes:  # each run begins at the next node
         equal(ctl.json("certificate keys", if_down=UNREACHABLE)["keys"], keys)
     (ctl.proxy.folder / "keys").write_text(ctl("certificate keys", if_down=UNREACHABLE))
     ctl(f"erase {name} --file {name}.json --keys keys --yes --wait={'300ms' if ctl.down else '60s'}", if_down=NOT_YET)
     if ctl.down is None:  # a purge on all nodes needs all nodes
         ctl(f"certificate verify {name}.json --keys keys")
-        ctl.soon("certificate get " + next(job["id"] for job in ctl.json("job list")["jobs"] if job["kind"] == "delete_messages"))
+        ctl.soon(
+            "certificate get "
+            + next(job["id"] for job in ctl.json("job list")["jobs"] if job["kind"] == "delete_messages")
+        )
         ctl("erase-drill --wait=60s --data-dir " + ",".join(node.data_dir for node in up))
 
 
 def use_jobs(ctl, cluster):
-    jobs = [node.ask("POST", "/v1/admin/compactions", {"family": "default"}, expect=202).json["id"]
-            for node in cluster.others(ctl.down)]
+    jobs = [
+        node.ask("POST", "/v1/admin/compactions", {"family": "default"}, expect=202).json["id"]
+        for node in cluster.others(ctl.down)
+    ]
     for job in jobs:
         listed = [one["id"] for one in ctl.json("job list", if_down=UNREACHABLE)["jobs"]]
         check(set(jobs) <= set(listed) and len(set(listed)) == len(listed), jobs, listed)
@@ -78,14 +106,32 @@ def use_cluster(ctl, name):
     ctl(f"health --exit-when-healthy --timeout {'300ms' if ctl.down else '60s'}", if_down=NOT_YET)
     ctl("alarm clear 2-corrupt", REFUSED)  # it is not raised
     ctl("check --slot 1 --no-wait")
-    for line in ("health", "slots", "replicas", "node list", "node placement", "leader balance --dry-run",
-                 "log compact --slot 1 --keep 1000 --yes", "log collect --all", f"backup --file {name}.backup",
-                 f"backup verify {name}.backup", f"backup --since {name}.backup --file {name}.diff",
-                 f"backup record {name}.diff", "replicas set 3 --dry-run", "node drain 2 --dry-run"):
+    for line in (
+        "health",
+        "slots",
+        "replicas",
+        "node list",
+        "node placement",
+        "leader balance --dry-run",
+        "log compact --slot 1 --keep 1000 --yes",
+        "log collect --all",
+        f"backup --file {name}.backup",
+        f"backup verify {name}.backup",
+        f"backup --since {name}.backup --file {name}.diff",
+        f"backup record {name}.diff",
+        "replicas set 3 --dry-run",
+        "node drain 2 --dry-run",
+    ):
         ctl(line)
     ctl.soon("leader transfer 2 --to 1")
-    for line in ("full-sync 2 9 --yes", "node add 1@127.0.0.1:1 --dry-run", "node replace 9 4@127.0.0.1:1 --dry-run",
-                 "node promote 9 --dry-run", "node undrain 9 --dry-run", "node remove 9 --dry-run"):
+    for line in (
+        "full-sync 2 9 --yes",
+        "node add 1@127.0.0.1:1 --dry-run",
+        "node replace 9 4@127.0.0.1:1 --dry-run",
+        "node promote 9 --dry-run",
+        "node undrain 9 --dry-run",
+        "node remove 9 --dry-run",
+    ):
         ctl(line, REFUSED)  # by the cluster; tests/cluster has the changes themselves
     ctl("upgrade finalize --dry-run", REFUSED)  # there is no newer version
 

@@ -19,9 +19,27 @@ import tempfile
 import threading
 import time
 
-from tests.lib import (BIN, LETHECTL, LETHED, NO_REPLY, ROOT, Cluster, Failure, Runner, Skip, ask, background, check,
-                           equal, free_port, retry, run, tests_in)
+from tests.lib import (
+    BIN,
+    LETHECTL,
+    LETHED,
+    NO_REPLY,
+    ROOT,
+    Cluster,
+    Failure,
+    Runner,
+    Skip,
+    ask,
+    background,
+    check,
+    equal,
+    free_port,
+    retry,
+    run,
+    tests_in,
+)
 from tests.system.guides.run import faults_by_section, read_page, run_script
+
 from . import commands
 
 SENDERS, TRIES = 4, 600
@@ -36,8 +54,9 @@ def install(folder):
     """Returns the cluster, which is not started yet. Its files are in the folder, as in ~/orders."""
     certs = folder / "certs"
     run([MAKE_CERTS, certs, "orders", *(f"{node}=db{node}.example.org,127.0.0.1" for node in (1, 2, 3))])
-    token = run([LETHED, "token", "--file", certs / "tokens", "--name", "ops", "--roles",
-                 "read,write,delete,admin,metrics"])[1].strip()
+    token = run(
+        [LETHED, "token", "--file", certs / "tokens", "--name", "ops", "--roles", "read,write,delete,admin,metrics"]
+    )[1].strip()
     (folder / "lethe.env").write_text(f"export LETHE_CACERT={certs}/ca.crt LETHE_TOKEN={token}\n")
     cluster = Cluster(folder, 3, 8, cluster_id="orders", defaults={})
     for node in cluster.nodes:
@@ -58,19 +77,28 @@ class Proxy:
         self.trust, self.token = cluster.node(1).trust, cluster.node(1).token
         self.path = "/v1/channels/2/load"
         self.environment = {"HOME": str(folder.parent), "PATH": f"{BIN}:{os.environ['PATH']}"}
-        here, there = re.search(r"^```sh\n(.*?)^ssh .*^ssh .*?\n(.*?)^```", self.localize(guide("proxy.md"), cluster),
-                                re.M | re.S).groups()
+        here, there = re.search(
+            r"^```sh\n(.*?)^ssh .*^ssh .*?\n(.*?)^```", self.localize(guide("proxy.md"), cluster), re.M | re.S
+        ).groups()
         run(["bash", "-ec", here], **self.environment)
         stack.enter_context(background(["haproxy", "-db", "-f", folder / "haproxy.cfg"], folder / "haproxy.log"))
         run(["bash", "-ec", there], cwd=folder, **self.environment)
-        self.environment.update(LETHE_SERVER=f"https://127.0.0.1:{self.port}", LETHE_TOKEN=self.token,
-                                LETHE_CACERT=f"{folder}/certs/ca.crt")
+        self.environment.update(
+            LETHE_SERVER=f"https://127.0.0.1:{self.port}", LETHE_TOKEN=self.token, LETHE_CACERT=f"{folder}/certs/ca.crt"
+        )
 
     def localize(self, text, cluster):
         changes = {f"db{node.id}.example.org:5001": node.address for node in cluster.nodes}
-        changes.update({"lethe.example.org": "127.0.0.1", ":5001": f":{self.port}", "    user haproxy\n": "",
-                        "bind :": "bind 127.0.0.1:", "/etc/haproxy/": f"{self.folder}/certs/",
-                        "/usr/share/lethe/make-certs": MAKE_CERTS})
+        changes.update(
+            {
+                "lethe.example.org": "127.0.0.1",
+                ":5001": f":{self.port}",
+                "    user haproxy\n": "",
+                "bind :": "bind 127.0.0.1:",
+                "/etc/haproxy/": f"{self.folder}/certs/",
+                "/usr/share/lethe/make-certs": MAKE_CERTS,
+            }
+        )
         for old, new in changes.items():
             check(old in text, f"the page lacks '{old}'")
             text = text.replace(old, new)
@@ -86,9 +114,11 @@ class Proxy:
 
     def wait_for(self, nodes):
         """Waits until the requests go to exactly these nodes."""
+
         def are_used():
             used = {self.ask("GET", "/livez", timeout=10).headers["Lethe-Node"] for _ in range(6)}
             return used == {str(node.id) for node in nodes}
+
         retry(are_used, 60, "the health checks of the proxy have found the nodes")
 
     def repeat(self, *request, **options):
@@ -199,8 +229,9 @@ def test_requests(proxy, _cluster):
     payload, size = "x" * 1000000, 8 * 1024 * 1024
     text = "".join(json.dumps({"payload": payload}) + "\n" for _ in range(8))
     batch = text + " " * (size - len(text) - 1) + "\n"
-    reply = proxy.repeat("POST", f"{path}/messages:batch", batch, {"Content-Type": "application/x-ndjson",
-                                                                   "Accept": "application/json"})
+    reply = proxy.repeat(
+        "POST", f"{path}/messages:batch", batch, {"Content-Type": "application/x-ndjson", "Accept": "application/json"}
+    )
     check(reply["ok"] == 8, f"body of 8 MiB: {reply}")
 
 
@@ -211,8 +242,9 @@ def test_tail(proxy, cluster):
     tails = [Tail(proxy, port, path, 1) for port in (cluster.node(1).port, proxy.port)]
     retry(lambda: all(tail.connects for tail in tails), 60, "both tails are open")
     for count in range(1, 10):
-        proxy.repeat("POST", f"{path}/messages", {"payload": "hi", "client_msg_no": str(count)},
-                     port=cluster.node(1).port)
+        proxy.repeat(
+            "POST", f"{path}/messages", {"payload": "hi", "client_msg_no": str(count)}, port=cluster.node(1).port
+        )
         retry(lambda: all(len(tail.seen) == count for tail in tails), 14, "the event arrives")
     for tail in tails:
         tail.is_ended = True
@@ -252,12 +284,17 @@ def test_kills(proxy, cluster):
 
 def follow(proxy, page):
     """Runs the commands of a guide, with the proxy as the only address."""
-    (_, steps), = read_page(guide(page))
+    ((_, steps),) = read_page(guide(page))
     with tempfile.TemporaryDirectory(prefix="lethe-guide-") as folder:
         pathlib.Path(folder, ".curlrc").write_text(
-            f'cacert = "{proxy.environment["LETHE_CACERT"]}"\nheader = "Authorization: Bearer {proxy.token}"\n')
-        results = run_script(steps, folder, {**os.environ, **proxy.environment, "CURL_HOME": folder},
-                             lambda text: text.replace("localhost:5001", proxy.environment["LETHE_SERVER"]))
+            f'cacert = "{proxy.environment["LETHE_CACERT"]}"\nheader = "Authorization: Bearer {proxy.token}"\n'
+        )
+        results = run_script(
+            steps,
+            folder,
+            {**os.environ, **proxy.environment, "CURL_HOME": folder},
+            lambda text: text.replace("localhost:5001", proxy.environment["LETHE_SERVER"]),
+        )
     faults = [fault for faults in faults_by_section(page, results).values() for fault in faults]
     check(not faults, "\n".join(faults))
     return True
@@ -284,7 +321,11 @@ def test_frozen(proxy, cluster):
             reply = proxy.ask("POST", f"/v1/channels/2/frozen-{number}/messages", {"payload": "x"}, timeout=30)
             check(reply.status in (201, 502, 503, 504), reply)
     proxy.wait_for(cluster.others(frozen))
-    retry(lambda: all(slot["leader"] in (1, 2) for slot in proxy.ask("GET", "/v1/slots").json["slots"]), 60, "other leaders")
+    retry(
+        lambda: all(slot["leader"] in (1, 2) for slot in proxy.ask("GET", "/v1/slots").json["slots"]),
+        60,
+        "other leaders",
+    )
     commands.run_all(proxy, cluster, frozen)
     frozen.resume()
     proxy.wait_for(cluster.nodes)
@@ -294,10 +335,16 @@ def test_no_majority(proxy, cluster):
     """If no node is ready, the operator still sees why."""
     for node in cluster.nodes[1:]:
         node.kill()
-    retry(lambda: proxy.ask("GET", "/readyz").headers["Lethe-Node"] == "1" and not cluster.node(1).is_ready("/readyz"), 60,
-          "the last node is not ready")
-    retry(lambda: "backend ready has no server" in (proxy.folder / "haproxy.log").read_text().replace("'", ""), 60,
-          "the proxy notices it")
+    retry(
+        lambda: proxy.ask("GET", "/readyz").headers["Lethe-Node"] == "1" and not cluster.node(1).is_ready("/readyz"),
+        60,
+        "the last node is not ready",
+    )
+    retry(
+        lambda: "backend ready has no server" in (proxy.folder / "haproxy.log").read_text().replace("'", ""),
+        60,
+        "the proxy notices it",
+    )
     code, out, err = proxy.ctl("status")
     check(code == 1 and "3: 0 ready" in out and "node 1: there is no leader" in out, code, out, err)
     cluster.start(cluster.nodes[1:])
@@ -322,8 +369,17 @@ def test_alarms(proxy, cluster):
 
 def test_rolling_restart(proxy, cluster):
     """The script asks each node through the proxy, and gives the command the node's own address."""
-    _, _, err = run([os.path.join(ROOT, "scripts", "ops", "rolling-restart"), "--wait", "60", "--command",
-                     'echo "$NODE $SERVER" >&2'], 200, **proxy.environment)
+    _, _, err = run(
+        [
+            os.path.join(ROOT, "scripts", "ops", "rolling-restart"),
+            "--wait",
+            "60",
+            "--command",
+            'echo "$NODE $SERVER" >&2',
+        ],
+        200,
+        **proxy.environment,
+    )
     equal(err.splitlines(), [f"{node.id} {node.settings['http']['advertise']}" for node in cluster.nodes])
 
 

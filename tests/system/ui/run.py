@@ -24,22 +24,45 @@ class Browser:
     def __init__(self, stack, width=1280, height=900, dark=False):
         self.port, folder = free_port(), stack.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True))
         stack.enter_context(background(["chromedriver", f"--port={self.port}"]))
-        flags = ["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
-                 "--no-first-run", "--disable-background-networking", "--hide-scrollbars",
-                 f"--user-data-dir={folder}", f"--window-size={width},{height}"]
+        flags = [
+            "--headless=new",
+            "--no-sandbox",
+            "--disable-gpu",
+            "--disable-dev-shm-usage",
+            "--no-first-run",
+            "--disable-background-networking",
+            "--hide-scrollbars",
+            f"--user-data-dir={folder}",
+            f"--window-size={width},{height}",
+        ]
         if dark:
             flags.append("--force-dark-mode")
         retry(lambda: self.ask("GET", "/status")["ready"], 60, "chromedriver")
-        made = self.ask("POST", "/session", {"capabilities": {"alwaysMatch": {
-            "browserName": "chrome", "goog:loggingPrefs": {"browser": "ALL"},
-            "goog:chromeOptions": {"binary": shutil.which("chromium"), "args": flags}}}})
+        made = self.ask(
+            "POST",
+            "/session",
+            {
+                "capabilities": {
+                    "alwaysMatch": {
+                        "browserName": "chrome",
+                        "goog:loggingPrefs": {"browser": "ALL"},
+                        "goog:chromeOptions": {"binary": shutil.which("chromium"), "args": flags},
+                    }
+                }
+            },
+        )
         self.session = f"/session/{made['sessionId']}"
         stack.callback(self.call, "DELETE", "")
         self.resize(width, height)
         if dark:
-            self.call("POST", "/goog/cdp/execute", {
-                "cmd": "Emulation.setEmulatedMedia",
-                "params": {"features": [{"name": "prefers-color-scheme", "value": "dark"}]}})
+            self.call(
+                "POST",
+                "/goog/cdp/execute",
+                {
+                    "cmd": "Emulation.setEmulatedMedia",
+                    "params": {"features": [{"name": "prefers-color-scheme", "value": "dark"}]},
+                },
+            )
 
     def ask(self, method, path, body=None):
         reply = ask(self.port, method, path, body, timeout=60)
@@ -60,10 +83,12 @@ class Browser:
 
     def act(self, selector, action, body):
         """The page may replace the element between the two calls. Then nothing was done."""
+
         def done():
-            found, = self.call("POST", "/element", {"using": "css selector", "value": selector}).values()
+            (found,) = self.call("POST", "/element", {"using": "css selector", "value": selector}).values()
             reply = ask(self.port, "POST", f"{self.session}/element/{found}/{action}", body, timeout=60)
             return b"stale element reference" not in reply.body and reply.expect(200)
+
         wait_until(done, 60, f"{action} at {selector}")
 
     def click(self, selector):
@@ -79,19 +104,25 @@ class Browser:
         self.call("POST", "/actions", {"actions": [{"type": "key", "id": "keys", "actions": actions}]})
 
     def resize(self, width, height):
-        self.call("POST", "/goog/cdp/execute", {
-            "cmd": "Emulation.setDeviceMetricsOverride",
-            "params": {"width": width, "height": height, "deviceScaleFactor": 1,
-                       "mobile": width < 600}})
+        self.call(
+            "POST",
+            "/goog/cdp/execute",
+            {
+                "cmd": "Emulation.setDeviceMetricsOverride",
+                "params": {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600},
+            },
+        )
 
     def set_zone(self, name):
-        self.call("POST", "/goog/cdp/execute",
-                  {"cmd": "Emulation.setTimezoneOverride", "params": {"timezoneId": name}})
+        self.call("POST", "/goog/cdp/execute", {"cmd": "Emulation.setTimezoneOverride", "params": {"timezoneId": name}})
 
     def complaints(self):
         """Errors that the browser reported: of scripts, of the content policy, of loading."""
-        return [entry["message"] for entry in self.call("POST", "/se/log", {"type": "browser"})
-                if entry["level"] == "SEVERE"]
+        return [
+            entry["message"]
+            for entry in self.call("POST", "/se/log", {"type": "browser"})
+            if entry["level"] == "SEVERE"
+        ]
 
     def shot(self, name):
         if SHOTS:
@@ -107,11 +138,18 @@ def nodes_and_browser():
             raise Skip(f"no {program}: scripts/install-deps ui")
     with TemporaryCluster(*STEADY) as nodes, contextlib.ExitStack() as stack:
         for name, number in (("room-1", 300), ("room-2", 40), ("a/b c\u00e9", 5)):
-            call(nodes, "POST", f"/v1/channels/2/{urllib.parse.quote(name, safe='')}/messages:batch", {"messages": [
-                {"payload": f"hello {i} <b>&amp;</b>", "from_uid": "ann"}
-                for i in range(1, number + 1)]})
-        call(nodes, "POST", "/v1/channels/2/room-1/deletes",
-             {"start_seq": 100, "end_seq": 200, "reason": "gdpr-4711", "operator": "alice"})
+            call(
+                nodes,
+                "POST",
+                f"/v1/channels/2/{urllib.parse.quote(name, safe='')}/messages:batch",
+                {"messages": [{"payload": f"hello {i} <b>&amp;</b>", "from_uid": "ann"} for i in range(1, number + 1)]},
+            )
+        call(
+            nodes,
+            "POST",
+            "/v1/channels/2/room-1/deletes",
+            {"start_seq": 100, "end_seq": 200, "reason": "gdpr-4711", "operator": "alice"},
+        )
         call(nodes, "POST", "/v1/channels/2/room-2/deletes", {"seqs": [7, 9], "operator": "bob"})
         yield nodes, Browser(stack)
 
@@ -130,10 +168,12 @@ def soon(browser, what, script, *args):
 
 def shows(browser, selector, *texts):
     """Waits until the element has all these texts at once."""
+
     def has_all():
         shown = browser.text(selector)
         check(all(text in shown for text in texts), shown)
         return True
+
     retry(has_all, 60, f"{selector} shows {texts}")
 
 
@@ -159,9 +199,13 @@ def test_overview(nodes, browser):
     shows(browser, "#totals", "242\nmessages", "KiB\nsize", " UTC\noldest unpurged delete")
     check(browser.text(".brand").strip() == "Lethe", browser.text(".brand"))
     shows(browser, "#replicas", "All replicas are up to date")
-    soon(browser, "free disk space, errors and durations", """
+    soon(
+        browser,
+        "free disk space, errors and durations",
+        """
         const facts = document.querySelector('#service').innerText;
-        return ['free disk space of', 'errors in', 'for 99 % of them'].every((text) => facts.includes(text))""")
+        return ['free disk space of', 'errors in', 'for 99 % of them'].every((text) => facts.includes(text))""",
+    )
     soon(browser, "charts", "return document.querySelectorAll('svg.spark').length === 6")
     browser.shot("overview")
 
@@ -180,11 +224,15 @@ def test_slots(nodes, browser):
 
 def test_addresses(nodes, browser):
     """What is shown has an address that can be opened elsewhere."""
-    for address, place, text in (("slots/5", "#slot-detail", "Slot 5"), ("nodes/2", "#node", "Node 2"),
-                                 ("channels/2/a%2Fb%20c%C3%A9", "#channel", "a/b c\u00e9"),
-                                 ("channels/2/room-1/from/95", "#channel", "#95"), ("%zz", "#view-overview", "Nodes"),
-                                 ("channels/..%2Fadmin/config", "#channel", "cannot show"),
-                                 ("channels/2/%2E%2E", "#channel", "cannot show")):
+    for address, place, text in (
+        ("slots/5", "#slot-detail", "Slot 5"),
+        ("nodes/2", "#node", "Node 2"),
+        ("channels/2/a%2Fb%20c%C3%A9", "#channel", "a/b c\u00e9"),
+        ("channels/2/room-1/from/95", "#channel", "#95"),
+        ("%zz", "#view-overview", "Nodes"),
+        ("channels/..%2Fadmin/config", "#channel", "cannot show"),
+        ("channels/2/%2E%2E", "#channel", "cannot show"),
+    ):
         browser.call("POST", "/url", {"url": "about:blank"})
         browser.go(nodes.node(2), "/#" + address)
         soon(browser, address, HAS, place, text)
@@ -203,24 +251,31 @@ def test_times(nodes, browser):
 def test_gaps(nodes, browser):
     """Seqs that a restore skipped are not called deleted."""
     browser.go(nodes.node(1), "/")
-    shown = browser.run("""
+    shown = browser.run(
+        """
         const message = (seq) => ({message_seq: seq, timestamp: 1, payload: "x", payload_encoding: "utf8"});
         const page = {messages: [message(2), message(1000003)], deleted: [{start_seq: 3, end_seq: 4}],
                       last_seq: 1000005};
-        return pageItems(page, true).map((item) => item.className + " " + item.innerText.split("\\n")[0])""")
-    check(shown[1:3] == ["hole deleted #3 to #4 are deleted", "hole skipped #5 to #1000002 are skipped"] and
-          shown[4:] == ["hole skipped #1000004 to #1000005 are skipped"], str(shown))
+        return pageItems(page, true).map((item) => item.className + " " + item.innerText.split("\\n")[0])"""
+    )
+    check(
+        shown[1:3] == ["hole deleted #3 to #4 are deleted", "hole skipped #5 to #1000002 are skipped"]
+        and shown[4:] == ["hole skipped #1000004 to #1000005 are skipped"],
+        str(shown),
+    )
 
 
 def test_strip(nodes, browser):
     """A million skipped seqs hide neither the messages nor the deletes of a channel."""
     browser.go(nodes.node(1), "/")
-    shown = browser.run("""
+    shown = browser.run(
+        """
         const info = {last_seq: 1000120, deleted_count: 3, skipped: [{start_seq: 101, end_seq: 1000100}]};
         const page = {messages: [{message_seq: 1000101}, {message_seq: 1000120}]};
         const ranges = [{start_seq: 50, end_seq: 50}, {start_seq: 1000119, end_seq: 1000120}];
         return [...strip(info, ranges, page).children].map((part) =>
-          [part.getAttribute("class"), ...["x", "width"].map((name) => Math.round(part.getAttribute(name)))])""")
+          [part.getAttribute("class"), ...["x", "width"].map((name) => Math.round(part.getAttribute(name)))])"""
+    )
     check(shown == [["skipped", 800, 40], ["gone", 392, 8], ["gone", 984, 16], ["window", 840, 160]], str(shown))
 
 
@@ -228,7 +283,10 @@ def test_growth(nodes, browser):
     """While a slot lacks replicas, no part of the page calls it healthy."""
     browser.go(nodes.node(1), "/")
     # In one script, so that no reply of the node replaces the state meanwhile.
-    health, replicas, facts, tiles, silent = soon(browser, "healthy", """
+    health, replicas, facts, tiles, silent = soon(
+        browser,
+        "healthy",
+        """
         const text = (id) => document.getElementById(id).innerText;
         if (!text("health").includes("healthy") || !text("facts").includes("192 of 192")) return null;
         state.cluster.slots.degraded = 2;
@@ -242,9 +300,14 @@ def test_growth(nodes, browser):
         for (const slot of state.slots) slot.degraded = false;
         state.slots[5].replicas[1].state = "down";  // its node is up, or being drained
         drawOverview();
-        return [...shown, text("replicas")];""")
-    check(health == "2 slots degraded" and "2 slots with a missing replica: 0, 1" in replicas and
-          "188 of 192" in facts, health, replicas, facts)
+        return [...shown, text("replicas")];""",
+    )
+    check(
+        health == "2 slots degraded" and "2 slots with a missing replica: 0, 1" in replicas and "188 of 192" in facts,
+        health,
+        replicas,
+        facts,
+    )
     check(tiles == 2, f"{tiles} tiles show it")
     check("does not answer the leaders of 1 slot" in silent, silent)
 
@@ -266,21 +329,26 @@ def test_holds(nodes, browser):
     call(nodes, "DELETE", "/v1/admin/holds/case-7?reason=settled")
 
 
-STEPS_DONE = "return [...document.querySelectorAll(arguments[0] + ' .steps')].map((s) => s.querySelectorAll('.done').length)"
+STEPS_DONE = (
+    "return [...document.querySelectorAll(arguments[0] + ' .steps')].map((s) => s.querySelectorAll('.done').length)"
+)
 
 
 def has_steps(browser, place, *wanted):
     """Waits until the first rows have these numbers of finished steps."""
-    wait_until(lambda: browser.run(STEPS_DONE, place)[:len(wanted)] == list(wanted), 60, f"steps {wanted} in {place}")
+    wait_until(lambda: browser.run(STEPS_DONE, place)[: len(wanted)] == list(wanted), 60, f"steps {wanted} in {place}")
 
 
 def downloaded(browser, place):
     """Clicks the first button for a certificate, and returns the content of the saved file."""
     with tempfile.TemporaryDirectory() as folder:
-        browser.call("POST", "/goog/cdp/execute",
-                     {"cmd": "Browser.setDownloadBehavior", "params": {"behavior": "allow", "downloadPath": folder}})
+        browser.call(
+            "POST",
+            "/goog/cdp/execute",
+            {"cmd": "Browser.setDownloadBehavior", "params": {"behavior": "allow", "downloadPath": folder}},
+        )
         browser.click(place + " button")
-        path, = retry(lambda: glob.glob(folder + "/certificate-*.json"), 60, "the download")
+        (path,) = retry(lambda: glob.glob(folder + "/certificate-*.json"), 60, "the download")
         with open(path, "rb") as file:
             return json.load(file)
 
@@ -349,7 +417,9 @@ def test_user_job(nodes, browser):
     for number in range(5):
         call(nodes, "POST", f"/v1/channels/2/team-{number}/messages", {"payload": "hi", "from_uid": "zoe-smith"})
     kill_third(nodes)
-    job = call(nodes, "POST", "/v1/messages:delete", {"from_uid": "zoe-smith", "reason": "forget", "operator": "carol"})["id"]
+    job = call(
+        nodes, "POST", "/v1/messages:delete", {"from_uid": "zoe-smith", "reason": "forget", "operator": "carol"}
+    )["id"]
     browser.go(nodes.node(1), "/ui/#jobs")
     shows(browser, "#jobs", "5 messages deleted; waits for node 3 (node down)")
     shows(browser, "#jobs", job, "running")
@@ -375,7 +445,9 @@ def test_edit(nodes, browser):
     call(nodes, "PUT", "/v1/channels/2/notes/messages/1", {"payload": "corrected", "expected_version": 1})
     browser.go(nodes.node(1), "/ui/#channels/2/notes")
     shows(browser, "#channel", "corrected", "version 2")
-    check(browser.run("return document.querySelectorAll('svg.strip .gone').length") == 0, "the edit is marked as deleted")
+    check(
+        browser.run("return document.querySelectorAll('svg.strip .gone').length") == 0, "the edit is marked as deleted"
+    )
 
 
 def test_theme_and_jobs(nodes, browser):
@@ -402,9 +474,18 @@ def test_silence(_, browser):
 def test_picture(_, browser):
     """Chat data with a delete in each state. Its screenshot is docs/images/status-page.png."""
     with TemporaryCluster(*STEADY) as nodes:
+
         def delete(channel, reason, operator, **what):
-            call(nodes, "POST", f"/v1/channels/2/{channel}/messages:batch", {"messages": [{"payload": "See you at 10"}] * 400})
-            return call(nodes, "POST", f"/v1/channels/2/{channel}/deletes", {"reason": reason, "operator": operator, **what})
+            call(
+                nodes,
+                "POST",
+                f"/v1/channels/2/{channel}/messages:batch",
+                {"messages": [{"payload": "See you at 10"}] * 400},
+            )
+            return call(
+                nodes, "POST", f"/v1/channels/2/{channel}/deletes", {"reason": reason, "operator": operator, **what}
+            )
+
         call(nodes, "PUT", "/v1/consumers/search-index", {"channel_type": 2, "channel_prefix": "support-"})
         delete("dm-ann-ravi", "account closed", "privacy-team", start_seq=1, end_seq=312, erase=True)
         delete("team-backend", "leaked API key", "maria", seqs=[217], erase=True)
@@ -450,12 +531,14 @@ def test_proxy(nodes, browser):
     """Behind a proxy, the charts have the metrics of one node. A node that cannot be asked is named."""
     browser.go(nodes.node(1), "/ui/")
     shows(browser, "#sampled", "of node 1")
-    sampled = browser.run("""
+    sampled = browser.run(
+        """
         const count = state.samples.length, next = (ms) => ({ ...state.samples.at(-1), at: state.samples.at(-1).at + ms });
         remember(next(POLL_MS), "2");
         const soon = [state.sampled, state.samples.length - count];
         remember(next(SAMPLED_SILENT_MS + 1), "2");
-        return [...soon, state.sampled, state.samples.length]""")
+        return [...soon, state.sampled, state.samples.length]"""
+    )
     check(sampled == ["1", 0, "2", 1], sampled)
     kill_third(nodes)
     shows(browser, "#alarms", "Node 3 is left out")
@@ -475,9 +558,28 @@ def test_no_leader(nodes, browser):
     soon(browser, "the reason why no messages are shown", HAS, "#banner", "leader")
 
 
-TESTS = (test_overview, test_slots, test_addresses, test_times, test_gaps, test_strip, test_growth, test_channels, test_audit,
-         test_deletes, test_rules, test_holds, test_user_job, test_edit, test_theme_and_jobs, test_silence, test_phone,
-         test_unreachable, test_proxy, test_no_leader) + ((test_picture,) if SHOTS else ())
+TESTS = (
+    test_overview,
+    test_slots,
+    test_addresses,
+    test_times,
+    test_gaps,
+    test_strip,
+    test_growth,
+    test_channels,
+    test_audit,
+    test_deletes,
+    test_rules,
+    test_holds,
+    test_user_job,
+    test_edit,
+    test_theme_and_jobs,
+    test_silence,
+    test_phone,
+    test_unreachable,
+    test_proxy,
+    test_no_leader,
+) + ((test_picture,) if SHOTS else ())
 
 
 if __name__ == "__main__":

@@ -7,8 +7,14 @@ import sys
 
 from tests.lib import Daemon, Runner, Skip, equal
 
-MEMCHECK = ("valgrind", "--quiet", "--error-exitcode=99", "--leak-check=full", "--show-leak-kinds=definite",
-            "--errors-for-leak-kinds=definite")
+MEMCHECK = (
+    "valgrind",
+    "--quiet",
+    "--error-exitcode=99",
+    "--leak-check=full",
+    "--show-leak-kinds=definite",
+    "--errors-for-leak-kinds=definite",
+)
 ROOM = "/v1/channels/2/room/messages"
 
 
