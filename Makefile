@@ -21,7 +21,7 @@ comma := ,
 SUFFIX := $(if $(SANITIZE),-$(subst $(comma),-,$(SANITIZE)))$(if $(FAILPOINTS),-failpoints)$(if $(FEATURE_LEVEL),-level-$(FEATURE_LEVEL))
 BUILD ?= build$(SUFFIX)
 # A build for tests compiles only a part of the sources again. All other objects are those of the plain build.
-#   FAILPOINTS=1              sources that contain failpoints, and the mutated copies of tests/mutants
+#   FAILPOINTS=1              sources that contain failpoints or assert_in_tests, and the mutated copies of tests/mutants
 #   SANITIZE=address,...      the programs, but not their tests
 PLAIN := $(BUILD)
 COMPILED_AGAIN := %
@@ -29,7 +29,7 @@ ifneq ($(FAILPOINTS),)
 PLAIN := $(patsubst %-failpoints,%,$(BUILD))
 MUTANT_FILES := $(wildcard tests/mutants/*.txt)
 MUTATED := $(sort $(shell sed -n 's/^in //p' $(MUTANT_FILES)))
-COMPILED_AGAIN := $(MUTATED) $(shell grep -rlE --include='*.c' 'FAILPOINT|failpoint_start' src cmd)
+COMPILED_AGAIN := $(MUTATED) $(shell grep -rlE --include='*.c' 'FAILPOINT|failpoint_start|assert_in_tests' src cmd)
 else ifneq ($(filter address%,$(SANITIZE)),)
 PLAIN := $(patsubst %$(SUFFIX),%,$(BUILD))
 COMPILED_AGAIN := src/% cmd/% tests/bench/% tests/unit/msg/main.c
@@ -140,6 +140,9 @@ export ASAN_OPTIONS ?= quarantine_size_mb=4:malloc_context_size=5:allocator_rele
 endif
 ifneq ($(FAILPOINTS),)
 TEST_FLAGS += -DLETHE_FAILPOINTS=1
+endif
+ifneq ($(SANITIZE)$(FAILPOINTS),)
+TEST_FLAGS += -DLETHE_TEST_ASSERTIONS=1
 endif
 ifneq ($(FEATURE_LEVEL),)
 TEST_FLAGS += -DLETHE_FEATURE_LEVEL=$(FEATURE_LEVEL)

@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Assertions, compiler attributes and small macros. Assertions stay enabled in releases. */
+/* Assertions, compiler attributes and small macros.
+ *
+ * assert() stays enabled in releases. It states what only a programming error on this node can break. It never tests a
+ * value from a client, a peer, the log or the disk: all replicas apply the same entry, so one such value would end them
+ * all. That input gets an error. */
 #ifndef BASE_CHECK_H
 #define BASE_CHECK_H
 
@@ -8,6 +12,14 @@
 
 #ifdef NDEBUG
 #error "assertions must stay enabled: do not build with NDEBUG"
+#endif
+
+/* An assertion for builds with sanitizers or mutants, which the tests use. It is for a check that is costly, or that
+ * damaged rows or a faulty peer could break. A release compiles the condition, but does not evaluate it. */
+#ifdef LETHE_TEST_ASSERTIONS
+#define assert_in_tests(condition) assert(condition)
+#else
+#define assert_in_tests(condition) ((void)(0 && (condition)))
 #endif
 
 #define MUST_USE __attribute__((warn_unused_result))
