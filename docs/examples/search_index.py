@@ -19,7 +19,8 @@ PRAGMA journal_mode = DELETE;  -- a write-ahead log would keep old pages after t
 PRAGMA synchronous = EXTRA;    -- the removal of the journal is durable, too
 PRAGMA temp_store = MEMORY;
 CREATE TABLE IF NOT EXISTS place (id INTEGER PRIMARY KEY, cursor);
-CREATE TABLE IF NOT EXISTS messages (id INTEGER PRIMARY KEY, channel, seq, slot, number, text, expires_at, UNIQUE (channel, seq));
+CREATE TABLE IF NOT EXISTS messages
+    (id INTEGER PRIMARY KEY, channel, seq, slot, number, text, expires_at, UNIQUE (channel, seq));
 CREATE INDEX IF NOT EXISTS by_number ON messages (slot, number);
 CREATE INDEX IF NOT EXISTS by_expiry ON messages (expires_at) WHERE expires_at NOT NULL;
 CREATE VIRTUAL TABLE IF NOT EXISTS words USING fts5 (text, content=messages, content_rowid=id);

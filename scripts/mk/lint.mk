@@ -5,8 +5,9 @@
 lint: all ## check includes, sizes, format, headers, links and scripts
 	$(Q)CC="$(CC)" CPPFLAGS="$(PACKAGE_FLAGS) $(CPPFLAGS)" scripts/lint/run $(BUILD)
 
-format: ## format all C files with clang-format 19
+format: ## format all source code
 	$(Q)scripts/lint/check-format --fix
+	$(Q)scripts/lint/check-python --fix
 
 # The commands are those that make would run.
 .PHONY: compile_commands.json

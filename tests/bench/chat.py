@@ -259,7 +259,10 @@ def table(run, is_quiet):
         rows += [(kind, "per_second", f"{title}: per second") for kind, title in KINDS.items()]
     lines = [
         "",
-        f"| {run['nodes']} node{'s' * (run['nodes'] > 1)}, {run['messages']:,} messages | Lethe | PostgreSQL | Lethe / PostgreSQL |",
+        (
+            f"| {run['nodes']} node{'s' * (run['nodes'] > 1)}, {run['messages']:,} messages | Lethe | PostgreSQL |"
+            " Lethe / PostgreSQL |"
+        ),
         "|---|--:|--:|--:|",
     ]
     for kind, key, title in rows:
@@ -273,19 +276,49 @@ def page_lines(report):
     lines = [
         "## A chat, compared with PostgreSQL",
         "",
-        "Both systems get the same messages of `lethe-bench chat`: 200,000 rooms, of which a thousandth gets a tenth of the messages;",
-        "five writers in each room; a `client_msg_no` of 32 hex digits; payloads of about 70 bytes. Four clients fill the store with",
-        "batches of 1,000 messages over all rooms. At each size, 32 clients then send single messages, read pages of up to 50",
-        f"messages, and delete: up to {MEASURED:,} requests of each kind. Twice as many reads, or half as many writes, warm up before them,",
+        (
+            "Both systems get the same messages of `lethe-bench chat`: 200,000 rooms, of which a thousandth gets a"
+            " tenth of the messages;"
+        ),
+        (
+            "five writers in each room; a `client_msg_no` of 32 hex digits; payloads of about 70 bytes. Four clients"
+            " fill the store with"
+        ),
+        (
+            "batches of 1,000 messages over all rooms. At each size, 32 clients then send single messages, read pages"
+            " of up to 50"
+        ),
+        (
+            f"messages, and delete: up to {MEASURED:,} requests of each kind. Twice as many reads, or half as many"
+            " writes, warm up before them,"
+        ),
         "and background work has ended when they begin. Both systems keep a record of each delete.",
         "",
-        "PostgreSQL gets prepared statements over lasting connections, with one round trip for each request. Its schema, statements and",
-        "settings are in `tests/bench/postgresql`. With three nodes, it has two standbys, of which one must have synced each commit;",
-        f"its clients ask the primary, and those of Lethe ask any node. Each node has {MEMORY[:-3]} GiB for its caches; the machine has more memory than the files need.",
+        (
+            "PostgreSQL gets prepared statements over lasting connections, with one round trip for each request. Its"
+            " schema, statements and"
+        ),
+        (
+            "settings are in `tests/bench/postgresql`. With three nodes, it has two standbys, of which one must have"
+            " synced each commit;"
+        ),
+        (
+            f"its clients ask the primary, and those of Lethe ask any node. Each node has {MEMORY[:-3]} GiB for its"
+            " caches; the machine has more memory than the files need."
+        ),
         "",
-        "CPU time and bytes written are sums over all processes of all nodes, until compactions and autovacuum have ended. For batches",
-        "they are averages from the empty store on, and include a last flush or checkpoint. The other rows lack work that a system",
-        "defers for longer, such as removing deleted messages from its files. They include the pages that PostgreSQL writes to make",
+        (
+            "CPU time and bytes written are sums over all processes of all nodes, until compactions and autovacuum have"
+            " ended. For batches"
+        ),
+        (
+            "they are averages from the empty store on, and include a last flush or checkpoint. The other rows lack"
+            " work that a system"
+        ),
+        (
+            "defers for longer, such as removing deleted messages from its files. They include the pages that"
+            " PostgreSQL writes to make"
+        ),
         "room in its buffers, although batches changed them.",
         "",
         f"The figures are medians of {report['rounds']} round(s), with the lowest and highest value in parentheses.",

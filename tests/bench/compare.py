@@ -3,7 +3,8 @@
 
     python3 -m tests.bench.compare [--install] [--only lethe,etcd,...] [--rounds N] [--seconds N] [--output FILE]
     python3 -m tests.bench.compare --chat [--millions 1,4] [--rounds N] [--busy] [--only lethe] [--output FILE]
-    python3 -m tests.bench.compare --erasures [--gb 2,9] [--blocked N] [--count N] [--stores DIR] [--busy] [--only lethe] [--output FILE]
+    python3 -m tests.bench.compare --erasures [--gb 2,9] [--blocked N] [--count N] [--stores DIR] [--busy] [--only
+    lethe] [--output FILE]
     python3 -m tests.bench.compare --quick      measure only Lethe for two minutes, and compare with the stored results
 
 Starts three nodes of a system on loopback, with data in a temporary folder, runs the same load against it, and
@@ -339,7 +340,10 @@ ROWS = (
     ("put-1k-256", "1 KiB, 256 clients"),
     (
         "bulk",
-        "bulk writes, in messages/s: batches of 100 (JSON), 16 clients; others: 100 messages in progress on 16 connections",
+        (
+            "bulk writes, in messages/s: batches of 100 (JSON), 16 clients; others: 100 messages in progress on 16"
+            " connections"
+        ),
     ),
     ("bulk-ndjson", "the same, NDJSON"),
     ("point", "read of one message, linearizable, 64 clients"),
@@ -428,11 +432,19 @@ def rates_lines(report):
         "## Few channels, compared with etcd, RabbitMQ, NATS and Redis",
         "",
         "This comparison runs three nodes of a system and the load generator on one machine, one",
-        f"system at a time. The results are medians of {report['rounds']} rounds of {report['seconds']} s: operations per second, and latencies",
-        "(p50/p99) in ms. The best result of each row is bold. Do not compare rates of different machines; compare ratios.",
+        (
+            f"system at a time. The results are medians of {report['rounds']} rounds of {report['seconds']} s:"
+            " operations per second, and latencies"
+        ),
+        (
+            "(p50/p99) in ms. The best result of each row is bold. Do not compare rates of different machines; compare"
+            " ratios."
+        ),
         "",
-        f"Machine: {report['machine']}. Command: `{report['command']}`. CPU time used by other virtual machines, per round:"
-        f" {', '.join(f'{percent:.0f} %' for percent in report['steal_percent'])}.",
+        (
+            f"Machine: {report['machine']}. Command: `{report['command']}`. CPU time used by other virtual machines,"
+            f" per round: {', '.join(f'{percent:.0f} %' for percent in report['steal_percent'])}."
+        ),
         "",
         "| system | version | settings | a successful reply means |",
         "|---|---|---|---|",
@@ -440,7 +452,8 @@ def rates_lines(report):
     for system in SYSTEMS:
         if system.name in got:
             lines.append(
-                f"| {system.name} | {report['versions'][system.name]} | {report['settings'][system.name]} | {system.durability} |"
+                f"| {system.name} | {report['versions'][system.name]} | {report['settings'][system.name]} |"
+                f" {system.durability} |"
             )
     lines += ["", "| workload | " + " | ".join(names) + " |", "|---" * (len(names) + 1) + "|"]
     for row, title in ROWS:
@@ -472,9 +485,18 @@ def rates_lines(report):
         + ", ".join(f"{name} {report['memory_mib'][name]:.0f} MiB" for name in names)
         + ".",
         "",
-        "Differences: NATS replies before data is synced to disk. Redis has no consensus, and its replicas need not have the",
-        "data on disk. The other systems are accessed with their own protocols (etcd with its JSON gateway), and Lethe with",
-        "HTTP and JSON. The load generators are `tests/bench/peers` and `lethe-bench`. In bulk writes, the other systems get",
+        (
+            "Differences: NATS replies before data is synced to disk. Redis has no consensus, and its replicas need not"
+            " have the"
+        ),
+        (
+            "data on disk. The other systems are accessed with their own protocols (etcd with its JSON gateway), and"
+            " Lethe with"
+        ),
+        (
+            "HTTP and JSON. The load generators are `tests/bench/peers` and `lethe-bench`. In bulk writes, the other"
+            " systems get"
+        ),
         "single messages, 100 in progress per connection, and Lethe gets batches.",
         "",
     ]
@@ -493,7 +515,10 @@ def save(path, results):
     lines = [
         "# Benchmarks",
         "",
-        "`make bench-compare` generates this page: its first part with `ARGS=--chat`, and its second with `ARGS=--erasures`.",
+        (
+            "`make bench-compare` generates this page: its first part with `ARGS=--chat`, and its second with"
+            " `ARGS=--erasures`."
+        ),
         "",
     ]
     lines += chat.page_lines(report["chat"]) if "chat" in report else []

@@ -4,11 +4,10 @@
     python3 -m tests.bench.cost [--against DIR] [--rounds N] [--work put-64,bulk,...] [--option --x=y ...] [--json FILE]
 
 For each kind of work, a new cluster of three nodes on loopback performs a fixed number of operations after a
-warm-up of half as many. The results are medians of the rounds, per operation, summed over all nodes: microseconds of CPU
-time (in total, and by thread from /proc/PID/task/*/schedstat), voluntary context switches (w_x: of a kind of
-thread) and involuntary ones, bytes written to disk, and the rate. CPU time hardly depends on other load, so
-builds can be compared on a busy machine. --against is the bin folder of the other build. --option is passed
-to lethed.
+warm-up of half as many. The results are medians of the rounds, per operation, summed over all nodes: microseconds of
+CPU time (in total, and by thread from /proc/PID/task/*/schedstat), voluntary context switches (w_x: of a kind of
+thread) and involuntary ones, bytes written to disk, and the rate. CPU time hardly depends on other load, so builds can
+be compared on a busy machine. --against is the bin folder of the other build. --option is passed to lethed.
 """
 import argparse
 import json

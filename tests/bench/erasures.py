@@ -133,7 +133,8 @@ class Store(Nodes):
             lib.wait_job(self.only, jobs[-1], 900)
 
     def send(self, periods, erase=None):
-        """Sends for some periods, with an erasure at the start of each. Returns the cost, and the latency of the sends."""
+        """Sends for some periods, with an erasure at the start of each. Returns the cost, and the latency of the
+        sends."""
         before, began, waits = usage(self.pids()), time.monotonic(), []
         with concurrent.futures.ThreadPoolExecutor(1) as pool:
             sends = pool.submit(self.chat, "-r", RATE, "-n", RATE * PERIOD_S * periods, "--stored", self.stored)
@@ -219,13 +220,15 @@ def files_with(folder, text):
 
 
 def erase_in_postgresql(messages):
-    """Deletes a message, and runs what should remove its bytes. Returns the cost of each step, and where they still are."""
+    """Deletes a message, and runs what should remove its bytes. Returns the cost of each step, and where they still
+    are."""
     with chat.Postgresql() as server:
         server.start(1, long_sentences(TEXT_BYTES))
         secret = base64.b32encode(os.urandom(40)).decode()
         server.run("send", 4, messages // BATCH, 0, BATCH)
         server.sql(
-            f"INSERT INTO messages (room, seq, from_uid, client_msg_no, payload) VALUES ('secret', 1, 'ann', '1', '{secret}')"
+            "INSERT INTO messages (room, seq, from_uid, client_msg_no, payload) VALUES ('secret', 1, 'ann', '1',"
+            f" '{secret}')"
         )
         server.sql("VACUUM")
         server.flush()
@@ -274,8 +277,12 @@ def table(runs):
     rows = {
         "MB written to erase a message": lambda run: f"{extra(run, 'message', 'mb'):.0f}",
         "MB written to erase a user": lambda run: f"{extra(run, 'user', 'mb'):.0f}",
-        "MB written for the first two erasures after the start, together": lambda run: f"{2 * extra(run, 'first', 'mb'):,.0f}",
-        "seconds until the certificate: of a message; of a user": lambda run: f"{run['message']['seconds']:.1f}; {run['user']['seconds']:.1f}",
+        "MB written for the first two erasures after the start, together": lambda run: (
+            f"{2 * extra(run, 'first', 'mb'):,.0f}"
+        ),
+        "seconds until the certificate: of a message; of a user": lambda run: (
+            f"{run['message']['seconds']:.1f}; {run['user']['seconds']:.1f}"
+        ),
         "p99 of sends without erasures, ms": lambda run: f"{run['none']['p99_ms']:.0f}",
         "while messages are erased": lambda run: p99(run, "message"),
         "while users are erased": lambda run: p99(run, "user"),
@@ -295,9 +302,18 @@ def page_lines(report):
     lines = [
         "## Erasures beside sends",
         "",
-        f"A node gets {RATE:,} sends of the chat in each second. Every {PERIOD_S} seconds, an old message or a user who wrote in {ROOMS_OF_USER} rooms",
-        "is erased, and the benchmark waits for the certificate. The store was filled with large payloads that do not compress.",
-        f"The bytes are those passed to `write`, less those of the same sends without erasures, as averages of {report['erasures']} erasures.",
+        (
+            f"A node gets {RATE:,} sends of the chat in each second. Every {PERIOD_S} seconds, an old message or a user"
+            f" who wrote in {ROOMS_OF_USER} rooms"
+        ),
+        (
+            "is erased, and the benchmark waits for the certificate. The store was filled with large payloads that do"
+            " not compress."
+        ),
+        (
+            "The bytes are those passed to `write`, less those of the same sends without erasures, as averages of"
+            f" {report['erasures']} erasures."
+        ),
         "They include the compactions of these sends, which would otherwise come later.",
         "",
         f"Machine: {report['machine']}. Command: `{report['command']}`. Versions: {report['versions']}."
@@ -309,21 +325,28 @@ def page_lines(report):
     if "bulk" in report:
         erased, untouched = report["bulk"]["erased"], report["bulk"]["untouched"]
         lines += [
-            f"Just after erasures, a bulk load of {report['bulk']['gb']:g} GB wrote {erased['mb'] / untouched['mb']:.2f} times the bytes, and took"
-            f" {erased['cpu_s'] / untouched['cpu_s']:.2f} times the CPU time,",
+            (
+                f"Just after erasures, a bulk load of {report['bulk']['gb']:g} GB wrote"
+                f" {erased['mb'] / untouched['mb']:.2f} times the bytes, and took"
+                f" {erased['cpu_s'] / untouched['cpu_s']:.2f} times the CPU time,"
+            ),
             "of the same load in a copy of the store without erasures.",
             "",
         ]
     if "postgresql" in report:
         lines += [
-            f"PostgreSQL has the messages of the first store in {report['postgresql']['gb']:.1f} GB, and no other load. One message is deleted.",
+            (
+                f"PostgreSQL has the messages of the first store in {report['postgresql']['gb']:.1f} GB, and no other"
+                " load. One message is deleted."
+            ),
             "Then each statement runs, with a checkpoint after it, and the files are searched for the text.",
             "",
             "| statement | MB written | the text is still in |",
             "|---|--:|---|",
         ]
         lines += [
-            f"| `{step['statement']}` | {step['mb']:,.1f} | {' and '.join('the ' + kind for kind in step['left_in']) or 'no file'} |"
+            f"| `{step['statement']}` | {step['mb']:,.1f} |"
+            f" {' and '.join('the ' + kind for kind in step['left_in']) or 'no file'} |"
             for step in report["postgresql"]["steps"]
         ]
         lines += ["", "`VACUUM FULL` locks the table against reads and writes while it runs.", ""]

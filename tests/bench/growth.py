@@ -2,7 +2,8 @@
 """bench-growth: measures how performance depends on the number of messages, nodes, slots, channels and clients, and
 on the payload size. Writes tables and plots.
 
-    python3 -m tests.bench.growth [--only messages,nodes,slots,channels,clients,payload] [--quick] [--seconds N] [--rounds N] [--output FILE]
+    python3 -m tests.bench.growth [--only messages,nodes,slots,channels,clients,payload] [--quick] [--seconds N]
+    [--rounds N] [--output FILE]
 
 messages  a chat of up to 50,000,000 on one node: CPU time, bytes and memory; from these, sizes up to 10,000,000,000
 nodes     a chat of 500,000 messages on 3, 4, 6 and 9 nodes: what is copied, and CPU time of sends
@@ -197,13 +198,19 @@ PARTS = {  # function, title, name of x, key and name of y
     "payload": (payload, "Payload: writes of 16 clients", "bytes", "mib_per_s", "MiB of payload per second"),
 }
 NOTES = {  # of the parts that count costs
-    "messages": f"Batches of 1,000 fill one node with `storage.memory_bytes: {MEMORY_MIB}MiB`. CPU time, bytes written and reads are for one message, on\n"
-    "average since the row above, with flushes and compactions. At each size, 16 clients then read pages of up to 50 messages. Peak\n"
-    "memory is that of the process since the row above. All tables fit into the cache of the operating system.\n"
-    "[performance.md](performance.md#a-chat) shows what the time, the memory and the bytes are used for.",
-    "nodes": "Three nodes store 500,000 messages, and others join. Each row has the cost of the change from the row above, and then the CPU time\n"
-    "for one message, in batches of 1,000 and in single sends of 64 clients. Clients ask any node, so with more nodes more requests are\n"
-    "forwarded. The same clients also give each node fewer writes that can share a sync.",
+    "messages": (
+        f"Batches of 1,000 fill one node with `storage.memory_bytes: {MEMORY_MIB}MiB`. CPU time, bytes written and"
+        " reads are for one message, on\naverage since the row above, with flushes and compactions. At each size, 16"
+        " clients then read pages of up to 50 messages. Peak\nmemory is that of the process since the row above. All"
+        " tables fit into the cache of the operating system.\n[performance.md](performance.md#a-chat) shows what the"
+        " time, the memory and the bytes are used for."
+    ),
+    "nodes": (
+        "Three nodes store 500,000 messages, and others join. Each row has the cost of the change from the row above,"
+        " and then the CPU time\nfor one message, in batches of 1,000 and in single sends of 64 clients. Clients ask"
+        " any node, so with more nodes more requests are\nforwarded. The same clients also give each node fewer writes"
+        " that can share a sync."
+    ),
 }
 NAMES = {
     "per_s": "per second",
@@ -244,7 +251,10 @@ def plot(path, rows, title, x_name, y_key, y_name):
     at_x = lambda x: left + (wide - left - 30) * (math.log10(x) - least) / (most - least or 1)  # noqa: E731
     at_y = lambda y: high - below - (high - below - 40) * y / top  # noqa: E731
     out = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {wide} {high}" font-family="sans-serif" font-size="12" role="img">',
+        (
+            f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {wide} {high}" font-family="sans-serif"'
+            ' font-size="12" role="img">'
+        ),
         f"<title>{title}</title>",
         f'<rect width="{wide}" height="{high}" fill="#fff"/>',
         f'<text x="{left}" y="22" font-size="14" fill="#222">{title}</text>',
@@ -289,12 +299,27 @@ def sizing_lines(bytes_each):
     lines = [
         "## Sizing up to 10 billion messages (computed)",
         "",
-        f"**This table is computed, not measured.** It takes {bytes_each:.0f} bytes for a message, as in the largest store above. That includes",
-        "the rows for retries, which are removed after `dedup.window_hours`. It assumes three replicas, and nodes with 32 GiB of memory and",
-        "2 TiB of SSD, half of which stays free for logs, compactions and the slots of a lost node. Copies run at their",
-        "[default rate](reference/sizing.md#rates). The last column is for three nodes and 64 slots, and names what the row above does not meet.",
+        (
+            f"**This table is computed, not measured.** It takes {bytes_each:.0f} bytes for a message, as in the"
+            " largest store above. That includes"
+        ),
+        (
+            "the rows for retries, which are removed after `dedup.window_hours`. It assumes three replicas, and nodes"
+            " with 32 GiB of memory and"
+        ),
+        (
+            "2 TiB of SSD, half of which stays free for logs, compactions and the slots of a lost node. Copies run at"
+            " their"
+        ),
+        (
+            "[default rate](reference/sizing.md#rates). The last column is for three nodes and 64 slots, and names what"
+            " the row above does not meet."
+        ),
         "",
-        "| messages | tables of one replica, GiB | nodes | tables of a node, GiB | hours to replace a node | `cluster.slot_count` | first limit |",
+        (
+            "| messages | tables of one replica, GiB | nodes | tables of a node, GiB | hours to replace a node |"
+            " `cluster.slot_count` | first limit |"
+        ),
         "|--:|--:|--:|--:|--:|--:|---|",
     ]
     before = 0
@@ -307,24 +332,39 @@ def sizing_lines(bytes_each):
             f"from {size / bytes_each / 1e6:,.0f} million on, {text}" for size, text in limits if before < size <= total
         ]
         lines.append(
-            f"| {count:,} | {total / gib:,.0f} | {node_count} | {on_node / gib:,.0f} | {min(12, on_node / copy_rate / 3600):.1f} | "
-            f"{slot_count} | {'; '.join(met) or 'none'} |"
+            f"| {count:,} | {total / gib:,.0f} | {node_count} | {on_node / gib:,.0f} |"
+            f" {min(12, on_node / copy_rate / 3600):.1f} | {slot_count} | {'; '.join(met) or 'none'} |"
         )
         before = total
     return lines + [
         "",
-        "Two limits depend on the traffic, and not on the size. A node needs the CPU time of the tables above. And sends cost more when",
-        "the active channels, or the hashes of one `dedup.window_hours`, outgrow [their cache](reference/sizing.md#memory).",
+        (
+            "Two limits depend on the traffic, and not on the size. A node needs the CPU time of the tables above. And"
+            " sends cost more when"
+        ),
+        (
+            "the active channels, or the hashes of one `dedup.window_hours`, outgrow [their"
+            " cache](reference/sizing.md#memory)."
+        ),
         "",
         "### Choosing `cluster.slot_count`",
         "",
-        "The number of slots cannot change later, so choose it for the largest size that you expect. Take the smallest power of two that gives:",
+        (
+            "The number of slots cannot change later, so choose it for the largest size that you expect. Take the"
+            " smallest power of two that gives:"
+        ),
         "",
-        "- at most 8 GiB of tables in a slot. A slot moves as a whole, and its copy must end within an hour. Two copies of this size at once take",
+        (
+            "- at most 8 GiB of tables in a slot. A slot moves as a whole, and its copy must end within an hour. Two"
+            " copies of this size at once take"
+        ),
         f"  {2 * slot / copy_rate / 60:.0f} minutes at the lowest default rate.",
         "- at least 8 slots for each node. A node leads whole slots, so with fewer the load is uneven.",
         "",
-        "Do not take many more. Each slot has a Raft log of up to 64 MiB, and writes share less work, as the next table shows. More slots do not",
+        (
+            "Do not take many more. Each slot has a Raft log of up to 64 MiB, and writes share less work, as the next"
+            " table shows. More slots do not"
+        ),
         "help a single busy channel: it always belongs to one slot.",
         "",
     ]
@@ -370,10 +410,22 @@ def write_page(path, report):
     lines = [
         "# Growth",
         "",
-        "This page shows how Lethe behaves with more messages, nodes, slots, channels and clients, and with larger payloads.",
-        "`python3 -m tests.bench.growth` generates it, with all nodes and the load generator on one machine. The first two parts play",
-        "[a chat](benchmarks.md#a-chat-compared-with-postgresql), and count CPU time and bytes. The parts from Slots on measure rates of",
-        "three nodes; their last column compares each row with the best one. Do not compare results of different machines.",
+        (
+            "This page shows how Lethe behaves with more messages, nodes, slots, channels and clients, and with larger"
+            " payloads."
+        ),
+        (
+            "`python3 -m tests.bench.growth` generates it, with all nodes and the load generator on one machine. The"
+            " first two parts play"
+        ),
+        (
+            "[a chat](benchmarks.md#a-chat-compared-with-postgresql), and count CPU time and bytes. The parts from"
+            " Slots on measure rates of"
+        ),
+        (
+            "three nodes; their last column compares each row with the best one. Do not compare results of different"
+            " machines."
+        ),
         "A part with several rounds shows the median, and the lowest and highest value in parentheses.",
         "",
     ]

@@ -1,39 +1,41 @@
 # SPDX-License-Identifier: Apache-2.0
 """bench-limits: measures overload, failover and other limits of three nodes on this machine.
 
-    python3 -m tests.bench.limits [overload] [greedy] [failover] [idle] [start] [deletes] [erasure] [purge] [users] [backlog] [blocks]
-                            [memory] [slow-reads] [restart] [sync] [readers] [nine] [feed] [stalled] [expiry] [holds] [backup]
-                            [idle-backup] [--quick | --scale PART] [--json FILE] [--store DIR]
+    python3 -m tests.bench.limits [MEASUREMENT...] [--quick | --scale PART] [--json FILE] [--store DIR]
 
-overload   the maximum rate, then 0.9, 2 and 10 times that rate on a fixed schedule with clients that respect
-           Retry-After, and 1,024 clients that do not: accepted and refused requests, latency, memory
-greedy     latency of ordinary requests beside clients that take as much as they can, in several ways
-failover   time from killing the leader of a slot to the next acknowledged write, 50 times
-idle       CPU time and memory of idle nodes with 64 and 256 slots
-start      start time of a node with a million messages, after SIGKILL and after SIGTERM
-deletes    reads of a channel in which every second message is deleted, before and after compaction
-erasure    sends with and without 10,000 deletes per hour, and how long an immediate purge takes in a store of 10 GB
-purge      bytes that one node writes to erase a user who wrote in five rooms, in stores of 3 and 9 GB
-users      export and deletion of a million messages of one user in 10,000 channels, while others send 5,000 messages/s and
-           one node is down
-backlog    CPU time for each job when 100 and 1,000 jobs for one user each begin at once, and whether they end in order
-blocks     CPU time of one node to delete and to erase an account, at first and when 10,000 are blocked
-memory     memory of the largest node, and bytes written to disk, for each kind of load of bench-compare
-slow-reads a chat of 100,000 rooms with 16 messages each, just after a restart, without and with 1 ms added to each pread: sends
-           and old pages of 64 clients in all rooms, and the latency of one client in a busy room beside them
-restart    CPU time of a send to one of 100,000 channels in the first 10 s after a restart of all nodes, and when they have settled
-sync       CPU time of all nodes for a sync of 200 unchanged channels, and for 200 page reads that find nothing new
-readers    CPU time of a send at one node, without and beside 10,000 idle tails and syncs, and their memory
-nine       nine nodes: CPU time and reads between nodes for 10,000 idle waiting syncs, and the CPU time of a send and a page
-           compared with three nodes, at the same load for each node
-feed       how far a feed is behind when a chat at its full rate ends, and the CPU time that it adds
-stalled    memory and snapshots for 200 tails and feeds that are not read, and when their buffers are freed
-expiry     how late messages go: on an idle cluster (at most 5 s), and when 100,000 channels are due in one minute (at most
-           60 s), by max_age, ttl and max_idle; CPU time while nothing is due in them, without and with a rule
-holds      CPU time of an idle node with 100,000 held channels whose messages have expired, beside one without hold and expiry;
-           after the hold is lifted, how long expiry needs, and how late it is in other channels
-backup     one node with a chat of 1 and 4 million messages, then 1 % more with edits and deletes: size, CPU time and memory of a
-           full and a differential backup and of a restore, and the latency of sends without and beside a backup to the node's disk
+overload     the maximum rate, then 0.9, 2 and 10 times that rate on a fixed schedule with clients that respect
+             Retry-After, and 1,024 clients that do not: accepted and refused requests, latency, memory
+greedy       latency of ordinary requests beside clients that take as much as they can, in several ways
+failover     time from killing the leader of a slot to the next acknowledged write, 50 times
+idle         CPU time and memory of idle nodes with 64 and 256 slots
+start        start time of a node with a million messages, after SIGKILL and after SIGTERM
+deletes      reads of a channel in which every second message is deleted, before and after compaction
+erasure      sends with and without 10,000 deletes per hour, and how long an immediate purge takes in a store of 10 GB
+purge        bytes that one node writes to erase a user who wrote in five rooms, in stores of 3 and 9 GB
+users        export and deletion of a million messages of one user in 10,000 channels, while others send 5,000
+             messages/s and one node is down
+backlog      CPU time for each job when 100 and 1,000 jobs for one user each begin at once, and whether they end in
+             order
+blocks       CPU time of one node to delete and to erase an account, at first and when 10,000 are blocked
+memory       memory of the largest node, and bytes written to disk, for each kind of load of bench-compare
+slow-reads   a chat of 100,000 rooms with 16 messages each, just after a restart, without and with 1 ms added to each
+             pread: sends and old pages of 64 clients in all rooms, and the latency of one client in a busy room beside
+             them
+restart      CPU time of a send to one of 100,000 channels in the first 10 s after a restart of all nodes, and when they
+             have settled
+sync         CPU time of all nodes for a sync of 200 unchanged channels, and for 200 page reads that find nothing new
+readers      CPU time of a send at one node, without and beside 10,000 idle tails and syncs, and their memory
+nine         nine nodes: CPU time and reads between nodes for 10,000 idle waiting syncs, and the CPU time of a send and
+             a page compared with three nodes, at the same load for each node
+feed         how far a feed is behind when a chat at its full rate ends, and the CPU time that it adds
+stalled      memory and snapshots for 200 tails and feeds that are not read, and when their buffers are freed
+expiry       how late messages go: on an idle cluster (at most 5 s), and when 100,000 channels are due in one minute (at
+             most 60 s), by max_age, ttl and max_idle; CPU time while nothing is due in them, without and with a rule
+holds        CPU time of an idle node with 100,000 held channels whose messages have expired, beside one without hold
+             and expiry; after the hold is lifted, how long expiry needs, and how late it is in other channels
+backup       one node with a chat of 1 and 4 million messages, then 1 % more with edits and deletes: size, CPU time and
+             memory of a full and a differential backup and of a restore, and the latency of sends without and beside a
+             backup to the node's disk
 idle-backup  size and CPU time of a differential backup of a million idle channels
 
 --quick does a tenth of the work. `make bench-limits ARGS=...` first builds what is needed.
@@ -290,7 +292,8 @@ def sends_beside_deletes(report, scale):
 
 
 def fill(targets, gigabytes, stored=0, batch=100):
-    """Adds random bytes, which the tables cannot compress, until 1,000 rooms have this many GB. The rooms take turns."""
+    """Adds random bytes, which the tables cannot compress, until 1,000 rooms have this many GB. The rooms take
+    turns."""
     left = iter(range(*(round(size * 1e9 / batch / 16383) for size in (stored, gigabytes))))
     bodies = [
         json.dumps(
@@ -512,9 +515,11 @@ def blocks(report, scale):
         def wait(job, erases=False):
             path = f"/v1/jobs/{job}" + "/certificate" * erases
             lib.wait_until(
-                lambda: node.ask("GET", path, timeout=60).status == 200
-                if erases
-                else ask(node, path, timeout=60)["state"] == "done",
+                lambda: (
+                    node.ask("GET", path, timeout=60).status == 200
+                    if erases
+                    else ask(node, path, timeout=60)["state"] == "done"
+                ),
                 900,
                 "the job ends",
                 pause=0.5,
@@ -1067,9 +1072,10 @@ def change_chat(cluster, stored, count):
 
 
 def backup(report, scale):
-    with Nodes(count=1) as cluster, tempfile.TemporaryDirectory(
-        prefix="bench-backup-", dir=cluster.directory
-    ) as folder:
+    with (
+        Nodes(count=1) as cluster,
+        tempfile.TemporaryDirectory(prefix="bench-backup-", dir=cluster.directory) as folder,
+    ):
         stored, full, differential = 0, f"{folder}/full", f"{folder}/differential"
         for count in (round(1e6 * scale), round(4e6 * scale)):
             batches = (count - stored) // 1000

@@ -75,8 +75,8 @@ class Nodes(lib.TemporaryCluster):
         return max(map(resident_mib, self.pids()))
 
     def written_kib(self):
-        """A counter of what was written to the device of the data, with metadata and by all programs. If the file system
-        has no block device: of what the nodes wrote."""
+        """A counter of what was written to the device of the data, with metadata and by all programs. If the file
+        system has no block device: of what the nodes wrote."""
         device = os.stat(self.directory).st_dev
         path = f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat"
         if os.path.exists(path):
@@ -91,8 +91,8 @@ class Nodes(lib.TemporaryCluster):
 
 @functools.cache
 def sentences():
-    """A file with the sentences of the chat: the file that SENTENCES names, or those that lethe-bench takes by default. With
-    the file, a load begins at once."""
+    """A file with the sentences of the chat: the file that SENTENCES names, or those that lethe-bench takes by default.
+    With the file, a load begins at once."""
     if "SENTENCES" in os.environ:
         return open(os.environ["SENTENCES"], "rb")
     file = tempfile.NamedTemporaryFile(prefix="lethe-sentences-")
@@ -137,7 +137,8 @@ def cost_of(pids):
 
 
 def add_cost(total, pids, work, settle):
-    """Adds the cost of work() to `total`, with the background work that settle() waits for. Returns what work returns."""
+    """Adds the cost of work() to `total`, with the background work that settle() waits for. Returns what work
+    returns."""
     before = cost_of(pids)
     result = work()
     settle()
@@ -179,4 +180,7 @@ def machine():
                 cpu = line.split(":", 1)[1].strip()
     with open("/proc/meminfo", encoding="ascii") as file:
         memory = int(file.readline().split()[1]) // 1024
-    return f"{os.cpu_count()} cores ({cpu}), {memory} MiB, Linux {platform.release()}, data in {tempfile.gettempdir()}, `storage.disk_jobs={DISK_JOBS}`"
+    return (
+        f"{os.cpu_count()} cores ({cpu}), {memory} MiB, Linux {platform.release()}, data in {tempfile.gettempdir()},"
+        f" `storage.disk_jobs={DISK_JOBS}`"
+    )

@@ -3,12 +3,12 @@
 
     python3 -m tests.bench.prosody [--messages N] [--contacts N]
 
-One archive has N messages (100,000) with some contacts (100) in turn. The SQL module uses SQLite. Lethe has three nodes on
-this machine, with TLS and a token, and gets the archive by an import. A cell is the median time of a call in milliseconds.
+One archive has N messages (100,000) with some contacts (100) in turn. The SQL module uses SQLite. Lethe has three nodes
+on this machine, with TLS and a token, and gets the archive by an import. A cell is the median time of a call in
+milliseconds.
 """
 import argparse
 import contextlib
-import os
 import sqlite3
 import time
 
@@ -25,8 +25,8 @@ def fill(prosody, count, contacts):
     (prosody.data / "localhost/archive").mkdir()
     (prosody.data / "localhost/archive/bob.list").write_text(
         "".join(
-            f'item({{ {{ "{TEXT}", name = "body", attr = {{}} }}, name = "message", key = "{key}", when = {when}, with = "{contact}", '
-            f'attr = {{ from = "{contact}/phone", to = "bob@localhost", type = "chat" }} }});\n'
+            f'item({{ {{ "{TEXT}", name = "body", attr = {{}} }}, name = "message", key = "{key}", when = {when}, with'
+            f' = "{contact}", attr = {{ from = "{contact}/phone", to = "bob@localhost", type = "chat" }} }});\n'
             for key, when, contact in items
         )
     )

@@ -1,10 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs the cluster tests: starts lethed processes, causes faults, and checks the history of all requests.
 
-  python3 -m tests.cluster.run --list                       list the names and titles of all tests
-  python3 -m tests.cluster.run --ci                         run the tests that CI runs, each for a short time, with seed 1
-  python3 -m tests.cluster.run                              run all tests, each for its SECONDS or --seconds
-  python3 -m tests.cluster.run --only kill_any --seed 7     run one test; separate several names with commas
+    python3 -m tests.cluster.run [FLAG...]
+
+Without flags, it runs all tests, each for its SECONDS or --seconds.
+
+    --list                      list the names and titles of all tests
+    --ci                        run the tests that CI runs, each for a short time, with seed 1
+    --only kill_any --seed 7    run one test; separate several names with commas
 
 Prints one line per test. Skipped tests count as failed if LETHE_NO_SKIP=1 is set. Exits with 1 if a test failed.
 """
@@ -76,7 +79,10 @@ def parse_options():
         dest="total",
         type=float,
         default=None,
-        help="run for this many seconds: the test drift (half of the time, if there are others), then the others repeatedly",
+        help=(
+            "run for this many seconds: the test drift (half of the time, if there are others), then the others"
+            " repeatedly"
+        ),
     )
     parser.add_argument("--tail", type=int, default=25, help="lines of each node log to print after a failure")
     return parser.parse_args()
@@ -130,9 +136,8 @@ def run_beside(runner, tests_chosen, options):
             while left and len(running) < options.jobs:
                 output = tempfile.TemporaryFile("w+", errors="replace")
                 words = [sys.executable, "-m", __spec__.name, "--only", name_of(left.pop()), *common]
-                running[
-                    subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT)
-                ] = output
+                process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT)
+                running[process] = output
             time.sleep(0.05)
             for process in [each for each in running if each.poll() is not None]:
                 with running.pop(process) as output:

@@ -776,7 +776,7 @@ class Tails(unittest.TestCase):
 
 class Ranges(unittest.TestCase):
     def test_against_sets(self):
-        import random  # pylint: disable=import-outside-toplevel
+        import random
 
         for seed in range(200):
             dice, ranges, plain = random.Random(seed), model.Ranges(), set()

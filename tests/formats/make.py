@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Writes tests/formats/VERSION with real nodes. README.md describes the files.
 
-    make formats-sample [REPLACE=1]
+make formats-sample [REPLACE=1]
 """
 import contextlib
 import glob
@@ -59,7 +59,8 @@ class Site:
 
 
 class Story:
-    """Makes requests, and collects the questions that show their effects. Payloads that are deleted begin with 'gone'."""
+    """Makes requests, and collects the questions that show their effects. Payloads that are deleted begin with
+    'gone'."""
 
     def __init__(self):
         self.node, self.channels, self.paths = None, [], []
@@ -210,7 +211,8 @@ def retries(*tags):
 
 
 def first_life(site, story, out, sample):
-    """One node makes the full and the differential backup. Returns the cluster that will run on the restored directory."""
+    """One node makes the full and the differential backup. Returns the cluster that will run on the restored
+    directory."""
     old = site.cluster("old")
     story.node = site.start(old)
     story.store("a")

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Reads the data that each release has written. See README.md.
 
-    python3 -m tests.formats.run [WORD...]
+python3 -m tests.formats.run [WORD...]
 """
 import contextlib
 import glob

@@ -321,8 +321,8 @@ class Generator:
             damage(rng, request)
 
     def forbids(self, name, value, schema):
-        """Returns why the contract forbids a value, or None. An empty text needs `minLength: 0`: it is usually a variable
-        that was not set, and must not mean "all" or "absent"."""
+        """Returns why the contract forbids a value, or None. An empty text needs `minLength: 0`: it is usually a
+        variable that was not set, and must not mean "all" or "absent"."""
         schema = self.contract.resolve(schema)
         if value == "" and "type" in schema and schema.get("minLength") != 0:
             return f"'{name}' is empty"

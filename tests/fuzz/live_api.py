@@ -3,7 +3,8 @@
 
     python3 -m tests.fuzz.live_api [--requests 1500] [--seed 1] [--verbose]
 
-A long run consists of rounds. Each has a new cluster and the next seed, so it can be repeated alone. It has three parts:
+A long run consists of rounds. Each has a new cluster and the next seed, so it can be repeated alone. It has three
+parts:
 
 1. The tenant, whose token is limited to a prefix, and a caller without a token. Nothing outside the prefix may change.
 2. The admin too. Afterwards all replicas must be equal.

@@ -2,13 +2,12 @@
 """Driver W11: the only writer of its channels. It makes every kind of request, and checks each reply with its ledgers.
 Each method do_NAME is one kind of step. Its channels keep their size, or are forgotten in the end."""
 import collections
-import contextlib
 import json
 import os
 import time
 from urllib.parse import urlencode
 
-from .checks import NO_REPLY, Failure, check
+from .checks import Failure, check
 from .client import channel_path
 from .history import outcome
 from .ledger import Entry, Ledger, apply_changes, text_of
@@ -533,13 +532,10 @@ class Author(Caller):
         seqs = sorted(ledger.entries)
         for seq in seqs:
             entry = ledger.entries[seq]
-            entry.due = (
-                entry.known["timestamp"] / 1000 + 4
-                if kind in ("max_age", "max_idle")
-                else time.time()
-                if seq in seqs[:-5]
-                else entry.due
-            )
+            if kind in ("max_age", "max_idle"):
+                entry.due = entry.known["timestamp"] / 1000 + 4
+            elif seq in seqs[:-5]:
+                entry.due = time.time()
         limit = {kind: "4s"} if kind in ("max_age", "max_idle") else {"max_messages": 5}
         if kind == "own limit":
             doubts = self.doubts
@@ -588,7 +584,8 @@ class Author(Caller):
 
     # ---- the end ---------------------------------------------------------------------------------
     def finish(self):
-        """After the thread has ended: waits for the last ttl, and checks all copies. Returns the marks that are live."""
+        """After the thread has ended: waits for the last ttl, and checks all copies. Returns the marks that are
+        live."""
 
         def has_expired():
             self.read_all(self.brief)

@@ -32,8 +32,8 @@ def equal(got, wanted, what=""):
 
 def wait_until(condition, timeout, text, pause=0.05, ignore=()):
     """Calls condition() until its result is true, and returns that result. text says what is expected. An exception
-    ends the wait, unless its class is in `ignore`. The last call begins after the time is up, so a pause of this process
-    is no failure."""
+    ends the wait, unless its class is in `ignore`. The last call begins after the time is up, so a pause of this
+    process is no failure."""
     end, last = time.monotonic() + timeout, ""
     while True:
         is_last = time.monotonic() >= end

@@ -179,7 +179,8 @@ class Client:
         )
 
     def delete(self, node, channel, form, reason, clamp=True, dry_run=False):
-        """form: what to delete, as in the body of POST .../deletes, but with ranges as pairs; {} deletes the whole channel."""
+        """form: what to delete, as in the body of POST .../deletes, but with ranges as pairs; {} deletes the whole
+        channel."""
         args = {"form": form, "reason": reason, "dry_run": dry_run, "clamp": clamp}
         if form:
             method, path = "POST", channel_path(channel) + "/deletes"

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Channels of the test `drift` in which several writers send and delete at the same time. The model is not exact, because
-requests overlap. It says what a read must have and must lack, from the requests that were answered before the read began."""
+"""Channels of the test `drift` in which several writers send and delete at the same time. The model is not exact,
+because requests overlap. It says what a read must have and must lack, from the requests that were answered before the
+read began.
+"""
 import threading
 
 from .checks import check
@@ -13,7 +15,8 @@ KINDS = ("shared send", "shared delete", "shared read")
 
 
 class Shared:
-    """live: {seq: number} of acknowledged messages whose delete has not begun. deleted: seqs of acknowledged deletes."""
+    """live: {seq: number} of acknowledged messages whose delete has not begun. deleted: seqs of acknowledged
+    deletes."""
 
     def __init__(self, name):
         self.channel, self.lock = (2, name), threading.Lock()

@@ -170,8 +170,9 @@ CLONE_NEWNS = 0x20000
 
 @functools.cache
 def keep_mounts_private():
-    """Gives the main thread, and what it starts from now on, mounts of its own. Otherwise another program that creates a
-    mount namespace gets a copy of a disk. That copy outlives a power cut, and the next mount gets the dead file system.
+    """Gives the main thread, and what it starts from now on, mounts of its own. Otherwise another program that creates
+    a mount namespace gets a copy of a disk. That copy outlives a power cut, and the next mount gets the dead file
+    system.
     """
     if LIBC.unshare(CLONE_NEWNS) != 0 or run(["mount", "--make-rprivate", "/"], may_fail=True)[0] != 0:
         raise Skip("no mount namespace")

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """C8: the lowest log index that a call may return, given what earlier replies have shown.
 
-  linearizable   reads, and deletes that write no log entry: at least everything that any reply had shown
-  writes         the new index is higher than everything shown
-  local          at least what the same process had shown
+linearizable   reads, and deletes that write no log entry: at least everything that any reply had shown
+writes         the new index is higher than everything shown
+local          at least what the same process had shown
 """
 from .history import Highest, outcome
 

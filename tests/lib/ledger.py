@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The model of a channel that has one writer, for runs that are too long for a history. It holds only the messages that
-exist, and checks each reply at once. The writer repeats a request until it knows the outcome, so the model is exact. Only
-a message that is due, by a ttl or a limit, may be there or not.
+exist, and checks each reply at once. The writer repeats a request until it knows the outcome, so the model is exact.
+Only a message that is due, by a ttl or a limit, may be there or not.
 
 Every payload begins with a mark that names its message and version, so one search finds all payloads in a file."""
 import math

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What the threads of the test `drift` share, how they send requests, and those that only read: tails, a consumer of the
-feed, and auditors of certificates."""
+"""What the threads of the test `drift` share, how they send requests, and those that only read: tails, a consumer of
+the feed, and auditors of certificates."""
 import collections
 import os
 import random
@@ -63,7 +63,7 @@ class Caller(threading.Thread):
         try:
             while not self.stopping.is_set():
                 self.step()
-        except Exception as problem:  # pylint: disable=broad-except
+        except Exception as problem:
             self.problem = problem
 
     def until(self, condition, text, pause=0.3, ignore=(), limit=LIMIT_S):
@@ -102,8 +102,8 @@ class Caller(threading.Thread):
         return reply if ended == "done" else None
 
     def ask(self, method, path, body=None, headers=None, wanted=(200,)):
-        """Repeats a request until it is answered. An earlier attempt can arrive at any later time, so it must do no harm
-        then."""
+        """Repeats a request until it is answered. An earlier attempt can arrive at any later time, so it must do no
+        harm then."""
 
         def answer():
             reply = self.attempt(method, path, body, headers)

@@ -30,7 +30,7 @@ class Moves(threading.Thread):
                     self.undrain()
                     self.wait_moved(12)
                 self.stopping.wait(0.2)
-        except Exception as problem:  # pylint: disable=broad-except
+        except Exception as problem:
             self.problem = problem
 
     def request(self, node_id, verb):

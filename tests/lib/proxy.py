@@ -147,7 +147,7 @@ class Server:
         if "listen" in order:
             for a, b, port in order["listen"]:
                 self.links[a, b] = Link(a, b, port)
-            return {"ports": [[*l.ends, l.listener.getsockname()[1]] for l in self.links.values()]}
+            return {"ports": [[*link.ends, link.listener.getsockname()[1]] for link in self.links.values()]}
         if "link" in order:
             self.links[tuple(order["link"])].set_rules(order["rules"])
             return {"ok": True}

@@ -40,7 +40,8 @@ def back_up_since(context, nodes, full, name="differential"):
 
 
 def restore(context, name, sources, slot_count, *flags, address=None):
-    """Returns the node of a new cluster, which is not started. It knows deletes up to `known_until`, in seconds since 1970."""
+    """Returns the node of a new cluster, which is not started. It knows deletes up to `known_until`, in seconds since
+    1970."""
     into = os.path.join(context.directory, name + "-data")
     _, text = lethed("restore", "--from", *sources, "--data-dir", into, "--yes", *flags, code=0)
     node = new_node(context, name, 1, into, address or f"127.0.0.1:{free_port()}", "test", slot_count)

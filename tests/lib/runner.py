@@ -46,7 +46,7 @@ class Runner:
         except Skip as reason:
             self.skip(name, reason)
             return False
-        except Exception as fault:  # pylint: disable=broad-except
+        except Exception as fault:
             self.fail(f"{name} ({time.monotonic() - begun:.1f} s)", fault)
             return False
         self.counts["passed"] += 1

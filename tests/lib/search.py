@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Searches the files of a node for bytes. Tables are also searched as sst_dump shows them: decompressed, with whole keys,
-and with the rows that newer ones hide."""
+"""Searches the files of a node for bytes. Tables are also searched as sst_dump shows them: decompressed, with whole
+keys, and with the rows that newer ones hide."""
 import ctypes
 import hashlib
 import os

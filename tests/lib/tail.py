@@ -32,7 +32,7 @@ class Tail(threading.Thread):
                     self.follow()
                 except (OSError, http.client.HTTPException):
                     self.stopping.wait(0.05)
-        except Exception as problem:  # pylint: disable=broad-except
+        except Exception as problem:
             self.problem = problem
 
     def follow(self):

@@ -57,7 +57,7 @@ class Driver(threading.Thread):
                 step()
                 pause = self.load.interval * self.random.uniform(0.5, 1.5)
                 self.load.stopping.wait(max(0.0, pause - (time.monotonic() - begun)))
-        except Exception as problem:  # pylint: disable=broad-except
+        except Exception as problem:
             self.problem = problem
         finally:
             self.client.close()

@@ -119,7 +119,8 @@ def regenerate(conversation: Conversation, key: str, question: str | None) -> No
 
 @contextlib.contextmanager
 def claim(conversation: Conversation, answer: str, question: str):
-    """Yields the tree and a new draft, which an error in the block removes. The draft is None if the answer has begun."""
+    """Yields the tree and a new draft, which an error in the block removes. The draft is None if the answer has
+    begun."""
     while True:
         last_seq = lethe.channel(conversation.draft_channel)["last_seq"]
         tree, other = read(conversation)

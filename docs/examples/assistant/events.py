@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """What an open page receives: first the conversation, and then only its changes. Each event has these members:
 
-    title, current    as in Tree
-    turns             the turns that are new or have changed
-    removed           the ids of the turns that were deleted
-    answering         {"id", "parent"} of the answer that is growing, or null
-    draft             the new parts of that answer; all of them if its id is new
+title, current    as in Tree
+turns             the turns that are new or have changed
+removed           the ids of the turns that were deleted
+answering         {"id", "parent"} of the answer that is growing, or null
+draft             the new parts of that answer; all of them if its id is new
 """
 import contextlib
 from collections.abc import Iterator

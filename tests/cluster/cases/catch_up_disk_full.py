@@ -46,7 +46,7 @@ def one_round(context, cluster, behind, disk):
         third.start()
     try:
         behind.wait_whole(60)
-    except Exception:  # pylint: disable=broad-except
+    except Exception:
         expect(not third.is_running(), f"node 3 runs, but has not caught up\n{third.log_tail(15)}")
         stops += 1
         third.start()  # it stopped because of the full disk, after space was freed

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The data directory of a single node is copied to the other nodes of a new list of members. A copy does not start under
-another name while the list has the old one. Otherwise the copies find each other, and refuse writes."""
+"""The data directory of a single node is copied to the other nodes of a new list of members. A copy does not start
+under another name while the list has the old one. Otherwise the copies find each other, and refuse writes."""
 import shutil
 
 from tests.lib import NO_REPLY

@@ -95,11 +95,11 @@ def starts_whole_or_refuses(node, title, held):
     node.start()
     try:
         node.wait_ready()
-    except Exception:  # pylint: disable=broad-except
+    except Exception:
         expect(not node.is_running(), f"{title}: neither ready nor stopped")
         code, text = node.process.returncode, node.log_text(starts=1)
         expect(code > 0, f"{title}: killed by signal {-code}\n{node.log_tail(15)}")
-        line = next((l for l in text.splitlines() if " error " in l), "")
+        line = next((each for each in text.splitlines() if " error " in each), "")
         expect(
             "detail=" in line and len(line.split("detail=")[1]) > 30, f"{title}: refused without advice: {line or text}"
         )

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A bit flips in a table of RocksDB, so that a whole block fails its checksum. It is found by a read, by a check or by a
-compaction. Each time the node asks for its replacement, leads no slot, answers reads and writes through the others, and
-leaves the table as it is. The process is never restarted from outside. Started with an empty directory, it replaces itself,
-and an erasure ends again. A bit that flips in the Raft log costs nothing, because its entry is applied. A single node serves
-all other rows, also after restarts, and its pages and exports list the damaged messages. When it gets a second node, the
-slot is copied after these messages were deleted."""
+"""A bit flips in a table of RocksDB, so that a whole block fails its checksum. It is found by a read, by a check or by
+a compaction. Each time the node asks for its replacement, leads no slot, answers reads and writes through the others,
+and leaves the table as it is. The process is never restarted from outside. Started with an empty directory, it replaces
+itself, and an erasure ends again. A bit that flips in the Raft log costs nothing, because its entry is applied. A
+single node serves all other rows, also after restarts, and its pages and exports list the damaged messages. When it
+gets a second node, the slot is copied after these messages were deleted."""
 import json
 import os
 import pathlib

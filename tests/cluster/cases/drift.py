@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The long mixed run. Five nodes get every kind of request (lib/author.py), several writers share channels (lib/crowd.py),
-readers keep copies, and auditors check certificates (lib/mixed.py). One fault follows the other: kills, broken links and
-disks, lost volumes, changes of members, restores.
+"""The long mixed run. Five nodes get every kind of request (lib/author.py), several writers share channels
+(lib/crowd.py), readers keep copies, and auditors check certificates (lib/mixed.py). One fault follows the other: kills,
+broken links and disks, lost volumes, changes of members, restores.
 A model checks each reply at once (lib/ledger.py), because a history would be too long.
 
 In the end, the replicas are equal, and no file has a payload that was deleted, replaced, refused or has expired, or the
-name of a forgotten channel. The load keeps its size, so memory, descriptors, threads, disk space and processor time must
-not grow. Node 1 is never restarted, so that its memory can be observed for the whole run.
+name of a forgotten channel. The load keeps its size, so memory, descriptors, threads, disk space and processor time
+must not grow. Node 1 is never restarted, so that its memory can be observed for the whole run.
 
 A node's `id` is its name here. Its `member` is the id that the cluster has given to its data directory.
 """
@@ -69,8 +69,8 @@ DISK_FAULTS = ["failed sync", "failed read", "slow disk"]
 
 
 class Faults:
-    """Causes one fault at a time, and waits until all nodes have recovered. Runs in the main thread, because only that may
-    start nodes. watch() checks the threads and the nodes."""
+    """Causes one fault at a time, and waits until all nodes have recovered. Runs in the main thread, because only that
+    may start nodes. watch() checks the threads and the nodes."""
 
     def __init__(self, world, spare, watch):
         self.world, self.cluster, self.random = world, world.cluster, world.context.random
@@ -212,7 +212,8 @@ class Faults:
 
     # ---- members ---------------------------------------------------------------------------------
     def wait_members(self, new=None):
-        """Waits until the members are the nodes of the test, and saves their keys. new: a node with a new data directory."""
+        """Waits until the members are the nodes of the test, and saves their keys. new: a node with a new data
+        directory."""
 
         def are_members():
             listed = self.steady.ask("GET", "/v1/cluster", expect=200).json["nodes"]
@@ -277,8 +278,8 @@ class Faults:
 
     # ---- the work of an operator -----------------------------------------------------------------
     def do_restore(self, _):
-        """Restores a backup and a differential one to a new cluster, while the old one continues. The new cluster must have
-        the messages from before the differential backup began, except those deleted by then."""
+        """Restores a backup and a differential one to a new cluster, while the old one continues. The new cluster must
+        have the messages from before the differential backup began, except those deleted by then."""
         context, channels = self.world.context, self.world.shared
         backup = back_up(context, self.cluster.nodes)
         self.pause(1, 4)

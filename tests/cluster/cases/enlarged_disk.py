@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A disk fills until sends get 507, and gets more space, twice. Compactions were off meanwhile, so the first one is much
-larger than usual. It must not begin before it fits. The test needs 2 GiB of memory."""
+"""A disk fills until sends get 507, and gets more space, twice. Compactions were off meanwhile, so the first one is
+much larger than usual. It must not begin before it fits. The test needs 2 GiB of memory."""
 import os
 import time
 

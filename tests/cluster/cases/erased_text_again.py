@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A user is erased and blocked, and all nodes are restarted. Then the erased texts arrive again: in an overlapping import,
-in a copy of the old channel, and in sends that also fail for another reason. No file of any node has them afterwards."""
+"""A user is erased and blocked, and all nodes are restarted. Then the erased texts arrive again: in an overlapping
+import, in a copy of the old channel, and in sends that also fail for another reason. No file of any node has them
+afterwards.
+"""
 import json
 import os
 import secrets

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The programs in docs/examples keep copies while they and the nodes are killed, and across a restore that loses
-messages. Each time, the search index then equals an export, the cache has no deleted message, and no file of the index has
-the bytes of one. A restore withdraws what the index has confirmed. No payload stops a program."""
+messages. Each time, the search index then equals an export, the cache has no deleted message, and no file of the index
+has the bytes of one. A restore withdraws what the index has confirmed. No payload stops a program."""
 import contextlib
 import glob
 import json

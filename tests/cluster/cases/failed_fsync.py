@@ -89,7 +89,7 @@ def run(context):
         strace.close()
         expect(strace.injected() > 0, f"{what}: nothing was injected")
         expect(code == EXIT_FATAL, f"{what}: exited with {code}, not {EXIT_FATAL}")
-        line = next((l for l in node.log_text(starts=1).splitlines() if " error " in l), "")
+        line = next((each for each in node.log_text(starts=1).splitlines() if " error " in each), "")
         expect("detail=" in line, "the log does not say why the node stopped")
         node.start().wait_ready()
         rounds += 1

@@ -38,7 +38,7 @@ def roam(copy, nodes, choices, stopping, problems):
     try:
         while not stopping.wait(0.05):
             copy.follow(choices.choice(nodes), lambda _: choices.random() < 0.2, 2)
-    except Exception as problem:  # pylint: disable=broad-except
+    except Exception as problem:
         problems.append(problem)
 
 

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Something else fills the disk while many rows are only in memory. A flush becomes due, and its table does not
-fit. Nor do the entries that the Raft log would write again. The node keeps the rows in memory and serves reads and deletes. It writes the table when there is space again."""
+fit. Nor do the entries that the Raft log would write again. The node keeps the rows in memory and serves reads and
+deletes. It writes the table when there is space again.
+"""
 import contextlib
 import os
 

@@ -82,7 +82,7 @@ def in_background(call):
     def run():
         try:
             result.append(call())
-        except Exception as problem:  # pylint: disable=broad-except
+        except Exception as problem:
             result.append(problem)
 
     thread = threading.Thread(target=run, daemon=True)

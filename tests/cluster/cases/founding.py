@@ -118,7 +118,8 @@ def lone_nodes_stay_apart(context):
 
 
 def an_old_directory_harms_nobody(context):
-    """Node 3 is killed during the first start and continues. Later it returns with the directory of an earlier cluster."""
+    """Node 3 is killed during the first start and continues. Later it returns with the directory of an earlier
+    cluster."""
     group = Group(context, "old")
     three = group.nodes[3]
     for node in group.start([1, 2, 3]):

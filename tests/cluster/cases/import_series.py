@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A source grows, and is exported again and again, each time from a random start. Its times can be equal, missing or out
-of order, and its messages are edited and deleted. Meanwhile Lethe gets sends and deletes, forgets its retries, is copied
-by export and import, and is restored. It must always have each exported message once, unless that was deleted here."""
+"""A source grows, and is exported again and again, each time from a random start. Its times can be equal, missing or
+out of order, and its messages are edited and deleted. Meanwhile Lethe gets sends and deletes, forgets its retries, is
+copied by export and import, and is restored. It must always have each exported message once, unless that was deleted
+here."""
 import json
 import subprocess
 from dataclasses import dataclass
@@ -159,7 +160,8 @@ class Story:
         self.load(lines)
 
     def restore(self):
-        """The last import is only in the differential backup, and is then repeated. One channel deletes a message of that import."""
+        """The last import is only in the differential backup, and is then repeated. One channel deletes a message of
+        that import."""
         line = json.dumps({"channel_type": 2, "channel_id": "late", "payload": "x", "timestamp": 1460000000000}) + "\n"
         sources = [back_up(self.context, [self.node], self.name())]
         self.step()

@@ -23,7 +23,8 @@ def write(path, value):
 
 
 def make_group(context, name):
-    """A group below that of this process with cgroup v1. With v2, a group that has processes has no limited children."""
+    """A group below that of this process with cgroup v1. With v2, a group that has processes has no limited
+    children."""
     with open("/proc/self/cgroup", encoding="ascii") as file:
         groups = dict(line.strip().split(":", 2)[1:] for line in file)
     if "memory" in groups:

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A cluster grows from three to four nodes, so that each slot leaves one node. After that, a full and a differential backup
-through any node have all slots, and a restore brings back every channel, also from the data directories of two nodes. One
-directory is refused, because some slots are on other nodes only."""
+"""A cluster grows from three to four nodes, so that each slot leaves one node. After that, a full and a differential
+backup through any node have all slots, and a restore brings back every channel, also from the data directories of two
+nodes. One directory is refused, because some slots are on other nodes only."""
 from tests.lib.context import expect, wait_until
 from tests.lib.members import add, ask, make_joiner, wait_done
 from tests.lib.rescue import back_up, back_up_since, lethed, restore, served, whole_channel

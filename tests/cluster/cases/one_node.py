@@ -32,8 +32,8 @@ def check_metrics(context, cluster, loads):
 
 
 def without_pauses(records):
-    """A pause of a node or its disk is a fault, too. It shows in slow calls of two clients at the same time. Returns the
-    calls that no pause can have disturbed."""
+    """A pause of a node or its disk is a fault, too. It shows in slow calls of two clients at the same time. Returns
+    the calls that no pause can have disturbed."""
     slow = [r for r in records if r["end"] - r["start"] > PAUSE_S]
     pauses = [a for a in slow if any(a is not b and a["start"] < b["end"] and b["start"] < a["end"] for b in slow)]
     return [

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The power of one node, or of two at the same time, is cut under load. Synced data is there after the restart. A node that had lost promised data would have to report it and stay out of service."""
+"""The power of one node, or of two at the same time, is cut under load. Synced data is there after the restart. A node
+that had lost promised data would have to report it and stay out of service."""
 import time
 
 from tests.lib import faults

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Node 3 is down while the others serve. Then all are killed, and node 2 is lost. A restore from the two directories that
-are left keeps every acknowledged write, and uses no seq again. One from node 3 alone does not claim to know the deletes
-that it has missed. When an old node returns, it is refused and changes nothing."""
+"""Node 3 is down while the others serve. Then all are killed, and node 2 is lost. A restore from the two directories
+that are left keeps every acknowledged write, and uses no seq again. One from node 3 alone does not claim to know the
+deletes that it has missed. When an old node returns, it is refused and changes nothing."""
 import os
 import time
 

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """After a backup, users are erased, blocked and unblocked, and retention limits change. The restored directory has no
-erased payload or name before its node has started, and the node has the blocks and limits of the differential backup. It recognizes
-the retries of deleted messages that the backup lacks, and still knows the channels of the other users."""
+erased payload or name before its node has started, and the node has the blocks and limits of the differential backup.
+It recognizes the retries of deleted messages that the backup lacks, and still knows the channels of the other users."""
 from tests.lib.context import expect, wait_until
 from tests.lib.members import ask
 from tests.lib.request import wait_job

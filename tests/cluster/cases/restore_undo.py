@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A job deletes and forgets the wrong channels, and a user is erased after that. A restore takes back the job, keeps the
-other deletes, and says that the erasure must be repeated. It gets no certificate, and a new one finds the messages that are back."""
+"""A job deletes and forgets the wrong channels, and a user is erased after that. A restore takes back the job, keeps
+the other deletes, and says that the erasure must be repeated. It gets no certificate, and a new one finds the messages
+that are back.
+"""
 import os
 import pathlib
 

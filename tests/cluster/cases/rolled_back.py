@@ -37,7 +37,8 @@ def stays_out(cluster, node, client, seconds, text):
 
 
 def forgets_alone(cluster, client):
-    """The database and the Raft log are replaced by copies from the same process lifetime, so the start counter is correct.
+    """The database and the Raft log are replaced by copies from the same process lifetime, so the start counter is
+    correct.
     Together with a node that was down it forms a majority, but neither has the latest acknowledged
     entries. Both must refuse to serve."""
     first, second, third = cluster.nodes

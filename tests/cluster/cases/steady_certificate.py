@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Three nodes get steady traffic, of which 3 % are retries and 1 % is refused. One command erases a person. Her certificate
-is the same, byte for byte, while the traffic continues, after another erasure, and an hour later."""
+"""Three nodes get steady traffic, of which 3 % are retries and 1 % is refused. One command erases a person. Her
+certificate is the same, byte for byte, while the traffic continues, after another erasure, and an hour later."""
 import json
 import os
 import threading

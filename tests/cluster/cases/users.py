@@ -44,7 +44,7 @@ class Sender(threading.Thread):
                     self.channels[self.count % 7 % len(self.channels)],
                     sender=users[self.count % len(users)],
                 )
-        except Exception as problem:  # pylint: disable=broad-except
+        except Exception as problem:
             self.problem = problem
         finally:
             self.client.close()

@@ -341,7 +341,8 @@ def test_access_log(_daemon):
         line = logged(
             it.daemon,
             "access",
-            f"token=app method=POST path=/v1/channels/2/room%201/messages status=201 code=ok bytes={len(sent.body)} us=",
+            "token=app method=POST path=/v1/channels/2/room%201/messages status=201 code=ok"
+            f" bytes={len(sent.body)} us=",
             "status=404 code=seq_not_found",
             "token=- method=GET path=/v1/channels status=401 code=unauthorized",
             "token=- method=- path=- status=404",

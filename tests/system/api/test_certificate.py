@@ -130,7 +130,8 @@ def test_a_request_with_the_same_salt_continues_its_job(daemon):
 
 
 def test_what_is_proven_stays_proven(_daemon):
-    """Whichever node is down, the others say that the delete and the job are purged, since the same time, and sign that."""
+    """Whichever node is down, the others say that the delete and the job are purged, since the same time, and sign
+    that."""
     with TemporaryCluster(*STEADY) as cluster:
         client = Client(cluster.nodes[0])
         client.fill((2, "proven"), 3)

@@ -11,9 +11,9 @@ OPTIONS = {"dry_run", "erase", "clamp", "reason", "operator"}
 OTHER_NAMES = {"from_seq", "to_seq", "through_seq", "type", "prefix", "timeout", "redirect"}
 # Every fixed part of a path. A verb belongs after a colon, and not in this list.
 NOUNS = set(
-    "v1 admin alarms block blocks certificate changes channels checks cluster compactions config consumers "
-    "delete-log deletes holds jobs leaders livez local log messages metrics nodes openapi.json placement readyz retention "
-    "slots snapshot upgrade users version".split()
+    "v1 admin alarms block blocks certificate changes channels checks cluster compactions config consumers delete-log"
+    " deletes holds jobs leaders livez local log messages metrics nodes openapi.json placement readyz retention slots"
+    " snapshot upgrade users version".split()
 )
 
 

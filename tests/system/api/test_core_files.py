@@ -8,7 +8,7 @@ import signal
 import subprocess
 import tempfile
 
-from tests.lib import LETHECTL, LETHED, PATIENCE, Skip, check, equal, free_port, run, wait_until
+from tests.lib import LETHECTL, LETHED, PATIENCE, Skip, check, free_port, run, wait_until
 
 LIMIT = (1 << 20, 1 << 20)  # for core files; the kernel cuts a larger one
 
@@ -16,9 +16,14 @@ LIMIT = (1 << 20, 1 << 20)  # for core files; the kernel cuts a larger one
 def system_dumps_cores():
     if 0 <= resource.getrlimit(resource.RLIMIT_CORE)[1] < LIMIT[1]:
         return False
-    with tempfile.TemporaryDirectory() as folder, subprocess.Popen(
-        ["sh", "-c", "kill -ABRT $$"], cwd=folder, preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CORE, LIMIT)
-    ) as process:
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        subprocess.Popen(
+            ["sh", "-c", "kill -ABRT $$"],
+            cwd=folder,
+            preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CORE, LIMIT),
+        ) as process,
+    ):
         return os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT).si_code == os.CLD_DUMPED
 
 
@@ -37,15 +42,18 @@ def is_waiting(process):
 
 def dumps_core(words, setting):
     """Aborts the program once it waits. Returns whether the kernel has written a core, to a file or to a program."""
-    with tempfile.TemporaryDirectory() as folder, subprocess.Popen(
-        words,
-        cwd=folder,
-        env=dict(os.environ, LETHE_CORE_FILES=setting),
-        stdin=subprocess.PIPE,
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.DEVNULL,
-        preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CORE, LIMIT),
-    ) as process:
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        subprocess.Popen(
+            words,
+            cwd=folder,
+            env=dict(os.environ, LETHE_CORE_FILES=setting),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CORE, LIMIT),
+        ) as process,
+    ):
         try:
             wait_until(lambda: is_waiting(process) and has_begun(process, setting), PATIENCE, "it waits", pause=0.02)
             # A core_pattern that names a program ignores the limit. Root can imitate that.

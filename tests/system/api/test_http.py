@@ -225,8 +225,8 @@ def only_status(daemon, request):
 
 
 def test_malformed_heads(daemon):
-    """After a request that a proxy may read differently, the connection is closed: what follows is never run as the next
-    request."""
+    """After a request that a proxy may read differently, the connection is closed: what follows is never run as the
+    next request."""
     client = Client(daemon)
     client.send((2, "smuggled"))
     for request in REFUSED + [POST + rest for rest in HIDDEN]:

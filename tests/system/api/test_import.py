@@ -412,7 +412,8 @@ def convert(*words, expect=0):
 
 
 def check_conversion(daemon, done, wanted, lost, other_time=0):
-    """wanted: (sender, time, id, version, payload) of each message, by channel. lost: counts, by a part of their text"""
+    """wanted: (sender, time, id, version, payload) of each message, by channel. lost: counts, by a part of their
+    text"""
     count = sum(map(len, wanted.values()))
     equal(load(daemon, done.stdout)[0], {"stored": count} | ({"other_time": other_time} if other_time else {}))
     equal(load(daemon, done.stdout)[0], {"duplicates": count})

@@ -98,9 +98,11 @@ def test_pages_among_many_empty_channels(_daemon):
         client, names = Client(daemon, record=False), [f"c{n:05}" for n in range(24000)]
         for start in range(0, len(names), 1000):
             items = [
-                {"channel_type": 2, "channel_id": name, "deleted": {"start_seq": 1, "end_seq": 1}}
-                if int(name[1:]) % 100
-                else {"channel_type": 2, "channel_id": name, "payload": ""}
+                (
+                    {"channel_type": 2, "channel_id": name, "deleted": {"start_seq": 1, "end_seq": 1}}
+                    if int(name[1:]) % 100
+                    else {"channel_type": 2, "channel_id": name, "payload": ""}
+                )
                 for name in names[start : start + 1000]
             ]
             equal(client.post("/v1/messages:batch", {"messages": items}, expect=200).json["failed"], 0)

@@ -221,7 +221,8 @@ def test_reloadable_options_are_marked(_daemon):
 
 
 def test_files_are_read_when_they_change(_daemon):
-    """The files are links into a folder that is swapped, as in a Secret of Kubernetes. The configuration is half edited."""
+    """The files are links into a folder that is swapped, as in a Secret of Kubernetes. The configuration is half
+    edited."""
     it, refused = Reloaded(), "cannot use the changed files"
     daemon, folder = it.daemon, pathlib.Path(it.daemon.directory)
 

@@ -257,7 +257,8 @@ def test_cancel(_daemon):
 
 
 def test_parallel_erasures_all_begin(_daemon):
-    """Each takes a place in the node's queue for each slot. One that has begun in some slots waits for room in the others."""
+    """Each takes a place in the node's queue for each slot. One that has begun in some slots waits for room in the
+    others."""
     with Daemon("--cluster-slot-count", "64") as daemon:
 
         def erase(number):
@@ -325,7 +326,8 @@ def test_jobs_with_a_node_down(_daemon):
 
 
 def test_tokens_and_logs(_daemon):
-    """Tokens that are limited to some channels cannot use these routes for all channels. No log has the name of the user."""
+    """Tokens that are limited to some channels cannot use these routes for all channels. No log has the name of the
+    user."""
     with Guarded("--log-level", "debug", "--log-access=true") as it:
         it.tokens["gdpr"] = make_token("gdpr", "delete", it.file)
         it.daemon.reload("reloaded the tokens")

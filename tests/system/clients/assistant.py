@@ -439,12 +439,15 @@ def test_a_cluster_with_tokens_and_its_own_authority(_site):
             "--auth-tokens-file",
             tokens,
         ]
-        with Daemon("--cluster-slot-count=1", *flags, authority=authority) as node, background(
-            [PYTHON, os.path.join(EXAMPLE, "server.py")],
-            PORT=str(port),
-            LETHE_SERVER=f"https://{node.address}",
-            LETHE_TOKEN=token,
-            LETHE_CACERT=authority,
+        with (
+            Daemon("--cluster-slot-count=1", *flags, authority=authority) as node,
+            background(
+                [PYTHON, os.path.join(EXAMPLE, "server.py")],
+                PORT=str(port),
+                LETHE_SERVER=f"https://{node.address}",
+                LETHE_TOKEN=token,
+                LETHE_CACERT=authority,
+            ),
         ):
             retry(lambda: ask(port, "GET", "/").status == 200, PATIENCE, "the server")
             user = User(types.SimpleNamespace(port=port))

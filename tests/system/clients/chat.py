@@ -120,8 +120,9 @@ def gateway():
             for name, roles in (("chat", ROLES), ("operator", "admin,read,delete"))
         )
         run([CLIENT_PYTHON, "-c", ADD_USERS, os.path.join(folder, "team.db"), "Ann", "Eve"], cwd=EXAMPLE)
-        with Daemon("--cluster-slot-count=1", "--auth-tokens-file", tokens) as node, running(
-            "server.py", folder, port, LETHE_SERVER=node.address, LETHE_TOKEN=token
+        with (
+            Daemon("--cluster-slot-count=1", "--auth-tokens-file", tokens) as node,
+            running("server.py", folder, port, LETHE_SERVER=node.address, LETHE_TOKEN=token),
         ):
 
             def as_operator(method, path, body=None):

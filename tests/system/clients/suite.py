@@ -420,7 +420,8 @@ def many_open_rooms(nodes, call):
 
 
 def kills_and_pauses(nodes, drivers):
-    """Nodes are killed, and then paused, one in each round. Meanwhile the clients write, keep copies and follow a tail."""
+    """Nodes are killed, and then paused, one in each round. Meanwhile the clients write, keep copies and follow a
+    tail."""
 
     def work(call, number):
         room = f"4/{call.name}"

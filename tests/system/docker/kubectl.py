@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""An imitation of Kubernetes with Docker, for the objects of conf/kubernetes and the commands of its README.md. Pods are
-containers, and Secrets and claims are folders. The state is in these folders and in the engine. Needs root.
+"""An imitation of Kubernetes with Docker, for the objects of conf/kubernetes and the commands of its README.md. Pods
+are containers, and Secrets and claims are folders. The state is in these folders and in the engine. Needs root.
 
   python3 -m tests.system.docker.kubectl FOLDER WORD ...      acts as kubectl WORD ...
 """
@@ -20,7 +20,7 @@ from tests.system.kubernetes.run import template_of
 from .engine import docker
 
 DOMAIN = "default.svc.cluster.local"
-UNVERIFIED = ssl._create_unverified_context()  # pylint: disable=protected-access
+UNVERIFIED = ssl._create_unverified_context()
 
 
 class Kube:

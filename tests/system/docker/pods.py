@@ -193,7 +193,8 @@ def pods_lose_two_volumes(one):
 
 
 def jobs_save_and_restore(one):
-    """the CronJobs send a full and a differential backup to a bucket; the commands of 'Restore' do not bring a deleted message back"""
+    """the CronJobs send a full and a differential backup to a bucket; the commands of 'Restore' do not bring a deleted
+    message back"""
 
     def must(method, path, body=None):
         retry(lambda: one.call(1, method, path, body)[0] in (200, 201), PATIENCE, f"{method} {path}")

@@ -2,7 +2,8 @@
 """Tests the container image and the cluster of conf/compose: build, start, kill, disconnect, restart and upgrade.
 After each step all nodes must have the same messages and digests. Then it runs the tests of pods.py.
 
-  python3 -m tests.system.docker.run [--remove-image] [--base NAME] [--project NAME] [--image NAME] [--only compose|pods]
+  python3 -m tests.system.docker.run [--remove-image] [--base NAME] [--project NAME] [--image NAME] [--only
+  compose|pods]
 
 scripts/base-image creates the base image (default: lethe-base:trixie) if it is missing. COMPOSE is the compose
 command. Without a container engine the tests are skipped. After a failure the remaining tests are not run.
@@ -432,7 +433,8 @@ def saves_and_restores(one):
 
 
 def saves_over_tls(one):
-    """from another container, over TLS, into the root of a volume; a server that the client does not trust leaves no file"""
+    """from another container, over TLS, into the root of a volume; a server that the client does not trust leaves no
+    file"""
     name = f"{one.project}-alone"
     with tempfile.TemporaryDirectory() as folder:
         os.chmod(folder, 0o777)

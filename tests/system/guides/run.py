@@ -130,9 +130,10 @@ def faults_by_section(page, results):
 
 def run_page(runner, page, text):
     for nodes, steps in read_page(text):
-        with ScriptCluster(nodes, STEADY if nodes > 1 else ()) as cluster, tempfile.TemporaryDirectory(
-            prefix="lethe-guide-"
-        ) as folder:
+        with (
+            ScriptCluster(nodes, STEADY if nodes > 1 else ()) as cluster,
+            tempfile.TemporaryDirectory(prefix="lethe-guide-") as folder,
+        ):
             os.mkdir(os.path.join(folder, "tmp"))
 
             def replace(commands, cluster=cluster, folder=folder):

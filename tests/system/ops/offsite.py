@@ -114,8 +114,8 @@ class Site:
 
 
 def round_trip(site, channel):
-    """A message that is deleted after the backup does not return. The differential backup of the old cluster stays until its last
-    backup has expired."""
+    """A message that is deleted after the backup does not return. The differential backup of the old cluster stays
+    until its last backup has expired."""
     node, path = site.cluster.node(1), f"/v1/channels/2/{channel}"
     for text in ("kept-in-backup", "deleted-later"):
         node.insist("POST", path + "/messages", {"payload": text, "client_msg_no": text})
@@ -305,8 +305,9 @@ def test_s3(cluster):
     }
     environment = {f"RCLONE_CONFIG_FAKE_{name}": value for name, value in settings.items()}
     # With the low cutoff, even a small backup is sent as a large one is. rclone 1.60 fails if AWS_CA_BUNDLE is set.
-    with Site(
-        cluster, "fake:", RCLONE_STREAMING_UPLOAD_CUTOFF="1k", AWS_CA_BUNDLE="", **environment
-    ) as site, background([build_s3_server(), "-backend", "memory", "-host", f"127.0.0.1:{port}"]):
+    with (
+        Site(cluster, "fake:", RCLONE_STREAMING_UPLOAD_CUTOFF="1k", AWS_CA_BUNDLE="", **environment) as site,
+        background([build_s3_server(), "-backend", "memory", "-host", f"127.0.0.1:{port}"]),
+    ):
         wait_until(lambda: ask(port, "GET", "/").status == 200, 60, "the S3 server answers", ignore=NO_REPLY)
         round_trip(site, "s3")

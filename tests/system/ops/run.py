@@ -170,9 +170,11 @@ def test_refusals():
 
 def test_other_servers():
     """a server that is down, closes the connection or replies with 503 is skipped; the token is sent"""
-    with Scripted(*[(503, {"code": "no_leader"})] * 2) as refusing, Scripted((None, "")) as closing, Scripted(
-        (403, {"code": "forbidden"})
-    ) as last:
+    with (
+        Scripted(*[(503, {"code": "no_leader"})] * 2) as refusing,
+        Scripted((None, "")) as closing,
+        Scripted((403, {"code": "forbidden"})) as last,
+    ):
         code, _, err = ops(
             "rolling-restart",
             "--command",
@@ -322,7 +324,7 @@ class Writer(threading.Thread):
             while not self.stopped.is_set():
                 self.send(number)
                 number += 1
-        except Exception as fault:  # pylint: disable=broad-except
+        except Exception as fault:
             self.fault = fault
 
     def finish(self):

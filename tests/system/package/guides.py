@@ -4,7 +4,8 @@
   python3 -m tests.system.package.guides [--base NAME] [--project NAME]
 
 The first line of each ```sh block of a guide says where it runs, and as which user. Each guide begins with new shells.
-Between the blocks, a test causes the faults and checks what the guide promises. See run.py for the packages and --base."""
+Between the blocks, a test causes the faults and checks what the guide promises. See run.py for the packages and --base.
+"""
 import json
 import sys
 

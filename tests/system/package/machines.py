@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The machines of the guides for operators, as containers with systemd and sshd, and a reader who types their commands."""
+"""The machines of the guides for operators, as containers with systemd and sshd, and a reader who types their
+commands."""
 import concurrent.futures
 import contextlib
 import os
@@ -42,9 +43,10 @@ def in_terminal(words):
     """Runs a program at a terminal, and answers its questions with yes. Returns (exit code, output)."""
     master, slave = os.openpty()
     output, deadline = "", time.monotonic() + SECONDS
-    with subprocess.Popen(words, stdin=slave, stdout=slave, stderr=slave) as process, open(
-        master, "r+b", 0
-    ) as terminal:
+    with (
+        subprocess.Popen(words, stdin=slave, stdout=slave, stderr=slave) as process,
+        open(master, "r+b", 0) as terminal,
+    ):
         os.close(slave)
         with contextlib.suppress(OSError):  # EIO at the end of the program
             while select.select([terminal], [], [], max(0, deadline - time.monotonic()))[0]:
@@ -169,7 +171,8 @@ class Machines:
 
     @contextlib.contextmanager
     def guide(self, page, user="root"):
-        """Yields a function that runs the next block of a guide, and returns its output. Runs the other blocks at the end."""
+        """Yields a function that runs the next block of a guide, and returns its output. Runs the other blocks at the
+        end."""
         blocks = blocks_of(page, "sh")
         for host in [YOURS, *self.nodes]:
             self.sh(host, "rm -f /run/lock/shell-*")

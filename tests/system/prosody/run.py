@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests api/clients/prosody with Debian's Prosody, an XMPP client, and three nodes with TLS and tokens. Prosody gets the
-options of docs/guides/prosody.md. The arguments select tests by a part of their name. SEED varies the random calls.
+"""Tests api/clients/prosody with Debian's Prosody, an XMPP client, and three nodes with TLS and tokens. Prosody gets
+the options of docs/guides/prosody.md. The arguments select tests by a part of their name. SEED varies the random calls.
 FULL=1, which `make soak` sets, makes more of them, and adds the tests in SLOW."""
 import asyncio
 import json
@@ -55,7 +55,8 @@ def write_archive(prosody, host, archive, contact, ages):
     (folder / archive).parent.mkdir(parents=True, exist_ok=True)
     (folder / f"{archive}.list").write_text(
         "".join(
-            f'item({{ name = "message", attr = {{}}, key = "{age}", when = {int(time.time()) - age}, with = "{contact}" }});\n'
+            f'item({{ name = "message", attr = {{}}, key = "{age}", when = {int(time.time()) - age}, with = "{contact}"'
+            " });\n"
             for age in ages
         )
     )
@@ -100,7 +101,8 @@ def live_through_a_day(prosody, secret, at_noon):
 
 
 def readable_texts(prosody, word):
-    """The different texts with this word that Bob or Cy gets from an archive, on joining the room, or as offline messages."""
+    """The different texts with this word that Bob or Cy gets from an archive, on joining the room, or as offline
+    messages."""
     with User(prosody, "bob") as bob, User(prosody, "cy") as cy:
         cy.join(history=20)
         check(any("kept-room" in text for text in cy.received), "the room has sent no history")
@@ -402,7 +404,9 @@ def test_a_node_must_prove_its_name(site):
     run([MAKE_CERTS, site.folder / "strangers", "orders", "1=127.0.0.1"])
     cases = {
         f'lethe_ca_file = "{site.folder}/strangers/ca.crt"': "certificate verify failed",
-        f'lethe_servers = {{ "https://localhost:{site.cluster.node(1).port}" }}': "the certificate is not for localhost",
+        f'lethe_servers = {{ "https://localhost:{site.cluster.node(1).port}" }}': (
+            "the certificate is not for localhost"
+        ),
     }
     for option, error in cases.items():
         with site.prosody(option) as prosody, User(prosody, "bob") as bob:

@@ -62,7 +62,8 @@ class User:
         complete(asyncio.sleep(0))
 
     def ping(self):
-        """A future. The server handles the stanzas of a client in their order, so it has then handled the earlier ones."""
+        """A future. The server handles the stanzas of a client in their order, so it has then handled the earlier
+        ones."""
         return self.client["xep_0199"].send_ping(HOST, timeout=2 * PATIENCE)
 
     def join(self, history=0):
@@ -115,7 +116,8 @@ class User:
 
 
 class Phone:
-    """A client with stream management (XEP-0198) that acknowledges nothing, so Prosody queues all that it sends to it."""
+    """A client with stream management (XEP-0198) that acknowledges nothing, so Prosody queues all that it sends to
+    it."""
 
     def __init__(self, prosody, name):
         self.port, self.name = prosody.port, name
@@ -130,7 +132,10 @@ class Phone:
 
     def log_in(self):
         self.socket = socket.create_connection(("127.0.0.1", self.port), PATIENCE)
-        header = f"<stream:stream to='{HOST}' version='1.0' xmlns='jabber:client' xmlns:stream='http://etherx.jabber.org/streams'>"
+        header = (
+            f"<stream:stream to='{HOST}' version='1.0' xmlns='jabber:client'"
+            " xmlns:stream='http://etherx.jabber.org/streams'>"
+        )
         password = base64.b64encode(f"\0{self.name}\0secret".encode()).decode()
         self.say(header, until="</stream:features>")
         self.say(

@@ -191,7 +191,7 @@ class Load:
     def guard(self, run, *args):
         try:
             run(*args)
-        except Exception as fault:  # pylint: disable=broad-except
+        except Exception as fault:
             self.faults.append(repr(fault))
 
     def send(self, sender):

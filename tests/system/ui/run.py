@@ -413,7 +413,8 @@ def test_audit(nodes, browser):
 
 
 def test_user_job(nodes, browser):
-    """A job that deletes a user's messages names the node it waits for. Its deletes are one row, without the user's name."""
+    """A job that deletes a user's messages names the node it waits for. Its deletes are one row, without the user's
+    name."""
     for number in range(5):
         call(nodes, "POST", f"/v1/channels/2/team-{number}/messages", {"payload": "hi", "from_uid": "zoe-smith"})
     kill_third(nodes)
@@ -533,7 +534,8 @@ def test_proxy(nodes, browser):
     shows(browser, "#sampled", "of node 1")
     sampled = browser.run(
         """
-        const count = state.samples.length, next = (ms) => ({ ...state.samples.at(-1), at: state.samples.at(-1).at + ms });
+        const count = state.samples.length;
+        const next = (ms) => ({ ...state.samples.at(-1), at: state.samples.at(-1).at + ms });
         remember(next(POLL_MS), "2");
         const soon = [state.sampled, state.samples.length - count];
         remember(next(SAMPLED_SILENT_MS + 1), "2");

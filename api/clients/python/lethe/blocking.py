@@ -26,7 +26,7 @@ class Core(AsyncClient):
 
 
 def blocking(
-    method: Callable[Concatenate[AsyncClient, P], Coroutine[object, None, T]]
+    method: Callable[Concatenate[AsyncClient, P], Coroutine[object, None, T]],
 ) -> Callable[Concatenate["Client", P], T]:
     def call(self: "Client", /, *arguments: P.args, **options: P.kwargs) -> T:
         return finish(method(self._core, *arguments, **options))
@@ -36,7 +36,7 @@ def blocking(
 
 
 def iterating(
-    method: Callable[Concatenate[AsyncClient, P], AsyncStream[T]]
+    method: Callable[Concatenate[AsyncClient, P], AsyncStream[T]],
 ) -> Callable[Concatenate["Client", P], Stream[T]]:
     def call(self: "Client", /, *arguments: P.args, **options: P.kwargs) -> Stream[T]:
         stream = method(self._core, *arguments, **options)

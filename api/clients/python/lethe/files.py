@@ -35,7 +35,7 @@ class ObjectStore(Protocol):
         """Yields the name of each object, and when it was stored, in seconds since 1970."""
 
     def remove(self, name: str) -> None:
-        ...
+        """Removes the object of this name."""
 
 
 def folder_of(channel: str) -> str:

@@ -49,7 +49,11 @@ def updates_of(change: Json, place: Place) -> list[tuple[Json, int]]:
     for one in change["edited"] + received:
         updates.append(({"event": "edit", "message": message_of(one)}, f"{one['message_seq']}.{one['version']}"))
     checksum = 0
-    return [(event, checksum := zlib.crc32(f"{checksum} {summary}".encode())) for event, summary in updates]
+    with_checksums = []
+    for event, summary in updates:
+        checksum = zlib.crc32(f"{checksum} {summary}".encode())
+        with_checksums.append((event, checksum))
+    return with_checksums
 
 
 def events_of(change: Json, place: Place) -> tuple[list[Json], Place]:
