@@ -159,7 +159,7 @@ class Checker:
                 if other[1]["digest"] != summary["digest"]:
                     self.found(
                         "D",
-                        f"{where}: digest {summary['digest']}, but node {other[0].node} has " f"{other[1]['digest']}",
+                        f"{where}: digest {summary['digest']}, but node {other[0].node} has {other[1]['digest']}",
                     )
                 elif other[0] is not dump and other[0].rows.get(slot) != dump.rows.get(slot):
                     self.found("D", f"{where}: rows differ from those of node {other[0].node}")
@@ -193,7 +193,7 @@ class Checker:
             # Deletes write the channel row. Later messages are found by their own rows.
             last = max([heads[channel]["last_seq"] if channel in heads else 0, *stored])
             if last != state.last_seq:
-                self.found("C5", f"{where}: {channel} last_seq is {last}, the model's " f"{state.last_seq}")
+                self.found("C5", f"{where}: {channel} last_seq is {last}, the model's {state.last_seq}")
 
     def state_at(self, channel, index):
         state = model.Channel()
@@ -240,13 +240,13 @@ class Checker:
         if not fits:
             self.found(
                 "C6",
-                f"{name_of(record)}: {item} was acknowledged as {result}, the witness " f"has {stored or 'nothing'}",
+                f"{name_of(record)}: {item} was acknowledged as {result}, the witness has {stored or 'nothing'}",
             )
 
     def check_delete(self, record):
         if record["delete_id"] is None:
             if record["deleted_count"] != 0:
-                self.found("C6", f"{name_of(record)}: no delete_id, but deleted_count " f"{record['deleted_count']}")
+                self.found("C6", f"{name_of(record)}: no delete_id, but deleted_count {record['deleted_count']}")
             return
         expected = f"{record['slot']}-{record['log_index']}"
         ranges = tuple(map(tuple, record["ranges"]))
@@ -329,11 +329,11 @@ class Checker:
                     )
                 if len(traces) > 1:
                     self.found(
-                        "C4", f"{name_of(record)}: applied {len(traces)} times: " f"{[trace[1] for trace in traces]}"
+                        "C4", f"{name_of(record)}: applied {len(traces)} times: {[trace[1] for trace in traces]}"
                     )
         for key, may_be in numbers.items():
             if not may_be and key in self.messages:
-                self.found("C7", f"{key}: every attempt was refused, but the witness has " f"{self.messages[key]}")
+                self.found("C7", f"{key}: every attempt was refused, but the witness has {self.messages[key]}")
         for key, events in self.messages.items():
             if key not in numbers:
                 self.found("C7", f"{events[0]} in {key[0]} was never sent")
@@ -376,9 +376,7 @@ class Checker:
             event for event in covering if acknowledged.get((key[0], event.index), record["start"]) < record["start"]
         ]
         if before and not result["deleted"]:
-            self.found(
-                "C1", f"{name_of(record)}: retry of {key} does not report that it was deleted " f"by {before[0]}"
-            )
+            self.found("C1", f"{name_of(record)}: retry of {key} does not report that it was deleted by {before[0]}")
 
     def acknowledged_deletes(self):
         """(channel, index) -> time of the acknowledgement"""
@@ -473,7 +471,7 @@ class Checker:
                 if covered and 0 < len(hidden) < len(covered) and set(covered) & (shown ^ expected):
                     self.found(
                         "C3",
-                        f"{where}: shows {len(covered) - len(hidden)} of the " f"{len(covered)} messages of {event}",
+                        f"{where}: shows {len(covered) - len(hidden)} of the {len(covered)} messages of {event}",
                     )
                     return
 
@@ -507,7 +505,7 @@ class Checker:
                     if again:
                         self.found(
                             "C4",
-                            f"{name_of(record)}: seq {again[0]} is visible again after a " "reply showed it as deleted",
+                            f"{name_of(record)}: seq {again[0]} is visible again after a reply showed it as deleted",
                         )
 
     # ---- counters --------------------------------------------------------------------------------

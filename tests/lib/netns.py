@@ -106,7 +106,7 @@ class Network:
         packets have the size of real ones, so that losing one loses no more than that."""
         space = self.spaces[i]
         self.switch.run(
-            f"ip link add node{i} gso_max_segs 1 type veth " f"peer name eth0 gso_max_segs 1 netns {space.path}"
+            f"ip link add node{i} gso_max_segs 1 type veth peer name eth0 gso_max_segs 1 netns {space.path}"
         )
         self.switch.run(f"ip link set node{i} master bridge up")
         space.run("ip link set lo up")

@@ -56,7 +56,7 @@ def whole_channel(node, channel, consistency="linearizable"):
     found, start = {}, 1
     while True:
         page = served(
-            node, "GET", f"{channel_path(channel)}/messages?start_seq={start}&limit=1000" f"&consistency={consistency}"
+            node, "GET", f"{channel_path(channel)}/messages?start_seq={start}&limit=1000&consistency={consistency}"
         )
         for one in page["messages"]:
             found[one["message_seq"]] = (one["message_id"], one["payload"])

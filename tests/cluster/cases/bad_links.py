@@ -39,9 +39,7 @@ def run(context):
         time.sleep(context.random.uniform(2, 6))
         for node in cluster.nodes:
             expect(node.get("/livez")[0] == 200, f"node {node.id} does not reply with {rules}")
-            expect(
-                resident_kib(node) < MEMORY_MAX_KIB, f"node {node.id} uses " f"{resident_kib(node)} KiB with {rules}"
-            )
+            expect(resident_kib(node) < MEMORY_MAX_KIB, f"node {node.id} uses {resident_kib(node)} KiB with {rules}")
         cluster.proxy.heal()
         for node in cluster.nodes:
             wait_until(

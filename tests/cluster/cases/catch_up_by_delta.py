@@ -64,6 +64,6 @@ def run(context):
     text = "".join(node.log_text() for node in cluster.nodes)
     expect("mode=delta" in text, "no catch-up by a delta")
     context.note(
-        f"node 3 served reads {spent:.1f} s after it was ready, {text.count('catch-up started')} " "catch-ups started"
+        f"node 3 served reads {spent:.1f} s after it was ready, {text.count('catch-up started')} catch-ups started"
     )
     context.finish(cluster)

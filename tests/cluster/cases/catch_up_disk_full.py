@@ -33,7 +33,7 @@ def one_round(context, cluster, behind, disk):
         if not third.is_running():
             expect(
                 third.process.returncode in (70, 71, 1),
-                f"node 3 ended with " f"{third.process.returncode}\n{third.log_tail(15)}",
+                f"node 3 ended with {third.process.returncode}\n{third.log_tail(15)}",
             )
             stops += 1
             third.start()

@@ -100,7 +100,7 @@ def young_stay(context, cluster, preloads, client):
             shown = [m[0] for m in record["messages"]]
             expect(
                 shown == young,
-                f"of {len(young)} young messages node {leader.id} shows {len(shown)}: " f"{record['deleted']}",
+                f"of {len(young)} young messages node {leader.id} shows {len(shown)}: {record['deleted']}",
             )
         preloads[wrong.id - 1].clock(0)
         cluster.admin(f"/v1/admin/slots/{slot}:transfer-leader", {"to": right.id})

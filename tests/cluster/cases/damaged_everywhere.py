@@ -44,7 +44,7 @@ def refused(client, node, channel, stored, seq):
             wanted = {s: n for s, n in stored.items() if window[0] <= s <= window[1]}
             expect(
                 record["status"] == 200 and shown == wanted,
-                f"around seq {seq} of {channel} node " f"{node.id} shows {record['status']} {sorted(shown)}",
+                f"around seq {seq} of {channel} node {node.id} shows {record['status']} {sorted(shown)}",
             )
     status, _, body = node.get(f"/v1/channels/{channel[0]}/{channel[1]}/messages/{seq}")
     expect(status == 503, f"seq {seq} of {channel} at node {node.id} alone: {status} {body[:200]}")

@@ -76,7 +76,7 @@ def start_damaged(node, title):
 
 
 def ended_well(node, title):
-    expect(node.process.returncode > 0, f"{title}: exited with {node.process.returncode}\n" f"{node.log_tail(15)}")
+    expect(node.process.returncode > 0, f"{title}: exited with {node.process.returncode}\n{node.log_tail(15)}")
 
 
 def check_all_replicas(node):

@@ -106,9 +106,7 @@ def starts_whole_or_refuses(node, title, held):
         return "refused"
     for channel, acknowledged in held.items():
         found = read_channel(node, channel)
-        expect(
-            found == acknowledged, f"{title}: started with {found} in {channel}, acknowledged were " f"{acknowledged}"
-        )
+        expect(found == acknowledged, f"{title}: started with {found} in {channel}, acknowledged were {acknowledged}")
     return "whole"
 
 

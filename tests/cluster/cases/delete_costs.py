@@ -64,7 +64,7 @@ def reads_beside_deletes(context):
         expect(gone["status"] == 200, f"delete {i} returned {gone['status']}")
     after = [pages(context, client, node, *where) for where in (among, beside)]
     for title, old, new in zip(
-        ("in the same channel", "where every second message is deleted and " "listed as such"),
+        ("in the same channel", "where every second message is deleted and listed as such"),
         before[::-1],
         after[::-1],
     ):

@@ -67,7 +67,7 @@ def one_round(context, cluster, what):
     if has_met:
         expect(
             victim.wait_end(10) == EXIT_FATAL,
-            f"{what}: node {victim.id} ended with " f"{victim.process.returncode}\n{victim.log_tail(12)}",
+            f"{what}: node {victim.id} ended with {victim.process.returncode}\n{victim.log_tail(12)}",
         )
         expect(
             any(

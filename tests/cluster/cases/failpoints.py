@@ -97,12 +97,12 @@ def one_case(context, cluster, behind, case):
         was_reached = True
         code = node.wait_end(20)
         wanted = -9 if action == "abort" else EXIT_FATAL
-        expect(code == wanted, f"{text}: node {node.id} exited with {code}, not {wanted}\n" f"{node.log_tail(12)}")
+        expect(code == wanted, f"{text}: node {node.id} exited with {code}, not {wanted}\n{node.log_tail(12)}")
     for node in cluster.nodes:  # includes nodes that did not reach the failpoint
         if not node.is_running():
             expect(
                 node.failed_at() is not None,
-                f"{text}: node {node.id} stopped for another reason\n" f"{node.log_tail(12)}",
+                f"{text}: node {node.id} stopped for another reason\n{node.log_tail(12)}",
             )
             node.start()
         elif node in armed:  # remove the failpoint, or the node would stop there later

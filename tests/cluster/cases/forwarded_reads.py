@@ -441,9 +441,7 @@ def in_install(context, cluster):
     installed.install()
     served, refused = installed.expect_after_kill()
     wait_until(installed.is_normal, PATIENCE, "the second full copy ends")
-    context.note(
-        f"{during} rounds of reads during a full copy; its server killed: " f"{served} served, {refused} refused"
-    )
+    context.note(f"{during} rounds of reads during a full copy; its server killed: {served} served, {refused} refused")
     context.finish(cluster)
 
 

@@ -61,7 +61,7 @@ def check_replicas(cluster, client, slots):
             )
             expect(
                 applied and down.id not in applied,
-                f"node {node.id} says {gone['replicas']}, " f"but node {down.id} is down",
+                f"node {node.id} says {gone['replicas']}, but node {down.id} is down",
             )
             for other in cluster.others(down):
                 state = ask(other, "/v1/deletes/" + gone["delete_id"])

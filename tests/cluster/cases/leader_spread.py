@@ -61,7 +61,7 @@ def run(context):
     away.start().wait_ready()
     again = seconds_until(lambda: is_even(cluster), 60, "leaders are balanced after the return")
     expect(cluster.node(1).is_running(), "node 1 has stopped")
-    context.note(f"balanced after {first:.1f} s, replaced after {spent:.1f} s, balanced again after " f"{again:.1f} s")
+    context.note(f"balanced after {first:.1f} s, replaced after {spent:.1f} s, balanced again after {again:.1f} s")
     context.finish(cluster)
     cluster.start([node for node in cluster.nodes if not node.is_running()])
     wait_until(lambda: is_even(cluster), 60, "leaders are balanced at the end")

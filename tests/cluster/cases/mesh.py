@@ -105,6 +105,6 @@ def run(context):
             break
     expect(done >= len(shapes) or context.seconds < SECONDS, f"only {done} networks")
     context.note(
-        f"{done} networks, sends accepted again after at most {slowest:.1f} s, " f"terms increased by at most {calmest}"
+        f"{done} networks, sends accepted again after at most {slowest:.1f} s, terms increased by at most {calmest}"
     )
     context.finish(cluster)

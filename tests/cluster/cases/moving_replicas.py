@@ -70,7 +70,7 @@ def returns(context):
         one_moved, spent = one_return(context, cluster, behind, logs)
         moved, slowest, rounds = moved + one_moved, max(slowest, spent), rounds + 1
     expect(moved > 0, "no replica was moved")
-    context.note(f"{rounds} returns, {moved} nodes drained, up to date at most {slowest:.1f} s after the " f"last move")
+    context.note(f"{rounds} returns, {moved} nodes drained, up to date at most {slowest:.1f} s after the last move")
     judge(context, cluster)
 
 
@@ -111,7 +111,7 @@ def same_shapes(context):
         _, spent = same_shape.one_change(context, cluster, clients, channels, number, moves)
         moved, slowest = moved + moves.moved, max(slowest, spent)
     context.note(
-        f"{same_shape.ROUNDS} leader changes, {moved} nodes drained, equal again after at most " f"{slowest:.1f} s"
+        f"{same_shape.ROUNDS} leader changes, {moved} nodes drained, equal again after at most {slowest:.1f} s"
     )
     judge(context, cluster)
 

@@ -51,7 +51,7 @@ def check_answers(context):
     refused = [r for r in records if r["status"] == 503]
     expect(
         len(refused) <= len(context.history.records) / 100,
-        f"{len(refused)} of {len(records)} calls were refused " f"without a fault, for example {refused[:1]}",
+        f"{len(refused)} of {len(records)} calls were refused without a fault, for example {refused[:1]}",
     )
 
 

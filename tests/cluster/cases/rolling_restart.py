@@ -44,7 +44,7 @@ def restart(cluster, node, history):
     lost = [r for r in open_then if r["status"] is None]
     expect(
         not lost,
-        f"{len(lost)} of {len(open_then)} calls in flight had no reply: told to " f"stop at {asked}, {lost[:1]}",
+        f"{len(lost)} of {len(open_then)} calls in flight had no reply: told to stop at {asked}, {lost[:1]}",
     )
     node.start().wait_ready(path="/readyz?exclude=leaders")
     return spent

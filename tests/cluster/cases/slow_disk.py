@@ -45,7 +45,7 @@ def run(context):
         and r["args"]["min_index"] is None
     ]
     expect(writes and reads, "no call was answered while the disk was slow")
-    context.note(f"p99 of writes {percentile(writes, .99):.2f} s, of local reads " f"{percentile(reads, .99):.2f} s")
+    context.note(f"p99 of writes {percentile(writes, .99):.2f} s, of local reads {percentile(reads, .99):.2f} s")
     expect(percentile(writes, 0.99) < 3, "writes wait longer than a few syncs")
     expect(percentile(reads, 0.99) < 1, "local reads wait for the disk")
 

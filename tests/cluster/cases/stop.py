@@ -25,9 +25,7 @@ def run(context):
         expect(code == 0, f"SIGTERM under load ends with {code}")
         open_then = hist.in_flight(list(context.history.records), node, asked)
         unanswered = [r for r in open_then if r["status"] is None]
-        expect(
-            not unanswered, f"{len(unanswered)} of {len(open_then)} calls in flight had no " f"answer: {unanswered[:1]}"
-        )
+        expect(not unanswered, f"{len(unanswered)} of {len(open_then)} calls in flight had no answer: {unanswered[:1]}")
         in_flight += len(open_then)
         node.start().wait_ready()
     context.note(f"{in_flight} requests in flight answered, slowest exit {slowest:.2f} s")

@@ -376,7 +376,7 @@ def test_log(daemon):
     equal((log["more"], log["floor"]), (False, 0))
     slot, index = ids[0].split("-")
     later = client.get(
-        f"/v1/deletes?slot={slot}&since_index={index}&channel_type=2&" f"channel_id=delete-log", expect=200
+        f"/v1/deletes?slot={slot}&since_index={index}&channel_type=2&channel_id=delete-log", expect=200
     ).json
     equal([r["delete_id"] for r in later["deletes"]], ids[1:])
     page = client.get(f"{path}/deletes?limit=2", expect=200).json

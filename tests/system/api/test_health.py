@@ -254,7 +254,7 @@ def test_reload_of_the_log(_daemon):
         text = it.reload("log: {level: error, modules: [lethed=loud]}\n", "cannot reload the configuration")
         check("'log.modules' has 'lethed=loud'" in text, text)
         text = it.reload(
-            "log: {level: error, modules: [lethed=info], format: json}\n" "cluster: {slot_count: 8}\n",
+            "log: {level: error, modules: [lethed=info], format: json}\ncluster: {slot_count: 8}\n",
             "configuration reloaded",
         )
         lines = [json.loads(line) for line in text.splitlines() if line.startswith("{")]

@@ -160,7 +160,7 @@ class Set:
 
     def messages(self, node, channel, consistency):
         status, reply = self.call(
-            node, "GET", self.path(channel, f"/messages?start_seq=1&limit=1000&" f"consistency={consistency}")
+            node, "GET", self.path(channel, f"/messages?start_seq=1&limit=1000&consistency={consistency}")
         )
         check(status == 200, f"{consistency} read at node {node}: {status} {reply}")
         check(reply["read"]["served_by"] == id_of(self, node), f"node {node} did not serve itself: {reply['read']}")

@@ -369,7 +369,7 @@ def test_rolling_restart_under_load(cluster):
             found = [(m["message_seq"], m["payload"]) for m in reply["messages"]]
             check(
                 found == wanted,
-                f"node {node}, channel {channel}: {len(found)} messages, " f"{len(wanted)} acknowledged",
+                f"node {node}, channel {channel}: {len(found)} messages, {len(wanted)} acknowledged",
             )
 
 

@@ -330,9 +330,7 @@ def upgrades(one):
 
 def goes_back(one):
     """downgrade with the same data"""
-    one.sh(
-        f"DEBIAN_FRONTEND=noninteractive dpkg -i /packages/{one.packages[one.version]} && " "systemctl restart lethed"
-    )
+    one.sh(f"DEBIAN_FRONTEND=noninteractive dpkg -i /packages/{one.packages[one.version]} && systemctl restart lethed")
     check(one.sh("lethed --version") == f"lethed {one.version}", one.sh("lethed --version"))
     one.check_messages()
 
