@@ -82,7 +82,7 @@ export class Feed {
 
   private async follow(cursor: string): Promise<void> {
     const attempts = new Attempts(this.net, this.signal);
-    for (;;) {
+    while (true) {
       const events = await this.read(cursor);
       for (const { event, data } of events) await this.apply(event, data);
       const place = events[events.length - 1].data;

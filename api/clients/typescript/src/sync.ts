@@ -42,7 +42,7 @@ export class Sync {
   async run(wait: number, signal: AbortSignal | undefined): Promise<string[]> {
     this.signal = signal;
     const end = now() + wait;
-    for (;;) {
+    while (true) {
       checkSignal(signal);
       this.refusals.clear();
       await this.prepare();
@@ -193,7 +193,7 @@ export class Sync {
   /** Adds older messages to a copy, and returns them. */
   private extend(name: string, limit: number, isScrolling: boolean): Promise<Message[]> {
     return this.inPositionTurn(name, async () => {
-      for (;;) {
+      while (true) {
         const asked = await copies.load(this.cache, name);
         if (asked.position === null || !asked.has_older) return [];
         const path = pathOf(name) + "/messages";

@@ -121,7 +121,7 @@ export class Tail implements Source<TailEvent> {
     const body = { channels: [{ ...channelMembers(this.channel), position: this.place!.position || undefined }] };
     const call: Call = { method: "POST", path: "/v1/channels:sync", body, expect: "channels", signal };
     const attempts = new Attempts(this.net, signal);
-    for (;;) {
+    while (true) {
       const reply = (await this.net.call(call, attempts)).value;
       const isUnavailable = reply.channels[0]?.status >= 500;
       if (!isUnavailable) return reply;

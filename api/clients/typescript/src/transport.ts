@@ -245,7 +245,7 @@ export class Transport {
 
   async call(call: Call, attempts = new Attempts(this, call.signal)): Promise<Reply> {
     const body = call.body === undefined ? undefined : toJson(call.body);
-    for (;;) {
+    while (true) {
       attempts.checkSignal();
       try {
         return await this.attempt(attempts.node, call, body);

@@ -91,7 +91,7 @@ export async function sendMany(
 ): Promise<Sent[]> {
   const call: Call = { method: "POST", path: "/v1/messages:batch", body: { messages }, expect: "results", signal };
   const attempts = new Attempts(net, signal, { retryKey: key });
-  for (;;) {
+  while (true) {
     const results: Json[] = (await net.call(call, attempts)).value.results;
     const failed = results.find((one) => one.status >= 500);
     if (!failed) {
@@ -147,7 +147,12 @@ export async function remove(net: Transport, path: string, signal?: AbortSignal)
  * The salt is new for each call. With an old one, the server would return the old job and delete nothing.
  * Without `crypto`, the server chooses the salt, and a retry starts a second job for the same messages.
  */
-export async function startJob(net: Transport, users: Users, options: JobOptions, erase?: boolean): Promise<StartedJob> {
+export async function startJob(
+  net: Transport,
+  users: Users,
+  options: JobOptions,
+  erase?: boolean,
+): Promise<StartedJob> {
   const { block, forgetChannels, reason, operator, signal } = options;
   const salt = newSecret();
   const selector = selectorMembers(users, options);
@@ -166,7 +171,7 @@ export async function state(
 ): Promise<Json> {
   const { waitFor, signal } = options;
   const end = now() + milliseconds("wait", options.wait ?? 30_000);
-  for (;;) {
+  while (true) {
     const wait = waitFor ? Math.min(end - now(), MAX_WAIT) : 0;
     const query = { wait_for: wait > 0 ? waitFor : undefined };
     const reply = await net.read({ method: "GET", path, query, wait, expect, signal });
@@ -204,7 +209,7 @@ async function checkJob(net: Transport, path: string, signal?: AbortSignal): Pro
 export async function certificate(net: Transport, path: string, wait: number, signal?: AbortSignal): Promise<string> {
   const isJob = path.startsWith("/v1/jobs/");
   const end = now() + wait;
-  for (;;) {
+  while (true) {
     const hold = Math.min(end - now(), isJob ? JOB_WAIT : MAX_WAIT);
     const call: Call = { method: "GET", path: path + "/certificate", wait: hold, expect: "signature", signal };
     try {

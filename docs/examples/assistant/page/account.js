@@ -14,7 +14,8 @@ function describe({ state, deleted, held }) {
     case "running":
       return [
         "Erasing your account…",
-        `${items(deleted)} deleted so far. Each server also clears its files. You can close this page and return later.`,
+        `${items(deleted)} deleted so far. Each server also clears its files. ` +
+        "You can close this page and return later.",
       ];
     case "erased":
       return [
@@ -25,8 +26,8 @@ function describe({ state, deleted, held }) {
     case "held":
       return [
         "Your account is closed, but not all is erased",
-        `We deleted ${items(deleted)}. We are legally required to keep ${held ? items(held) : "some records"} for now, ` +
-          "so there is no certificate yet. To ask about this, give us the id of your account.",
+        `We deleted ${items(deleted)}. We are legally required to keep ${held ? items(held) : "some records"} ` +
+          "for now, so there is no certificate yet. To ask about this, give us the id of your account.",
       ];
     default:
       return ["The erasure has not finished", `It stopped after ${items(deleted)}. Others may remain.`];

@@ -82,7 +82,7 @@ export class Chat {
 
   /** Keeps the team and the copies up to date. It returns when the user has no session. */
   async run() {
-    for (;;) {
+    while (true) {
       try {
         await this.#follow();
       } catch (error) {
