@@ -226,7 +226,7 @@ const SLOT_STATES = {
 function slotState(slot) {
   if (slot.leader === 0) return "bad";
   if (slot.undecided || slot.replica_state === "quarantined" ||
-      slot.replicas.some((r) => r.checked === "diverged")) return "odd";
+    slot.replicas.some((r) => r.checked === "diverged")) return "odd";
   if (slot.view !== "leader") return "none";
   if (slot.replicas.some((r) => r.state === "down")) return "warn";
   if (slot.replicas.some((r) => r.state === "delta" || r.state === "full")) return "busy";
@@ -241,10 +241,10 @@ function drawHealth() {
   const odd = state.slots.filter((s) => slotState(s) === "odd").length, alarms = state.alarms.length;
   const [text, level] = slots.with_leader < slots.total ? [plural(slots.total - slots.with_leader, "slot") + " without a leader", "bad"]
     : odd ? [plural(odd, "slot") + " with different replicas", "bad"]
-    : alarms ? [plural(alarms, "alarm"), "bad"] : down ? [plural(down, "node") + " down", "warn"]
-    : state.unreachable.length ? [plural(state.unreachable.length, "node") + " not answering", "warn"]
-    : degraded ? [plural(degraded, "slot") + " degraded", "warn"]
-    : draining ? [plural(draining, "node") + " draining", "warn"] : ["healthy", "ok"];
+      : alarms ? [plural(alarms, "alarm"), "bad"] : down ? [plural(down, "node") + " down", "warn"]
+        : state.unreachable.length ? [plural(state.unreachable.length, "node") + " not answering", "warn"]
+          : degraded ? [plural(degraded, "slot") + " degraded", "warn"]
+            : draining ? [plural(draining, "node") + " draining", "warn"] : ["healthy", "ok"];
   $("health").textContent = text;
   $("health").className = "pill " + level;
   // hide the default id
@@ -307,7 +307,7 @@ function drawOverview() {
     [count(copies.up) + " of " + count(copies.wanted), copies.up < copies.wanted ? "copies up in the weakest slot" : "copies up in every slot", copies.up < copies.wanted],
     backup ? [ago(backup.age_ms), "since the last backup", backup.age_ms > BACKUP_OLD_MS] : ["never", "backed up", true]]));
   fill("totals", facts([...(state.totals || [["–", "messages"]]),
-    counted(sum((s) => s.channels), "channel"), counted(sum((s) => s.delete_log_count), "delete record")]));
+  counted(sum((s) => s.channels), "channel"), counted(sum((s) => s.delete_log_count), "delete record")]));
   fill("service", facts(service()));
   fill("nodes", nodes.map(nodeCard));
   drawCharts();
@@ -346,13 +346,15 @@ function drawReplicas(found) {
     { name: "Node", class: "num", of: (r) => r.replica.node },
     { name: "Mode", of: (r) => r.replica.state },
     { name: "Lag", class: "num", of: (r) => r.replica.lag === null ? "unknown" : count(r.replica.lag) + " entries" },
-    { name: "Progress", of: (r) => {
-      const t = r.replica.transfer;
-      if (!t || !t.total_bytes) return "";
-      const bar = el("progress", { max: 100, "aria-label": "slot " + r.slot.slot + " to node " + r.replica.node });
-      bar.value = Math.min(100, 100 * t.bytes / t.total_bytes);
-      return bar;
-    } },
+    {
+      name: "Progress", of: (r) => {
+        const t = r.replica.transfer;
+        if (!t || !t.total_bytes) return "";
+        const bar = el("progress", { max: 100, "aria-label": "slot " + r.slot.slot + " to node " + r.replica.node });
+        bar.value = Math.min(100, 100 * t.bytes / t.total_bytes);
+        return bar;
+      }
+    },
     { name: "Sent", class: "num", of: (r) => r.replica.transfer ? bytes(r.replica.transfer.bytes) : "" },
     { name: "Rate", class: "num", of: (r) => { const rate = rateOf(r.slot, r.replica); return rate === null ? "" : bytes(rate) + "/s"; } },
     { name: "Time left", class: "num", of: (r) => r.replica.transfer && r.replica.transfer.eta_ms ? ago(r.replica.transfer.eta_ms) : "" },
@@ -506,15 +508,19 @@ async function progressOfDelete(id) {
   const status = await ask("/v1/deletes/" + id), purged = status.purged_everywhere, applied = purged || status.applied_everywhere;
   const late = status.replicas.filter((replica) => replica.state !== "purged" && (applied || replica.state !== "applied"));
   const reasonOf = (replica) => replica.blocked_by.join(", ") || (replica.state === "applied" ? "next purge" : replica.state);
-  return { applied, purged, confirmed: status.confirmed_everywhere,
-    waits: nodesByReason(late.map((replica) => [replica.node, reasonOf(replica)])).concat(consumersOf(status)) };
+  return {
+    applied, purged, confirmed: status.confirmed_everywhere,
+    waits: nodesByReason(late.map((replica) => [replica.node, reasonOf(replica)])).concat(consumersOf(status))
+  };
 }
 
 async function progressOfJob(job) {
   const applied = job.state === "done", status = await ask("/v1/jobs/" + job.id + (applied ? "?wait_for=purged&wait=1ms" : ""));
   const late = status.items.flatMap((item) => item.nodes).filter((node) => node.result === "pending" && node.reason);
-  return { messages: status.messages, applied, purged: status.purged_everywhere, confirmed: status.confirmed_everywhere,
-    waits: [...nodesByReason(late.map((node) => [node.node, node.reason])), (status.detail || "").replace(/^waits for /, ""), ...consumersOf(status)].filter(Boolean) };
+  return {
+    messages: status.messages, applied, purged: status.purged_everywhere, confirmed: status.confirmed_everywhere,
+    waits: [...nodesByReason(late.map((node) => [node.node, node.reason])), (status.detail || "").replace(/^waits for /, ""), ...consumersOf(status)].filter(Boolean)
+  };
 }
 
 // Returns the progress of each item, as a map by id. Each costs a request, so state.progress caches it: for a minute
@@ -532,8 +538,10 @@ async function progressOfAll(items, idOf, progressOf) {
 
 function stepsOf(progress) {
   const next = STEPS.findIndex((step) => !progress[step]), done = next < 0 ? STEPS.length : next;
-  return el("ol", { class: "steps" }, STEPS.map((step, i) => el("li", { class: i < done ? "done" : i === done ? "next" : "later",
-    "aria-label": (i < done ? "" : "not yet ") + step }, step)));
+  return el("ol", { class: "steps" }, STEPS.map((step, i) => el("li", {
+    class: i < done ? "done" : i === done ? "next" : "later",
+    "aria-label": (i < done ? "" : "not yet ") + step
+  }, step)));
 }
 
 async function saveCertificate(list, id) {
@@ -542,8 +550,10 @@ async function saveCertificate(list, id) {
   setTimeout(() => URL.revokeObjectURL(address), 60000);
 }
 
-const certificateButton = (list, id, progress) => !progress.purged ? "" : el("button", { type: "button", class: "small", "data-key": "save-" + id,
-  "aria-label": "Download the certificate of " + id, on: { click: () => saveCertificate(list, id).catch(complain) } }, "Download");
+const certificateButton = (list, id, progress) => !progress.purged ? "" : el("button", {
+  type: "button", class: "small", "data-key": "save-" + id,
+  "aria-label": "Download the certificate of " + id, on: { click: () => saveCertificate(list, id).catch(complain) }
+}, "Download");
 
 // Returns a sentence about the deleted messages that this node has not purged yet. After a restart, their number and
 // size can be unknown.
@@ -585,8 +595,10 @@ async function drawDeletes() {
   const twoLines = (first, second) => el("div", {}, first, el("div", { class: "muted" }, second));
   fill("deletes", table([
     { name: "Delete", of: (d) => twoLines(d.delete_id, time(d.deleted_at) + " UTC") },
-    { name: "Messages", class: "wrap", of: (d) => twoLines(channelLink(d),
-      (d.replaced_version ? messagesText([d]) : plural(d.deleted_count, "message")) + ", seq " + rangesText(d)) },
+    {
+      name: "Messages", class: "wrap", of: (d) => twoLines(channelLink(d),
+        (d.replaced_version ? messagesText([d]) : plural(d.deleted_count, "message")) + ", seq " + rangesText(d))
+    },
     { name: "Reason", class: "wrap", of: (d) => twoLines(d.reason || "–", d.operator) },
     { name: "State", of: (d) => stepsOf(progressOf(d)) },
     { name: "Waits for", class: "wrap", of: (d) => progressOf(d).waits.map((text) => el("div", {}, text)) },
@@ -648,8 +660,8 @@ async function findChannels() {
         href: hashOf(channel), "data-key": hashOf(channel),
         "aria-current": location.hash.startsWith(hashOf(channel)) ? "true" : false,
       }, el("span", { class: "name" }, channel.channel_type + "/" + channel.channel_id),
-      el("span", { class: "muted" }, (channel.held ? "held, " : "") + count(channel.message_count))))),
-    ), found.more ? el("p", { class: "muted" }, "Only the first 100 are shown. Enter more of the name.") : null);
+        el("span", { class: "muted" }, (channel.held ? "held, " : "") + count(channel.message_count))))),
+      ), found.more ? el("p", { class: "muted" }, "Only the first 100 are shown. Enter more of the name.") : null);
   } catch (problem) {
     fill("channel-list", empty(problem.message));
   }
@@ -679,8 +691,10 @@ function placeOf(info) {
 
 function strip(info, ranges, page) {
   const x = placeOf(info), seqs = page.messages.map((m) => m.message_seq);
-  const picture = svg("svg", { class: "strip", viewBox: "0 0 1000 26", preserveAspectRatio: "none", role: "img",
-    "aria-label": plural(info.deleted_count, "deleted message") });
+  const picture = svg("svg", {
+    class: "strip", viewBox: "0 0 1000 26", preserveAspectRatio: "none", role: "img",
+    "aria-label": plural(info.deleted_count, "deleted message")
+  });
   const add = (name, start, end, least, y) => {
     const width = Math.max(least, x(end + 1) - x(start));
     picture.append(svg("rect", { class: name, x: Math.min(x(start), 1000 - width), y, width, height: 26 - 2 * y }));
@@ -695,13 +709,15 @@ function strip(info, ranges, page) {
 // a restore continues after a gap, so that no seq is used twice.
 function pageItems(page, isLast) {
   const hole = (start, end, what) => el("p", { class: "hole " + what }, (start === end ? "#" + start + " is " : "#" + start + " to #" + end + " are ") + what);
-  const found = page.messages.map((message) => ({ start: message.message_seq, end: message.message_seq, node: el("article", { class: "message" },
-    el("div", { class: "head" }, el("b", {}, "#" + message.message_seq), el("span", {}, message.from_uid || "no sender"),
-      el("time", { datetime: new Date(message.timestamp).toISOString() }, time(message.timestamp) + " UTC"),
-      el("span", {}, "id " + message.message_id),
-      el("span", {}, message.expires_at ? "expires " + time(message.expires_at) + " UTC" : ""),
-      el("span", {}, message.version ? "version " + message.version + ", edited " + time(message.edited_at) + " UTC" : "")),
-    el("pre", {}, decodePayload(message).slice(0, 4000))) }));
+  const found = page.messages.map((message) => ({
+    start: message.message_seq, end: message.message_seq, node: el("article", { class: "message" },
+      el("div", { class: "head" }, el("b", {}, "#" + message.message_seq), el("span", {}, message.from_uid || "no sender"),
+        el("time", { datetime: new Date(message.timestamp).toISOString() }, time(message.timestamp) + " UTC"),
+        el("span", {}, "id " + message.message_id),
+        el("span", {}, message.expires_at ? "expires " + time(message.expires_at) + " UTC" : ""),
+        el("span", {}, message.version ? "version " + message.version + ", edited " + time(message.edited_at) + " UTC" : "")),
+      el("pre", {}, decodePayload(message).slice(0, 4000)))
+  }));
   for (const [ranges, what] of [[page.deleted, "deleted"], [page.damaged || [], "damaged"]])
     for (const range of ranges)
       found.push({ start: range.start_seq, end: range.end_seq, node: hole(range.start_seq, range.end_seq, what) });
@@ -730,8 +746,10 @@ async function drawChannel() {
     ask(path + "/deletes?all=true&limit=1000")]);
   const ranges = deletes.deletes.flatMap((d) => d.replaced_version ? [] : d.ranges).concat(page.deleted);
   const seqs = page.messages.map((m) => m.message_seq), first = seqs.length ? seqs[0] : 0, last = seqs.length ? seqs.at(-1) : 0;
-  const go = (name, where, usable) => el("button", { type: "button", "data-key": "go-" + name, disabled: !usable,
-    on: { click: () => { location.hash = here + where; } } }, name);
+  const go = (name, where, usable) => el("button", {
+    type: "button", "data-key": "go-" + name, disabled: !usable,
+    on: { click: () => { location.hash = here + where; } }
+  }, name);
   const seq = el("input", { inputmode: "numeric", size: 9, "aria-label": "Go to seq", placeholder: "seq" });
   const jump = (event) => {
     event.preventDefault();
@@ -793,12 +811,14 @@ async function drawJobs() {
     const progressById = await progressOfAll(jobs.filter((job) => job.kind === "delete_messages" && ["queued", "running", "done"].includes(job.state)),
       (job) => job.id, progressOfJob);
     const detailOf = (job, progress) => [job.kind === "delete_messages" ? plural(progress?.messages ?? job.messages, "message") + " deleted" : "",
-      !progress ? job.detail : progress.waits.length ? "waits for " + progress.waits.join(", ") : ""].filter(Boolean).join("; ");
+    !progress ? job.detail : progress.waits.length ? "waits for " + progress.waits.join(", ") : ""].filter(Boolean).join("; ");
     fill("jobs", table([
       { name: "Job", of: (j) => el("div", {}, j.id, el("div", { class: "muted" }, j.kind)) },
       { name: "State", of: (j) => j.state + (j.eta_ms ? ", " + ago(j.eta_ms) + " left" : "") },
-      { name: "Progress", of: (j) => progressById.has(j.id) ? stepsOf(progressById.get(j.id))
-        : el("progress", { max: 1, value: j.progress || 0, "aria-label": "job " + j.id }) },
+      {
+        name: "Progress", of: (j) => progressById.has(j.id) ? stepsOf(progressById.get(j.id))
+          : el("progress", { max: 1, value: j.progress || 0, "aria-label": "job " + j.id })
+      },
       { name: "Started (UTC)", of: (j) => j.started_at ? time(j.started_at) : "" },
       { name: "Detail", class: "wrap", of: (j) => detailOf(j, progressById.get(j.id)) },
       { name: "Certificate", of: (j) => progressById.has(j.id) ? certificateButton("/v1/jobs/", j.id, progressById.get(j.id)) : "" },
@@ -839,10 +859,10 @@ function loseContact(problem) {
 
 async function getState() {
   const [cluster, slots, metrics, alarms] = await Promise.all([ask("/v1/cluster"), ask("/v1/slots"),
-    ask("/metrics", { accept: "text/plain", withNode: true }).catch((problem) => { // not every token may read it
-      if (problem.status !== 401 && problem.status !== 403) throw problem;
-      return { body: "", node: null };
-    }), ask("/v1/alarms")]);
+  ask("/metrics", { accept: "text/plain", withNode: true }).catch((problem) => { // not every token may read it
+    if (problem.status !== 401 && problem.status !== 403) throw problem;
+    return { body: "", node: null };
+  }), ask("/v1/alarms")]);
   state.cluster = cluster;
   state.slots = slots.slots;
   state.alarms = alarms.alarms.filter((alarm) => alarm.active);

@@ -21,13 +21,13 @@ function describe({ state, deleted, held }) {
       return [
         "Your account is erased",
         `We erased your questions, answers and titles: ${items(deleted)}. Every server has confirmed that its files ` +
-          "no longer have them. Older backups can have them until they expire.",
+        "no longer have them. Older backups can have them until they expire.",
       ];
     case "held":
       return [
         "Your account is closed, but not all is erased",
         `We deleted ${items(deleted)}. We are legally required to keep ${held ? items(held) : "some records"} ` +
-          "for now, so there is no certificate yet. To ask about this, give us the id of your account.",
+        "for now, so there is no certificate yet. To ask about this, give us the id of your account.",
       ];
     default:
       return ["The erasure has not finished", `It stopped after ${items(deleted)}. Others may remain.`];
