@@ -3364,6 +3364,13 @@ components:
         delete_id:
           type: string
           description: of the old payload, for `GET /v1/deletes/{delete_id}`
+        purged_everywhere:
+          type:
+          - boolean
+          - 'null'
+          description: >-
+            false: the old payload is still in the files of the nodes, also with `erase`. `GET /v1/deletes/{delete_id}`
+            says when it is purged. null for a `duplicate`.
         slot:
           type: integer
           format: int64
@@ -3378,10 +3385,11 @@ components:
       - edited_at
       - duplicate
       - delete_id
+      - purged_everywhere
       - slot
       - log_index
       example: {channel_type: 2, channel_id: room-1, message_seq: 7, version: 2, edited_at: 1767225600000,
-        duplicate: false, delete_id: 7-912, slot: 7, log_index: 912}
+        duplicate: false, delete_id: 7-912, purged_everywhere: false, slot: 7, log_index: 912}
     BatchResult:
       type: object
       properties:
@@ -3907,6 +3915,13 @@ components:
         already_deleted:
           type: integer
           format: int64
+        purged_everywhere:
+          type:
+          - boolean
+          - 'null'
+          description: >-
+            false: no one can read the messages any more, but the purge of their bytes comes after this reply, also with
+            `erase`. `GET /v1/deletes/{delete_id}?wait_for=purged` waits for it. null if `delete_id` is null.
         first_seq:
           type: integer
           format: int64
@@ -3957,12 +3972,16 @@ components:
       - ranges
       - deleted_count
       - already_deleted
+      - purged_everywhere
       - first_seq
       - last_seq
       - dry_run
       - slot
       - log_index
       - deleted_at
+      example: {delete_id: 7-913, delete_ids: [7-913], channel_type: 2, channel_id: room-1, start_seq: 2, end_seq: 2,
+        ranges: [{start_seq: 2, end_seq: 2}], deleted_count: 1, already_deleted: 0, purged_everywhere: false, first_seq: 1,
+        last_seq: 7, dry_run: false, slot: 7, log_index: 913, deleted_at: 1767225600000, replicas: {applied: [1, 2], pending: [3]}}
     DeleteStatus:
       type: object
       properties:
@@ -4956,6 +4975,14 @@ components:
           description: >-
             Only for a job that deletes messages. true: an earlier request with this salt has begun the job, so it does not
             cover the messages that were stored since. To delete those, choose another salt.
+        purged_everywhere:
+          type:
+          - boolean
+          - 'null'
+          description: >-
+            Only for a job that deletes messages. false: the job and the purge come after this reply, also with `erase`.
+            `GET /v1/jobs/{id}?wait_for=purged` waits for both. null if the request was `repeated`.
+          example: false
         matching_messages:
           type:
           - integer
@@ -7177,7 +7204,8 @@ components:
       name: erase
       in: query
       description: >-
-        Every node removes the messages from its data files now, and not only within `erasure.deadline`. To wait for it,
+        Every node removes the messages from its data files now, and not only within `erasure.deadline`. This takes
+        seconds, and the reply comes first: it has `"purged_everywhere": false`. To wait for the purge,
         use `wait_for=purged` of `GET /v1/deletes/{id}`. For everything that a user wrote, request the certificate of the job
         until you get it. It also works for messages that were deleted before: `keep` and `before` then begin at seq 1.
         Backups that began before the delete can have the messages.

@@ -128,11 +128,11 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, str
     return code;
 }
 
-static void print_delete(const char *verb, const char *channel, const struct jvalue *node, struct buf *out)
+static void print_delete(const struct ctl *ctl, const char *verb, const struct jvalue *node, struct buf *out)
 {
     char count[CLIENT_COUNT_SIZE];
     buf_printf(out, "%s %s of %s", verb, client_plural(client_json_u64(node, "deleted_count", 0), "message").text,
-               channel);
+               ctl->words[0]);
     if (client_json_u64(node, "end_seq", 0) != 0)
         buf_printf(out, ", seq %llu to %llu", (unsigned long long)client_json_u64(node, "start_seq", 0),
                    (unsigned long long)client_json_u64(node, "end_seq", 0));
@@ -140,6 +140,8 @@ static void print_delete(const char *verb, const char *channel, const struct jva
     if (already != 0)
         buf_printf(out, " (%s of them %s already deleted)", client_count_text(already, count),
                    already == 1 ? "was" : "were");
+    if (ctl->flags.is_erasing && !client_json_bool(node, "purged_everywhere", true))
+        buf_append_string(out, ", purge pending");
     const struct jvalue *ids = client_json_find(node, "delete_ids");
     if (client_json_count(ids) > 1)
         buf_printf(out, ", %s from %.*s", client_plural(client_json_count(ids), "delete").text,
@@ -155,7 +157,7 @@ static int show_delete(struct ctl *ctl, const char *verb, const struct jvalue *n
     if (ctl->is_json)
         return ctl_write_json(ctl, node->raw, NULL);
     struct buf out = BUF_INIT;
-    print_delete(verb, ctl->words[0], node, &out);
+    print_delete(ctl, verb, node, &out);
     int code = ctl_write(buf_bytes(&out));
     buf_done(&out);
     return code;
@@ -164,7 +166,7 @@ static int show_delete(struct ctl *ctl, const char *verb, const struct jvalue *n
 static int confirm(struct ctl *ctl, const struct jvalue *planned)
 {
     struct buf text = BUF_INIT;
-    print_delete("would delete", ctl->words[0], planned, &text);
+    print_delete(ctl, "would delete", planned, &text);
     text.len--; /* remove the final newline */
     int code = ctl_confirm(ctl, buf_string(&text), "Delete them permanently?");
     buf_done(&text);

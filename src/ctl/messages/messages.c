@@ -143,12 +143,13 @@ static int show_edited(struct ctl *ctl, struct client_reply *reply)
     struct buf out = BUF_INIT;
     if (jtree_parse(buf_bytes(&reply->body), &node, &why) != OK)
         return ctl_fail(CTL_REFUSED, "%s: the reply is not valid: %s", reply->server, why.text);
+    bool is_purging = ctl->flags.is_erasing && !jtree_get_bool(node, "purged_everywhere", true);
     if (ctl->is_json)
         ctl_append_tree(ctl, node, NULL, &out);
     else
-        buf_printf(&out, "version %llu%s, delete %s\n", (unsigned long long)jtree_get_u64(node, "version", 0),
+        buf_printf(&out, "version %llu%s%s, delete %s\n", (unsigned long long)jtree_get_u64(node, "version", 0),
                    jtree_get_bool(node, "duplicate", false) ? ", already stored" : "",
-                   jtree_get_text(node, "delete_id", "?"));
+                   is_purging ? ", purge pending" : "", jtree_get_text(node, "delete_id", "?"));
     json_decref(node);
     return ctl_write_take(&out);
 }

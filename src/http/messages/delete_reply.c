@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes ranges of seqs and the state of replicas for replies about deletes (delete_reply.h). */
+/* Writes ranges of seqs and the state of replicas and of the purge for replies about deletes (delete_reply.h). */
 #include "http/messages/delete_reply.h"
 
 #include "text/jwrite.h"
@@ -63,4 +63,12 @@ void delete_reply_write_replicas(struct request *req, uint64_t log_index)
     write_nodes(req, slot, log_index, true);
     write_nodes(req, slot, log_index, false);
     buf_put_u8(&req->out, '}');
+}
+
+void delete_reply_write_purged(struct buf *buf, bool is_new)
+{
+    if (is_new)
+        jwrite_member_bool(buf, "purged_everywhere", false);
+    else
+        jwrite_member_null(buf, "purged_everywhere");
 }

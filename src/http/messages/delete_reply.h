@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes JSON members that several replies about deletes share: ranges of seqs, and the state of the replicas. */
+/* Writes JSON members that several replies about deletes share: ranges of seqs, and the state of the replicas and
+ * of the purge. */
 #ifndef HTTP_DELETE_REPLY_H
 #define HTTP_DELETE_REPLY_H
 
@@ -12,5 +13,9 @@ void delete_reply_write_ranges(struct buf *buf, const char *name, const struct r
 /* Writes the member "replicas": {"applied":[..],"pending":[..]}: the nodes with a replica of the request's slot that
  * are known to have applied log_index, and the others. req->call must be the command that wrote log_index. */
 void delete_reply_write_replicas(struct request *req, uint64_t log_index);
+/* Writes the member "purged_everywhere", which the status of a delete and of a job also has. is_new: this request has
+ * made the delete or begun the job. Its purge comes later, so the value is false. Otherwise it is null: there is
+ * nothing to purge, or an earlier request has made the delete, and only the status knows how far it is. */
+void delete_reply_write_purged(struct buf *buf, bool is_new);
 
 #endif

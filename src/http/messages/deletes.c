@@ -216,6 +216,7 @@ static void write_result(struct request *req, const struct delete_state *state, 
     delete_reply_write_ranges(out, "ranges", result->ranges, result->ranges_count);
     jwrite_member_u64(out, "deleted_count", result->deleted_count);
     jwrite_member_u64(out, "already_deleted", result->already_deleted);
+    delete_reply_write_purged(out, log_index != 0);
     jwrite_member_u64(out, "first_seq", result->first_seq);
     jwrite_member_u64(out, "last_seq", result->last_seq);
     jwrite_member_bool(out, "dry_run", state->dry_run);

@@ -6,6 +6,7 @@
  * the log, it would delay certificates of erasure until the next purge. */
 #include <string.h>
 
+#include "http/messages/delete_reply.h"
 #include "http/messages/etag.h"
 #include "http/messages/handlers.h"
 #include "http/messages/message_input.h"
@@ -108,6 +109,7 @@ static void write_result(struct request *req, const struct msg_edit_result *resu
     jwrite_member_u64(out, "edited_at", result->edited_ms);
     jwrite_member_bool(out, "duplicate", result->duplicate);
     buf_printf(out, ",\"delete_id\":\"%u-%llu\"", req->slot, (unsigned long long)result->delete_index);
+    delete_reply_write_purged(out, !result->duplicate);
     jwrite_member_u64(out, "slot", req->slot);
     jwrite_member_u64(out, "log_index", result->delete_index);
     buf_put_u8(out, '}');

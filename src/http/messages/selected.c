@@ -10,6 +10,7 @@
 #include "certificate/certificate.h"
 #include "http/cluster/jobs.h"
 #include "http/cluster/delete_jobs.h"
+#include "http/messages/delete_reply.h"
 #include "http/messages/handlers.h"
 #include "http/messages/selector.h"
 #include "http/messages/selection_walk.h"
@@ -204,6 +205,7 @@ static void begun(struct request *req, bool is_repeated)
     jwrite_member_text(&req->out, "id", req->job);
     jwrite_member_text(&req->out, "salt", deletion->salt);
     jwrite_member_bool(&req->out, "repeated", is_repeated);
+    delete_reply_write_purged(&req->out, !is_repeated);
     if (deletion->is_counted)
         jwrite_member_u64(&req->out, "matching_messages", deletion->count.walk.messages);
     else if (deletion->command.delete_job.erases)

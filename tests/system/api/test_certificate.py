@@ -109,11 +109,12 @@ def test_a_request_with_the_same_salt_continues_its_job(daemon):
     equal(first["salt"], body["salt"])
     job = client.get(f"/v1/jobs/{first['id']}?wait_for=purged&wait=45s", expect=200).json
     equal((job["state"], job["messages"], job["purged_everywhere"]), ("done", 1, True))
-    equal((first["repeated"], first["matching_messages"]), (False, 1))
+    equal((first["repeated"], first["purged_everywhere"], first["matching_messages"]), (False, False, 1))
     for _ in range(2):
         client.post("/v1/channels/2/salted/messages", {"payload": "later", "from_uid": "salted"}, expect=201)
     equal(
-        client.post("/v1/messages:delete", body, expect=202).json, {**first, "repeated": True, "matching_messages": 2}
+        client.post("/v1/messages:delete", body, expect=202).json,
+        {**first, "repeated": True, "purged_everywhere": None, "matching_messages": 2},
     )
     later = client.post("/v1/messages:delete", {**body, "erase": False}, expect=202).json["id"]
     check(later != first["id"], "another request continues the job")

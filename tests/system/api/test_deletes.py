@@ -52,6 +52,7 @@ def test_range(daemon):
     # Repeated and overlapping deletes are harmless.
     again = client.delete(f"{path}/messages?start_seq=5&end_seq=9", expect=200).json
     equal((again["deleted_count"], again["already_deleted"]), (0, 5))
+    equal((answer["purged_everywhere"], again["purged_everywhere"]), (False, None))
     wider = client.delete(f"{path}/messages?start_seq=4&end_seq=12", expect=200).json
     equal((wider["deleted_count"], wider["already_deleted"]), (4, 5))
     equal(seqs(client.page(channel)), [1, 2, 3] + list(range(13, 21)))
@@ -295,6 +296,7 @@ def test_erase(_daemon):
                 client.post(f"{path}/messages", {"payload": secret}, expect=201)
             equal(found_in_files(folder, secrets), set(secrets))
             answer = delete(path).json
+            equal(answer["purged_everywhere"], False, name)
             status = client.get(f"/v1/deletes/{answer['delete_id']}?wait_for=purged&wait=45s", expect=200).json
             equal((status["applied_everywhere"], status["purged_everywhere"]), (True, True), status)
             check(status["purged_at"] >= answer["deleted_at"], status)

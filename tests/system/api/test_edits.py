@@ -32,7 +32,8 @@ def test_edit(daemon):
         {**old.json, "payload": "second", "version": 2, "edited_at": done["edited_at"]},
     )
     client.get(page.target, {"If-None-Match": page.headers["etag"]}, expect=200)
-    equal(edit(client, room, 1, 1, "second"), {**done, "duplicate": True})
+    equal(edit(client, room, 1, 1, "second"), {**done, "duplicate": True, "purged_everywhere": None})
+    equal(done["purged_everywhere"], False)
     refused = edit(client, room, 1, 1, "a rival", expect=412)
     equal((refused["code"], refused["version"]), ("version_mismatch", 2))
     client.ask("PUT", target + "?expected_version=2", b"\xff", {"Content-Type": "application/octet-stream"}, expect=200)

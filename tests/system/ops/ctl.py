@@ -320,8 +320,11 @@ def test_leader_balance(cluster):
 
 def certificate(cluster):
     """The certificate of a new delete"""
-    good(cluster, "send", "2/ctl-erased", "secret")
-    gone = json.loads(good(cluster, "delete", "2/ctl-erased", "--all", "--erase", "--yes", "-o", "json"))["delete_id"]
+    last_seq = str(json.loads(good(cluster, "send", "2/ctl-erased", "secret", "-o", "json"))["message_seq"])
+    edited = good(cluster, "edit", "2/ctl-erased", last_seq, "another secret", "--erase")
+    deleted = good(cluster, "delete", "2/ctl-erased", "--all", "--erase", "--yes")
+    check(", purge pending, " in edited and ", purge pending, " in deleted, edited + deleted)
+    gone = deleted.split()[-1]
     good(cluster, "deletes", gone, "--purged", "--wait=60s")
     return good(cluster, "certificate", "get", gone)
 

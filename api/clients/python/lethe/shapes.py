@@ -64,6 +64,7 @@ class Edited(TypedDict):
     version: int
     edited_at: int
     delete_id: str  # of the old payload
+    purged_everywhere: bool | None  # False: the purge is pending. None if an earlier attempt made the edit
 
 
 class Deleted(TypedDict):
@@ -71,6 +72,7 @@ class Deleted(TypedDict):
     ranges: list[SeqRange]
     deleted_count: int
     already_deleted: int  # includes the messages of an attempt whose reply was lost
+    purged_everywhere: bool | None  # False: the purge is pending, also with `erase`. None if delete_id is None
     dry_run: bool
 
 

@@ -66,6 +66,8 @@ export interface Edited {
   edited_at: number;
   /** Of the old payload. */
   delete_id: string;
+  /** false: the purge is pending. null if an earlier attempt made the edit. */
+  purged_everywhere: boolean | null;
 }
 
 export interface Deleted {
@@ -75,6 +77,8 @@ export interface Deleted {
   deleted_count: number;
   /** Includes the messages of an attempt whose reply was lost. */
   already_deleted: number;
+  /** false: the purge is pending, also with `erase`. null if `delete_id` is null. */
+  purged_everywhere: boolean | null;
   dry_run: boolean;
 }
 
