@@ -3,9 +3,10 @@
  * applied entries to the Raft cores, and ends the calls whose commands are applied. */
 #include <stdlib.h>
 
-#include "node/engine/notifications.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
+#include "node/engine/fail.h"
+#include "node/engine/notifications.h"
 #include "node/engine/reads.h"
 #include "node/engine/space.h"
 #include "node/internal.h"

@@ -6,6 +6,7 @@
 #include "node/engine/alarm.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
+#include "node/engine/fail.h"
 #include "node/engine/limits.h"
 #include "node/engine/space.h"
 #include "sys/failpoint.h"

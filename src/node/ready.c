@@ -13,6 +13,7 @@
  * list node->dirty, and the limits of their cores slow down clients and peers. */
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
+#include "node/engine/fail.h"
 #include "node/engine/limits.h"
 #include "node/engine/reads.h"
 #include "node/internal.h"

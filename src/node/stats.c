@@ -7,11 +7,11 @@
 #include <string.h>
 
 #include "base/alloc.h"
-#include "node/engine/cluster_time.h"
+#include "node/engine/clock.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
-#include "node/engine/space.h"
 #include "node/engine/limits.h"
+#include "node/engine/space.h"
 #include "node/internal.h"
 #include "node/members/balance.h"
 #include "store/store.h"

@@ -5,6 +5,7 @@
 #include "node/engine/cluster_time.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
+#include "node/engine/fail.h"
 #include "node/engine/last_backup.h"
 #include "node/engine/limits.h"
 #include "node/engine/reads.h"

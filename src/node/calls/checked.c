@@ -7,6 +7,7 @@
  *
  * Other calls wait here so that the loop does not block on the disk. They need not keep their order. */
 #include "node/calls/state.h"
+#include "node/engine/fail.h"
 #include "node/engine/limits.h"
 #include "node/engine/reads.h"
 

@@ -5,7 +5,7 @@
  * A command that is refused here was certainly not applied. Once a command is proposed or forwarded, only the log
  * shows whether it is applied. */
 #include "node/calls/state.h"
-#include "node/engine/cluster_time.h"
+#include "node/engine/clock.h"
 #include "node/engine/disk.h"
 #include "node/engine/limits.h"
 #include "node/engine/space.h"

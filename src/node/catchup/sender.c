@@ -20,6 +20,7 @@
 #include "node/catchup/state.h"
 #include "node/engine/alarm.h"
 #include "node/engine/background.h"
+#include "node/engine/fail.h"
 #include "node/engine/limits.h"
 #include "node/engine/rates.h"
 #include "sys/failpoint.h"

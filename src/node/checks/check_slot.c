@@ -21,6 +21,7 @@
 #include "node/checks/state.h"
 #include "node/engine/alarm.h"
 #include "node/engine/background.h"
+#include "node/engine/fail.h"
 #include "node/engine/limits.h"
 #include "node/engine/rates.h"
 #include "sys/log.h"

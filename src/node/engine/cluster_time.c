@@ -39,21 +39,15 @@ enum {
     TIME_STORE_MS = 60000    /* the trusted time is stored when it has changed by this much */
 };
 #define TIME_LAST_MS 253402300799999ull /* end of the year 9999 */
-#define TIME_NO_OFFSET INT64_MIN
 
-/* All offsets are a Unix time minus the boot clock of this node. Any thread may read the atomic members. */
+/* The state of the rules. Their result is node->clock. All offsets are a Unix time minus the boot clock of this node. */
 struct cluster_time {
-    atomic_int_fast64_t offset_ms;
-    atomic_int_fast64_t expiry_offset_ms; /* offset_ms while data may expire, else TIME_NO_OFFSET */
-    atomic_bool is_known;
-
     bool has_time;                  /* rule 1: a majority has agreed at least once since the start */
     int64_t step_ms;                /* rule 2: the offset that the majority reported last */
     uint64_t step_since_ms;         /* rule 2: boot clock when the pending step began; 0: none is pending */
     uint64_t trusted_ms, stored_ms; /* rule 4: the trusted time, and its value on disk; 0: none */
     bool is_braked;
     uint64_t lack_since_ms; /* rule 5: boot clock when the node first found that it lacks the time; 0: it has it */
-    bool is_lacking;        /* rule 5: that has lasted */
     /* Times of the boot clock. asked_ms: when the members' clocks were last requested. joined_ms: since when this
      * process has been in a cluster */
     uint64_t asked_ms, joined_ms;
@@ -86,38 +80,6 @@ static int64_t own_offset(const struct node *node)
 static bool is_near(int64_t a, int64_t b)
 {
     return llabs(a - b) <= TIME_STEP_MS;
-}
-
-static uint64_t at_offset(const struct node *node, int64_t offset_ms)
-{
-    int64_t now_ms = (int64_t)boot_now(node) + offset_ms;
-    return now_ms > 0 ? (uint64_t)now_ms : 0;
-}
-
-uint64_t node_time_ms(const struct node *node)
-{
-    return at_offset(node, atomic_load(&node->time->offset_ms));
-}
-
-uint64_t node_ago_ms(const struct node *node, uint64_t age_ms)
-{
-    uint64_t now_ms = at_offset(node, atomic_load(&node->time->expiry_offset_ms));
-    return now_ms > age_ms ? now_ms - age_ms : 0;
-}
-
-bool time_is_known(const struct node *node)
-{
-    return atomic_load(&node->time->is_known);
-}
-
-bool time_is_lacking(const struct node *node)
-{
-    return node->time->is_lacking;
-}
-
-bool time_is_trusted(const struct node *node)
-{
-    return atomic_load(&node->time->expiry_offset_ms) != TIME_NO_OFFSET;
 }
 
 /* ---- the members' clocks --------------------------------------------------------------------- */
@@ -204,7 +166,7 @@ static struct poll take_poll(const struct node *node)
 static bool follow_majority(struct node *node, const struct poll *poll)
 {
     struct cluster_time *time = node->time;
-    int64_t offset_ms = atomic_load(&time->offset_ms), by_ms = poll->median_ms - offset_ms;
+    int64_t offset_ms = atomic_load(&node->clock.offset_ms), by_ms = poll->median_ms - offset_ms;
     bool is_step = poll->is_agreed && time->has_time && !is_near(by_ms, 0);
     if (!is_step)
         time->step_since_ms = 0;
@@ -216,10 +178,10 @@ static bool follow_majority(struct node *node, const struct poll *poll)
     if (is_confirmed && is_step)
         log_warn("node", "the clocks of a majority have jumped, following them", "step_ms=%" PRId64, by_ms);
     if (!time->has_time || is_confirmed) /* correct only half of a small difference, to smooth measurement errors */
-        atomic_store(&time->offset_ms, offset_ms + (time->has_time && !is_step ? by_ms / 2 : by_ms));
+        atomic_store(&node->clock.offset_ms, offset_ms + (time->has_time && !is_step ? by_ms / 2 : by_ms));
     time->has_time |= is_confirmed;
     bool is_behind = must_wait && by_ms > 0;
-    atomic_store(&time->is_known, time->has_time && !is_behind);
+    atomic_store(&node->clock.is_known, time->has_time && !is_behind);
     return is_confirmed;
 }
 
@@ -255,9 +217,9 @@ static void follow_lack(struct node *node, const struct poll *poll)
     else if (time->lack_since_ms == 0)
         time->lack_since_ms = boot_now(node);
     bool is_lacking = time->lack_since_ms != 0 && boot_now(node) - time->lack_since_ms > TIME_LACK_MS;
-    if (is_lacking == time->is_lacking)
+    if (is_lacking == node->clock.is_lacking)
         return;
-    time->is_lacking = is_lacking;
+    node->clock.is_lacking = is_lacking;
     disk_report(node);
 }
 
@@ -290,7 +252,7 @@ static void report(struct node *node, const struct poll *poll, bool is_confirmed
                    poll->members / 2 + 1, poll->members, TIME_STEP_MS / 1000, poll->heard,
                    hears_majority ? "correct their clocks" : "start or reconnect the others, or remove lost ones");
     }
-    int64_t error_ms = own_offset(node) - (poll->is_agreed ? poll->median_ms : atomic_load(&node->time->offset_ms));
+    int64_t error_ms = own_offset(node) - (poll->is_agreed ? poll->median_ms : atomic_load(&node->clock.offset_ms));
     if (is_near(error_ms, 0)) {
         alarm_end(node, NODE_ALARM_CLOCK_WRONG);
     } else {
@@ -313,7 +275,7 @@ static void judge(struct node *node)
     if (is_confirmed)
         follow_brake(node, &poll);
     bool may_expire = is_confirmed && !time->is_braked;
-    atomic_store(&time->expiry_offset_ms, may_expire ? atomic_load(&time->offset_ms) : TIME_NO_OFFSET);
+    atomic_store(&node->clock.expiry_offset_ms, may_expire ? atomic_load(&node->clock.offset_ms) : TIME_NO_OFFSET);
     follow_lack(node, &poll);
     store_trusted(node);
     report(node, &poll, is_confirmed);
@@ -356,8 +318,8 @@ void time_new(struct node *node)
 {
     node->time = alloc_zero(sizeof(*node->time));
     node->time->joined_ms = boot_now(node);
-    atomic_store(&node->time->offset_ms, own_offset(node));
-    atomic_store(&node->time->expiry_offset_ms, TIME_NO_OFFSET);
+    atomic_store(&node->clock.offset_ms, own_offset(node));
+    atomic_store(&node->clock.expiry_offset_ms, TIME_NO_OFFSET);
 }
 
 enum err time_boot(struct node *node, struct why *why)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Cluster time: the time that all decisions of a node use. It follows the clocks of a majority of the members. node.h
- * has the functions that read it. Private to the module. Thread: loop, unless a comment says otherwise. */
+/* Computes the cluster time from the clocks of a majority of the members, and sets node->clock (clock.h). Private to the
+ * module. Thread: loop. */
 #ifndef NODE_CLUSTER_TIME_H
 #define NODE_CLUSTER_TIME_H
 
@@ -20,14 +20,5 @@ bool time_turn(struct node *node);
 void time_exchange_soon(struct node *node); /* makes the next turn send a CLOCK frame to all members */
 /* Processes a CLOCK frame from a member, and answers it if it asks for this node's clock. */
 void time_receive(struct node *node, node_id from, const struct frame_clock *clock);
-/* Returns whether this node may timestamp a command. False after the start until a majority of the clocks has
- * agreed, and while a forward jump of the clocks is not confirmed yet. Thread: any */
-bool time_is_known(const struct node *node);
-/* Returns whether this node has been without the time of a majority for some seconds, so that other nodes should lead
- * (rule 5 in cluster_time.c). Thread: the loop */
-bool time_is_lacking(const struct node *node);
-/* Returns whether data may expire: a majority confirms the time now, and the time has not jumped far ahead (rule 4
- * in cluster_time.c). Thread: any */
-bool time_is_trusted(const struct node *node);
 
 #endif

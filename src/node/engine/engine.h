@@ -10,6 +10,7 @@
 
 #include "base/arena.h"
 #include "node/driver.h"
+#include "node/engine/clock.h"
 #include "node/engine/counters.h"
 #include "node/engine/group.h"
 #include "node/engine/peers.h"
@@ -27,6 +28,7 @@ struct node {
 
     uint64_t now_ms;      /* monotonic time of this turn */
     int64_t suspended_ms; /* world.boot_ms minus monotonic time, as far as the Raft cores have been told */
+    struct node_clock clock;
     struct arena scratch; /* emptied at the end of each turn */
 
     struct group *groups; /* owned array, by slot */
@@ -113,14 +115,11 @@ static inline struct group *node_group(struct node *node, slot_id slot)
     return &node->groups[slot];
 }
 
-/* Ends a node that cannot continue: it sends and writes nothing more, and world.fatal is called.
- * (fail.c) */
-void node_fail(struct node *node, enum err err, const char *text);
-/* Reports that a read has found a damaged row in the slot. Raises the alarm, and makes checks/ check the slot.
- * Thread: any */
-void damage_found(struct node *node, slot_id slot);
 /* Returns OK, or why the cluster does not accept this node: ERR_REMOVED, ERR_NEW_DIRECTORY,
  * ERR_OLD_DIRECTORY, ERR_REPLACED; ERR_STARTING while that is not known (members/grow.c). Thread: any */
-enum err node_rejection(const struct node *node);
+static inline enum err node_rejection(const struct node *node)
+{
+    return (enum err)atomic_load_explicit(&node->rejection, memory_order_relaxed);
+}
 
 #endif

@@ -3,6 +3,7 @@
  * node_world with functions that do nothing, so that no packet or reply leaves during the rest of the turn. */
 #include "node/engine/alarm.h"
 #include "node/engine/engine.h"
+#include "node/engine/fail.h"
 
 static bool mute_send(void *arg, node_id to, enum node_lane lane, const struct raft_packet *packet)
 {
@@ -47,11 +48,6 @@ void node_fail(struct node *node, enum err err, const char *text)
         }
         node->world.fatal(node->world.arg, err, text);
     }
-}
-
-enum err node_rejection(const struct node *node)
-{
-    return (enum err)atomic_load_explicit(&node->rejection, memory_order_relaxed);
 }
 
 void damage_found(struct node *node, slot_id slot)

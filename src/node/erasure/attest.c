@@ -6,6 +6,7 @@
 #include "msg/jobs.h"
 #include "node/calls/calls.h"
 #include "node/engine/engine.h"
+#include "node/engine/fail.h"
 #include "node/erasure/erasure.h"
 #include "store/jobs.h"
 #include "text/number.h"

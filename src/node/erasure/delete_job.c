@@ -21,6 +21,7 @@
 #include "node/calls/calls.h"
 #include "node/engine/background.h"
 #include "node/engine/engine.h"
+#include "node/engine/fail.h"
 #include "node/engine/limits.h"
 #include "node/engine/overdue.h"
 #include "node/erasure/erasure.h"

@@ -14,6 +14,7 @@
 #include "msg/jobs.h"
 #include "node/calls/calls.h"
 #include "node/engine/engine.h"
+#include "node/engine/fail.h"
 #include "node/engine/limits.h"
 #include "node/engine/overdue.h"
 #include "node/erasure/erasure.h"

@@ -10,8 +10,9 @@
 
 #include "base/alloc.h"
 #include "node/engine/background.h"
-#include "node/engine/cluster_time.h"
+#include "node/engine/clock.h"
 #include "node/engine/disk.h"
+#include "node/engine/fail.h"
 #include "node/engine/limits.h"
 #include "node/erasure/purge_state.h"
 #include "node/upkeep/upkeep.h"

@@ -8,7 +8,7 @@
  *
  * All of this is derived from the store, so a restart or an install cannot lose a due purge. Clients' reads have no
  * effect on it. */
-#include "node/engine/cluster_time.h"
+#include "node/engine/clock.h"
 #include "node/engine/limits.h"
 #include "node/engine/space.h"
 #include "node/erasure/purge_state.h"

@@ -18,6 +18,7 @@
 #include <string.h>
 
 #include "node/engine/disk.h"
+#include "node/engine/fail.h"
 #include "node/jobs/jobs.h"
 #include "node/members/state.h"
 #include "sys/failpoint.h"

@@ -13,6 +13,7 @@
 #include "base/alloc.h"
 #include "node/calls/calls.h"
 #include "node/engine/disk.h"
+#include "node/engine/fail.h"
 #include "node/engine/limits.h"
 #include "node/members/state.h"
 #include "sys/log.h"

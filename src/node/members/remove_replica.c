@@ -25,6 +25,7 @@
 #include "node/catchup/marker.h"
 #include "node/checks/checks.h"
 #include "node/engine/disk.h"
+#include "node/engine/fail.h"
 #include "node/erasure/erasure.h"
 #include "node/members/state.h"
 #include "node/upkeep/upkeep.h"

@@ -2,7 +2,7 @@
 /* Stores for each replica the last time at which it was known to be up to date. A restore from this data directory
  * can then report up to which time its knowledge of deletes is complete. The log cannot show that: a slot without
  * new entries may be idle, or this node may be cut off. */
-#include "node/engine/cluster_time.h"
+#include "node/engine/clock.h"
 #include "node/engine/disk.h"
 #include "node/upkeep/state.h"
 

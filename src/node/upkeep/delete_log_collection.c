@@ -24,6 +24,7 @@
 #include "base/alloc.h"
 #include "msg/jobs.h"
 #include "node/calls/calls.h"
+#include "node/engine/fail.h"
 #include "node/engine/limits.h"
 #include "node/upkeep/state.h"
 #include "sys/failpoint.h"

@@ -11,6 +11,7 @@
 
 #include "base/alloc.h"
 #include "node/engine/background.h"
+#include "node/engine/fail.h"
 #include "node/engine/limits.h"
 #include "node/upkeep/state.h"
 #include "sys/failpoint.h"

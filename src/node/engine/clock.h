@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Cluster time: the time that all decisions of a node use. node.h has the functions that read it. cluster_time.c sets
+ * it, and describes its rules. Private to the module. */
+#ifndef NODE_CLOCK_H
+#define NODE_CLOCK_H
+
+#include <stdatomic.h>
+
+#include "node/node.h"
+
+#define TIME_NO_OFFSET INT64_MIN
+
+/* An offset is a Unix time minus the boot clock of this node. Any thread may read the atomic members. */
+struct node_clock {
+    atomic_int_fast64_t offset_ms;
+    atomic_int_fast64_t expiry_offset_ms; /* offset_ms while data may expire, else TIME_NO_OFFSET */
+    atomic_bool is_known;
+    bool is_lacking;
+};
+
+/* Returns whether this node may timestamp a command. False after the start until a majority of the clocks has
+ * agreed, and while a forward jump of the clocks is not confirmed yet. Thread: any */
+bool time_is_known(const struct node *node);
+/* Returns whether this node has been without the time of a majority for some seconds, so that other nodes should lead
+ * (rule 5 in cluster_time.c). Thread: the loop */
+bool time_is_lacking(const struct node *node);
+/* Returns whether data may expire: a majority confirms the time now, and the time has not jumped far ahead (rule 4
+ * in cluster_time.c). Thread: any */
+bool time_is_trusted(const struct node *node);
+
+#endif
