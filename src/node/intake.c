@@ -24,7 +24,7 @@ call_handler *const node_call_table[NODE_CALL_KINDS] = {
     [NODE_CALL_PLACEMENT] = member_placement,
     [NODE_CALL_ANNOUNCE] = member_announcement,
     [NODE_CALL_GONE] = replica_has_left,
-    [NODE_CALL_JOB] = jobs_request,
+    [NODE_CALL_JOB] = node_request,
 };
 
 /* Returns whether the packet may be passed to the core. If the packet offers a delta while some applied rows are not

@@ -10,7 +10,9 @@
 #include "node/driver.h"
 #include "node/engine/group.h"
 #include "node/erasure/erasure.h"
+#include "node/jobs/check_job.h"
 #include "node/jobs/compaction.h"
+#include "node/jobs/delete_job.h"
 #include "node/jobs/jobs.h"
 #include "node/members/members.h"
 #include "node/upkeep/upkeep.h"
@@ -45,7 +47,7 @@ extern call_handler *const node_call_table[NODE_CALL_KINDS];
 
 /* ---- job_requests.c -------------------------------------------------------------------------- */
 /* Carries out NODE_CALL_JOB on this node, or forwards it to the node that it is for. */
-void jobs_request(struct group *group, struct node_call *call);
+void node_request(struct group *group, struct node_call *call);
 
 /* ---- ready.c: updates of the Raft cores ------------------------------------------------------ */
 /* Collects the output of each core in node->dirty (what to write, send and apply), and carries it out. */

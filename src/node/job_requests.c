@@ -1,48 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Gets, lists and cancels jobs, on this node or on another one. A job's id names the node that runs it, so any node
- * can send a NODE_CALL_JOB there as a CALL_ADMIN request. The request is forwarded at most once, and does not depend
- * on the leader of any slot.
+/* Carries out NODE_CALL_JOB: a request to one node rather than to a slot. It is about a job of that node, its report, one
+ * of its alarms, or its part of a certificate of erasure. The request is forwarded to that node at most once, as a
+ * CALL_ADMIN request, and does not depend on the leader of any slot.
  *
- * Request: u8 kind (enum node_job_ask), then a text with a length prefix (a job's id, or the name of a column family).
- * Response: the job as jobs_encode writes it, or the id of the job that was started, or the node's part of a
- * certificate of erasure. The same call fetches the report of a node, and clears one of its alarms. */
+ * Request: u8 kind (enum node_job_ask), then a text with a length prefix: an id, the name of a column family, or the
+ * kind of an alarm. Response: what jobs_answer, node_report_encode or attest writes. */
 #include <stdio.h>
-#include <string.h>
 
 #include "node/engine/engine.h"
 #include "node/internal.h"
 #include "node/report.h"
-
-enum { REQUEST_TEXT_MAX = 255 };
-
-/* ---- node.h: any thread ---------------------------------------------------------------------- */
-
-enum err node_get_job(struct node *node, struct bytes id, struct arena *arena, struct node_job *ret, struct why *why)
-{
-    if (jobs_get(node->job_table, id, node_time_ms(node), arena, ret))
-        return OK;
-    jobs_why_absent(node->job_table, id, why);
-    return ERR_NOT_FOUND;
-}
-
-uint32_t node_list_jobs(struct node *node, struct arena *arena, struct node_job **ret)
-{
-    return jobs_list(node->job_table, node_time_ms(node), arena, ret);
-}
-
-enum err node_cancel_job(struct node *node, struct bytes id, struct why *why)
-{
-    return jobs_cancel(node->job_table, id, node_time_ms(node), why);
-}
-
-/* ---- requests of other nodes: loop ----------------------------------------------------------- */
-
-static enum err start_compaction(struct node *node, struct bytes text, char *ret_id, struct why *why)
-{
-    char family[REQUEST_TEXT_MAX + 1] = "";
-    memcpy(family, text.len == 0 ? (const uint8_t *)"" : text.data, text.len);
-    return node_start_compaction(node, text.len == 0 ? NULL : family, ret_id, why);
-}
 
 static enum err clear_alarm(struct node *node, struct bytes slug, struct why *why)
 {
@@ -62,20 +29,7 @@ static enum err carry_out(struct node *node, uint8_t kind, struct bytes text, st
         node_report_encode(out, &report);
         return OK;
     }
-    if (kind == NODE_JOB_ASK_COMPACT) {
-        char id[NODE_JOB_ID_BYTES];
-        enum err err = start_compaction(node, text, id, why);
-        if (err == OK)
-            buf_append_string(out, id);
-        return err;
-    }
-    struct node_job job;
-    enum err err = kind == NODE_JOB_ASK_CANCEL ? node_cancel_job(node, text, why) : OK;
-    if (err == OK)
-        err = node_get_job(node, text, &node->scratch, &job, why);
-    if (err == OK)
-        jobs_encode(out, &job);
-    return err;
+    return jobs_answer(node, (enum node_job_ask)kind, text, out, why);
 }
 
 static void answer(struct group *group, struct node_call *call)
@@ -87,7 +41,7 @@ static void answer(struct group *group, struct node_call *call)
     struct buf out = BUF_INIT;
     struct why why = {.err = OK};
     enum err err = ERR_NOT_SUPPORTED;
-    if (!reader_is_done(&reader) || text.len > REQUEST_TEXT_MAX)
+    if (!reader_is_done(&reader) || text.len > JOBS_REQUEST_TEXT_MAX)
         err = ERR_BAD_FORMAT;
     else if (kind == NODE_JOB_ASK_ATTEST && !attest_has_rows(group, call, text))
         return;
@@ -101,7 +55,7 @@ static void answer(struct group *group, struct node_call *call)
     waiter_finish(node, call, err, err == OK || why.err == OK ? NULL : why.text);
 }
 
-void jobs_request(struct group *group, struct node_call *call)
+void node_request(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     char text[160];

@@ -174,6 +174,7 @@ static struct node *make(const struct node_options *options, const struct node_w
     node->proofs = proofs_new(node->groups_count);
     node->job_table = jobs_new(node->options.id, store_identity(store)->boot);
     node->compaction = compaction_new();
+    node->check_jobs = check_jobs_new();
     return node;
 }
 
@@ -211,6 +212,7 @@ void node_free(struct node *node)
     disk_forget_tasks(node);
     catchup_free(node);
     checks_free(node);
+    check_jobs_free(node->check_jobs);
     upkeep_free(node->upkeep);
     purge_free(node->purge);
     delete_jobs_free(node->delete_jobs, node->groups_count);

@@ -33,6 +33,7 @@ static void node_second(struct node *node)
     delete_jobs_second(node);
     proofs_second(node);
     checks_second(node);
+    check_job_second(node);
     members_second(node);
     outage_second(node);
 }
@@ -107,7 +108,8 @@ void node_turn(struct node *node)
     checked_turn(node);
     calls_take(node);
     compaction_turn(node);
-    checks_run(node);
+    damage_run(node);
+    check_job_turn(node);
     read_ask(node);
     uint64_t ticked_ms = node->driver->ticked_ms;
     node_time(node);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The job that checks one slot or all slots (node_start_check). It sends a CHECK call to each slot's leader
- * (check_slot.c), for NODE_CHECK_SLOTS slots at a time. A slot without a leader is tried up to NODE_CHECK_TRIES
+ * (checks/check_slot.c), for NODE_CHECK_SLOTS slots at a time. A slot without a leader is tried up to NODE_CHECK_TRIES
  * times. At the end every slot has a result, and the result "unchecked" comes with a reason.
  *
  * A node also starts this job periodically, when it leads a slot that has not been checked for check_interval_ms.
@@ -12,8 +12,9 @@
 
 #include "base/alloc.h"
 #include "node/calls/calls.h"
-#include "node/checks/state.h"
+#include "node/engine/engine.h"
 #include "node/engine/limits.h"
+#include "node/jobs/check_job.h"
 #include "node/jobs/jobs.h"
 #include "sys/log.h"
 
@@ -32,6 +33,15 @@ struct check_job {
     struct job_slot slots[NODE_CHECK_SLOTS];
 };
 
+struct check_jobs {
+    struct check_job *job; /* owned: the running job; NULL: none */
+    atomic_bool is_wanted; /* a job may be queued: the loop must look in the table of jobs. Thread: any */
+    bool is_own;           /* the queued job is the periodic one */
+    bool has_work;         /* the running job may have something to do */
+    uint64_t interval_ms;  /* the value of check_interval_ms that due_ms was computed from */
+    uint64_t due_ms;       /* no periodic job begins before this time */
+};
+
 /* ---- one slot -------------------------------------------------------------------------------- */
 
 static const char *const result_slugs[] = {
@@ -43,7 +53,7 @@ static void slot_answered(struct node_call *call, void *arg)
     (void)call;
     assert(slot->is_called);
     slot->is_called = false;
-    slot->node->checks->has_work = true;
+    slot->node->check_jobs->has_work = true;
     slot->node->world.wake(slot->node->world.arg);
 }
 
@@ -112,8 +122,9 @@ static void slot_ended(struct node *node, struct check_job *job, struct job_slot
 
 static bool leads_unchecked(const struct group *group, uint64_t for_ms)
 {
-    uint64_t last_check_ms = checks_of(group)->last_check_ms;
-    return group->role == RAFT_LEADER && (last_check_ms == 0 || group->node->now_ms - last_check_ms >= for_ms);
+    if (group->role != RAFT_LEADER)
+        return false;
+    return group->last_check_ms == 0 || group->node->now_ms - group->last_check_ms >= for_ms;
 }
 
 /* Assigns the next slot that needs a check to `slot`. Returns false if there is none. */
@@ -126,7 +137,7 @@ static bool take_slot(struct node *node, struct check_job *job, struct job_slot 
             continue;
         }
         if (job->is_own) /* counts as checked even if the check fails */
-            checks_of(&node->groups[number])->last_check_ms = node->now_ms;
+            node->groups[number].last_check_ms = node->now_ms;
         *slot = (struct job_slot){.node = node, .is_used = true};
         slot->call.slot = number;
         return true;
@@ -157,7 +168,7 @@ static bool continue_job(struct node *node, struct check_job *job, bool is_cance
 
 static void start_queued(struct node *node)
 {
-    struct checks *checks = node->checks;
+    struct check_jobs *checks = node->check_jobs;
     char id[NODE_JOB_ID_BYTES];
     int64_t slot = -1;
     if (!atomic_exchange(&checks->is_wanted, false))
@@ -175,9 +186,9 @@ static void start_queued(struct node *node)
     log_info("node", "consistency check started", "job=%s slots=%u own=%d", job->id, job->end - job->next, job->is_own);
 }
 
-void check_job_run(struct node *node)
+void check_job_turn(struct node *node)
 {
-    struct checks *checks = node->checks;
+    struct check_jobs *checks = node->check_jobs;
     if (checks->job == NULL)
         start_queued(node);
     struct check_job *job = checks->job;
@@ -196,7 +207,7 @@ void check_job_run(struct node *node)
 /* Queues the periodic job when it is due. */
 static void queue_own(struct node *node)
 {
-    struct checks *checks = node->checks;
+    struct check_jobs *checks = node->check_jobs;
     uint64_t interval_ms = node->options.check_interval_ms;
     if (interval_ms != checks->interval_ms) {
         checks->interval_ms = interval_ms;
@@ -228,14 +239,18 @@ static void queue_own(struct node *node)
 
 void check_job_second(struct node *node)
 {
-    node->checks->has_work = true; /* a retry may be due */
-    for (uint32_t i = 0; i < node->groups_count; i++)
-        check_slot_second(&node->groups[i]);
+    node->check_jobs->has_work = true; /* a retry may be due */
     queue_own(node);
 }
 
-void check_job_free(struct check_job *job)
+struct check_jobs *check_jobs_new(void)
 {
+    return alloc_zero(sizeof(struct check_jobs));
+}
+
+void check_jobs_free(struct check_jobs *checks)
+{
+    struct check_job *job = checks->job;
     for (uint32_t i = 0; job != NULL && i < NODE_CHECK_SLOTS; i++) {
         if (job->slots[i].is_used) {
             assert(!job->slots[i].is_called);
@@ -243,6 +258,7 @@ void check_job_free(struct check_job *job)
         }
     }
     free(job);
+    free(checks);
 }
 
 /* ---- node.h: any thread ---------------------------------------------------------------------- */
@@ -258,7 +274,7 @@ enum err node_start_check(struct node *node, int64_t slot, char *ret_id, struct 
     enum err err = jobs_add(node->job_table, NODE_JOB_CHECK, slot, slot < 0 ? node->groups_count : 1,
                             node_time_ms(node), ret_id, why);
     if (err == OK) {
-        atomic_store(&node->checks->is_wanted, true);
+        atomic_store(&node->check_jobs->is_wanted, true);
         node->world.wake(node->world.arg);
     }
     return err;

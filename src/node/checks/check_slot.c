@@ -160,7 +160,7 @@ static void rows_done(struct node_background_job *job)
     const char *fault = find_fault(check);
     bool has_result = check->err == OK || check->err == ERR_CORRUPT;
     if (has_result) {
-        checks_of(group)->last_check_ms = check->since_ms;
+        group->last_check_ms = check->since_ms;
         check->result_index = check->index;
         check->is_intact = fault == NULL;
         check->digest = check->err == OK ? check->found.recomputed : (struct hash128){0};

@@ -21,23 +21,17 @@ void checks_free(struct node *node)
         check_slot_free(&node->groups[i]);
         free(node->checks->slots[i].comparison);
     }
-    check_job_free(node->checks->job);
     free(node->checks->slots);
     free(node->checks);
     node->checks = NULL;
-}
-
-void checks_run(struct node *node)
-{
-    damage_run(node);
-    check_job_run(node);
 }
 
 void checks_second(struct node *node)
 {
     damage_second(node);
     digest_second(node);
-    check_job_second(node);
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        check_slot_second(&node->groups[i]);
 }
 
 void checks_forget(struct group *group)

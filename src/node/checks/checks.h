@@ -2,7 +2,7 @@
 /* Verifies that all replicas of a slot hold the same rows, and that the rows are intact. There are three mechanisms:
  *
  *   digest.c      compares the replicas' digests every second, without reading rows
- *   check_slot.c  a check reads all rows back from disk on every replica; check_job.c runs it over many slots
+ *   check_slot.c  a check reads all rows back from disk on every replica; jobs/check_job.c runs it over many slots
  *   damage.c      reacts to a row that failed its checksum when it was read
  *
  * A replica that is found to be wrong is quarantined: it serves nothing until a full install has replaced its
@@ -20,7 +20,6 @@ struct store_snapshot;
 
 struct checks *checks_new(uint32_t slots);
 void checks_free(struct node *node); /* no call or background job may be pending */
-void checks_run(struct node *node);  /* each turn */
 void checks_second(struct node *node);
 void checks_get_overdue(const struct node *node, struct node_metrics *ret);
 void checks_end(struct node *node); /* at shutdown: asks running checks to end */
@@ -47,6 +46,7 @@ void check_slot(struct group *group, struct node_call *call); /* NODE_CALL_CHECK
 void check_snapshot(struct group *group, raft_index index, raft_term term, struct store_snapshot *snapshot);
 
 /* ---- damaged rows ---------------------------------------------------------------------------- */
+void damage_run(struct node *node); /* each turn: starts a check of the slots in which a read has found damage */
 /* Stops the replica because a committed entry needs a damaged row; text names the row. The replica applies nothing
  * more until an install has replaced its rows. */
 void damage_stops_apply(struct group *group, const char *text);

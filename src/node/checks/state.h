@@ -17,20 +17,11 @@ struct slot_checks {
     uint64_t checked_ms;        /* start of the last check caused by a damaged row; 0: none since the last install */
     uint64_t wait_ms;           /* minimum time from checked_ms to the next such check */
     uint64_t copy_due_ms;       /* with a damaged SST file: the replica asks for no full copy before this time */
-    uint64_t last_check_ms;     /* start of the last check of any kind; 0: none since startup */
     struct owed repair;         /* since when the replica has needed a repair, for the metrics */
 };
 
 struct checks {
     struct slot_checks *slots; /* owned */
-
-    struct check_job *job; /* owned: the running check job; NULL: none */
-    atomic_bool is_wanted; /* a check job may be queued: the loop must look among the node's jobs. Thread: any */
-    /* this node has queued the check itself: it is the periodic check of the slots that it leads */
-    bool is_own;
-    bool has_work;        /* the running job may have something to do */
-    uint64_t interval_ms; /* the value of check_interval_ms that due_ms was computed from */
-    uint64_t due_ms;      /* no periodic job begins before this time */
 
     uint64_t proposed;         /* number of CHECK commands proposed since startup */
     uint64_t cache_cleared_us; /* when a check last emptied the store's cache. Thread: background, lane CHECK */
@@ -42,17 +33,12 @@ static inline struct slot_checks *checks_of(const struct group *group)
     return &group->node->checks->slots[group->slot];
 }
 
-void check_job_run(struct node *node);
-void check_job_free(struct check_job *job); /* all calls of the job must have ended */
-void check_job_second(struct node *node);
-
 void check_slot_second(struct group *group);
 void check_slot_forget(struct group *group);
 void check_slot_free(struct group *group);
 /* Whether this replica's last check was at `index`, and found damaged rows or a digest other than `digest`. */
 bool check_disagrees(const struct group *group, raft_index index, struct hash128 digest);
 
-void damage_run(struct node *node);
 void damage_second(struct node *node);
 
 void digest_second(struct node *node);

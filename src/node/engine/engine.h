@@ -62,25 +62,26 @@ struct node {
     struct stats stats;
 
     /* Owned. Each of these structs is visible only in the file or directory named here. */
-    struct driver *driver;           /* internal.h */
-    struct disk *disk;               /* engine/disk.h */
-    struct space *space;             /* engine/space.c */
-    struct cluster_time *time;       /* engine/cluster_time.c */
-    struct background *background;   /* engine/background.c */
-    struct reads *reads;             /* engine/reads.c */
-    struct listener *listener;       /* engine/notifications.c */
-    struct alarms *alarms;           /* engine/alarm.c */
-    struct last_backup *last_backup; /* engine/last_backup.c */
-    struct calls *calls;             /* calls/ */
-    struct catchup *catchup;         /* catchup/ */
-    struct checks *checks;           /* checks/ */
-    struct membership *membership;   /* members/ */
-    struct upkeep *upkeep;           /* upkeep/ */
-    struct purge *purge;             /* erasure/, like the next field */
-    struct delete_jobs_work *delete_jobs;
-    struct proofs *proofs;
-    struct subscriptions *subscriptions; /* engine/subscriptions.c */
-    struct jobs *job_table;              /* jobs/. Any thread may use this field and the next two */
+    struct driver *driver;                /* internal.h */
+    struct disk *disk;                    /* engine/disk.h */
+    struct space *space;                  /* engine/space.c */
+    struct cluster_time *time;            /* engine/cluster_time.c */
+    struct background *background;        /* engine/background.c */
+    struct reads *reads;                  /* engine/reads.c */
+    struct listener *listener;            /* engine/notifications.c */
+    struct alarms *alarms;                /* engine/alarm.c */
+    struct last_backup *last_backup;      /* engine/last_backup.c */
+    struct calls *calls;                  /* calls/ */
+    struct catchup *catchup;              /* catchup/ */
+    struct checks *checks;                /* checks/ */
+    struct membership *membership;        /* members/ */
+    struct upkeep *upkeep;                /* upkeep/ */
+    struct purge *purge;                  /* erasure/ */
+    struct proofs *proofs;                /* erasure/ */
+    struct subscriptions *subscriptions;  /* engine/subscriptions.c */
+    struct delete_jobs_work *delete_jobs; /* jobs/delete_job.c */
+    struct jobs *job_table;               /* jobs/. Any thread may use this field and the next three */
+    struct check_jobs *check_jobs;
     struct compaction *compaction;
     atomic_uint_fast64_t history; /* node_history */
 

@@ -25,6 +25,7 @@
 #include "node/engine/limits.h"
 #include "node/engine/overdue.h"
 #include "node/erasure/erasure.h"
+#include "node/jobs/delete_job.h"
 #include "node/upkeep/upkeep.h"
 #include "sys/log.h"
 #include "wire/command.h"

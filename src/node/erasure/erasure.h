@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Erases messages, and proves it:
  *
- *   delete_job.c     deletes the messages that a selector matches
  *   purge.c          removes the bytes of deleted messages from all files. purge_due.c decides when, purge_keys.c finds
  *                    their keys, purge_position.c stores how far each slot is purged, and purge_counts.c counts the
  *                    pending deletes for the metrics
@@ -65,19 +64,6 @@ void proof_applied(struct group *group, struct msg_proven proven); /* a PROOF co
 void proof_finish_call(struct group *group, struct node_call *call);
 /* For a slot that this node leads: reports to *ret if a job waits for a replica. */
 void proof_get_overdue(const struct group *group, struct node_metrics *ret);
-
-/* ---- jobs that delete the messages of a selector ---------------------------------------------- */
-struct delete_jobs_work *delete_jobs_new(uint32_t slots);
-void delete_jobs_free(struct delete_jobs_work *work, uint32_t slots); /* no background work may be open */
-/* Call it once a second: makes the next turn check all slots for work. */
-void delete_jobs_second(struct node *node);
-/* Reports the running jobs of a slot that this node leads to *ret, which keeps the most overdue one. */
-void delete_jobs_get_overdue(const struct group *group, struct node_metrics *ret);
-/* Call it in each turn: starts the next search, and proposes the end of finished jobs. */
-void delete_jobs_turn(struct node *node);
-/* Call it when a DELETE_JOB command, which begins or ends a job, was applied at `index`. encoded is the command,
- * or NULL if it is no longer in memory; the slot's jobs are then read from the store. */
-void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded);
 
 /* ---- attest.c, attest_codec.c ----------------------------------------------------------------- */
 /* Returns whether the rows that attest needs are in memory. If not, they are prefetched and the call is restarted. */

@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Gets, lists and cancels the jobs in this node's table, for its own clients and for other nodes. */
+#include <string.h>
+
+#include "node/engine/engine.h"
+#include "node/jobs/jobs.h"
+
+/* ---- node.h: any thread ---------------------------------------------------------------------- */
+
+enum err node_get_job(struct node *node, struct bytes id, struct arena *arena, struct node_job *ret, struct why *why)
+{
+    if (jobs_get(node->job_table, id, node_time_ms(node), arena, ret))
+        return OK;
+    jobs_why_absent(node->job_table, id, why);
+    return ERR_NOT_FOUND;
+}
+
+uint32_t node_list_jobs(struct node *node, struct arena *arena, struct node_job **ret)
+{
+    return jobs_list(node->job_table, node_time_ms(node), arena, ret);
+}
+
+enum err node_cancel_job(struct node *node, struct bytes id, struct why *why)
+{
+    return jobs_cancel(node->job_table, id, node_time_ms(node), why);
+}
+
+/* ---- requests of other nodes: loop ----------------------------------------------------------- */
+
+static enum err start_compaction(struct node *node, struct bytes text, struct buf *out, struct why *why)
+{
+    char family[JOBS_REQUEST_TEXT_MAX + 1] = "";
+    char id[NODE_JOB_ID_BYTES];
+    assert(text.len <= JOBS_REQUEST_TEXT_MAX);
+    if (text.len > 0)
+        memcpy(family, text.data, text.len);
+    enum err err = node_start_compaction(node, text.len == 0 ? NULL : family, id, why);
+    if (err == OK)
+        buf_append_string(out, id);
+    return err;
+}
+
+enum err jobs_answer(struct node *node, enum node_job_ask ask, struct bytes text, struct buf *out, struct why *why)
+{
+    if (ask == NODE_JOB_ASK_COMPACT)
+        return start_compaction(node, text, out, why);
+    struct node_job job;
+    enum err err = ask == NODE_JOB_ASK_CANCEL ? node_cancel_job(node, text, why) : OK;
+    if (err == OK)
+        err = node_get_job(node, text, &node->scratch, &job, why);
+    if (err == OK)
+        jobs_encode(out, &job);
+    return err;
+}
