@@ -11,10 +11,10 @@
 
 #include "base/alloc.h"
 #include "node/catchup/marker.h"
-#include "node/engine/notifications.h"
-#include "node/engine/engine.h"
-#include "node/engine/space.h"
+#include "node/disk/space.h"
 #include "node/internal.h"
+#include "node/notifications/notifications.h"
+#include "node/state/node_state.h"
 #include "sys/log.h"
 #include "wire/config.h"
 

@@ -3,13 +3,13 @@
  * applied entries to the Raft cores, and ends the calls whose commands are applied. */
 #include <stdlib.h>
 
-#include "node/engine/disk.h"
-#include "node/engine/engine.h"
-#include "node/engine/fail.h"
-#include "node/engine/notifications.h"
-#include "node/engine/reads.h"
-#include "node/engine/space.h"
+#include "node/disk/disk.h"
+#include "node/disk/reads.h"
+#include "node/disk/space.h"
+#include "node/health/fail.h"
 #include "node/internal.h"
+#include "node/notifications/notifications.h"
+#include "node/state/node_state.h"
 #include "wire/command.h"
 
 /* Sends the packets that have waited for log writes which are now durable (tickets up to durable_seq). Drops packets of

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The code that the disk thread runs for each part of a disk job. engine/disk.c builds the jobs and describes their
+/* The code that the disk thread runs for each part of a disk job. disk/disk.c builds the jobs and describes their
  * parts; delivered.c processes the results on the loop. A *run* is a sequence of committed entries of one slot. An
  * entry that needs a disk read is *parked*: it is left unapplied until a prefetch has read its rows. Thread: disk. */
 #include "base/alloc.h"
-#include "node/engine/alarm.h"
-#include "node/engine/disk.h"
-#include "node/engine/engine.h"
-#include "node/engine/fail.h"
-#include "node/engine/limits.h"
-#include "node/engine/space.h"
+#include "node/disk/disk.h"
+#include "node/disk/space.h"
+#include "node/health/alarm.h"
+#include "node/health/fail.h"
+#include "node/limits.h"
+#include "node/state/node_state.h"
 #include "sys/failpoint.h"
 #include "wire/command.h"
 

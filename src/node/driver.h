@@ -119,7 +119,7 @@ bool node_disk_run(struct node_disk_job *job);
 bool node_disk_done(struct node *node, struct node_disk_job *job);
 /* Gives up a running job because the simulated process dies. Only node_free may follow. */
 void node_disk_abandon(struct node *node, struct node_disk_job *job);
-/* The parts of a disk job (engine/disk.c). node_disk_next returns the part that the next node_disk_run will run. */
+/* The parts of a disk job (disk/disk.c). node_disk_next returns the part that the next node_disk_run will run. */
 enum node_disk_part { NODE_DISK_INSTALL, NODE_DISK_APPLY, NODE_DISK_WRITE, NODE_DISK_UPKEEP, NODE_DISK_PARTS };
 enum node_disk_part node_disk_next(const struct node_disk_job *job);
 

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Entry points for the network: passes the packets and frames of other nodes, and events of their connections, to
  * the parts of the node that handle them. Also has the table that maps each kind of call to its handler. */
-#include "node/engine/cluster_time.h"
-#include "node/engine/engine.h"
-#include "node/engine/last_backup.h"
-#include "node/engine/space.h"
-#include "node/engine/subscriptions.h"
+#include "node/disk/space.h"
 #include "node/internal.h"
+#include "node/notifications/subscriptions.h"
+#include "node/state/node_state.h"
+#include "node/time/cluster_time.h"
+#include "node/time/last_backup.h"
 #include "node/upkeep/upkeep.h"
 #include "wire/frame.h"
 

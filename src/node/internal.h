@@ -8,13 +8,13 @@
 #include "node/catchup/catchup.h"
 #include "node/checks/checks.h"
 #include "node/driver.h"
-#include "node/engine/group.h"
 #include "node/erasure/erasure.h"
 #include "node/jobs/check_job.h"
 #include "node/jobs/compaction.h"
 #include "node/jobs/delete_job.h"
 #include "node/jobs/jobs.h"
 #include "node/members/members.h"
+#include "node/state/group.h"
 #include "node/upkeep/upkeep.h"
 #include "raft/raft.h"
 
@@ -45,7 +45,7 @@ void node_wake(struct node *node);
 /* ---- intake.c -------------------------------------------------------------------------------- */
 extern call_handler *const node_call_table[NODE_CALL_KINDS];
 
-/* ---- job_requests.c -------------------------------------------------------------------------- */
+/* ---- node_requests.c ------------------------------------------------------------------------- */
 /* Carries out NODE_CALL_JOB on this node, or forwards it to the node that it is for. */
 void node_request(struct group *group, struct node_call *call);
 

@@ -456,7 +456,7 @@ uint64_t node_lag_threshold(const struct node *node); /* the option replica_lag_
 const struct certificate_key *node_key(const struct node *node);
 
 /* Returns the cluster time in milliseconds since 1970. It is computed from the clocks of all members, so one wrong
- * clock does not change it (engine/cluster_time.c). node, msg and http use only this time, not the wall clock.
+ * clock does not change it (time/cluster_time.c). node, msg and http use only this time, not the wall clock.
  * Thread: any */
 uint64_t node_time_ms(const struct node *node);
 /* Returns the cluster time minus age_ms, as the cutoff for everything that expires. Returns 0 if nothing may expire

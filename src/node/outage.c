@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Logs outages: one error when slots have lost their majority, with the nodes that are down, and one message when
  * all slots have a majority again. The loop calls outage_second once a second. */
-#include "node/engine/engine.h"
-#include "node/engine/limits.h"
 #include "node/internal.h"
+#include "node/limits.h"
+#include "node/state/node_state.h"
 #include "sys/log.h"
 
 /* Whether the slot has no leader, and too few nodes are up to elect one. */

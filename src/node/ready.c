@@ -11,12 +11,12 @@
  *
  * An update is always carried out completely. When the batch is full, no more updates are taken: the groups stay in the
  * list node->dirty, and the limits of their cores slow down clients and peers. */
-#include "node/engine/disk.h"
-#include "node/engine/engine.h"
-#include "node/engine/fail.h"
-#include "node/engine/limits.h"
-#include "node/engine/reads.h"
+#include "node/disk/disk.h"
+#include "node/disk/reads.h"
+#include "node/health/fail.h"
 #include "node/internal.h"
+#include "node/limits.h"
+#include "node/state/node_state.h"
 #include "node/upkeep/upkeep.h"
 #include "sys/failpoint.h"
 #include "sys/log.h"
@@ -147,7 +147,7 @@ static uint32_t ready_fill_cold(struct group *group, raft_index from, raft_index
     return count;
 }
 
-/* As ready_fill_cold, but from the newest entries that are kept in memory (the log tail, engine/log_tail.h). The
+/* As ready_fill_cold, but from the newest entries that are kept in memory (the log tail, state/log_tail.h). The
  * payloads are borrowed. */
 static uint32_t ready_fill_warm(struct group *group, raft_index from, raft_index to, uint32_t bytes_max,
                                 struct raft_entry *entries, uint64_t *bytes)

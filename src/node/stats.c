@@ -7,13 +7,13 @@
 #include <string.h>
 
 #include "base/alloc.h"
-#include "node/engine/clock.h"
-#include "node/engine/disk.h"
-#include "node/engine/engine.h"
-#include "node/engine/limits.h"
-#include "node/engine/space.h"
+#include "node/disk/disk.h"
+#include "node/disk/space.h"
 #include "node/internal.h"
+#include "node/limits.h"
 #include "node/members/balance.h"
+#include "node/state/clock.h"
+#include "node/state/node_state.h"
 #include "store/store.h"
 
 /* A leadership transfer that takes longer counts as failed. It needs two syncs, which are slow on a busy machine. */

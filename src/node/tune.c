@@ -7,9 +7,9 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "node/engine/engine.h"
-#include "node/engine/space.h"
+#include "node/disk/space.h"
 #include "node/internal.h"
+#include "node/state/node_state.h"
 
 struct tune {
     struct mutex lock;

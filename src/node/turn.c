@@ -2,15 +2,15 @@
 /* One turn of the node's event loop, and the shutdown of a node. A turn has a fixed order: new calls, then timers,
  * then the output of the Raft cores (ready.c), then one job for the disk thread. Packets are delivered before the turn,
  * so that after a pause a follower hears from its leader before its election timer advances. */
-#include "node/engine/cluster_time.h"
-#include "node/engine/disk.h"
-#include "node/engine/engine.h"
-#include "node/engine/fail.h"
-#include "node/engine/last_backup.h"
-#include "node/engine/limits.h"
-#include "node/engine/reads.h"
-#include "node/engine/subscriptions.h"
+#include "node/disk/disk.h"
+#include "node/disk/reads.h"
+#include "node/health/fail.h"
 #include "node/internal.h"
+#include "node/limits.h"
+#include "node/notifications/subscriptions.h"
+#include "node/state/node_state.h"
+#include "node/time/cluster_time.h"
+#include "node/time/last_backup.h"
 
 static void node_tick(struct node *node, unsigned n)
 {

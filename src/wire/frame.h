@@ -61,9 +61,9 @@ struct frame_clock {
     uint64_t answered_ms; /* asked_ms of the request that this frame answers; 0: not a reply */
     uint64_t wall_ms;     /* the sender's wall clock */
     /* The sender's trusted time: the latest cluster time at which, as far as the sender knows, a node was allowed to
-     * expire data; 0: none. See node/engine/cluster_time.c. */
+     * expire data; 0: none. See node/time/cluster_time.c. */
     uint64_t trusted_ms;
-    uint64_t last_backup_ms; /* see node/engine/last_backup.c; 0: the sender knows of no backup */
+    uint64_t last_backup_ms; /* see node/time/last_backup.c; 0: the sender knows of no backup */
 };
 /* Appends the body of a CLOCK frame. */
 void frame_put_clock(struct buf *body, const struct frame_clock *clock);

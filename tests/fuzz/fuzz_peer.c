@@ -10,7 +10,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "node/engine/engine.h"
+#include "node/state/node_state.h"
 #include "sys/log.h"
 #include "tests/unit/node/helpers.h"
 #include "tests/unit/wire/probe.h"

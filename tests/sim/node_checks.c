@@ -4,12 +4,12 @@
  * compared with the witness at times, after a restart, and at the end. */
 #include <string.h>
 
-#include "msg/msg.h"
-#include "node/engine/engine.h"
-#include "node_witness.h"
-#include "node_sim.h"
 #include "base/map.h"
 #include "memdisk_internal.h"
+#include "msg/msg.h"
+#include "node/state/node_state.h"
+#include "node_sim.h"
+#include "node_witness.h"
 #include "store/record.h"
 
 enum { STATE_EVERY = 24, PAGE_LIMIT = 10000 };

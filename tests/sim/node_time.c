@@ -6,7 +6,7 @@
  */
 #include <stdlib.h>
 
-#include "node/engine/clock.h"
+#include "node/state/clock.h"
 #include "node_expect.h"
 #include "wire/members.h"
 

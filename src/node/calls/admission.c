@@ -8,7 +8,7 @@
  * below NODE_ADMIT_MIN, so that a slow disk alone cannot lock out a few clients. The limit does not change while no
  * command is answered, for example without a leader. */
 #include "node/calls/state.h"
-#include "node/engine/limits.h"
+#include "node/limits.h"
 
 static uint64_t admission_window(const struct node *node)
 {

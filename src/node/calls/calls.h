@@ -6,9 +6,9 @@
 #ifndef NODE_CALLS_H
 #define NODE_CALLS_H
 
-#include "node/engine/group.h"
-#include "node/engine/reads.h"
+#include "node/disk/reads.h"
 #include "node/node.h"
+#include "node/state/group.h"
 
 struct call_request;
 struct call_response;

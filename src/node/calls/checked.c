@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Makes calls wait until the rows that they need are in memory (engine/reads.h).
+/* Makes calls wait until the rows that they need are in memory (disk/reads.h).
  *
  * The only voter of a slot checks the rows of each command before it proposes the command, and refuses the command
  * if a row is damaged. Once in the log, such a command would halt the slot. Later commands of the slot wait behind a
@@ -7,9 +7,9 @@
  *
  * Other calls wait here so that the loop does not block on the disk. They need not keep their order. */
 #include "node/calls/state.h"
-#include "node/engine/fail.h"
-#include "node/engine/limits.h"
-#include "node/engine/reads.h"
+#include "node/disk/reads.h"
+#include "node/health/fail.h"
+#include "node/limits.h"
 
 static void refuse(struct group *group, struct node_call *call, enum err err, const struct why *found)
 {

@@ -8,7 +8,7 @@
 
 #include "base/alloc.h"
 #include "node/calls/state.h"
-#include "node/engine/limits.h"
+#include "node/limits.h"
 #include "wire/config.h"
 
 struct fan {

@@ -14,7 +14,7 @@
 #include "base/origin.h"
 #include "node/calls/admin_codec.h"
 #include "node/calls/state.h"
-#include "node/engine/limits.h"
+#include "node/limits.h"
 #include "sys/log.h"
 #include "wire/call.h"
 #include "wire/command.h"

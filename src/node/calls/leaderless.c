@@ -8,7 +8,7 @@
  *
  * If the slot has had no leader for longer, calls are refused at once, because this node may be cut off. */
 #include "node/calls/state.h"
-#include "node/engine/limits.h"
+#include "node/limits.h"
 
 /* Returns whether leadership is changing now, or the last leader was lost only recently. Asks the Raft core, because
  * group->leader changes only when ready.c processes the core's output. */

@@ -15,8 +15,8 @@
 #include "base/alloc.h"
 #include "msg/remote.h"
 #include "node/calls/state.h"
-#include "node/engine/background.h"
-#include "node/engine/limits.h"
+#include "node/disk/background.h"
+#include "node/limits.h"
 #include "wire/call.h"
 #include "wire/limits.h"
 

@@ -5,10 +5,10 @@
  * A command that is refused here was certainly not applied. Once a command is proposed or forwarded, only the log
  * shows whether it is applied. */
 #include "node/calls/state.h"
-#include "node/engine/clock.h"
-#include "node/engine/disk.h"
-#include "node/engine/limits.h"
-#include "node/engine/space.h"
+#include "node/disk/disk.h"
+#include "node/disk/space.h"
+#include "node/limits.h"
+#include "node/state/clock.h"
 #include "wire/command.h"
 
 /* Gives an encoded command its time, and proposes it. Takes the caller's reference. Errors: those of raft_propose */

@@ -8,7 +8,7 @@
 
 #include "base/map.h"
 #include "node/calls/calls.h"
-#include "node/engine/engine.h"
+#include "node/state/node_state.h"
 #include "sys/queue.h"
 
 /* node->calls */

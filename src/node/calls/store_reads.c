@@ -5,7 +5,7 @@
 
 #include "msg/snapshot.h"
 #include "node/calls/state.h"
-#include "node/engine/fail.h"
+#include "node/health/fail.h"
 #include "snapshot/snapshot.h"
 
 /* Returns why the replica here may not be read, or NULL. */

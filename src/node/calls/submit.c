@@ -5,7 +5,7 @@
 
 #include "base/alloc.h"
 #include "node/calls/state.h"
-#include "node/engine/limits.h"
+#include "node/limits.h"
 
 /* ---- starting, from any thread --------------------------------------------------------------- */
 

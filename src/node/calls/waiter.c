@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "node/calls/state.h"
-#include "node/engine/notifications.h"
+#include "node/notifications/notifications.h"
 
 void waiter_open(struct node *node, struct node_call *call)
 {

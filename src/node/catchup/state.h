@@ -7,8 +7,8 @@
 #include "msg/install.h"
 #include "node/catchup/catchup.h"
 #include "node/catchup/marker.h"
-#include "node/engine/engine.h"
-#include "node/engine/limits.h"
+#include "node/limits.h"
+#include "node/state/node_state.h"
 
 /* The install that this replica is receiving (in REPLICA_INSTALLING), or else the last one that it received. */
 struct receiver {

@@ -5,8 +5,8 @@
 
 #include "base/alloc.h"
 #include "node/checks/state.h"
-#include "node/engine/limits.h"
-#include "node/engine/space.h"
+#include "node/disk/space.h"
+#include "node/limits.h"
 
 struct checks *checks_new(uint32_t slots)
 {

@@ -20,9 +20,9 @@
 #include "node/calls/calls.h"
 #include "node/catchup/catchup.h"
 #include "node/checks/state.h"
-#include "node/engine/alarm.h"
-#include "node/engine/disk.h"
-#include "node/engine/limits.h"
+#include "node/disk/disk.h"
+#include "node/health/alarm.h"
+#include "node/limits.h"
 #include "sys/log.h"
 
 /* Whether the slot was checked recently. A check reads the whole slot, so repeats are delayed. */

@@ -21,9 +21,9 @@
 #include "base/alloc.h"
 #include "node/catchup/catchup.h"
 #include "node/checks/state.h"
-#include "node/engine/alarm.h"
-#include "node/engine/disk.h"
-#include "node/engine/limits.h"
+#include "node/disk/disk.h"
+#include "node/health/alarm.h"
+#include "node/limits.h"
 #include "sys/log.h"
 #include "wire/frame.h"
 

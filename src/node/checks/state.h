@@ -5,8 +5,8 @@
 #define NODE_CHECKS_STATE_H
 
 #include "node/checks/checks.h"
-#include "node/engine/engine.h"
-#include "node/engine/overdue.h"
+#include "node/health/overdue.h"
+#include "node/state/node_state.h"
 
 struct slot_checks {
     struct comparison *comparison; /* owned, digest.c; NULL: not needed yet */

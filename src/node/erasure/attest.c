@@ -5,9 +5,9 @@
 #include "certificate/certificate.h"
 #include "msg/jobs.h"
 #include "node/calls/calls.h"
-#include "node/engine/engine.h"
-#include "node/engine/fail.h"
 #include "node/erasure/erasure.h"
+#include "node/health/fail.h"
+#include "node/state/node_state.h"
 #include "store/jobs.h"
 #include "text/number.h"
 
@@ -42,7 +42,7 @@ static enum err read_job(struct node *node, slot_id slot, struct bytes id, struc
     return msg_get_proof(node->msg, slot, ret->job.ended_index, &ret->proof, NULL);
 }
 
-/* ---- prefetches (engine/reads.h). They ignore errors, because attest repeats the reads ---------- */
+/* ---- prefetches (disk/reads.h). They ignore errors, because attest repeats the reads ---------- */
 
 /* `place` is the delete's log index * SLOTS_MAX + its slot. */
 static void prefetch_delete(struct node *node, slot_id unused, uint64_t place)

@@ -9,12 +9,12 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "node/engine/background.h"
-#include "node/engine/clock.h"
-#include "node/engine/disk.h"
-#include "node/engine/fail.h"
-#include "node/engine/limits.h"
+#include "node/disk/background.h"
+#include "node/disk/disk.h"
 #include "node/erasure/purge_state.h"
+#include "node/health/fail.h"
+#include "node/limits.h"
+#include "node/state/clock.h"
 #include "node/upkeep/upkeep.h"
 #include "sys/failpoint.h"
 #include "sys/log.h"

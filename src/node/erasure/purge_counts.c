@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Counts the deletes that are not purged yet, for the metrics only. New deletes are counted when they are applied.
  * Deletes that were applied before the counting began are read from the delete log, a few at a time. */
-#include "node/engine/limits.h"
 #include "node/erasure/purge_state.h"
+#include "node/limits.h"
 
 static void add(struct purge_count *sum, struct purge_count part)
 {

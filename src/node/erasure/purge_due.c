@@ -8,10 +8,10 @@
  *
  * All of this is derived from the store, so a restart or an install cannot lose a due purge. Clients' reads have no
  * effect on it. */
-#include "node/engine/clock.h"
-#include "node/engine/limits.h"
-#include "node/engine/space.h"
+#include "node/disk/space.h"
 #include "node/erasure/purge_state.h"
+#include "node/limits.h"
+#include "node/state/clock.h"
 
 void purge_reread(struct group *group)
 {

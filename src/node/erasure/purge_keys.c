@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the key ranges that the purge of a slot must rewrite (purge.c), so that the cost of a purge depends on how
  * much was deleted, and not on the size of the slot. */
-#include "node/engine/engine.h"
 #include "node/erasure/erasure.h"
+#include "node/state/node_state.h"
 #include "store/jobs.h"
 
 /* If a delete has more ranges than this, they are purged as one range, from its first to its last seq. */

@@ -4,10 +4,10 @@
  * that, at this time, no file of this node had a message that was deleted up to this index, nor any log entry up to it.
  * Later events cannot make that false. So a position goes back only when the replica loses its rows: when the replica
  * is removed, or replaced by an older copy. */
-#include "node/engine/clock.h"
-#include "node/engine/disk.h"
-#include "node/engine/fail.h"
+#include "node/disk/disk.h"
 #include "node/erasure/purge_state.h"
+#include "node/health/fail.h"
+#include "node/state/clock.h"
 #include "node/upkeep/upkeep.h"
 
 /* The stored value for POSITION_DROPPED, which says that the files may have rows of a removed or replaced replica. No

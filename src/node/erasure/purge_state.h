@@ -4,10 +4,10 @@
 #ifndef NODE_PURGE_STATE_H
 #define NODE_PURGE_STATE_H
 
-#include "node/engine/engine.h"
-#include "node/engine/overdue.h"
-#include "node/engine/reads.h"
+#include "node/disk/reads.h"
 #include "node/erasure/erasure.h"
+#include "node/health/overdue.h"
+#include "node/state/node_state.h"
 
 enum purge_position_state {
     POSITION_UNREAD,  /* not yet read from the store; purge_position_load ends this state */
@@ -53,7 +53,7 @@ struct purge_slot {
     bool has_read_marker; /* the purge marker was read at least once since the process started */
     struct owed install;  /* set while an install postpones the purge */
     struct purge_counts counts;
-    /* The prefetches (engine/reads.h) of the rows that purge_due.c and purge_counts.c read. */
+    /* The prefetches (disk/reads.h) of the rows that purge_due.c and purge_counts.c read. */
     struct reads_gate due_gate, counts_gate;
 
     const struct purge_part *part; /* the slot's part in the current pass; NULL: the pass does not purge the slot */
@@ -79,7 +79,7 @@ MUST_USE enum err purge_due_read(struct group *group, struct purge_slot *slot);
 /* Notes that a delete or a purge marker with the cluster time time_ms is not purged yet. */
 void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time_ms);
 bool purge_is_due(const struct node *node, const struct purge_slot *slot);
-/* Reports the slot's pending purge to *ret, which keeps the most overdue work (engine/overdue.h). */
+/* Reports the slot's pending purge to *ret, which keeps the most overdue work (health/overdue.h). */
 void purge_offer_overdue(const struct group *group, struct node_metrics *ret);
 
 /* ---- purge_counts.c --------------------------------------------------------------------------- */

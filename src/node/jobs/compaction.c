@@ -9,8 +9,8 @@
 #include "node/jobs/jobs.h"
 
 #include "base/alloc.h"
-#include "node/engine/background.h"
-#include "node/engine/engine.h"
+#include "node/disk/background.h"
+#include "node/state/node_state.h"
 #include "sys/log.h"
 
 struct compaction {

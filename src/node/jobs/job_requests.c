@@ -2,8 +2,8 @@
 /* Gets, lists and cancels the jobs in this node's table, for its own clients and for other nodes. */
 #include <string.h>
 
-#include "node/engine/engine.h"
 #include "node/jobs/jobs.h"
+#include "node/state/node_state.h"
 
 /* ---- node.h: any thread ---------------------------------------------------------------------- */
 

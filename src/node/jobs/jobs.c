@@ -10,8 +10,8 @@
 #include <string.h>
 
 #include "base/alloc.h"
-#include "node/engine/limits.h"
-#include "node/engine/overdue.h"
+#include "node/health/overdue.h"
+#include "node/limits.h"
 #include "sys/thread.h"
 
 struct job {

@@ -12,9 +12,9 @@
  * a delay that doubles each time. */
 #include "node/members/balance.h"
 
-#include "node/engine/disk.h"
-#include "node/engine/limits.h"
-#include "node/engine/space.h"
+#include "node/disk/disk.h"
+#include "node/disk/space.h"
+#include "node/limits.h"
 #include "node/members/state.h"
 #include "sys/log.h"
 

@@ -17,8 +17,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/engine/disk.h"
-#include "node/engine/fail.h"
+#include "node/disk/disk.h"
+#include "node/health/fail.h"
 #include "node/jobs/jobs.h"
 #include "node/members/state.h"
 #include "sys/failpoint.h"

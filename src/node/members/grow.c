@@ -33,8 +33,8 @@
 #include <string.h>
 
 #include "base/alloc.h"
-#include "node/engine/alarm.h"
-#include "node/engine/disk.h"
+#include "node/disk/disk.h"
+#include "node/health/alarm.h"
 #include "node/members/state.h"
 #include "sys/log.h"
 

@@ -12,9 +12,9 @@
 
 #include "base/alloc.h"
 #include "node/calls/calls.h"
-#include "node/engine/disk.h"
-#include "node/engine/fail.h"
-#include "node/engine/limits.h"
+#include "node/disk/disk.h"
+#include "node/health/fail.h"
+#include "node/limits.h"
 #include "node/members/state.h"
 #include "sys/log.h"
 #include "wire/config.h"

@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/engine/alarm.h"
+#include "node/health/alarm.h"
 #include "node/members/state.h"
 #include "sys/log.h"
 

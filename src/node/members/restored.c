@@ -14,8 +14,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/engine/alarm.h"
-#include "node/engine/disk.h"
+#include "node/disk/disk.h"
+#include "node/health/alarm.h"
 #include "node/members/state.h"
 #include "sys/log.h"
 

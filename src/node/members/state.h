@@ -14,11 +14,11 @@
 #ifndef NODE_MEMBERS_STATE_H
 #define NODE_MEMBERS_STATE_H
 
-#include "node/engine/engine.h"
-#include "node/engine/reads.h"
-#include "node/engine/overdue.h"
+#include "node/disk/reads.h"
+#include "node/health/overdue.h"
 #include "node/members/members.h"
 #include "node/members/placement.h"
+#include "node/state/node_state.h"
 #include "wire/identity.h"
 
 /* The last answer of a node to an announcement (announce.c). */

@@ -6,7 +6,7 @@
 
 #include "base/alloc.h"
 #include "node/calls/calls.h"
-#include "node/engine/limits.h"
+#include "node/limits.h"
 #include "node/upkeep/state.h"
 
 /* The oldest delete that a consumer must confirm. */

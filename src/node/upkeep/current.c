@@ -2,8 +2,8 @@
 /* Stores for each replica the last time at which it was known to be up to date. A restore from this data directory
  * can then report up to which time its knowledge of deletes is complete. The log cannot show that: a slot without
  * new entries may be idle, or this node may be cut off. */
-#include "node/engine/clock.h"
-#include "node/engine/disk.h"
+#include "node/disk/disk.h"
+#include "node/state/clock.h"
 #include "node/upkeep/state.h"
 
 enum { CURRENT_INTERVAL_MS = 10000 };

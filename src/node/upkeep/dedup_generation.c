@@ -8,8 +8,8 @@
  * time. The leader first waits for FUTURE_MS, because the clock of a machine that was suspended is behind for some
  * seconds, and using that time would make records expire early. */
 #include "node/calls/calls.h"
-#include "node/engine/clock.h"
-#include "node/engine/fail.h"
+#include "node/health/fail.h"
+#include "node/state/clock.h"
 #include "node/upkeep/state.h"
 #include "wire/command.h"
 

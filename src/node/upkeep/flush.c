@@ -10,9 +10,9 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "node/engine/background.h"
-#include "node/engine/fail.h"
-#include "node/engine/limits.h"
+#include "node/disk/background.h"
+#include "node/health/fail.h"
+#include "node/limits.h"
 #include "node/upkeep/state.h"
 #include "sys/failpoint.h"
 #include "sys/log.h"

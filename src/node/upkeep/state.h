@@ -3,9 +3,9 @@
 #ifndef NODE_UPKEEP_STATE_H
 #define NODE_UPKEEP_STATE_H
 
-#include "node/engine/engine.h"
-#include "node/engine/overdue.h"
-#include "node/engine/reads.h"
+#include "node/disk/reads.h"
+#include "node/health/overdue.h"
+#include "node/state/node_state.h"
 #include "node/upkeep/upkeep.h"
 
 /* The time and the size that the Raft log had at one index. To keep the log within its limits of age and size,

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "node/engine/limits.h"
+#include "node/limits.h"
 #include "node/upkeep/state.h"
 #include "wire/command.h"
 

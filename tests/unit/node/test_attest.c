@@ -5,9 +5,9 @@
 
 #include "certificate/certificate.h"
 #include "helpers.h"
-#include "node/engine/engine.h"
-#include "node/engine/limits.h"
 #include "node/erasure/erasure.h"
+#include "node/limits.h"
+#include "node/state/node_state.h"
 
 Suite *suite_attest(void);
 

@@ -6,8 +6,8 @@
 
 #include "helpers.h"
 #include "node/checks/state.h"
-#include "node/engine/engine.h"
 #include "node/erasure/erasure.h"
+#include "node/state/node_state.h"
 #include "wire/chunk.h"
 #include "wire/frame.h"
 

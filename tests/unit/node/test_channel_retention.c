@@ -5,7 +5,7 @@
 #include "helpers.h"
 #include "memdisk_internal.h"
 #include "msg/retention.h"
-#include "node/engine/engine.h"
+#include "node/state/node_state.h"
 
 Suite *suite_retention(void);
 

@@ -5,7 +5,7 @@
 
 #include "helpers.h"
 #include "node/catchup/state.h"
-#include "node/engine/rates.h"
+#include "node/disk/rates.h"
 #include "node/jobs/jobs.h"
 #include "node/report.h"
 #include "wire/frame.h"

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "helpers.h"
-#include "node/engine/engine.h"
+#include "node/state/node_state.h"
 
 Suite *suite_delete_job(void);
 

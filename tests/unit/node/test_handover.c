@@ -3,10 +3,10 @@
 #include <stdio.h>
 
 #include "helpers.h"
-#include "node/engine/background.h"
-#include "node/engine/disk.h"
-#include "node/engine/engine.h"
-#include "node/engine/limits.h"
+#include "node/disk/background.h"
+#include "node/disk/disk.h"
+#include "node/limits.h"
+#include "node/state/node_state.h"
 #include "store/engine.h"
 
 Suite *suite_handover(void);

@@ -4,7 +4,7 @@
 
 #include "base/alloc.h"
 #include "helpers.h"
-#include "node/engine/engine.h"
+#include "node/state/node_state.h"
 
 #include <stdio.h>
 #include <stdlib.h>

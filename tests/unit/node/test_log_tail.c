@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "helpers.h"
-#include "node/engine/engine.h"
+#include "node/state/node_state.h"
 
 Suite *suite_tail(void);
 

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "helpers.h"
-#include "node/engine/engine.h"
+#include "node/state/node_state.h"
 #include "wire/command.h"
 
 Suite *suite_member(void);

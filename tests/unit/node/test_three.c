@@ -7,9 +7,9 @@
 #include "helpers.h"
 #include "node/calls/admin_codec.h"
 #include "node/driver.h"
+#include "node/state/node_state.h"
 #include "sys/log.h"
 #include "wire/call.h"
-#include "node/engine/engine.h"
 
 Suite *suite_three(void);
 

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "helpers.h"
-#include "node/engine/clock.h"
+#include "node/state/clock.h"
 
 Suite *suite_time(void);
 

@@ -1,0 +1,177 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Queues background jobs and passes them to the threads of their lanes. Also measures how long reads of the store
+ * take, for disk_watch. background.h describes the interface. */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "node/disk/background.h"
+#include "node/state/node_state.h"
+
+struct background {
+    struct list waiting[NODE_BACKGROUND_READ + 1];
+    struct node_background_job *running[NODE_BACKGROUND_LANES]; /* NULL: none */
+    uint64_t tick;                                              /* number of calls of background_tick_reads */
+    struct read_lane {
+        atomic_uint reads; /* incremented by the thread when a read of the store begins and when it ends */
+        unsigned seen_reads;
+        uint64_t moved_tick; /* when the lane's job began, or its last read ended */
+    } lanes[NODE_READ_LANES];
+    struct watched {
+        struct read_lane lane;
+        atomic_uint works; /* number of calls of node_watch_read_thread */
+        unsigned seen_works;
+        uint64_t free_tick; /* when the thread began its current work, or was last seen outside a read */
+    } read_threads[NODE_READ_THREADS_MAX];
+};
+
+void background_new(struct node *node)
+{
+    node->background = alloc_zero(sizeof(*node->background));
+    for (unsigned lane = 0; lane <= NODE_BACKGROUND_READ; lane++)
+        list_init(&node->background->waiting[lane]);
+}
+
+bool background_is_idle(const struct node *node)
+{
+    for (unsigned lane = 0; lane < NODE_BACKGROUND_LANES; lane++)
+        if (node->background->running[lane] != NULL)
+            return false;
+    return true;
+}
+
+static struct read_lane *read_lane(const struct node *node, unsigned lane)
+{
+    return &node->background->lanes[lane - NODE_BACKGROUND_READ];
+}
+
+void node_watch_read_thread(struct node *node, uint32_t number)
+{
+    assert(number < NODE_READ_THREADS_MAX);
+    struct watched *thread = &node->background->read_threads[number];
+    atomic_fetch_add_explicit(&thread->works, 1, memory_order_relaxed);
+    store_count_reads(&thread->lane.reads);
+}
+
+/* Adds the read times of a thread of node_watch_read_thread to *ret. These threads also do other work, such as sending
+ * a backup, so only the time inside reads counts. */
+static void tick_read_thread(struct watched *thread, uint64_t tick, uint64_t tick_ms, struct background_reads *ret)
+{
+    unsigned reads = atomic_load_explicit(&thread->lane.reads, memory_order_relaxed);
+    unsigned works = atomic_load_explicit(&thread->works, memory_order_relaxed);
+    bool is_reading = reads % 2 == 1;
+    if (!is_reading || reads != thread->lane.seen_reads)
+        thread->lane.moved_tick = tick;
+    if (!is_reading || works != thread->seen_works)
+        thread->free_tick = tick;
+    thread->lane.seen_reads = reads;
+    thread->seen_works = works;
+    ret->hung_ms = MAX((tick - thread->lane.moved_tick) * tick_ms, ret->hung_ms);
+    ret->oldest_ms = MAX((tick - thread->free_tick) * tick_ms, ret->oldest_ms);
+}
+
+/* Examines only the running jobs: queued jobs are newer, so they cannot be the oldest. */
+struct background_reads background_tick_reads(struct node *node)
+{
+    struct background_reads ret = {0};
+    uint64_t tick = ++node->background->tick, tick_ms = node->options.tick_ms;
+    for (unsigned lane = NODE_BACKGROUND_READ; lane < NODE_BACKGROUND_LANES; lane++) {
+        const struct node_background_job *job = node->background->running[lane];
+        if (job == NULL)
+            continue;
+        struct read_lane *state = read_lane(node, lane);
+        unsigned reads = atomic_load_explicit(&state->reads, memory_order_relaxed);
+        if (reads != state->seen_reads)
+            state->moved_tick = tick;
+        state->seen_reads = reads;
+        ret.hung_ms = MAX((tick - state->moved_tick) * tick_ms, ret.hung_ms);
+        ret.oldest_ms = MAX((tick - job->submitted_tick) * tick_ms, ret.oldest_ms);
+    }
+    for (unsigned i = 0; i < NODE_READ_THREADS_MAX; i++)
+        tick_read_thread(&node->background->read_threads[i], tick, tick_ms, &ret);
+    return ret;
+}
+
+static struct list *queue_of(struct node *node, uint8_t lane)
+{
+    return &node->background->waiting[MIN(lane, (uint8_t)NODE_BACKGROUND_READ)];
+}
+
+static void background_next(struct node *node, uint8_t lane)
+{
+    struct list *item = list_first(queue_of(node, lane));
+    if (node->background->running[lane] != NULL || item == NULL)
+        return;
+    list_remove(item);
+    struct node_background_job *job = CONTAINER_OF(item, struct node_background_job, link);
+    job->lane = lane;
+    node->background->running[lane] = job;
+    if (lane >= NODE_BACKGROUND_READ)
+        read_lane(node, lane)->moved_tick = node->background->tick;
+    node->world.background_submit(node->world.arg, job);
+}
+
+enum node_background_lane node_background_lane(const struct node_background_job *job)
+{
+    return (enum node_background_lane)job->lane;
+}
+
+void background_submit(struct node *node, struct node_background_job *job)
+{
+    assert(job->lane < NODE_BACKGROUND_LANES);
+    assert(job->run != NULL && job->done != NULL && job->forget != NULL);
+    assert(job != node->background->running[job->lane]);
+    job->node = node;
+    job->submitted_tick = node->background->tick;
+    list_init(&job->link);
+    list_append(queue_of(node, job->lane), &job->link);
+    uint8_t lane = MIN(job->lane, (uint8_t)NODE_BACKGROUND_READ);
+    while (lane >= NODE_BACKGROUND_READ && lane + 1 < NODE_BACKGROUND_LANES && node->background->running[lane] != NULL)
+        lane++;
+    background_next(node, lane);
+}
+
+bool background_cancel(struct node_background_job *job)
+{
+    bool is_waiting = !list_is_empty(&job->link);
+    list_remove(&job->link);
+    return is_waiting;
+}
+
+void background_free(struct node *node)
+{
+    for (unsigned lane = 0; lane <= NODE_BACKGROUND_READ; lane++) {
+        struct list *list = &node->background->waiting[lane];
+        for (struct list *item = list_first(list); item != NULL; item = list_first(list)) {
+            list_remove(item);
+            struct node_background_job *job = CONTAINER_OF(item, struct node_background_job, link);
+            job->forget(job);
+        }
+    }
+    free(node->background);
+}
+
+void node_background_run(struct node_background_job *job)
+{
+    store_count_reads(job->lane >= NODE_BACKGROUND_READ ? &read_lane(job->node, job->lane)->reads : NULL);
+    job->run(job);
+    store_count_reads(NULL);
+}
+
+void node_background_done(struct node *node, struct node_background_job *job)
+{
+    ASSERT_THREAD(&node->loop);
+    uint8_t lane = job->lane;
+    assert(job == node->background->running[lane]);
+    node->background->running[lane] = NULL;
+    node->now_ms = node_now_us(node) / 1000;
+    job->done(job);
+    background_next(node, lane);
+}
+
+void node_background_abandon(struct node *node, struct node_background_job *job)
+{
+    assert(job == node->background->running[job->lane]);
+    node->background->running[job->lane] = NULL;
+    node->is_failed = true;
+    job->forget(job);
+}

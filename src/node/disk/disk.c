@@ -1,0 +1,616 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Builds the jobs for the disk thread, and detects a slow disk. disk_thread.c runs the jobs. A job has up to four
+ * parts, which are run and reported in this order:
+ *
+ *   INSTALL  Writes rows of installs, without a sync. The last rows of an install come before everything else.
+ *   APPLY    Applies committed entries of many groups, without a sync. It is reported before WRITE begins, so that
+ *            clients do not wait for that sync. An entry that needs a disk read is returned unapplied, with the
+ *            later entries of its slot. These entries are *parked* until other threads have read the rows (reads.c).
+ *   WRITE    Writes and syncs one batch for all groups (entries, hard states, log compactions), then writes the
+ *            promise file. Votes and acknowledgements are sent only after this part.
+ *   UPKEEP   Once a second: syncs the promise file, and checks the health and free space of the disk.
+ *
+ * WRITE does not sync the rows of applied entries. These become durable later (upkeep/flush.c); after a crash before
+ * then, the entries are applied again.
+ *
+ * If a part fails, the node stops: a failed write is never retried (rule R18 in src/raft/README.md). */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "node/disk/background.h"
+#include "node/disk/disk.h"
+#include "node/disk/space.h"
+#include "node/health/alarm.h"
+#include "node/health/fail.h"
+#include "node/limits.h"
+#include "node/state/clock.h"
+#include "node/state/node_state.h"
+#include "sys/log.h"
+
+static bool job_has(const struct node_disk_job *job, enum node_disk_part part)
+{
+    switch (part) {
+    case NODE_DISK_INSTALL:
+        return job->has_install;
+    case NODE_DISK_APPLY:
+        return job->has_apply;
+    case NODE_DISK_WRITE:
+        return job->has_write;
+    case NODE_DISK_UPKEEP:
+        return job->has_upkeep;
+    case NODE_DISK_PARTS:
+        break;
+    }
+    return true;
+}
+
+uint8_t disk_part_from(const struct node_disk_job *job, unsigned part)
+{
+    assert(part <= NODE_DISK_PARTS);
+    while (!job_has(job, part))
+        part++;
+    return (uint8_t)part;
+}
+
+enum node_disk_part node_disk_next(const struct node_disk_job *job)
+{
+    return job->next;
+}
+
+/* ---- one job --------------------------------------------------------------------------------- */
+
+static void job_init(struct node_disk_job *job, struct node *node)
+{
+    *job = (struct node_disk_job){.node = node, .next = NODE_DISK_PARTS};
+    list_init(&job->install_tasks);
+    list_init(&job->write_tasks);
+    job->write.batch = store_batch_new(node->store);
+}
+
+void disk_apply_clear(struct node *node, struct disk_apply *apply)
+{
+    for (uint32_t r = 0; r < apply->runs_count; r++)
+        free(apply->runs[r].damage);
+    for (uint32_t i = 0; i < apply->entries_count; i++) {
+        blob_unref(apply->entries[i].payload);
+        msg_result_free(apply->entries[i].result);
+        store_snapshot_free(node->store, apply->entries[i].snapshot);
+    }
+    apply->entries_count = apply->runs_count = 0;
+    apply->bytes = 0;
+    apply->reads_log = false;
+}
+
+void disk_write_clear(struct disk_write *write)
+{
+    write->tickets_count = write->compactions_count = 0;
+    write->wants_sync = write->renews_log = write->continues_renewal = false;
+    write->since_ms = write->moved = 0;
+}
+
+void disk_installed_clear(struct node_disk_job *job)
+{
+    for (uint32_t i = 0; i < job->installed_count; i++)
+        store_batch_free(job->installed[i].batch);
+    job->installed_count = 0;
+}
+
+static void forget_tasks(struct list *tasks)
+{
+    for (struct list *item = list_first(tasks); item != NULL; item = list_first(tasks)) {
+        struct disk_task *task = CONTAINER_OF(item, struct disk_task, link);
+        list_remove(item);
+        task->forget(task);
+    }
+}
+
+static void apply_done(struct node *node, struct disk_apply *apply)
+{
+    disk_apply_clear(node, apply);
+    free(apply->entries);
+    free(apply->runs);
+    *apply = (struct disk_apply){0};
+}
+
+static void job_done(struct node_disk_job *job)
+{
+    disk_installed_clear(job);
+    free(job->installed);
+    apply_done(job->node, &job->apply);
+    store_batch_free(job->write.batch);
+    free(job->write.tickets);
+    free(job->write.compactions);
+}
+
+void disk_new(struct node *node)
+{
+    struct disk *disk = alloc_zero(sizeof(*disk));
+    node->disk = disk;
+    job_init(&disk->jobs[0], node);
+    job_init(&disk->jobs[1], node);
+    disk->filling = &disk->jobs[0];
+    disk->parked = alloc_array(node->groups_count, sizeof(*disk->parked));
+    disk->upkeep_due = true; /* measure the free space at once */
+}
+
+void disk_forget_tasks(struct node *node)
+{
+    for (size_t i = 0; i < ARRAY_LEN(node->disk->jobs); i++) {
+        forget_tasks(&node->disk->jobs[i].install_tasks);
+        forget_tasks(&node->disk->jobs[i].write_tasks);
+    }
+}
+
+void disk_free(struct node *node)
+{
+    assert(node->disk->in_flight == NULL);
+    job_done(&node->disk->jobs[0]);
+    job_done(&node->disk->jobs[1]);
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        apply_done(node, &node->disk->parked[i]);
+    free(node->disk->parked);
+    free(node->disk);
+}
+
+/* ---- filling the next job -------------------------------------------------------------------- */
+
+static struct disk_run *add_run(struct disk_apply *apply, slot_id slot)
+{
+    apply->runs = alloc_grow(apply->runs, apply->runs_count, &apply->runs_capacity, sizeof(struct disk_run));
+    struct disk_run *run = &apply->runs[apply->runs_count++];
+    *run = (struct disk_run){.slot = slot, .first = apply->entries_count};
+    return run;
+}
+
+static void add_entry(struct disk_apply *apply, struct disk_run *run, struct disk_entry entry)
+{
+    assert(run == &apply->runs[apply->runs_count - 1]);
+    apply->entries =
+        alloc_grow(apply->entries, apply->entries_count, &apply->entries_capacity, sizeof(struct disk_entry));
+    apply->entries[apply->entries_count++] = entry;
+    apply->reads_log |= entry.kind == 0;
+    apply->bytes += entry.kind == 0 ? 0 : tail_entry_bytes(&(struct tail_entry){.payload = entry.payload});
+    run->count++;
+}
+
+static struct disk_apply *apply_of(struct node *node, slot_id slot)
+{
+    const struct group *group = node_group(node, slot);
+    return disk_is_parked(group) ? disk_parked(group) : &node->disk->filling->apply;
+}
+
+struct disk_run *disk_add_run(struct node *node, slot_id slot)
+{
+    return add_run(apply_of(node, slot), slot);
+}
+
+void disk_add_entry(struct node *node, struct disk_run *run, struct disk_entry entry)
+{
+    add_entry(apply_of(node, run->slot), run, entry);
+}
+
+static struct disk_write *disk_filling(struct node *node)
+{
+    struct disk_write *write = &node->disk->filling->write;
+    if (write->since_ms == 0)
+        write->since_ms = node->now_ms == 0 ? 1 : node->now_ms;
+    return write;
+}
+
+struct disk_ticket *disk_add_ticket(struct node *node)
+{
+    struct disk_write *write = disk_filling(node);
+    write->tickets =
+        alloc_grow(write->tickets, write->tickets_count, &write->tickets_capacity, sizeof(struct disk_ticket));
+    struct disk_ticket *ticket = &write->tickets[write->tickets_count++];
+    *ticket = (struct disk_ticket){0};
+    return ticket;
+}
+
+void disk_add_compaction(struct node *node, slot_id slot, raft_index to)
+{
+    assert(to > node_group(node, slot)->base.index);
+    struct disk_write *write = disk_filling(node);
+    write->compactions = alloc_grow(write->compactions, write->compactions_count, &write->compactions_capacity,
+                                    sizeof(struct disk_compaction));
+    write->compactions[write->compactions_count++] = (struct disk_compaction){slot, to};
+}
+
+void disk_add_installed(struct node *node, slot_id slot, struct raft_pos target, struct store_batch *batch)
+{
+    assert(batch != NULL);
+    struct node_disk_job *job = node->disk->filling;
+    job->installed =
+        alloc_grow(job->installed, job->installed_count, &job->installed_capacity, sizeof(struct disk_installed));
+    job->installed[job->installed_count++] = (struct disk_installed){slot, target, batch};
+}
+
+void disk_add_task(struct node *node, enum node_disk_part part, struct disk_task *task)
+{
+    assert(part == NODE_DISK_WRITE || part == NODE_DISK_INSTALL);
+    assert(task->run != NULL && task->done != NULL && task->forget != NULL);
+    list_init(&task->link);
+    if (part == NODE_DISK_WRITE) {
+        (void)disk_filling(node);
+        list_append(&node->disk->filling->write_tasks, &task->link);
+    } else {
+        list_append(&node->disk->filling->install_tasks, &task->link);
+    }
+}
+
+static void drop_runs(struct group *group)
+{
+    struct disk_apply *apply = &group->node->disk->filling->apply;
+    uint32_t kept = 0;
+    for (uint32_t r = 0; r < apply->runs_count; r++) {
+        struct disk_run *run = &apply->runs[r];
+        if (run->slot != group->slot) {
+            apply->runs[kept++] = *run; /* run->first stays valid */
+            continue;
+        }
+        for (uint32_t i = 0; i < run->count; i++) {
+            struct disk_entry *entry = &apply->entries[run->first + i];
+            blob_unref(entry->payload);
+            entry->payload = NULL;
+        }
+    }
+    apply->runs_count = kept;
+}
+
+void disk_drop_applies(struct group *group)
+{
+    drop_runs(group);
+    apply_done(group->node, disk_parked(group));
+}
+
+void disk_drop_tasks(struct group *group)
+{
+    struct list *tasks = &group->node->disk->filling->install_tasks;
+    LIST_EACH (item, tasks) {
+        struct disk_task *task = CONTAINER_OF(item, struct disk_task, link);
+        if (task->slot == group->slot) {
+            list_remove(&task->link);
+            task->forget(task);
+        }
+    }
+}
+
+struct store_batch *disk_batch(struct node *node)
+{
+    return disk_filling(node)->batch;
+}
+
+void disk_want_sync(struct node *node)
+{
+    disk_filling(node)->wants_sync = true;
+}
+
+void disk_move_log(struct node *node, slot_id slot)
+{
+    disk_filling(node)->moved = slot + 1;
+}
+
+void disk_renew_log(struct node *node)
+{
+    disk_filling(node)->wants_sync = disk_filling(node)->renews_log = true;
+}
+
+void disk_continue_renewal(struct node *node)
+{
+    disk_filling(node)->wants_sync = disk_filling(node)->continues_renewal = true;
+}
+
+void disk_want_upkeep(struct node *node)
+{
+    node->disk->upkeep_due = true;
+}
+
+bool disk_is_full(const struct node *node)
+{
+    return store_batch_bytes(node->disk->filling->write.batch) >= NODE_BATCH_SOFT_BYTES ||
+           node->disk->filling->apply.bytes >= node->options.buffer_bytes;
+}
+
+/* ---- entries that wait for reads ------------------------------------------------------------- */
+
+struct disk_apply *disk_parked(const struct group *group)
+{
+    return &group->node->disk->parked[group->slot];
+}
+
+bool disk_is_parked(const struct group *group)
+{
+    return disk_parked(group)->runs_count > 0;
+}
+
+/* Moves the slot's entries from one job or parked list to another. With is_waiting, moves only the entries that the
+ * disk thread has left unapplied. */
+static void move_runs(struct disk_apply *from, struct disk_apply *to, slot_id slot, bool is_waiting)
+{
+    for (uint32_t r = 0; r < from->runs_count; r++) {
+        struct disk_run *old = &from->runs[r];
+        uint32_t first = old->first + (is_waiting ? old->count : 0), count = is_waiting ? old->waiting : old->count;
+        if (old->slot != slot || count == 0)
+            continue;
+        struct disk_run *run = add_run(to, slot);
+        run->wants_state = old->wants_state;
+        for (uint32_t i = first; i < first + count; i++) {
+            add_entry(to, run, from->entries[i]);
+            from->entries[i].payload = NULL;
+        }
+    }
+}
+
+void disk_park(struct group *group, struct disk_apply *from)
+{
+    struct disk_apply *parked = disk_parked(group);
+    assert(parked->runs_count == 0);
+    move_runs(from, parked, group->slot, true);
+    move_runs(&group->node->disk->filling->apply, parked, group->slot, false);
+    drop_runs(group);
+    assert(parked->entries[0].index == group->applied + 1);
+    /* false: the job ran out of time before it read the entry from the log */
+    bool was_tried = parked->entries[0].kind != 0;
+    parked->entries[0].parkings += was_tried;
+    STAT_ADD(group->node, apply_pauses_total, 1);
+}
+
+void disk_resume(struct group *group)
+{
+    move_runs(disk_parked(group), &group->node->disk->filling->apply, group->slot, false);
+    apply_done(group->node, disk_parked(group));
+}
+
+bool disk_uses_msg(const struct node *node)
+{
+    const struct node_disk_job *job = node->disk->in_flight;
+    return job != NULL && (job->delivered <= NODE_DISK_APPLY || !list_is_empty(&job->write_tasks));
+}
+
+/* ---- submitting a job ------------------------------------------------------------------------ */
+
+/* Returns whether the batch must be written now. A batch that nothing waits for is delayed until an urgent write
+ * joins it, for at most NODE_LAZY_SYNC_MS, or until the node stops. */
+static bool disk_write_is_due(const struct node *node)
+{
+    const struct disk_write *write = &node->disk->filling->write;
+    return write->since_ms != 0 && (write->wants_sync || node->now_ms - write->since_ms >= NODE_LAZY_SYNC_MS ||
+                                    atomic_load_explicit(&node->draining, memory_order_relaxed));
+}
+
+/* Returns the first task that may run (is_held is not set) and has no earlier task of the same slot before it, or
+ * NULL. */
+static struct disk_task *find_free_task(const struct list *tasks)
+{
+    for (struct list *item = tasks->next; item != tasks; item = item->next) {
+        struct disk_task *task = CONTAINER_OF(item, struct disk_task, link);
+        const struct list *first = tasks->next;
+        while (!task->is_held && CONTAINER_OF(first, struct disk_task, link)->slot != task->slot)
+            first = first->next;
+        if (!task->is_held && first == item)
+            return task;
+    }
+    return NULL;
+}
+
+static bool is_due(const struct node *node)
+{
+    const struct disk *disk = node->disk;
+    return disk->filling->apply.runs_count > 0 || find_free_task(&disk->filling->install_tasks) != NULL ||
+           disk->upkeep_due || disk_write_is_due(node);
+}
+
+bool disk_is_idle(const struct node *node)
+{
+    return node->disk->in_flight == NULL && !is_due(node);
+}
+
+/* Moves all tasks of from to the end of to, except `kept`, which may be NULL. */
+static void move_tasks(struct list *from, struct list *to, const struct disk_task *kept)
+{
+    LIST_EACH (item, from) {
+        if (CONTAINER_OF(item, struct disk_task, link) != kept) {
+            list_remove(item);
+            list_append(to, item);
+        }
+    }
+}
+
+void disk_hand_over(struct node *node)
+{
+    struct disk *disk = node->disk;
+    if (disk->in_flight != NULL || node->is_failed || !is_due(node))
+        return;
+    struct node_disk_job *job = disk->filling;
+    struct node_disk_job *next = job == &disk->jobs[0] ? &disk->jobs[1] : &disk->jobs[0];
+    assert(next->apply.runs_count == 0 && next->installed_count == 0);
+    assert(list_is_empty(&next->install_tasks) && list_is_empty(&next->write_tasks));
+    /* Run at most one chunk of an install per job: a chunk takes milliseconds, and delays the writes of all groups. */
+    move_tasks(&job->install_tasks, &next->install_tasks, find_free_task(&job->install_tasks));
+    job->has_install = !list_is_empty(&job->install_tasks) || job->installed_count > 0;
+    job->has_apply = job->apply.runs_count > 0;
+    job->has_write = disk_write_is_due(node);
+    job->has_upkeep = disk->upkeep_due;
+    assert(job->has_write || job->installed_count == 0);
+    if (!job->has_write) { /* the batch is not due: move it to the next job */
+        struct disk_write write = job->write;
+        job->write = next->write;
+        next->write = write;
+        move_tasks(&job->write_tasks, &next->write_tasks, NULL);
+    }
+    disk->upkeep_due = false;
+    job->next = job->delivered = disk_part_from(job, NODE_DISK_INSTALL);
+    disk->filling = next;
+    disk->in_flight = job;
+    disk->in_flight_since_ms = node->now_ms;
+    node->world.disk_submit(node->world.arg, job);
+}
+
+/* ---- detecting a slow disk ------------------------------------------------------------------- */
+
+bool disk_is_slow(const struct node *node)
+{
+    return node->disk->is_slow;
+}
+
+/* Returns whether this node may lead. A node that is stopping, or whose disk hangs now, must not. A node whose disk
+ * was slow recently may lead as a last resort, because all disks can be slow at once. The same holds for a node that
+ * lacks the time. */
+static enum raft_may_lead may_lead_now(const struct node *node)
+{
+    if (node->was_drained || node->disk->is_hanging)
+        return RAFT_LEAD_NO;
+    if (node->disk->is_slow || time_is_lacking(node))
+        return RAFT_LEAD_LAST;
+    return node->disk->is_outrun || node->has_damaged_table ? RAFT_LEAD_LAST : RAFT_LEAD_YES;
+}
+
+/* A group whose only member is this node has no other leader to choose, so it may always lead. */
+void disk_report(struct node *node)
+{
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        struct group *group = &node->groups[i];
+        enum raft_may_lead may_lead = group_is_alone(group) ? RAFT_LEAD_YES : may_lead_now(node);
+        uint32_t free_mb = group_is_alone(group) ? UINT32_MAX : space_free_mb(node);
+        if (group_is_alone(group) && may_lead == group->may_lead && free_mb == group->free_mb)
+            continue;
+        raft_may_lead(group->raft, may_lead, free_mb);
+        group->may_lead = may_lead;
+        group->free_mb = free_mb;
+        if (group_is_alone(group))
+            group_touch(group);
+        group_dirty(group);
+    }
+}
+
+void disk_overslept(struct node *node, uint64_t ms)
+{
+    uint64_t age_ms = node->now_ms - node->disk->in_flight_since_ms;
+    node->disk->in_flight_since_ms += MIN(ms, age_ms);
+}
+
+static bool has_peer_applied(const struct group *group, raft_index index)
+{
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    for (uint32_t i = 0; i < status.peers_count; i++)
+        if (status.peers[i].may_lead && status.peers[i].applied >= index)
+            return true;
+    return false;
+}
+
+/* Starts a race (see watch_race) for the next slot, round-robin, that this node leads and that has parked entries. A
+ * node that has given up its leaderships after lost races also times slots in which it is a follower, to learn whether
+ * it is still slow. */
+static void begin_race(struct node *node)
+{
+    struct disk *disk = node->disk;
+    for (uint32_t i = 1; i <= node->groups_count && disk->race.index == 0; i++) {
+        const struct group *group = &node->groups[(disk->race.slot + i) % node->groups_count];
+        const struct disk_apply *parked = disk_parked(group);
+        if (disk_is_parked(group) && (group->role == RAFT_LEADER || disk->is_outrun))
+            disk->race = (struct race){.slot = group->slot, .index = parked->entries[parked->entries_count - 1].index};
+    }
+}
+
+static void lose_race(struct node *node)
+{
+    struct disk *disk = node->disk;
+    disk->races_lost = node->now_ms - disk->race_lost_ms > NODE_READ_CALM_MS ? 1 : disk->races_lost + 1;
+    disk->race_lost_ms = node->now_ms;
+    if (disk->races_lost < NODE_RACES_LOST_MAX || disk->is_slow)
+        return;
+    disk->is_outrun = disk->is_late = true;
+    disk->late_seen_ms = node->now_ms;
+    log_warn("node", "reads of tables are slower than on other nodes, handing over leadership");
+    alarm_raise(node, NODE_ALARM_SLOW_DISK,
+                "entries wait much longer for their rows than on other nodes: these lead the slots of this node");
+}
+
+/* Detects that this node reads more slowly than the others. A fixed time limit cannot distinguish a slow disk from
+ * high load, but all replicas apply the same entries. So a leader *races* its followers: it loses if a follower
+ * applies a parked entry quickly and the leader takes NODE_RACE_FACTOR times as long. If the followers are slow too,
+ * races pause for a while, because some follower would eventually win by chance. */
+static void watch_race(struct node *node)
+{
+    struct disk *disk = node->disk;
+    struct race *race = &disk->race;
+    const struct group *group = &node->groups[race->slot];
+    uint64_t quick_ms = NODE_RACE_QUICK_MS + NODE_RACE_QUICK_TICKS * (uint64_t)node->options.tick_ms;
+    if (race->index <= group->applied) {
+        race->index = 0;
+        if (node->now_ms >= disk->race_resume_ms)
+            begin_race(node);
+        return;
+    }
+    race->age_ms += node->options.tick_ms;
+    if (race->age_ms <= quick_ms)
+        race->has_quick_peer |= has_peer_applied(group, race->index);
+    if (race->age_ms < NODE_RACE_FACTOR * quick_ms)
+        return;
+    race->index = 0;
+    if (disk->is_outrun)
+        disk->late_seen_ms = node->now_ms;
+    else if (race->has_quick_peer)
+        lose_race(node);
+    else if (group->role == RAFT_LEADER)
+        disk->race_resume_ms = node->now_ms + NODE_READ_CALM_MS;
+}
+
+/* Raises the alarm slow_disk while work waits long for reads, and ends it afterwards. Slow reads that do finish are
+ * no reason to give up leadership: they can be slow on all nodes at once, and then no node would lead. While is_slow
+ * is set, disk_watch controls the alarm. */
+static void watch_late_reads(struct node *node, uint64_t oldest_ms)
+{
+    struct disk *disk = node->disk;
+    if (disk->is_slow) {
+        disk->is_late = disk->is_outrun = false;
+    } else if (oldest_ms > NODE_READ_LATE_MS) {
+        disk->late_seen_ms = node->now_ms;
+        if (!disk->is_late) {
+            disk->is_late = true;
+            log_warn("node", "reads of tables are slow", "age_ms=%" PRIu64, oldest_ms);
+            alarm_raise(node, NODE_ALARM_SLOW_DISK,
+                        "requests or background work have waited more than %d ms for rows that are not in memory",
+                        NODE_READ_LATE_MS);
+        }
+    } else if (disk->is_late && node->now_ms - disk->late_seen_ms > NODE_READ_CALM_MS) {
+        disk->is_late = disk->is_outrun = false;
+        log_info("node", "reads of tables are fast again");
+        alarm_end(node, NODE_ALARM_SLOW_DISK);
+    }
+}
+
+void disk_watch(struct node *node)
+{
+    uint64_t age_ms = node->disk->in_flight == NULL ? 0 : node->now_ms - node->disk->in_flight_since_ms;
+    if (age_ms > NODE_DISK_STUCK_MS) {
+        node_fail(node, ERR_DISK_FAILED, "a write to the disk did not finish within 30 s");
+        return;
+    }
+    /* Measure the duration of single reads, not the time for which an entry is parked. An entry that needs many reads
+     * is slow on all replicas at once, and then no node would lead. */
+    struct background_reads reads = background_tick_reads(node);
+    bool is_write = age_ms > NODE_DISK_SLOW_MS;
+    enum raft_may_lead before = may_lead_now(node);
+    node->disk->is_hanging = is_write || reads.hung_ms > NODE_READ_HUNG_MS;
+    if (node->disk->is_hanging) {
+        node->disk->slow_seen_ms = node->now_ms;
+        if (!node->disk->is_slow) {
+            node->disk->is_slow = true;
+            log_warn("node", "the disk is slow, handing over leadership", "age_ms=%" PRIu64,
+                     is_write ? age_ms : reads.hung_ms);
+            alarm_raise(node, NODE_ALARM_SLOW_DISK,
+                        "%s has taken more than %d ms: other nodes lead the slots of this node if they can",
+                        is_write ? "a write" : "a read", is_write ? NODE_DISK_SLOW_MS : NODE_READ_HUNG_MS);
+        }
+    } else if (node->disk->is_slow && node->now_ms - node->disk->slow_seen_ms > NODE_DISK_CALM_MS) {
+        node->disk->is_slow = false;
+        log_info("node", "the disk is fast again");
+        alarm_end(node, NODE_ALARM_SLOW_DISK);
+    }
+    watch_race(node);
+    watch_late_reads(node, reads.oldest_ms);
+    if (may_lead_now(node) != before)
+        disk_report(node);
+}

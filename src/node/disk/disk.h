@@ -1,0 +1,205 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Jobs for the disk thread; disk.c describes their parts. The disk thread runs one job while the loop fills the next
+ * one. A committed entry whose rows are not in memory is *parked*: the entry and the later entries of its slot are set
+ * aside until a prefetch has read the rows. Private to the module.
+ *
+ * Thread: loop, unless a comment says otherwise. */
+#ifndef NODE_DISK_H
+#define NODE_DISK_H
+
+#include "base/blob.h"
+#include "msg/msg.h"
+#include "node/disk/space.h"
+#include "node/driver.h"
+#include "store/store.h"
+
+struct group;
+
+struct disk_entry {
+    raft_index index;
+    raft_term term;
+    struct blob *payload;            /* owned; NULL with kind 0: the disk thread reads it from the store */
+    uint8_t kind;                    /* enum raft_entry_kind; 0: the entry is not loaded yet */
+    bool is_from_log;                /* the disk thread has loaded the entry from the log on disk */
+    bool is_wanted;                  /* a call waits for `result` */
+    bool was_prefetched;             /* reads_for_parked has started a prefetch for the entry */
+    uint8_t parkings;                /* how often the entry was parked because it needed a disk read */
+    struct msg_result *result;       /* owned; set by the disk thread */
+    struct store_snapshot *snapshot; /* owned; for a CHECK command, the state after the entry; set by the disk thread */
+};
+
+/* A *run*: consecutive committed entries of one slot, which are to be applied. */
+struct disk_run {
+    slot_id slot;
+    uint32_t first, count; /* in disk_apply.entries */
+    bool wants_state;      /* the disk thread must fill `applied`, for the comparison with other replicas */
+    /* Owned; set by the disk thread if an entry needs a damaged row: the error text. count is then reduced to the
+     * number of entries before that entry. */
+    char *damage;
+    /* Set by the disk thread: number of entries after the first `count` that it left unapplied to avoid a disk read */
+    uint32_t waiting;
+    struct row_applied applied; /* state after the last entry; set by the disk thread */
+};
+
+struct disk_apply {
+    struct disk_entry *entries; /* owned */
+    struct disk_run *runs;      /* owned; those of one slot are in log order */
+    uint32_t entries_count, entries_capacity, runs_count, runs_capacity;
+    uint64_t bytes; /* size of the entries that are in memory */
+    bool reads_log; /* some entries must be read from the log on disk */
+};
+
+/* Identifies a write that a Raft core has requested. When the batch is synced, seq is reported to the core
+ * (raft_persisted). */
+struct disk_ticket {
+    slot_id slot;
+    uint64_t seq;
+    struct promise_row promise; /* what to record in the promise file once the batch is synced */
+    bool is_rewritten; /* log entries were replaced, so the position in the promise file may have to be lowered */
+};
+
+struct disk_compaction {
+    slot_id slot;
+    raft_index to;
+};
+
+/* The last rows of an install. They are written before everything else in the job. */
+struct disk_installed {
+    slot_id slot;
+    struct raft_pos target;
+    struct store_batch *batch; /* owned */
+};
+
+/* One batch for all groups. */
+struct disk_write {
+    struct store_batch *batch;           /* owned */
+    struct disk_ticket *tickets;         /* owned */
+    struct disk_compaction *compactions; /* owned */
+    uint32_t tickets_count, tickets_capacity, compactions_count, compactions_capacity;
+    bool wants_sync; /* a packet or a call waits for this batch */
+    uint32_t moved;  /* disk_move_log: 1 + the slot whose entries are written again; 0: none */
+    bool renews_log; /* disk_renew_log was called */
+    /* Replacing the log's files takes several jobs. The loop sets this flag to request the next step; the disk thread
+     * leaves it set if more steps remain */
+    bool continues_renewal;
+    uint64_t since_ms; /* when the first row was added; 0: nothing to write */
+};
+
+/* Work that code of other directories runs on the disk thread. The owner embeds this struct in its own. After done or
+ * forget, the task belongs to its owner again. */
+struct disk_task {
+    struct list link;
+    slot_id slot;
+    bool is_held; /* INSTALL: this task and the later tasks of its slot must not run yet */
+    /* Thread: disk. batch: for a WRITE task, the batch that is written next; otherwise NULL. An error stops the
+     * node. */
+    enum err (*run)(struct disk_task *task, struct store_batch *batch, struct why *why);
+    void (*done)(struct disk_task *task);   /* called on the loop after run */
+    void (*forget)(struct disk_task *task); /* called instead of done if the task is dropped or the node stops */
+};
+
+struct node_disk_job {
+    struct node *node;
+    struct disk_apply apply;
+    struct disk_write write;
+    struct list install_tasks, write_tasks; /* struct disk_task */
+    struct disk_installed *installed;       /* owned */
+    uint32_t installed_count, installed_capacity;
+    /* Which parts the job has. Constant while the disk thread has the job */
+    bool has_install, has_apply, has_write, has_upkeep;
+    uint8_t next;      /* enum node_disk_part: the next part to run. Thread: disk */
+    uint8_t delivered; /* enum node_disk_part: the next part to report */
+    bool has_failed;   /* a part failed; the parts after it are skipped. Thread: disk */
+    /* results of each part */
+    enum err err[NODE_DISK_PARTS];
+    struct why why[NODE_DISK_PARTS];
+    struct space_measurement space; /* the free space that UPKEEP has measured */
+};
+
+/* node->disk */
+struct disk {
+    struct node_disk_job jobs[2];
+    struct node_disk_job *filling;   /* the next job, which the loop is adding to */
+    struct node_disk_job *in_flight; /* the job that the disk thread is running; NULL: none */
+    struct disk_apply *parked;       /* owned array, by slot: committed entries that wait for a prefetch */
+    uint64_t in_flight_since_ms, slow_seen_ms, late_seen_ms;
+    bool is_hanging; /* a write or a read is overdue now */
+    bool is_slow;    /* a write or a read was overdue within the last NODE_DISK_CALM_MS */
+    bool upkeep_due; /* the next job must have the part UPKEEP */
+    bool is_late;    /* work has recently waited long for the read threads */
+    bool is_outrun;  /* this node has lost NODE_RACES_LOST_MAX races: its reads are slower than the others' */
+    struct race {    /* a *race* compares how fast this node and its followers apply a parked entry (watch_race) */
+        slot_id slot;
+        raft_index index; /* the entry; 0: no race is running */
+        uint64_t age_ms;
+        bool has_quick_peer;
+    } race;
+    uint32_t races_lost;
+    uint64_t race_lost_ms, race_resume_ms;
+};
+
+void disk_new(struct node *node);
+/* Calls `forget` for all tasks. Call it before the owners of the tasks are freed, and disk_free after that. No job
+ * may be running. */
+void disk_forget_tasks(struct node *node);
+void disk_free(struct node *node);
+
+/* ---- filling the next job -------------------------------------------------------------------- */
+/* Adds an empty run to the next job, or behind the parked entries of the slot. */
+struct disk_run *disk_add_run(struct node *node, slot_id slot);
+/* Adds an entry to `run`, which must be the last run that was added. Takes ownership of the payload. */
+void disk_add_entry(struct node *node, struct disk_run *run, struct disk_entry entry);
+struct disk_ticket *disk_add_ticket(struct node *node);
+void disk_add_compaction(struct node *node, slot_id slot, raft_index to);
+/* Adds the last rows of an install, and takes ownership of batch. The install's ticket must be added in the same
+ * turn. */
+void disk_add_installed(struct node *node, slot_id slot, struct raft_pos target, struct store_batch *batch);
+/* Adds a task to the INSTALL or WRITE part of the next job. A WRITE task adds its rows to the job's batch. Tasks of
+ * one part run in the order they were added. */
+void disk_add_task(struct node *node, enum node_disk_part part, struct disk_task *task);
+/* These functions drop the group's entries and INSTALL tasks that are not submitted yet. Call them when the
+ * replica's state is about to be replaced. */
+void disk_drop_applies(struct group *group);
+void disk_drop_tasks(struct group *group);
+/* Returns the batch of the next job, and schedules its write. The caller must add a row. */
+struct store_batch *disk_batch(struct node *node);
+void disk_want_sync(struct node *node);
+void disk_want_upkeep(struct node *node); /* schedules the part UPKEEP, which measures the free space */
+/* Writes the slot's log entries again at the end of the log, so that old log files can be deleted. One slot per job. */
+void disk_move_log(struct node *node, slot_id slot);
+/* Starts to replace the files of the Raft log, so that no removed entry stays on disk. */
+void disk_renew_log(struct node *node);
+void disk_continue_renewal(struct node *node);
+bool disk_is_full(const struct node *node); /* true: the next job is full, so collect no more output of the cores */
+
+/* ---- parked entries: committed, but waiting for a prefetch (reads.h) ------------------------- */
+/* Parks the group's entries that the finished job `from` has left unapplied, and its later entries from the next
+ * job. */
+void disk_park(struct group *group, struct disk_apply *from);
+struct disk_apply *disk_parked(const struct group *group); /* returns the parked entries, in log order */
+bool disk_is_parked(const struct group *group);
+void disk_resume(struct group *group); /* moves the parked entries to the next job */
+/* Returns whether the disk thread may be using the state machine (node->msg). If not, the loop may use node->msg until
+ * disk_hand_over. */
+bool disk_uses_msg(const struct node *node);
+
+/* ---- submitting a job ------------------------------------------------------------------------ */
+/* Submits the filled job to the disk thread, unless the thread is busy or no work is due. */
+void disk_hand_over(struct node *node);
+bool disk_is_idle(const struct node *node); /* no job is running, and no work is due */
+/* Returns the job's first part at or after `part`, or NODE_DISK_PARTS if there is none. */
+uint8_t disk_part_from(const struct node_disk_job *job, unsigned part);
+/* These functions reset the parts of a finished job, so that the job can be filled again. */
+void disk_apply_clear(struct node *node, struct disk_apply *apply);
+void disk_write_clear(struct disk_write *write);
+void disk_installed_clear(struct node_disk_job *job);
+
+/* ---- detecting a slow disk ------------------------------------------------------------------- */
+void disk_watch(struct node *node); /* call it at each tick; raises and ends the alarm slow_disk */
+/* Reports that the loop was paused for ms, so that this time is not blamed on the running disk job. */
+void disk_overslept(struct node *node, uint64_t ms);
+bool disk_is_slow(const struct node *node);
+/* Reports to every Raft core whether this node may lead, and how much disk space is free. */
+void disk_report(struct node *node);
+
+#endif

@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Computes the rate limits of checks and full copies from the size of the store, and makes background jobs keep
+ * to them (rates.h). */
+#include "node/disk/rates.h"
+
+#include "node/disk/space.h"
+#include "node/limits.h"
+#include "node/state/node_state.h"
+
+enum {
+    CHECK_MIN_BYTES_PER_S = 8 << 20,
+    COPY_MIN_BYTES_PER_S = 32 << 20,
+    COMPRESSION = 4, /* assumed ratio of the size of rows to the size of their SST files */
+    DAY_MS = 24 * 3600 * 1000,
+    BURST_US = 1000000 /* a job that has fallen behind may exceed its rate to make up for at most this much time */
+};
+
+static uint64_t rate_for(uint64_t store_bytes, uint64_t within_ms, uint64_t least)
+{
+    uint64_t per_ms = MIN(store_bytes / within_ms + 1, UINT32_MAX);
+    return MAX(per_ms * COMPRESSION * 1000, least);
+}
+
+uint64_t rate_for_check(uint64_t store_bytes, uint64_t interval_ms)
+{
+    return rate_for(store_bytes, interval_ms == 0 ? DAY_MS : interval_ms, CHECK_MIN_BYTES_PER_S);
+}
+
+/* The rate must also let the copy of one slot finish within NODE_CATCHUP_PIN_MS, after which an install is abandoned,
+ * even while NODE_CATCHUP_OUT_MAX installs share the rate. */
+uint64_t rate_for_copy(uint64_t store_bytes, uint32_t slots)
+{
+    uint64_t sessions_ms = (uint64_t)NODE_CATCHUP_PIN_MS * MAX(slots, 1) / NODE_CATCHUP_OUT_MAX;
+    return rate_for(store_bytes, MIN(sessions_ms, DAY_MS), COPY_MIN_BYTES_PER_S);
+}
+
+uint64_t rate_of_checks(const struct node *node)
+{
+    return rate_for_check(space_table_bytes(node), TUNED(node, check_interval_ms));
+}
+
+uint64_t rate_of_copies(const struct node *node)
+{
+    if (node->options.catchup_bytes_per_s != 0)
+        return node->options.catchup_bytes_per_s;
+    uint32_t slots = 0;
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        slots += atomic_load_explicit(&node->groups[i].holds, memory_order_relaxed);
+    return rate_for_copy(space_table_bytes(node), slots);
+}
+
+void pace_add(const struct node *node, struct pace *pace, uint64_t bytes, uint64_t rate)
+{
+    uint64_t now_us = node_now_us(node);
+    uint64_t from_us = pace->due_us == 0 ? now_us : MAX(pace->due_us + BURST_US, now_us) - BURST_US;
+    pace->due_us = from_us + bytes * 1000000 / rate;
+}
+
+bool pace_wait(const struct node *node, const struct pace *pace)
+{
+    uint64_t now_us = node_now_us(node);
+    return now_us < pace->due_us &&
+           node->world.pause_us(node->world.arg, MIN(pace->due_us - now_us, NODE_CHECK_PAUSE_US));
+}

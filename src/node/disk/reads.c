@@ -1,0 +1,389 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Prefetches the rows that a command needs (reads.h). A prefetch repeats two steps:
+ *
+ * 1. The loop makes the command's lookups without blocking on the disk (msg_look_ahead). The results stay in the
+ *    caches of the state machine. The disk thread owns these caches while it applies entries or installs rows, so
+ *    this step waits in the list `due` during that time.
+ * 2. Read threads repeat the lookups that need the disk (msg_read_missing). This fills the store's cache.
+ *
+ * The prefetch ends when step 1 finds everything, after an error, or after NODE_PREFETCH_ROUNDS rounds, because the
+ * cache may be too small for all rows. */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "node/disk/background.h"
+#include "node/disk/disk.h"
+#include "node/disk/reads.h"
+#include "node/limits.h"
+#include "node/state/node_state.h"
+
+struct prefetch {
+    struct group *group;
+    struct list link;     /* in its slot's list in reads.prefetches, until the prefetch ends */
+    struct list due;      /* in reads.due while it waits for step 1 */
+    struct blob *command; /* owned; NULL: the entry has no command, or `read` is set */
+    raft_index index;     /* log index of the command; 0: it is not in the log */
+    bool withholds;       /* a read thread calls msg_withhold once, instead of the two steps */
+    reads_function *read; /* if set, a read thread calls this function once, instead of the two steps */
+    uint64_t arg;
+    struct msg_missing missing;
+    struct list jobs; /* struct read_job: queued or running */
+    uint32_t rounds;
+    bool is_held;    /* the caller of reads_check or reads_fetch has not released it yet */
+    bool is_awaited; /* the group's parked entries (disk.h) are applied when this prefetch ends */
+    struct why why;  /* the first error */
+};
+
+struct read_job {
+    struct node_background_job job;
+    struct prefetch *prefetch;
+    struct list link; /* in prefetch->jobs */
+    uint32_t share, shares;
+    enum err err;
+    struct why why;
+};
+
+struct reads {
+    struct list *prefetches; /* owned array, by slot */
+    uint32_t prefetches_count;
+    struct list due;
+    uint64_t slow_until_ms; /* until then, new entries are prefetched, because a lookup has recently needed the disk */
+};
+
+/* ---- one prefetch ---------------------------------------------------------------------------- */
+
+static struct prefetch *prefetch_new(struct group *group, raft_index index, struct blob *command)
+{
+    struct reads *reads = group->node->reads;
+    struct prefetch *prefetch = alloc_zero(sizeof(*prefetch));
+    prefetch->group = group;
+    prefetch->index = index;
+    prefetch->command = command == NULL ? NULL : blob_ref(command);
+    list_init(&prefetch->due);
+    list_init(&prefetch->jobs);
+    list_append(&reads->prefetches[group->slot], &prefetch->link);
+    reads->prefetches_count++;
+    return prefetch;
+}
+
+static void prefetch_free(struct prefetch *prefetch)
+{
+    blob_unref(prefetch->command);
+    free(prefetch->missing.messages);
+    free(prefetch);
+}
+
+static void prefetch_end(struct prefetch *prefetch)
+{
+    assert(list_is_empty(&prefetch->jobs));
+    list_remove(&prefetch->due);
+    list_remove(&prefetch->link);
+    prefetch->group->node->reads->prefetches_count--;
+    if (prefetch->is_awaited)
+        disk_resume(prefetch->group);
+    if (!prefetch->is_held)
+        prefetch_free(prefetch);
+}
+
+enum err prefetch_result(const struct prefetch *prefetch, struct why *why)
+{
+    *why = prefetch->why;
+    return list_is_empty(&prefetch->link) ? prefetch->why.err : ERR_WOULD_WAIT;
+}
+
+static void read_job_free(struct read_job *read)
+{
+    list_remove(&read->link);
+    free(read);
+}
+
+/* Also cancels the queued reads. They keep the call's command in memory, and admission control (calls/admission.c) no
+ * longer counts a call that has ended. So without cancelling, such commands could fill the memory. */
+void prefetch_release(struct prefetch *prefetch)
+{
+    if (prefetch == NULL)
+        return;
+    prefetch->is_held = false;
+    if (list_is_empty(&prefetch->link)) {
+        prefetch_free(prefetch);
+        return;
+    }
+    LIST_EACH (item, &prefetch->jobs) {
+        struct read_job *read = CONTAINER_OF(item, struct read_job, link);
+        if (background_cancel(&read->job))
+            read_job_free(read);
+    }
+    if (list_is_empty(&prefetch->jobs))
+        prefetch_end(prefetch);
+}
+
+static struct bytes command_bytes(const struct blob *command)
+{
+    return command == NULL ? BYTES_NONE : blob_bytes(command);
+}
+
+/* Returns err if it is a disk failure or a damaged row, otherwise OK. Other errors, such as a malformed command, are
+ * reported when the command is applied. */
+static enum err note_error(struct node *node, enum err err)
+{
+    if (err == ERR_DISK_FAILED)
+        atomic_store(&node->read_failed, true); /* the next turn stops the node */
+    return err == ERR_DISK_FAILED || err == ERR_CORRUPT ? err : OK;
+}
+
+/* ---- step 2: reads on the read threads ------------------------------------------------------- */
+
+static void job_run(struct node_background_job *job)
+{
+    struct read_job *read = CONTAINER_OF(job, struct read_job, job);
+    const struct prefetch *prefetch = read->prefetch;
+    if (prefetch->read != NULL) {
+        prefetch->read(job->node, prefetch->group->slot, prefetch->arg);
+        return;
+    }
+    if (prefetch->withholds) {
+        blob_unref(msg_withhold(job->node->msg, prefetch->group->slot, blob_bytes(prefetch->command)));
+        return;
+    }
+    read->err = msg_read_missing(job->node->msg, prefetch->group->slot, command_bytes(prefetch->command),
+                                 &prefetch->missing, read->share, read->shares, &read->why);
+}
+
+static void job_forget(struct node_background_job *job)
+{
+    read_job_free(CONTAINER_OF(job, struct read_job, job));
+}
+
+static void job_done(struct node_background_job *job)
+{
+    struct read_job *read = CONTAINER_OF(job, struct read_job, job);
+    struct prefetch *prefetch = read->prefetch;
+    if (note_error(job->node, read->err) != OK && prefetch->why.err == OK)
+        (void)why_set(&prefetch->why, read->err, "%s", read->why.text);
+    read_job_free(read);
+    if (!list_is_empty(&prefetch->jobs))
+        return;
+    bool runs_once = prefetch->read != NULL || prefetch->withholds;
+    if (prefetch->why.err != OK || runs_once || ++prefetch->rounds == NODE_PREFETCH_ROUNDS)
+        prefetch_end(prefetch);
+    else
+        list_append(&prefetch->group->node->reads->due, &prefetch->due);
+}
+
+static void prefetch_read(struct prefetch *prefetch)
+{
+    struct node *node = prefetch->group->node;
+    uint32_t shares = MAX(MIN(prefetch->missing.count, (uint32_t)NODE_PREFETCH_SHARES), 1u);
+    node->reads->slow_until_ms = node->now_ms + NODE_READS_SLOW_MS;
+    STAT_ADD(node, reads_ahead_total, MAX(prefetch->missing.count, 1u));
+    for (uint32_t i = 0; i < shares; i++) {
+        struct read_job *read = alloc(sizeof(*read));
+        *read = (struct read_job){
+            .job = {.lane = NODE_BACKGROUND_READ, .run = job_run, .done = job_done, .forget = job_forget},
+            .prefetch = prefetch,
+            .share = i,
+            .shares = shares};
+        list_append(&prefetch->jobs, &read->link);
+        background_submit(node, &read->job);
+    }
+}
+
+/* ---- step 1: lookups on the loop ------------------------------------------------------------- */
+
+/* Makes the command's lookups without blocking.
+ * Errors: ERR_WOULD_WAIT (*missing says what must be read), and those of reads_check */
+static enum err try_lookups(struct group *group, const struct blob *command, struct msg_missing *missing,
+                            struct why *why)
+{
+    struct node *node = group->node;
+    assert(!disk_uses_msg(node));
+    if (node->is_failed)
+        return OK;
+    /* Do not cache rows that an install is about to replace. */
+    if (!replica_is_complete(group) || replica_is_halted(group))
+        return OK;
+    enum err err = msg_look_ahead(node->msg, group->slot, command_bytes(command), missing, why);
+    return err == ERR_WOULD_WAIT ? err : note_error(node, err);
+}
+
+static void prefetch_continue(struct prefetch *prefetch)
+{
+    struct why why = {0};
+    bool is_needed = prefetch->is_held || prefetch->index > prefetch->group->applied;
+    enum err err = is_needed ? try_lookups(prefetch->group, prefetch->command, &prefetch->missing, &why) : OK;
+    if (err == ERR_WOULD_WAIT) {
+        prefetch_read(prefetch);
+        return;
+    }
+    if (err != OK)
+        (void)why_set(&prefetch->why, err, "%s", why.text);
+    prefetch_end(prefetch);
+}
+
+void reads_turn(struct node *node)
+{
+    struct list *due = &node->reads->due;
+    for (struct list *item = list_first(due); item != NULL && !disk_uses_msg(node); item = list_first(due)) {
+        list_remove(item);
+        prefetch_continue(CONTAINER_OF(item, struct prefetch, due));
+    }
+}
+
+/* ---- starting a prefetch --------------------------------------------------------------------- */
+
+struct prefetch *reads_check(struct group *group, struct blob *command, enum err *ret_err, struct why *why)
+{
+    struct msg_missing missing = {0};
+    bool is_due = disk_uses_msg(group->node);
+    *ret_err = is_due ? ERR_WOULD_WAIT : try_lookups(group, command, &missing, why);
+    if (*ret_err != ERR_WOULD_WAIT) {
+        free(missing.messages);
+        return NULL;
+    }
+    struct prefetch *prefetch = prefetch_new(group, 0, command);
+    prefetch->is_held = true;
+    prefetch->missing = missing;
+    if (is_due)
+        list_append(&group->node->reads->due, &prefetch->due);
+    else
+        prefetch_read(prefetch);
+    return prefetch;
+}
+
+static bool is_in_memory(struct group *group, reads_function *read, uint64_t arg)
+{
+    store_forbid_waiting(true);
+    read(group->node, group->slot, arg);
+    bool would_wait = store_would_have_waited();
+    store_forbid_waiting(false);
+    return !would_wait;
+}
+
+struct prefetch *reads_fetch(struct group *group, reads_function *read, uint64_t arg)
+{
+    if (is_in_memory(group, read, arg))
+        return NULL;
+    struct prefetch *prefetch = prefetch_new(group, 0, NULL);
+    prefetch->is_held = true;
+    prefetch->read = read;
+    prefetch->arg = arg;
+    prefetch_read(prefetch);
+    return prefetch;
+}
+
+struct prefetch *reads_withhold(struct group *group, struct blob *command, struct blob **ret)
+{
+    store_forbid_waiting(true);
+    *ret = msg_withhold(group->node->msg, group->slot, blob_bytes(command));
+    bool would_wait = store_would_have_waited();
+    store_forbid_waiting(false);
+    if (!would_wait)
+        return NULL;
+    blob_unref(*ret);
+    *ret = NULL;
+    struct prefetch *prefetch = prefetch_new(group, 0, command);
+    prefetch->is_held = prefetch->withholds = true;
+    prefetch_read(prefetch);
+    return prefetch;
+}
+
+static struct prefetch *prefetch_soon(struct group *group, raft_index index, struct blob *command)
+{
+    struct prefetch *prefetch = prefetch_new(group, index, command);
+    list_append(&group->node->reads->due, &prefetch->due);
+    return prefetch;
+}
+
+void reads_expect(struct group *group, raft_index index, struct blob *command)
+{
+    struct node *node = group->node;
+    bool is_slow = node->now_ms < node->reads->slow_until_ms || disk_is_parked(group);
+    if (is_slow && !group_is_only_voter(group) && node->reads->prefetches_count < NODE_PREFETCHES_MAX)
+        (void)prefetch_soon(group, index, command);
+}
+
+static struct prefetch *prefetch_entry(struct group *group, const struct disk_entry *entry)
+{
+    struct blob *command = entry->kind == RAFT_ENTRY_DATA ? entry->payload : NULL;
+    LIST_EACH (item, &group->node->reads->prefetches[group->slot]) {
+        struct prefetch *prefetch = CONTAINER_OF(item, struct prefetch, link);
+        if (prefetch->index == entry->index && prefetch->command == command)
+            return prefetch;
+    }
+    return prefetch_soon(group, entry->index, command);
+}
+
+void reads_for_parked(struct group *group)
+{
+    struct disk_apply *parked = disk_parked(group);
+    group->node->reads->slow_until_ms = group->node->now_ms + NODE_READS_SLOW_MS;
+    prefetch_entry(group, &parked->entries[0])->is_awaited = true;
+    for (uint32_t i = 1; i < MIN(parked->entries_count, (uint32_t)NODE_PREFETCH_ENTRIES); i++) {
+        struct disk_entry *entry = &parked->entries[i];
+        if (entry->kind == RAFT_ENTRY_DATA && !entry->was_prefetched) {
+            entry->was_prefetched = true;
+            (void)prefetch_entry(group, entry);
+        }
+    }
+}
+
+/* ---- periodic work --------------------------------------------------------------------------- */
+
+static void gate_run(struct node_background_job *job)
+{
+    const struct reads_gate *gate = CONTAINER_OF(job, struct reads_gate, job);
+    gate->read(job->node, gate->slot, gate->arg);
+}
+
+static void gate_done(struct node_background_job *job)
+{
+    struct reads_gate *gate = CONTAINER_OF(job, struct reads_gate, job);
+    gate->is_reading = false;
+    gate->rounds++;
+}
+
+bool reads_pass(struct reads_gate *gate, struct group *group, reads_function *read, uint64_t arg)
+{
+    if (gate->is_reading)
+        return false;
+    /* Limit the number of prefetches: after each one, the rows may have left the cache again, or the work may need
+     * other rows. */
+    if (gate->rounds >= NODE_PREFETCH_ROUNDS || is_in_memory(group, read, arg)) {
+        gate->rounds = 0;
+        return true;
+    }
+    *gate = (struct reads_gate){
+        .job = {.lane = NODE_BACKGROUND_READ, .run = gate_run, .done = gate_done, .forget = gate_done},
+        .slot = group->slot,
+        .arg = arg,
+        .read = read,
+        .rounds = gate->rounds,
+        .is_reading = true};
+    background_submit(group->node, &gate->job);
+    return false;
+}
+
+/* ---- creating and freeing -------------------------------------------------------------------- */
+
+bool reads_are_idle(const struct node *node)
+{
+    return node->reads->prefetches_count == 0;
+}
+
+void reads_new(struct node *node)
+{
+    struct reads *reads = node->reads = alloc_zero(sizeof(*reads));
+    reads->prefetches = alloc_array(node->groups_count, sizeof(*reads->prefetches));
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        list_init(&reads->prefetches[i]);
+    list_init(&reads->due);
+}
+
+void reads_free(struct node *node)
+{
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        LIST_EACH (item, &node->reads->prefetches[i])
+            prefetch_free(CONTAINER_OF(item, struct prefetch, link));
+    free(node->reads->prefetches);
+    free(node->reads);
+}

@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Prefetches rows: brings the rows that a command needs into memory before the command is applied, so that the loop
+ * and the disk thread do not block on disk reads. A prefetch changes only caches: a command has the same effect with
+ * and without it. Private to the module. Thread: loop. */
+#ifndef NODE_READS_H
+#define NODE_READS_H
+
+#include "base/blob.h"
+#include "base/why.h"
+#include "node/disk/background.h"
+#include "node/state/group.h"
+
+struct prefetch; /* the reads for one command or call */
+/* A function that makes the reads which some work will need, and ignores their results. Thread: loop or background */
+typedef void reads_function(struct node *node, slot_id slot, uint64_t arg);
+
+void reads_new(struct node *node);
+/* Call it after background_free. All prefetches of reads_check and reads_fetch must be released. */
+void reads_free(struct node *node);
+void reads_turn(struct node *node); /* continues the prefetches; call disk_hand_over afterwards */
+bool reads_are_idle(const struct node *node);
+
+/* Reports a new log entry. If lookups have recently needed the disk, prefetches the entry's rows while it is
+ * replicated. */
+void reads_expect(struct group *group, raft_index index, struct blob *command);
+/* Prefetches the rows of the group's parked entries: committed entries that wait for a disk read (disk.h). Calls
+ * disk_resume when the first entry's rows are read. */
+void reads_for_parked(struct group *group);
+
+/* Checks that the rows that a command needs are not damaged. Returns NULL if the result is known at once; *ret_err and
+ * why then have it. Otherwise returns a prefetch, which the caller owns until prefetch_release.
+ * Errors: ERR_CORRUPT       a row is damaged
+ *         ERR_DISK_FAILED   the node will stop */
+struct prefetch *reads_check(struct group *group, struct blob *command, enum err *ret_err, struct why *why);
+/* Returns NULL if all rows that `read` needs are in memory. Otherwise a read thread calls `read`, and the caller
+ * owns the returned prefetch until prefetch_release. */
+struct prefetch *reads_fetch(struct group *group, reads_function *read, uint64_t arg);
+/* If the rows that msg_withhold needs are in memory, sets *ret to its result, and returns NULL. Otherwise a read thread
+ * reads them, and the caller owns the returned prefetch until prefetch_release. */
+struct prefetch *reads_withhold(struct group *group, struct blob *command, struct blob **ret);
+/* Returns the result of a prefetch.
+ * Errors: ERR_WOULD_WAIT (the prefetch has not ended), and those of reads_check */
+MUST_USE enum err prefetch_result(const struct prefetch *prefetch, struct why *why);
+void prefetch_release(struct prefetch *prefetch); /* also cancels queued reads; NULL is allowed */
+
+/* State of reads_pass, for periodic work of the loop that reads rows of a slot. The owner zeroes it, and frees it
+ * after background_free. */
+struct reads_gate {
+    struct node_background_job job;
+    slot_id slot;
+    uint64_t arg;
+    reads_function *read;
+    uint32_t rounds; /* prefetches since reads_pass last returned true */
+    bool is_reading;
+};
+/* Returns true if the work can be done now: the rows that `read` needs are in memory, or were prefetched
+ * NODE_PREFETCH_ROUNDS times. Otherwise starts a prefetch and returns false; ask again later. */
+bool reads_pass(struct reads_gate *gate, struct group *group, reads_function *read, uint64_t arg);
+
+#endif

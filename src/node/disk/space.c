@@ -1,0 +1,507 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Keeps a node working while its disk fills up: appends stop first, deletes last, and reads and votes never.
+ *
+ * The disk thread measures the free space once a second. A measurement yields two values, enum space_level and enum
+ * space_reserve (space.h). The arrays level_refusals and reserve_refusals say what the node refuses for each value.
+ * Any value can follow any other.
+ *
+ * The ballast is a file that only takes up space. The node releases (removes) it when the free space falls below the
+ * hard limit, storage.hard_free_bytes, so that deletes can continue. The released space does not count when the free
+ * space is compared with the limits. So releasing or creating the ballast never moves the node across a limit.
+ *
+ * One second of requests can fill a disk. So between two measurements, the node accepts log entries only up to a
+ * fraction of the free space, called the *share*. It measures again as soon as half of the share is used. */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "node/disk/disk.h"
+#include "node/disk/space.h"
+#include "node/health/alarm.h"
+#include "node/limits.h"
+#include "node/state/node_state.h"
+#include "sys/log.h"
+#include "wire/command.h"
+
+enum {
+    RESERVE_MAX_BYTES = 1 << 20,
+    /* The share is the free space divided by this number. It is small because each entry is also written to a table,
+     * and because the entries of the previous share may not be on the disk yet. */
+    SHARES = 32,
+};
+
+enum refusal {
+    /* As a leader: */
+    NO_APPENDS = 1,  /* commands that store messages, and new consumers; see also space_refuses_appends */
+    NO_REQUESTS = 2, /* new delete jobs, and confirmations of consumers: clients can repeat these without end */
+    NO_DELETES = 4,  /* all other commands, unless they free space (frees_space) */
+    /* As a follower: */
+    NO_REPLICATION = 8,     /* installs, and appends that can commit without this node */
+    NO_NEEDED_ENTRIES = 16, /* also appends that cannot commit without this node (is_needed) */
+    NO_DELETE_ENTRIES = 32, /* extends NO_REPLICATION to the commands that NO_DELETES refuses */
+};
+
+static const unsigned level_refusals[SPACE_LEVELS] = {
+    [SPACE_LOW] = NO_APPENDS,
+    [SPACE_FULL] = NO_APPENDS | NO_REQUESTS | NO_REPLICATION,
+    [SPACE_SPENT] = NO_APPENDS | NO_REQUESTS | NO_REPLICATION | NO_NEEDED_ENTRIES,
+};
+
+/* A leader stops proposing deletes when the reserve is used up. A follower accepts them up to twice the reserve,
+ * because some are already in flight. The space that is left after that lets the node answer reads, vote and
+ * restart. */
+static const unsigned reserve_refusals[RESERVE_STATES] = {
+    [RESERVE_EXHAUSTED] = NO_DELETES,
+    [RESERVE_OVERDRAWN] = NO_DELETES | NO_DELETE_ENTRIES,
+};
+
+enum ballast_state {
+    BALLAST_ABSENT,      /* it is created if at least the soft limit would still be free afterwards */
+    BALLAST_PRESENT,     /* it is released when less than the hard limit is free */
+    BALLAST_RELEASED,    /* as ABSENT, but the space that it freed does not count in spare_bytes */
+    BALLAST_UNSUPPORTED, /* creating it has failed for another reason than a full disk; it is not tried again */
+};
+
+struct space {
+    /* Thread: disk, after space_new */
+    enum ballast_state ballast;
+    bool uses_reserve; /* the last measurement was not RESERVE_UNUSED */
+    /* Set when the reserve comes into use. reserve_start: written_bytes at that time. reserve_bytes: its size. */
+    uint64_t reserve_start, reserve_bytes;
+
+    /* The last measurement. The loop writes these fields, and any thread may read the atomic ones. */
+    _Atomic enum space_level level;
+    enum space_reserve reserve;
+    atomic_uint_fast64_t table_bytes;
+    atomic_uint free_mb;
+    uint64_t share_bytes, taken_bytes; /* the share, and the bytes of log entries accepted since the measurement */
+};
+
+static bool refuses(const struct node *node, enum refusal what)
+{
+    return ((level_refusals[node->space->level] | reserve_refusals[node->space->reserve]) & what) != 0;
+}
+
+/* Compactions stop when only the hard limit is free, so that they do not cause the release of the ballast. Without a
+ * ballast they continue down to half of that limit, because only a compaction can free the space of deleted
+ * messages. */
+static void limit_compactions(struct node *node, uint64_t hard_bytes)
+{
+    store_keep_free(node->store, node->space->ballast == BALLAST_PRESENT ? hard_bytes : hard_bytes / 2);
+}
+
+void space_new(struct node *node, const struct node_boot *boot)
+{
+    node->space = alloc_zero(sizeof(*node->space));
+    node->space->ballast = boot->has_ballast ? BALLAST_PRESENT : boot->owes_ballast ? BALLAST_RELEASED : BALLAST_ABSENT;
+    node->space->share_bytes = RESERVE_MAX_BYTES;
+    atomic_init(&node->space->free_mb, UINT32_MAX);
+    /* a compaction may begin before the first measurement */
+    limit_compactions(node, node->options.disk_hard_free_bytes);
+}
+
+void space_free(struct node *node)
+{
+    free(node->space);
+}
+
+bool space_is_low(const struct node *node)
+{
+    return (level_refusals[atomic_load_explicit(&node->space->level, memory_order_relaxed)] & NO_APPENDS) != 0;
+}
+
+bool space_refuses_appends(const struct group *group)
+{
+    return group->role == RAFT_LEADER && (space_is_low(group->node) || raft_is_disk_low(group->raft));
+}
+
+/* Whether a command frees space on this node, by removing delete records or by moving slots to other nodes. */
+static bool frees_space(uint8_t kind)
+{
+    return kind == COMMAND_RAISE_FLOOR || kind == COMMAND_MEMBERS;
+}
+
+/* Whether so many followers refuse deletes that none could commit. The leader must then propose no delete: the entry
+ * would block the first entry of the next term, and with it all reads. */
+static bool are_most_exhausted(const struct group *group)
+{
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    uint64_t hard_mb = group->node->options.disk_hard_free_bytes >> 20;
+    uint32_t exhausted = 0;
+    for (uint32_t i = 0; i < status.peers_count; i++) {
+        const struct raft_progress_status *peer = &status.peers[i];
+        if (peer->learner || !peer->has_reported_disk)
+            continue;
+        /* A full follower that has refused an append accepts no later entry, so it never exhausts its reserve. */
+        bool is_stuck = status.read_ready && peer->match < status.commit && peer->disk_free_mb <= hard_mb;
+        exhausted += peer->disk_free_mb == 0 || is_stuck;
+    }
+    return exhausted * 2 >= status.config.voters_count;
+}
+
+bool space_is_exhausted_for(const struct group *group, uint8_t kind)
+{
+    return space_refuses_appends(group) && !frees_space(kind) &&
+           (refuses(group->node, NO_DELETES) || are_most_exhausted(group));
+}
+
+bool space_refuses(const struct group *group, struct bytes encoded)
+{
+    struct node *node = group->node;
+    struct command command;
+    if (!space_refuses_appends(group))
+        return false;
+    uint8_t kind = command_kind_of(encoded);
+    if (space_is_exhausted_for(group, kind))
+        return true;
+    if ((kind != COMMAND_CONSUMER && kind != COMMAND_DELETE_JOB) ||
+        command_decode(encoded, &node->scratch, &command, NULL) != OK)
+        return command_stores(kind);
+    if (kind == COMMAND_DELETE_JOB)
+        return command.delete_job.step == DELETE_JOB_BEGIN && refuses(node, NO_REQUESTS);
+    /* CONSUMER_REMOVE is accepted. It cannot fill the disk, because repeating it needs a CONSUMER_CREATE, which is
+     * refused. */
+    return command.consumer.action == CONSUMER_CREATE ||
+           (command.consumer.action == CONSUMER_CONFIRM && refuses(node, NO_REQUESTS));
+}
+
+bool space_has_share(const struct node *node)
+{
+    return node->space->taken_bytes <= node->space->share_bytes;
+}
+
+void space_take(struct node *node, uint64_t bytes)
+{
+    struct space *space = node->space;
+    space->taken_bytes += bytes;
+    if (space->taken_bytes > space->share_bytes / 2)
+        disk_want_upkeep(node);
+}
+
+uint64_t space_table_bytes(const struct node *node)
+{
+    return atomic_load_explicit(&node->space->table_bytes, memory_order_relaxed);
+}
+
+uint32_t space_free_mb(const struct node *node)
+{
+    return atomic_load_explicit(&node->space->free_mb, memory_order_relaxed);
+}
+
+uint32_t space_low_mb(const struct node_options *options)
+{
+    uint64_t mb = (options->disk_soft_free_bytes + (1 << 20) - 1) >> 20;
+    return mb > UINT32_MAX ? UINT32_MAX : (uint32_t)mb;
+}
+
+void space_follow_options(struct node *node, const struct node_options *before)
+{
+    const struct node_options *now = &node->options;
+    if (now->disk_soft_free_bytes == before->disk_soft_free_bytes &&
+        now->disk_hard_free_bytes == before->disk_hard_free_bytes) {
+        return;
+    }
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        raft_set_disk_low(node->groups[i].raft, space_low_mb(now));
+    disk_want_upkeep(node);
+}
+
+static void list_node(struct buf *out, node_id id, uint32_t free_mb)
+{
+    buf_printf(out, "%snode %u has %u MiB", out->len > 0 ? ", " : "", (unsigned)id, free_mb);
+}
+
+void space_explain(const struct group *group, struct why *why)
+{
+    uint32_t low_mb = space_low_mb(&group->node->options);
+    struct buf nodes = BUF_INIT;
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    if (space_is_low(group->node))
+        list_node(&nodes, status.self, space_free_mb(group->node));
+    for (uint32_t i = 0; i < status.peers_count; i++) {
+        const struct raft_progress_status *peer = &status.peers[i];
+        if (!peer->learner && peer->has_reported_disk && peer->disk_free_mb < low_mb)
+            list_node(&nodes, peer->peer, peer->disk_free_mb);
+    }
+    (void)why_set(why, ERR_DISK_FULL,
+                  "free some disk space, or enlarge the disk: appends need %u MiB of free space "
+                  "(storage.soft_free_bytes), and %s",
+                  low_mb, buf_string(&nodes));
+    buf_done(&nodes);
+}
+
+/* ---- measuring: disk thread ------------------------------------------------------------------ */
+
+static void read_sizes(struct node *node, struct space_measurement *ret)
+{
+    struct store_stats stats;
+    store_stats(node->store, &stats);
+    uint64_t released = node->space->ballast == BALLAST_RELEASED ? node->options.disk_ballast_bytes : 0;
+    ret->total_bytes = stats.disk_total_bytes;
+    ret->table_bytes = stats.live_sst_bytes;
+    ret->written_bytes = stats.written_bytes;
+    ret->free_bytes = stats.disk_free_bytes;
+    ret->spare_bytes = ret->free_bytes > released ? ret->free_bytes - released : 0;
+}
+
+static enum space_reserve measure_reserve(struct node *node, const struct space_measurement *measured)
+{
+    struct space *space = node->space;
+    if (!space->uses_reserve) {
+        space->reserve_start = measured->written_bytes;
+        space->reserve_bytes = MIN(measured->free_bytes / 8, (uint64_t)RESERVE_MAX_BYTES);
+    }
+    space->uses_reserve =
+        measured->level != SPACE_ENOUGH && space->ballast != BALLAST_PRESENT && !store_has_space(node->store, 0);
+    uint64_t used_bytes = measured->written_bytes - space->reserve_start;
+    return !space->uses_reserve                     ? RESERVE_UNUSED
+           : used_bytes <= space->reserve_bytes     ? RESERVE_IN_USE
+           : used_bytes <= 2 * space->reserve_bytes ? RESERVE_EXHAUSTED
+                                                    : RESERVE_OVERDRAWN;
+}
+
+static void release_ballast(struct node *node)
+{
+    struct why why;
+    if (node->world.set_ballast(node->world.arg, 0, &why) == OK)
+        node->space->ballast = BALLAST_RELEASED;
+    else
+        log_every(60000, LOG_LEVEL_ERROR, "node", "cannot remove the ballast file", "detail=%s", LOG_QUOTED(why.text));
+}
+
+static void create_ballast(struct node *node)
+{
+    struct why why;
+    enum err err = node->world.set_ballast(node->world.arg, node->options.disk_ballast_bytes, &why);
+    if (err == OK) {
+        node->space->ballast = BALLAST_PRESENT;
+    } else if (err != ERR_DISK_FULL) { /* after ERR_DISK_FULL, the next measurement tries again */
+        node->space->ballast = BALLAST_UNSUPPORTED;
+        log_warn("node", "cannot create the ballast file, a full disk will stop deletes too", "detail=%s",
+                 LOG_QUOTED(why.text));
+    }
+}
+
+/* Creates or releases the ballast if the free space calls for it. Returns whether it has tried. */
+static bool adjust_ballast(struct node *node, const struct space_measurement *measured)
+{
+    enum ballast_state state = node->space->ballast;
+    uint64_t size = node->options.disk_ballast_bytes;
+    if (size == 0 || state == BALLAST_UNSUPPORTED)
+        return false;
+    if (state == BALLAST_PRESENT) {
+        if (measured->free_bytes >= TUNED(node, disk_hard_free_bytes))
+            return false;
+        release_ballast(node);
+        return true;
+    }
+    if (measured->free_bytes <= size || measured->free_bytes - size < TUNED(node, disk_soft_free_bytes))
+        return false;
+    create_ballast(node);
+    return true;
+}
+
+void space_measure(struct node *node, struct space_measurement *ret)
+{
+    uint64_t soft_bytes = TUNED(node, disk_soft_free_bytes);
+    uint64_t hard_bytes = TUNED(node, disk_hard_free_bytes);
+    *ret = (struct space_measurement){.level = SPACE_ENOUGH, .reserve = RESERVE_UNUSED};
+    read_sizes(node, ret);
+    if (ret->total_bytes == 0) { /* a store in memory */
+        ret->spare_bytes = UINT64_MAX;
+        return;
+    }
+    if (adjust_ballast(node, ret))
+        read_sizes(node, ret);
+    limit_compactions(node, hard_bytes);
+    ret->level = ret->free_bytes < hard_bytes    ? SPACE_SPENT
+                 : ret->spare_bytes < hard_bytes ? SPACE_FULL
+                 : ret->spare_bytes < soft_bytes ? SPACE_LOW
+                                                 : SPACE_ENOUGH;
+    ret->reserve = measure_reserve(node, ret);
+}
+
+/* ---- acting on a measurement: loop ------------------------------------------------------------ */
+
+/* Returns the voter with the longest log among those that can lead and have more than least_mb free; 0: none. */
+static node_id find_successor(const struct group *group, uint64_t least_mb)
+{
+    const struct raft_progress_status *best = NULL;
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    if (status.transferring || status.config_pending)
+        return 0;
+    for (uint32_t i = 0; i < status.peers_count; i++) {
+        const struct raft_progress_status *peer = &status.peers[i];
+        if (peer->peer != status.self && peer->active && peer->may_lead && peer->state == RAFT_REPLICATE &&
+            peer->disk_free_mb > least_mb && (best == NULL || peer->match > best->match)) {
+            best = peer;
+        }
+    }
+    return best == NULL ? 0 : best->peer;
+}
+
+/* Whether the other voters with more free space than least_mb can commit without this leader. */
+static bool others_can_commit(const struct group *group, uint64_t least_mb)
+{
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    uint32_t voters = 1, with_space = 0;
+    for (uint32_t i = 0; i < status.peers_count; i++) {
+        const struct raft_progress_status *peer = &status.peers[i];
+        if (peer->peer == status.self || peer->learner)
+            continue;
+        voters++;
+        with_space += peer->active && peer->disk_free_mb > least_mb;
+    }
+    return with_space > voters / 2;
+}
+
+/* Transfers the leadership of this node's slots to other nodes, because its own disk is low.
+ *
+ * Normally the new leader must have more free space than the soft limit, so that appends continue. If no majority
+ * has that much, this node stays the leader and serves deletes. If this node refuses deletes too, a new leader with
+ * more than the hard limit is enough. But a majority must then have that much, or the new leader would log deletes
+ * that cannot commit (are_most_exhausted). */
+static void hand_over(struct node *node)
+{
+    bool must_go = refuses(node, NO_DELETES) && node->space->level >= SPACE_FULL;
+    uint64_t least_mb = must_go ? (node->options.disk_hard_free_bytes >> 20) + 1 : space_low_mb(&node->options);
+    uint32_t moved = 0;
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        struct group *group = &node->groups[i];
+        bool goes = group->role == RAFT_LEADER &&
+                    (must_go ? others_can_commit(group, least_mb) : !raft_is_disk_low(group->raft));
+        node_id to = goes ? find_successor(group, least_mb) : 0;
+        if (to != 0 && raft_transfer(group->raft, to) == OK) {
+            group_dirty(group);
+            moved++;
+        }
+    }
+    if (moved > 0)
+        log_warn("node", "handing over leadership to nodes with free disk space", "slots=%" PRIu32, moved);
+}
+
+/* Logs each limit that the node has crossed, and raises or ends the alarm. */
+static void report(struct node *node, const struct space_measurement *measured, enum space_level before)
+{
+    enum space_level level = measured->level;
+    uint64_t free_bytes = measured->free_bytes, spare_mb = measured->spare_bytes >> 20;
+    if (level >= SPACE_FULL && before < SPACE_FULL) {
+        log_warn("node", "the disk is full, accepting no appends as a follower",
+                 "free_bytes=%" PRIu64 " spare_bytes=%" PRIu64, free_bytes, measured->spare_bytes);
+        alarm_raise(node, NODE_ALARM_NOSPACE,
+                    "%" PRIu64 " MiB are free, less than the %" PRIu64
+                    " MiB of storage.hard_free_bytes: this node refuses appends, also as a "
+                    "follower; deletes use the space of the ballast file",
+                    spare_mb, node->options.disk_hard_free_bytes >> 20);
+    } else if (level < SPACE_FULL && before >= SPACE_FULL) {
+        log_info("node", "the disk is no longer full, accepting appends as a follower", "free_bytes=%" PRIu64,
+                 free_bytes);
+    }
+    if (level != SPACE_ENOUGH && before == SPACE_ENOUGH) {
+        log_warn("node", "the disk is nearly full, refusing appends", "free_bytes=%" PRIu64, free_bytes);
+    } else if (level == SPACE_ENOUGH && before != SPACE_ENOUGH) {
+        log_info("node", "the disk has free space again, accepting appends", "free_bytes=%" PRIu64, free_bytes);
+        alarm_end(node, NODE_ALARM_NOSPACE);
+    }
+    if (level == SPACE_LOW && before != SPACE_LOW) {
+        alarm_raise(node, NODE_ALARM_NOSPACE,
+                    "%" PRIu64 " MiB are free, less than the %" PRIu64
+                    " MiB of storage.soft_free_bytes: appends are refused",
+                    spare_mb, node->options.disk_soft_free_bytes >> 20);
+    }
+}
+
+/* Returns the space that the node can still use, for space_free_mb. */
+static uint32_t usable_mb(const struct space_measurement *measured)
+{
+    uint64_t mb = MIN(measured->spare_bytes >> 20, (uint64_t)UINT32_MAX);
+    return measured->reserve >= RESERVE_EXHAUSTED ? 0 : MAX((uint32_t)mb, 1u);
+}
+
+bool space_update(struct node *node, const struct space_measurement *measured)
+{
+    struct space *space = node->space;
+    bool had_share = space_has_share(node);
+    enum space_level before = atomic_exchange_explicit(&space->level, measured->level, memory_order_relaxed);
+    atomic_store_explicit(&space->free_mb, usable_mb(measured), memory_order_relaxed);
+    atomic_store_explicit(&space->table_bytes, measured->table_bytes, memory_order_relaxed);
+    space->reserve = measured->reserve;
+    space->share_bytes = measured->total_bytes == 0 ? UINT64_MAX : measured->free_bytes / SHARES;
+    space->taken_bytes = 0;
+    report(node, measured, before);
+    disk_report(node);
+    if (measured->level != SPACE_ENOUGH)
+        hand_over(node);
+    return !had_share;
+}
+
+/* ---- a follower without free space: loop ------------------------------------------------------ */
+
+/* Whether a follower with NO_REPLICATION refuses this entry. */
+static bool is_refused(const struct node *node, const struct raft_entry *entry)
+{
+    if (entry->kind != RAFT_ENTRY_DATA || entry->payload == NULL)
+        return false;
+    uint8_t kind = command_kind_of(blob_bytes(entry->payload));
+    return command_stores(kind) || (refuses(node, NO_DELETE_ENTRIES) && !frees_space(kind));
+}
+
+/* Whether a full follower accepts entries after all, because the slot cannot commit them without it. `at` is the index
+ * of the first entry that the follower would refuse.
+ *
+ * While a majority has space, the slot continues without this follower, which catches up later. But the leader may have
+ * logged appends before it learned of the full disks, and deletes wait behind them. So if a refused entry stays
+ * uncommitted for NODE_SPACE_WAIT_MS, the follower accepts entries for NODE_SPACE_NEEDED_MS. */
+static bool is_needed(struct group *group, raft_index at)
+{
+    uint64_t now_ms = group->node->now_ms;
+    if (refuses(group->node, NO_NEEDED_ENTRIES))
+        return false;
+    if (group->refused == 0) {
+        group->refused = at;
+        group->refused_ms = now_ms;
+    } else if (now_ms - group->refused_ms >= NODE_SPACE_WAIT_MS) {
+        group->needed_until_ms = now_ms + NODE_SPACE_NEEDED_MS;
+    }
+    return now_ms < group->needed_until_ms;
+}
+
+/* Like space_admit, but does not apply the limit between two measurements (the share). */
+static const struct raft_packet *admit(struct group *group, const struct raft_packet *packet, struct raft_packet *cut)
+{
+    if (!refuses(group->node, NO_REPLICATION)) {
+        group->refused = 0;
+        return packet;
+    }
+    if (packet->kind == RAFT_INSTALL && group->state != REPLICA_INSTALLING)
+        return NULL; /* no space for a copy of the slot; the leader offers it again */
+    if (group->refused != 0 && packet->commit >= group->refused)
+        group->refused = 0; /* the refused entry was committed without this replica */
+    uint32_t keep = 0;
+    while (keep < packet->entries_count && !is_refused(group->node, &packet->entries[keep]))
+        keep++;
+    if (keep == packet->entries_count || is_needed(group, packet->pos.index + 1 + keep))
+        return packet;
+    if (keep == 0)
+        return NULL;
+    *cut = *packet;
+    cut->entries_count = keep;
+    return cut;
+}
+
+const struct raft_packet *space_admit(struct group *group, const struct raft_packet *packet, struct raft_packet *cut)
+{
+    const struct raft_packet *taken = admit(group, packet, cut);
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; taken != NULL && i < taken->entries_count; i++)
+        bytes += taken->entries[i].size_bytes;
+    if (bytes == 0)
+        return taken;
+    if (!space_has_share(group->node))
+        return NULL;
+    space_take(group->node, bytes);
+    return taken;
+}

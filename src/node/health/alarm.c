@@ -1,0 +1,265 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The alarms of this node, at most one per kind. Some kinds report a condition, and end with that condition. The
+ * other kinds (is_kept) report an event: they stay until an operator clears them, even across restarts. So a disk or
+ * memory fault stays visible after the node has repaired its data. alarm_hold raises any kind as a condition.
+ *
+ * Kept alarms are saved as text: the line "lethe-alarms 1", then one line per alarm with kind, first time, last
+ * time, count and detail. The disk thread writes the text at most once per second; a failing node writes it at once. */
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/alloc.h"
+#include "base/utf8.h"
+#include "node/health/alarm.h"
+#include "node/state/node_state.h"
+#include "sys/log.h"
+
+static const struct {
+    const char *slug;
+    bool is_kept;
+} kinds[NODE_ALARM_KINDS] = {
+#define X(symbol, slug, is_kept) {slug, is_kept},
+    NODE_ALARM_TABLE(X)
+#undef X
+};
+
+#define ALARM_HEAD "lethe-alarms 1\n"
+
+const char *node_alarm_slug(enum node_alarm_kind kind)
+{
+    assert(kind < NODE_ALARM_KINDS);
+    return kinds[kind].slug;
+}
+
+struct alarms {
+    struct mutex lock;
+    struct node_alarm list[NODE_ALARM_KINDS]; /* under lock; count 0: not raised */
+    bool is_saved[NODE_ALARM_KINDS];          /* under lock: the alarm is raised, and survives a restart */
+    bool has_changed;                         /* under lock: the alarms must be saved again */
+};
+
+void alarm_new(struct node *node)
+{
+    node->alarms = alloc_zero(sizeof(*node->alarms));
+    mutex_init(&node->alarms->lock);
+    for (int kind = 0; kind < NODE_ALARM_KINDS; kind++)
+        node->alarms->list[kind].kind = (uint8_t)kind;
+}
+
+void alarm_free(struct node *node)
+{
+    mutex_done(&node->alarms->lock);
+    free(node->alarms);
+}
+
+/* Formats the alarm's detail as one line of valid UTF-8, whatever the arguments contain. */
+static void set_detail(struct node_alarm *alarm, const char *format, va_list args)
+{
+    int len = vsnprintf(alarm->detail, sizeof(alarm->detail), format, args);
+    assert(len >= 0);
+    for (char *at = alarm->detail; *at != '\0'; at++)
+        if ((unsigned char)*at < 0x20 || *at == 0x7f)
+            *at = ' ';
+    utf8_repair((uint8_t *)alarm->detail, strlen(alarm->detail)); /* truncation may have split a character */
+}
+
+static void raise_with(struct node *node, enum node_alarm_kind kind, bool counts, const char *format, va_list args)
+{
+    uint64_t now_ms = node_time_ms(node);
+    struct node_alarm *alarm = &node->alarms->list[kind];
+    mutex_lock(&node->alarms->lock);
+    if (alarm->count == 0)
+        alarm->since_ms = now_ms;
+    alarm->count += counts || alarm->count == 0;
+    alarm->last_ms = now_ms;
+    alarm->active = true;
+    set_detail(alarm, format, args);
+    node->alarms->is_saved[kind] |= counts && kinds[kind].is_kept;
+    node->alarms->has_changed |= node->alarms->is_saved[kind];
+    mutex_unlock(&node->alarms->lock);
+}
+
+void alarm_raise(struct node *node, enum node_alarm_kind kind, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    raise_with(node, kind, true, format, args);
+    va_end(args);
+}
+
+void alarm_hold(struct node *node, enum node_alarm_kind kind, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    raise_with(node, kind, false, format, args);
+    va_end(args);
+}
+
+bool alarm_is_raised(struct node *node, enum node_alarm_kind kind)
+{
+    mutex_lock(&node->alarms->lock);
+    bool ret = node->alarms->list[kind].count > 0;
+    mutex_unlock(&node->alarms->lock);
+    return ret;
+}
+
+bool alarm_is_saved(struct node *node, enum node_alarm_kind kind)
+{
+    mutex_lock(&node->alarms->lock);
+    bool ret = node->alarms->is_saved[kind];
+    mutex_unlock(&node->alarms->lock);
+    return ret;
+}
+
+static void alarm_clear(struct node_alarm *alarm)
+{
+    *alarm = (struct node_alarm){.kind = alarm->kind};
+}
+
+void alarm_end(struct node *node, enum node_alarm_kind kind)
+{
+    mutex_lock(&node->alarms->lock);
+    if (!node->alarms->is_saved[kind])
+        alarm_clear(&node->alarms->list[kind]);
+    mutex_unlock(&node->alarms->lock);
+}
+
+void node_set_stale_credentials(struct node *node, const char *detail)
+{
+    if (detail == NULL)
+        alarm_end(node, NODE_ALARM_STALE_CREDENTIALS);
+    else
+        alarm_hold(node, NODE_ALARM_STALE_CREDENTIALS, "%s", detail);
+}
+
+static void find_diverged(const struct node *node, struct node_alarm *alarm)
+{
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        const struct group *group = &node->groups[i];
+        bool is_undecided = atomic_load(&group->is_undecided) && group->role == RAFT_LEADER;
+        if (!is_undecided && !atomic_load(&group->is_diverged))
+            continue;
+        if (alarm->slots_count < NODE_ALARM_SLOTS_MAX) {
+            alarm->slots[alarm->slots_count] = i;
+            alarm->slots_count++;
+        }
+        alarm->active = true;
+    }
+}
+
+uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KINDS])
+{
+    uint32_t count = 0;
+    for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
+        mutex_lock(&node->alarms->lock);
+        struct node_alarm alarm = node->alarms->list[kind];
+        mutex_unlock(&node->alarms->lock);
+        if (alarm.count == 0)
+            continue;
+        if (kinds[kind].is_kept)
+            alarm.active = false; /* the event is past, unless the code below finds that its cause persists */
+        if (kind == NODE_ALARM_DIVERGED)
+            find_diverged(node, &alarm);
+        if (kind == NODE_ALARM_CLUSTER_REPLACED)
+            alarm.active = atomic_load(&node->meets_successor);
+        if (kind == NODE_ALARM_CORRUPT && atomic_load(&node->has_damaged_table)) {
+            alarm.active = true;
+            (void)snprintf(alarm.detail, sizeof(alarm.detail), ALARM_DAMAGED_TABLE);
+        }
+        ret[count] = alarm;
+        count++;
+    }
+    return count;
+}
+
+enum err node_clear_alarm(struct node *node, enum node_alarm_kind kind, struct why *why)
+{
+    struct node_alarm all[NODE_ALARM_KINDS];
+    uint32_t count = node_get_alarms(node, all);
+    const struct node_alarm *found = NULL;
+    for (uint32_t i = 0; i < count; i++)
+        if (all[i].kind == kind)
+            found = &all[i];
+    if (found == NULL)
+        return why_set(why, ERR_NOT_FOUND, "the alarm '%s' is not raised", kinds[kind].slug);
+    if (found->active && kind != NODE_ALARM_CLOCK_JUMPED) { /* clearing clock_jumped accepts the new time */
+        return why_set(why, ERR_CONFLICT, "the cause of the alarm '%s' still exists: %s", kinds[kind].slug,
+                       found->detail);
+    }
+    mutex_lock(&node->alarms->lock);
+    alarm_clear(&node->alarms->list[kind]);
+    node->alarms->is_saved[kind] = false;
+    node->alarms->has_changed = true;
+    mutex_unlock(&node->alarms->lock);
+    log_info("node", "alarm cleared", "alarm=%s", kinds[kind].slug);
+    return OK;
+}
+
+/* ---- saving and loading ---------------------------------------------------------------------- */
+
+void alarm_save(struct node *node)
+{
+    struct buf text = BUF_INIT;
+    mutex_lock(&node->alarms->lock);
+    bool has_changed = node->alarms->has_changed;
+    node->alarms->has_changed = false;
+    buf_append_string(&text, ALARM_HEAD);
+    for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
+        const struct node_alarm *alarm = &node->alarms->list[kind];
+        if (node->alarms->is_saved[kind]) {
+            buf_printf(&text, "%s %" PRIu64 " %" PRIu64 " %" PRIu64 " %s\n", kinds[kind].slug, alarm->since_ms,
+                       alarm->last_ms, alarm->count, alarm->detail);
+        }
+    }
+    mutex_unlock(&node->alarms->lock);
+    struct why why = {0};
+    if (has_changed && node->world.save_alarms(node->world.arg, buf_bytes(&text), &why) != OK)
+        log_warn("node", "cannot save the alarms, a restart will forget them", "detail=%s", LOG_QUOTED(why.text));
+    buf_done(&text);
+}
+
+/* Restores the alarm in one line of the saved text. Returns false if the line is malformed. */
+static bool recall_line(struct node *node, const char *line)
+{
+    char slug[32];
+    unsigned long long since_ms, last_ms, count;
+    int used = 0;
+    if (sscanf(line, "%31s %llu %llu %llu %n", slug, &since_ms, &last_ms, &count, &used) != 4 || used == 0 ||
+        count == 0) {
+        return false;
+    }
+    for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
+        struct node_alarm *alarm = &node->alarms->list[kind];
+        if (strcmp(kinds[kind].slug, slug) == 0 && kinds[kind].is_kept) {
+            alarm->since_ms = since_ms;
+            alarm->last_ms = last_ms;
+            alarm->count = count;
+            node->alarms->is_saved[kind] = true;
+            (void)snprintf(alarm->detail, sizeof(alarm->detail), "%s", line + used);
+            return true;
+        }
+    }
+    return false;
+}
+
+enum err node_recall_alarms(struct node *node, struct bytes text, struct why *why)
+{
+    char line[NODE_ALARM_DETAIL_BYTES + 128];
+    size_t head = strlen(ALARM_HEAD);
+    if (text.len < head || memcmp(text.data, ALARM_HEAD, head) != 0)
+        return why_set(why, ERR_BAD_FORMAT, "the saved alarms have an unknown format");
+    for (size_t at = head; at < text.len;) {
+        const uint8_t *end = memchr(text.data + at, '\n', text.len - at);
+        size_t len = end == NULL ? text.len - at : (size_t)(end - (text.data + at));
+        if (len >= sizeof(line))
+            return why_set(why, ERR_BAD_FORMAT, "a saved alarm is too long: %zu bytes", len);
+        memcpy(line, text.data + at, len);
+        line[len] = '\0';
+        if (!recall_line(node, line))
+            return why_set(why, ERR_BAD_FORMAT, "a saved alarm is malformed: '%.60s'", line);
+        at += len + 1;
+    }
+    return OK;
+}

@@ -1,0 +1,281 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The job that checks one slot or all slots (node_start_check). It sends a CHECK call to each slot's leader
+ * (checks/check_slot.c), for NODE_CHECK_SLOTS slots at a time. A slot without a leader is tried up to NODE_CHECK_TRIES
+ * times. At the end every slot has a result, and the result "unchecked" comes with a reason.
+ *
+ * A node also starts this job periodically, when it leads a slot that has not been checked for check_interval_ms.
+ * Each replica remembers its last check, so a change of leader skips no slot. The periodic job also includes the
+ * node's other slots whose interval is half over, so that they are checked together and not in many small jobs. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/alloc.h"
+#include "node/calls/calls.h"
+#include "node/jobs/check_job.h"
+#include "node/jobs/jobs.h"
+#include "node/limits.h"
+#include "node/state/node_state.h"
+#include "sys/log.h"
+
+struct job_slot {
+    struct node_call call;
+    struct node *node;
+    bool is_used, is_called; /* is_used: a slot is assigned to this struct. is_called: its call is pending */
+    uint32_t tries;
+    uint64_t retry_ms; /* 0: no retry is due */
+};
+
+struct check_job {
+    char id[NODE_JOB_ID_BYTES];
+    bool is_own;               /* a periodic job: only the slots that this node leads */
+    uint32_t next, end, ended; /* the next slot to check, the end of the range, the number finished */
+    struct job_slot slots[NODE_CHECK_SLOTS];
+};
+
+struct check_jobs {
+    struct check_job *job; /* owned: the running job; NULL: none */
+    atomic_bool is_wanted; /* a job may be queued: the loop must look in the table of jobs. Thread: any */
+    bool is_own;           /* the queued job is the periodic one */
+    bool has_work;         /* the running job may have something to do */
+    uint64_t interval_ms;  /* the value of check_interval_ms that due_ms was computed from */
+    uint64_t due_ms;       /* no periodic job begins before this time */
+};
+
+/* ---- one slot -------------------------------------------------------------------------------- */
+
+static const char *const result_slugs[] = {
+    [NODE_UNCHECKED] = "unchecked", [NODE_CHECKED_OK] = "ok", [NODE_DIVERGED] = "diverged"};
+
+static void slot_answered(struct node_call *call, void *arg)
+{
+    struct job_slot *slot = arg;
+    (void)call;
+    assert(slot->is_called);
+    slot->is_called = false;
+    slot->node->check_jobs->has_work = true;
+    slot->node->world.wake(slot->node->world.arg);
+}
+
+static void slot_call(struct node *node, struct job_slot *slot)
+{
+    assert(slot->is_used && !slot->is_called);
+    uint32_t number = slot->call.slot;
+    slot->call =
+        (struct node_call){.kind = NODE_CALL_CHECK,
+                           .slot = number,
+                           .deadline_ms = node->now_ms + MAX(NODE_CHECK_SLOT_MS, node->options.check_interval_ms),
+                           .on_done = slot_answered,
+                           .arg = slot,
+                           .priv.started_us = node_now_us(node)};
+    slot->is_called = true;
+    slot->tries++;
+    route_call(node, &slot->call);
+}
+
+/* Adds the results to the job: one item for the slot, and one for each of its members. */
+static void slot_report(struct node *node, const struct check_job *job, struct job_slot *slot)
+{
+    struct node_job_item whole = {.slot = slot->call.slot, .result = "ok"};
+    const struct node_admin *admin = slot->call.admin;
+    if (slot->call.err != OK) {
+        whole.result = "unchecked";
+        (void)snprintf(whole.reason, sizeof(whole.reason), "%s", err_slug(slot->call.err));
+    }
+    uint32_t counts[ARRAY_LEN(result_slugs)] = {0};
+    for (uint32_t i = 0; slot->call.err == OK && i < admin->items_count; i++)
+        counts[admin->items[i].checked]++;
+    if (counts[NODE_DIVERGED] > 0)
+        whole.result = "diverged";
+    else if (counts[NODE_UNCHECKED] > 0)
+        whole.result = "unchecked";
+    jobs_add_item(node->job_table, job->id, &whole);
+    for (uint32_t i = 0; slot->call.err == OK && i < admin->items_count; i++) {
+        const struct node_admin_item *from = &admin->items[i];
+        struct node_job_item item = {.slot = whole.slot, .node = from->node, .result = result_slugs[from->checked]};
+        (void)snprintf(item.reason, sizeof(item.reason), "%s", from->skipped_reason);
+        jobs_add_item(node->job_table, job->id, &item);
+    }
+}
+
+static bool is_worth_a_retry(enum err err)
+{
+    return err == ERR_NO_LEADER || err == ERR_NOT_LEADER || err == ERR_OUTCOME_UNKNOWN ||
+           err_kind(err) == ERR_KIND_REFUSED;
+}
+
+static void slot_ended(struct node *node, struct check_job *job, struct job_slot *slot)
+{
+    assert(slot->is_used && !slot->is_called);
+    enum err err = slot->call.err;
+    if (err != OK && is_worth_a_retry(err) && slot->tries < NODE_CHECK_TRIES && err != ERR_DRAINING) {
+        slot->retry_ms = node->now_ms + NODE_SECOND_MS;
+        return;
+    }
+    slot_report(node, job, slot);
+    free(slot->call.admin);
+    slot->is_used = false;
+    jobs_report(node->job_table, job->id, ++job->ended);
+}
+
+/* ---- the job --------------------------------------------------------------------------------- */
+
+static bool leads_unchecked(const struct group *group, uint64_t for_ms)
+{
+    if (group->role != RAFT_LEADER)
+        return false;
+    return group->last_check_ms == 0 || group->node->now_ms - group->last_check_ms >= for_ms;
+}
+
+/* Assigns the next slot that needs a check to `slot`. Returns false if there is none. */
+static bool take_slot(struct node *node, struct check_job *job, struct job_slot *slot)
+{
+    while (job->next < job->end) {
+        uint32_t number = job->next++;
+        if (job->is_own && !leads_unchecked(&node->groups[number], node->options.check_interval_ms / 2)) {
+            jobs_report(node->job_table, job->id, ++job->ended);
+            continue;
+        }
+        if (job->is_own) /* counts as checked even if the check fails */
+            node->groups[number].last_check_ms = node->now_ms;
+        *slot = (struct job_slot){.node = node, .is_used = true};
+        slot->call.slot = number;
+        return true;
+    }
+    return false;
+}
+
+/* Collects results, and starts new calls and retries. Returns false when no slot is left and no call is pending. */
+static bool continue_job(struct node *node, struct check_job *job, bool is_cancelled)
+{
+    bool is_busy = false;
+    for (uint32_t i = 0; i < NODE_CHECK_SLOTS; i++) {
+        struct job_slot *slot = &job->slots[i];
+        if (slot->is_used && !slot->is_called && slot->retry_ms == 0)
+            slot_ended(node, job, slot);
+        if (slot->is_used && !slot->is_called && is_cancelled)
+            slot->is_used = false;
+        bool is_new = !slot->is_used && !is_cancelled && take_slot(node, job, slot);
+        bool is_due = slot->is_used && slot->retry_ms != 0 && slot->retry_ms <= node->now_ms;
+        if (is_new || is_due) {
+            slot->retry_ms = 0;
+            slot_call(node, slot);
+        }
+        is_busy |= slot->is_used;
+    }
+    return is_busy;
+}
+
+static void start_queued(struct node *node)
+{
+    struct check_jobs *checks = node->check_jobs;
+    char id[NODE_JOB_ID_BYTES];
+    int64_t slot = -1;
+    if (!atomic_exchange(&checks->is_wanted, false))
+        return;
+    bool is_own = checks->is_own;
+    checks->is_own = false;
+    if (!jobs_begin(node->job_table, NODE_JOB_CHECK, node_time_ms(node), id, &slot))
+        return;
+    struct check_job *job = checks->job = alloc_zero(sizeof(*job));
+    memcpy(job->id, id, sizeof(job->id));
+    job->next = slot < 0 ? 0 : (uint32_t)slot;
+    job->end = slot < 0 ? node->groups_count : (uint32_t)slot + 1;
+    job->is_own = is_own;
+    checks->has_work = true;
+    log_info("node", "consistency check started", "job=%s slots=%u own=%d", job->id, job->end - job->next, job->is_own);
+}
+
+void check_job_turn(struct node *node)
+{
+    struct check_jobs *checks = node->check_jobs;
+    if (checks->job == NULL)
+        start_queued(node);
+    struct check_job *job = checks->job;
+    if (job == NULL || !checks->has_work)
+        return;
+    checks->has_work = false;
+    bool is_cancelled = jobs_is_cancelled(node->job_table, job->id);
+    if (continue_job(node, job, is_cancelled))
+        return;
+    jobs_end(node->job_table, job->id, NODE_JOB_DONE, NULL, node_time_ms(node));
+    log_info("node", "consistency check ended", "job=%s slots=%u cancelled=%d", job->id, job->ended, is_cancelled);
+    free(job);
+    checks->job = NULL;
+}
+
+/* Queues the periodic job when it is due. */
+static void queue_own(struct node *node)
+{
+    struct check_jobs *checks = node->check_jobs;
+    uint64_t interval_ms = node->options.check_interval_ms;
+    if (interval_ms != checks->interval_ms) {
+        checks->interval_ms = interval_ms;
+        checks->due_ms = 0;
+    }
+    if (interval_ms == 0)
+        return;
+    uint64_t pause_ms = MIN(interval_ms, (uint64_t)NODE_CHECK_FIRST_MS);
+    if (checks->due_ms == 0)
+        checks->due_ms = node->now_ms + pause_ms;
+    if (node->now_ms < checks->due_ms || checks->job != NULL ||
+        atomic_load_explicit(&node->draining, memory_order_relaxed)) {
+        return;
+    }
+    bool is_due = false;
+    for (uint32_t i = 0; i < node->groups_count && !is_due; i++)
+        is_due = leads_unchecked(&node->groups[i], interval_ms);
+    if (!is_due)
+        return;
+    checks->due_ms = node->now_ms + pause_ms;
+    char id[NODE_JOB_ID_BYTES];
+    /* ERR_CONFLICT means that another check is queued or running. Slots that the other check omits are checked after
+     * pause_ms. */
+    if (jobs_add(node->job_table, NODE_JOB_CHECK, -1, node->groups_count, node_time_ms(node), id, NULL) == OK) {
+        checks->is_own = true;
+        atomic_store(&checks->is_wanted, true);
+    }
+}
+
+void check_job_second(struct node *node)
+{
+    node->check_jobs->has_work = true; /* a retry may be due */
+    queue_own(node);
+}
+
+struct check_jobs *check_jobs_new(void)
+{
+    return alloc_zero(sizeof(struct check_jobs));
+}
+
+void check_jobs_free(struct check_jobs *checks)
+{
+    struct check_job *job = checks->job;
+    for (uint32_t i = 0; job != NULL && i < NODE_CHECK_SLOTS; i++) {
+        if (job->slots[i].is_used) {
+            assert(!job->slots[i].is_called);
+            free(job->slots[i].call.admin);
+        }
+    }
+    free(job);
+    free(checks);
+}
+
+/* ---- node.h: any thread ---------------------------------------------------------------------- */
+
+enum err node_start_check(struct node *node, int64_t slot, char *ret_id, struct why *why)
+{
+    if (slot >= (int64_t)node->groups_count) {
+        return why_set(why, ERR_NOT_FOUND, "there is no slot %" PRId64 ": the last one is %u", slot,
+                       node->groups_count - 1);
+    }
+    if (atomic_load_explicit(&node->draining, memory_order_relaxed))
+        return why_set(why, ERR_DRAINING, "%s", err_sentence(ERR_DRAINING));
+    enum err err = jobs_add(node->job_table, NODE_JOB_CHECK, slot, slot < 0 ? node->groups_count : 1,
+                            node_time_ms(node), ret_id, why);
+    if (err == OK) {
+        atomic_store(&node->check_jobs->is_wanted, true);
+        node->world.wake(node->world.arg);
+    }
+    return err;
+}

@@ -1,0 +1,748 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Carries out the jobs that delete the messages of a selection, in the slots that this node leads. In each slot, a job
+ * begins and ends with a DELETE_JOB command (BEGIN and END).
+ *
+ * A *sweep* is one pass of a job over all channels of its slot. It consists of *steps*. In each step, a background
+ * thread finds the next messages or channels, the loop proposes ordinary commands for them, and the slot waits until
+ * these are applied. A job sweeps again and again until a sweep finds nothing, and then enters its next state (enum
+ * job_state). What a legal hold covers does not count as found. If the last sweep of a state has passed any of it, the
+ * job ends as held.
+ *
+ * The node runs one step at a time. The slots are served in rotation, and each works on its oldest job, so jobs
+ * usually end in the order in which they began. A sweep skips damaged rows, and its job does not end until they are
+ * repaired. All progress is kept in memory: a new leader lists the running jobs and begins each again, but finds
+ * only what is left. */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "base/hash.h"
+#include "base/list.h"
+#include "msg/jobs.h"
+#include "node/calls/calls.h"
+#include "node/disk/background.h"
+#include "node/erasure/erasure.h"
+#include "node/health/fail.h"
+#include "node/health/overdue.h"
+#include "node/jobs/delete_job.h"
+#include "node/limits.h"
+#include "node/state/node_state.h"
+#include "node/upkeep/upkeep.h"
+#include "sys/log.h"
+#include "wire/command.h"
+
+/* The most END commands that may be proposed but not yet applied, for all slots together. Without this limit, a backlog of
+ * jobs would end at once, and delay sends. */
+enum { ENDS_MAX = 256 };
+
+/* A job passes through these states in order. It is freed when its END is applied. */
+enum job_state {
+    JOB_DELETING,   /* its sweeps find messages, and propose DELETE */
+    JOB_FORGETTING, /* only with forget_channels: its sweeps find empty channels, and propose FORGET */
+    JOB_CLEAN,      /* nothing is left; its END is due */
+    JOB_ENDING,     /* its END is proposed */
+};
+
+/* The FORGET commands that a job has found. Finding them is expensive, so the job keeps them, and proposes some in
+ * each step. */
+struct plan {
+    struct arena arena;
+    struct msg_forgets forgets;
+    uint32_t next, end; /* the current step has the commands in [next, end) */
+};
+
+/* What legal holds have kept a job from removing. */
+struct left_behind {
+    uint64_t messages;
+    bool has_empty_channel; /* which the job would have forgotten */
+};
+
+/* The progress of a job's current sweep. */
+struct sweep {
+    struct channel next; /* the next step begins here; its id is owned. Empty id: at the first channel */
+    uint64_t next_seq;
+    bool has_found;  /* some step has found messages or channels */
+    bool has_damage; /* some step has skipped damaged rows */
+    struct left_behind held;
+};
+
+/* A running job in a slot that this node leads. */
+struct job {
+    struct list link; /* in led_slot.searching or led_slot.clean */
+    enum job_state state;
+    struct bytes id, users; /* owned; users is the from_uid of the selection */
+    uint64_t operator_hash; /* of the name of its operator */
+    bool wants_forget;      /* forget_channels of the selection */
+    raft_index log_index;   /* of its BEGIN */
+    uint64_t began_ms;
+
+    struct sweep sweep;
+    struct plan *plan;        /* FORGETTING: owned; NULL if all its commands are proposed, or while the task holds it */
+    uint64_t damage_retry_ms; /* if damaged rows hold the job up, its next step waits until this time; else 0 */
+
+    uint64_t deletes, messages, last_index; /* after DELETING: the totals for its END */
+    struct left_behind held;                /* what its last sweeps have passed */
+};
+
+struct led_slot {
+    struct list searching;  /* owned jobs that are DELETING or FORGETTING, oldest first */
+    struct list clean;      /* owned jobs that are CLEAN or ENDING */
+    raft_term listed_term;  /* the term in which this node last read the jobs from the store; 0: never */
+    bool must_list;         /* the two lists may be stale although listed_term is current: read them again */
+    bool has_more_ends;     /* more jobs are ready to end, but ENDS_MAX was reached */
+    uint64_t last_operator; /* the operator_hash of the job that has made the last step */
+    raft_index proposed;    /* the index of the last command that a step has proposed */
+    uint64_t proposed_ms;   /* and its time */
+    uint64_t retry_ms;      /* after an error or a refused command, no step begins before this time */
+};
+
+enum task_kind { TASK_NONE, TASK_LIST_JOBS, TASK_FIND_MESSAGES, TASK_FIND_CHANNELS, TASK_KINDS };
+
+/* The part of a step that reads the store. A background thread owns this struct, except `job`, until task_done. */
+struct task {
+    struct node_background_job background;
+    enum task_kind kind; /* TASK_NONE: no step is running */
+    slot_id slot;
+    raft_term term;
+    struct arena arena; /* for the results */
+    enum err err;
+    struct why why;
+
+    /* LIST_JOBS */
+    /* The slot's applied index when the task began. Jobs that begin after it are added by delete_job_changed. */
+    raft_index applied;
+    struct msg_delete_jobs listed;
+
+    /* FIND_MESSAGES, FIND_CHANNELS */
+    struct job *job;                  /* NULL if the job has ended meanwhile. Thread: loop */
+    struct msg_selection_query query; /* its below_index is the job's log_index */
+    struct msg_delete_job stored;     /* the job's row */
+    struct msg_selected found;        /* FIND_MESSAGES; without the held channels */
+    uint64_t held_messages;           /* FIND_MESSAGES: the selected messages in those */
+    struct plan *plan;                /* FIND_CHANNELS; owned */
+};
+
+struct delete_jobs_work {
+    struct led_slot *slots; /* owned; one for each slot */
+    slot_id next;           /* the slot that is served next */
+    bool is_active;         /* some slot may have work; if false, the slots are checked again in the next second */
+    /* Propose the ENDs that are due. Normally set once a second, so that many ENDs share one write of the log. */
+    bool is_time_to_end;
+    struct task task;
+};
+
+static struct led_slot *led_slot_of(const struct group *group)
+{
+    return &group->node->delete_jobs->slots[group->slot];
+}
+
+/* ---- the jobs of a slot ------------------------------------------------------------------------ */
+
+static struct job *job_at(struct list *link)
+{
+    return CONTAINER_OF(link, struct job, link);
+}
+
+static struct bytes copy_of(struct bytes bytes)
+{
+    return bytes.len == 0 ? BYTES_NONE : bytes_of(alloc_copy(bytes.data, bytes.len), bytes.len);
+}
+
+static struct job *job_new(struct bytes id, const struct selection *selection, const struct delete_origin *origin,
+                           raft_index log_index, uint64_t began_ms)
+{
+    struct job *job = alloc_zero(sizeof(*job));
+    *job = (struct job){.state = JOB_DELETING,
+                        .id = copy_of(id),
+                        .users = copy_of(selection->from_uid),
+                        .operator_hash = hash128_of(origin->operator_name, 0).low,
+                        .wants_forget = selection->forget_channels,
+                        .log_index = log_index,
+                        .began_ms = began_ms};
+    return job;
+}
+
+static void plan_free(struct plan **plan)
+{
+    if (*plan != NULL)
+        arena_done(&(*plan)->arena);
+    free(*plan);
+    *plan = NULL;
+}
+
+static void job_free(struct task *task, struct job *job)
+{
+    if (task->job == job)
+        task->job = NULL;
+    list_remove(&job->link);
+    free((void *)job->id.data);
+    free((void *)job->users.data);
+    free((void *)job->sweep.next.id.data);
+    plan_free(&job->plan);
+    free(job);
+}
+
+/* Frees the jobs of a list that began at the log index `through` or earlier. */
+static void free_jobs(struct task *task, struct list *jobs, raft_index through)
+{
+    for (struct list *at = jobs->next, *next; at != jobs; at = next) {
+        next = at->next;
+        if (job_at(at)->log_index <= through)
+            job_free(task, job_at(at));
+    }
+}
+
+/* Frees the job with this id, and returns whether the list had it. Jobs end in order, so it is usually the first. */
+static bool free_job_with_id(struct task *task, struct list *jobs, struct bytes id)
+{
+    for (struct list *at = jobs->next; at != jobs; at = at->next) {
+        if (bytes_is_equal(job_at(at)->id, id)) {
+            job_free(task, job_at(at));
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Ends a step. With has_more, the next step begins at `next`; otherwise the sweep ends. Returns true if the sweep
+ * has ended, and has found no work and skipped no damaged row. */
+static bool end_step(struct sweep *sweep, bool has_more, struct channel next, uint64_t next_seq)
+{
+    bool is_empty = !has_more && !sweep->has_found && !sweep->has_damage;
+    free((void *)sweep->next.id.data);
+    if (has_more) {
+        sweep->next = (struct channel){next.type, copy_of(next.id)};
+        sweep->next_seq = next_seq;
+    } else {
+        *sweep = (struct sweep){0};
+    }
+    return is_empty;
+}
+
+/* Moves a job to its next state after an empty sweep. */
+static void advance(struct group *group, struct job *job)
+{
+    job->state = job->state == JOB_DELETING && job->wants_forget ? JOB_FORGETTING : JOB_CLEAN;
+    if (job->state != JOB_CLEAN)
+        return;
+    list_remove(&job->link);
+    list_append(&led_slot_of(group)->clean, &job->link);
+    group->node->delete_jobs->next = (group->slot + 1) % group->node->groups_count;
+}
+
+/* Proposes a command of a step. If that fails, pauses the slot and returns false; the next sweep finds the rest. */
+static bool propose(struct group *group, struct command *command)
+{
+    struct led_slot *slot = led_slot_of(group);
+    struct raft_pos pos;
+    if (route_propose_own(group, command, &pos) != OK) {
+        slot->retry_ms = group->node->now_ms + NODE_SECOND_MS;
+        return false;
+    }
+    slot->proposed = pos.index;
+    slot->proposed_ms = group->node->now_ms;
+    return true;
+}
+
+/* ---- the tasks: *_run runs on a background thread, and *_done on the loop ---------------------- */
+
+static enum err list_jobs_run(const struct group *group, struct task *task)
+{
+    task->listed = (struct msg_delete_jobs){0};
+    const struct msg_jobs_query query = {.slot = task->slot, .list = MSG_JOBS_RUNNING};
+    return msg_list_delete_jobs(group->node->msg, &query, &task->arena, &task->listed, &task->why);
+}
+
+/* Replaces the jobs in memory by those read from the store. Jobs that began after task->applied stay as they are. */
+static void list_jobs_done(struct group *group, struct task *task)
+{
+    struct led_slot *slot = led_slot_of(group);
+    free_jobs(task, &slot->searching, task->applied);
+    free_jobs(task, &slot->clean, task->applied);
+    struct list *later = slot->searching.next; /* the listed jobs are inserted before this link */
+    for (uint32_t i = 0; i < task->listed.count; i++) {
+        const struct msg_delete_job *row = &task->listed.items[i];
+        if (row->log_index <= task->applied)
+            list_append(later, &job_new(row->job, &row->selection, &row->origin, row->log_index, row->began_ms)->link);
+    }
+}
+
+/* Reads the job's row into task->stored. Errors: ERR_NOT_FOUND if the job is not running, and those of the store */
+static enum err read_job(const struct group *group, struct task *task, bool wants_totals)
+{
+    enum err err = msg_get_running_job(group->node->msg, task->slot, task->query.below_index, wants_totals,
+                                       &task->arena, &task->stored, &task->why);
+    if (err == OK) {
+        task->query.selection = task->stored.selection;
+        task->stored.origin.request_id = task->stored.job; /* the delete log names the job as the request */
+    }
+    return err;
+}
+
+/* Removes from task->found the channels whose deletes would meet a damaged row, and so would halt the replica. */
+static enum err skip_damaged(const struct group *group, struct task *task)
+{
+    struct msg_selected *found = &task->found;
+    struct msg_selected_channel *kept = arena_alloc(&task->arena, found->channels_count * sizeof(*kept) + 1);
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < found->channels_count; i++) {
+        const struct msg_selected_channel *one = &found->channels[i];
+        enum err err = upkeep_check_delete(group, one->channel, one->ranges, one->ranges_count, &task->why);
+        if (err == OK)
+            kept[count++] = *one;
+        else if (err == ERR_CORRUPT)
+            found->has_damage = true;
+        else
+            return err;
+    }
+    found->channels = kept;
+    found->channels_count = count;
+    return OK;
+}
+
+/* Removes the held channels from task->found, and counts their messages. */
+static void skip_held(struct task *task)
+{
+    struct msg_selected *found = &task->found;
+    struct msg_selected_channel *kept = arena_alloc(&task->arena, found->channels_count * sizeof(*kept) + 1);
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < found->channels_count; i++)
+        if (found->channels[i].is_held)
+            task->held_messages += found->channels[i].count;
+        else
+            kept[count++] = found->channels[i];
+    found->channels = kept;
+    found->channels_count = count;
+}
+
+static enum err find_messages_run(const struct group *group, struct task *task)
+{
+    task->found = (struct msg_selected){0};
+    task->held_messages = 0;
+    enum err err = read_job(group, task, false);
+    if (err == OK)
+        err = msg_get_selected(group->node->msg, &task->query, &task->arena, &task->found, &task->why);
+    if (err != OK)
+        return err;
+    skip_held(task);
+    err = skip_damaged(group, task);
+    /* this may be the job's last sweep: read the totals for its END */
+    if (err == OK && task->found.channels_count == 0 && !task->found.more)
+        err = read_job(group, task, true);
+    return err;
+}
+
+/* Proposes a DELETE for each channel found. The END of a job that erases starts a purge. If that END may be
+ * far off, the last DELETE of each sweep starts one too, with COMMAND_ERASE. */
+static void find_messages_done(struct group *group, struct task *task)
+{
+    struct job *job = task->job;
+    const struct msg_selected *found = &task->found;
+    if (found->has_damage)
+        damage_found(group->node, group->slot);
+    job->sweep.has_damage |= found->has_damage;
+    bool purges_now = task->stored.erases && (job->wants_forget || job->sweep.has_damage);
+    for (uint32_t i = 0; i < found->channels_count; i++) {
+        const struct msg_selected_channel *channel = &found->channels[i];
+        bool is_last = !found->more && i + 1 == found->channels_count;
+        struct command command = {.kind = COMMAND_DELETE,
+                                  .flags = purges_now && is_last ? COMMAND_ERASE : 0,
+                                  .delete_ = {.channel = channel->channel,
+                                              .ranges = channel->ranges,
+                                              .ranges_count = channel->ranges_count,
+                                              .origin = task->stored.origin}};
+        if (!propose(group, &command))
+            break;
+    }
+    job->sweep.has_found |= found->channels_count > 0;
+    job->sweep.held.messages += task->held_messages;
+    job->held.messages = job->sweep.held.messages;
+    if (!found->more)
+        job->damage_retry_ms = job->sweep.has_damage ? group->node->now_ms + NODE_SECOND_MS : 0;
+    if (end_step(&job->sweep, found->more, found->next, found->next_seq)) {
+        job->deletes = task->stored.deletes;
+        job->messages = task->stored.messages;
+        job->last_index = task->stored.last_index;
+        advance(group, job);
+    }
+}
+
+/* Makes a plan unless the job has one, and checks that the commands of this step meet no damaged row. */
+static enum err find_channels_run(const struct group *group, struct task *task)
+{
+    enum err err = read_job(group, task, false);
+    if (err != OK)
+        return err;
+    struct plan *plan = task->plan;
+    if (plan == NULL) {
+        const struct msg_forgets_query query = {.slot = task->slot,
+                                                .selection = task->query.selection,
+                                                .below_index = task->query.below_index,
+                                                .after = task->query.next};
+        plan = task->plan = alloc_zero(sizeof(*plan));
+        arena_init(&plan->arena);
+        err = msg_plan_forgets(group->node->msg, &query, &plan->arena, &plan->forgets, &task->why);
+    }
+    plan->next = plan->end;
+    plan->end = MIN(plan->next + NODE_JOB_STEP_FORGETS, plan->forgets.count);
+    for (uint32_t i = plan->next; err == OK && i < plan->end; i++) {
+        const struct command command = {.kind = COMMAND_FORGET, .forget = plan->forgets.commands[i]};
+        err = upkeep_check_command(group, &command, &task->why);
+    }
+    return err;
+}
+
+static void find_channels_done(struct group *group, struct task *task)
+{
+    struct job *job = task->job;
+    const struct msg_forgets *forgets = &task->plan->forgets;
+    for (uint32_t i = task->plan->next; i < task->plan->end; i++) {
+        bool is_last = !forgets->more && i + 1 == forgets->count;
+        struct command command = {.kind = COMMAND_FORGET,
+                                  .flags = task->stored.erases && is_last ? COMMAND_ERASE : 0,
+                                  .forget = forgets->commands[i]};
+        command.forget.origin = task->stored.origin;
+        if (command_may_keep_prefix(command.forget.channel, task->stored.selection.token_prefix))
+            command.forget.token_prefix = task->stored.selection.token_prefix;
+        command.forget.name_key = group->node->world.random_u64(group->node->world.arg);
+        if (!propose(group, &command))
+            break;
+    }
+    job->sweep.has_found |= forgets->count > 0;
+    job->sweep.held.has_empty_channel |= forgets->has_held;
+    job->held.has_empty_channel = job->sweep.held.has_empty_channel;
+    job->damage_retry_ms = 0;
+    if (task->plan->end < forgets->count) { /* the next step continues this plan */
+        job->plan = task->plan;
+        task->plan = NULL;
+    } else if (end_step(&job->sweep, forgets->more, forgets->last, 0)) {
+        advance(group, job);
+    }
+}
+
+static const struct {
+    enum err (*run)(const struct group *group, struct task *task);
+    void (*done)(struct group *group, struct task *task); /* only if `run` has succeeded and its result still applies */
+} tasks[TASK_KINDS] = {
+    [TASK_LIST_JOBS] = {list_jobs_run, list_jobs_done},
+    [TASK_FIND_MESSAGES] = {find_messages_run, find_messages_done},
+    [TASK_FIND_CHANNELS] = {find_channels_run, find_channels_done},
+};
+
+static void task_run(struct node_background_job *background)
+{
+    struct task *task = CONTAINER_OF(background, struct task, background);
+    task->err = tasks[task->kind].run(&background->node->groups[task->slot], task);
+}
+
+/* Makes the task ready for the next step. Also called if the node stops before the task has run. */
+static void task_clear(struct node_background_job *background)
+{
+    struct task *task = CONTAINER_OF(background, struct task, background);
+    task->kind = TASK_NONE;
+    task->job = NULL;
+    plan_free(&task->plan);
+    arena_clear(&task->arena);
+}
+
+/* What the loop does with a task that has run. */
+enum task_outcome {
+    TASK_USABLE,       /* uses its result */
+    TASK_OBSOLETE,     /* ignores it: its job has ended meanwhile */
+    TASK_JOB_GONE,     /* frees its job, which has no running row: it has ended, or its BEGIN was refused */
+    TASK_JOB_DAMAGED,  /* pauses its job, which has met a damaged row; the other jobs of the slot continue */
+    TASK_SLOT_DAMAGED, /* pauses the slot, whose rows are damaged or incomplete, and then lists its jobs again */
+    TASK_OLD_TERM,     /* lists the jobs again when this node next leads the slot */
+    TASK_FAILED,       /* stops the node */
+};
+
+static enum task_outcome outcome_of(const struct group *group, const struct task *task)
+{
+    bool is_list = task->kind == TASK_LIST_JOBS;
+    if (!replica_is_complete(group))
+        return TASK_SLOT_DAMAGED;
+    if (task->err == ERR_CORRUPT)
+        return task->job != NULL ? TASK_JOB_DAMAGED : TASK_SLOT_DAMAGED;
+    if (task->err != OK && (is_list || task->err != ERR_NOT_FOUND))
+        return TASK_FAILED;
+    if (group->role != RAFT_LEADER || group->term != task->term)
+        return TASK_OLD_TERM;
+    if (!is_list && task->job == NULL)
+        return TASK_OBSOLETE;
+    return task->err == OK ? TASK_USABLE : TASK_JOB_GONE;
+}
+
+static void task_done(struct node_background_job *background)
+{
+    struct task *task = CONTAINER_OF(background, struct task, background);
+    struct node *node = background->node;
+    struct group *group = &node->groups[task->slot];
+    struct led_slot *slot = led_slot_of(group);
+    if (task->err == ERR_CORRUPT)
+        damage_found(node, group->slot);
+    switch (outcome_of(group, task)) {
+    case TASK_USABLE:
+        tasks[task->kind].done(group, task);
+        break;
+    case TASK_OBSOLETE:
+        break;
+    case TASK_JOB_GONE:
+        job_free(task, task->job);
+        break;
+    case TASK_JOB_DAMAGED:
+        task->job->damage_retry_ms = node->now_ms + NODE_SECOND_MS;
+        break;
+    case TASK_SLOT_DAMAGED:
+        slot->retry_ms = node->now_ms + NODE_SECOND_MS;
+        slot->must_list = true;
+        break;
+    case TASK_OLD_TERM:
+        slot->must_list = true;
+        break;
+    case TASK_FAILED:
+        node_fail(node, task->err, task->why.text);
+        break;
+    }
+    node->delete_jobs->is_active = true;
+    task_clear(background);
+}
+
+static void start_task(struct group *group, struct task *task, enum task_kind kind)
+{
+    task->kind = kind;
+    task->slot = group->slot;
+    task->term = group->term;
+    task->applied = group->applied;
+    background_submit(group->node, &task->background);
+}
+
+static void start_step(struct group *group, struct task *task, struct job *job)
+{
+    /* The query has a copy of the id, because the job can end while the task runs. */
+    struct channel next = {job->sweep.next.type, arena_copy(&task->arena, job->sweep.next.id)};
+    task->query = (struct msg_selection_query){.slot = group->slot,
+                                               .wants = MSG_SELECTED_RANGES,
+                                               .skips_damaged = true,
+                                               .rows_max = NODE_JOB_STEP_ROWS,
+                                               .limit = NODE_JOB_STEP_DELETES,
+                                               .below_index = job->log_index,
+                                               .next = next,
+                                               .next_seq = job->sweep.next_seq};
+    task->job = job;
+    task->plan = job->plan;
+    job->plan = NULL;
+    start_task(group, task, job->state == JOB_DELETING ? TASK_FIND_MESSAGES : TASK_FIND_CHANNELS);
+}
+
+/* ---- ending jobs ------------------------------------------------------------------------------- */
+
+/* Whether this node may propose commands for the slot's jobs. A new leader first applies an entry of its own term,
+ * because an earlier entry may end a job. */
+static bool may_work(const struct group *group)
+{
+    return group->role == RAFT_LEADER && !group->is_undecided && group->node->now_ms >= led_slot_of(group)->retry_ms &&
+           raft_term_at(group->raft, group->applied) == raft_current_term(group->raft);
+}
+
+static bool needs_list(const struct group *group)
+{
+    return led_slot_of(group)->must_list || led_slot_of(group)->listed_term != group->term;
+}
+
+/* Whether two values of from_uid have a name in common. Both are sorted. */
+static bool share_a_user(struct bytes these, struct bytes those)
+{
+    struct bytes one, other;
+    bool has_more = selection_next_user(&these, &one) && selection_next_user(&those, &other);
+    while (has_more && !bytes_is_equal(one, other))
+        has_more =
+            bytes_compare(one, other) < 0 ? selection_next_user(&these, &one) : selection_next_user(&those, &other);
+    return has_more;
+}
+
+/* The END of a job removes the user rows of the users that it selects. Returns whether another job still needs those
+ * rows, to find the channels that it must forget. */
+static bool are_rows_needed(const struct led_slot *slot, const struct job *job)
+{
+    for (struct list *at = slot->searching.next; at != &slot->searching; at = at->next)
+        if (job_at(at)->wants_forget && share_a_user(job->users, job_at(at)->users))
+            return true;
+    return false;
+}
+
+static enum err propose_end(struct group *group, const struct job *job)
+{
+    bool is_held = job->held.messages > 0 || job->held.has_empty_channel;
+    struct command command = {.kind = COMMAND_DELETE_JOB,
+                              .delete_job = {.step = is_held ? DELETE_JOB_END_HELD : DELETE_JOB_END,
+                                             .job = job->id,
+                                             .deletes = job->deletes,
+                                             .messages = job->messages,
+                                             .last_index = job->last_index,
+                                             .held_messages = job->held.messages}};
+    return route_propose_own(group, &command, &(struct raft_pos){0});
+}
+
+static void end_clean_jobs(struct group *group, const struct task *task)
+{
+    struct led_slot *slot = led_slot_of(group);
+    uint32_t ends = 0, ends_max = MAX(ENDS_MAX / group->node->groups_count, 1);
+    bool is_listing = task->kind == TASK_LIST_JOBS && task->slot == group->slot;
+    slot->has_more_ends = false;
+    if (needs_list(group) || is_listing || !may_work(group))
+        return;
+    for (struct list *at = slot->clean.next; at != &slot->clean; at = at->next) {
+        struct job *job = job_at(at);
+        if (ends == ends_max) {
+            slot->has_more_ends = true;
+            return;
+        }
+        if (job->state == JOB_CLEAN) {
+            if (are_rows_needed(slot, job))
+                continue;
+            if (propose_end(group, job) != OK)
+                return;
+            job->state = JOB_ENDING;
+        }
+        ends++;
+    }
+}
+
+/* ---- entry points ------------------------------------------------------------------------------ */
+
+/* Returns the job that makes the next step, or NULL. Operators take turns, in the order of their hashes, each with its
+ * oldest job. So the backlog of one tenant does not hold up the erasures of another. */
+static struct job *choose_job(const struct led_slot *slot, uint64_t now_ms)
+{
+    struct job *ret = NULL;
+    uint64_t nearest = 0;
+    for (struct list *at = slot->searching.next; at != &slot->searching; at = at->next) {
+        struct job *job = job_at(at);
+        uint64_t distance = job->operator_hash - slot->last_operator - 1; /* wraps around */
+        if (now_ms >= job->damage_retry_ms && (ret == NULL || distance < nearest)) {
+            ret = job;
+            nearest = distance;
+        }
+    }
+    return ret;
+}
+
+/* Starts the slot's next task, if it has one. Returns false if the rotation should move on to the next slot. While
+ * the slot's commands are not applied, the rotation stays here for up to a second, so that the node has few such
+ * commands in flight. */
+static bool take_turn(struct group *group, struct task *task)
+{
+    struct led_slot *slot = led_slot_of(group);
+    uint64_t now_ms = group->node->now_ms;
+    if (!may_work(group))
+        return false;
+    if (needs_list(group)) {
+        slot->listed_term = group->term;
+        slot->must_list = false;
+        slot->proposed = 0;
+        start_task(group, task, TASK_LIST_JOBS);
+        return true;
+    }
+    if (group->applied < slot->proposed)
+        return now_ms - slot->proposed_ms < NODE_SECOND_MS;
+    struct job *job = choose_job(slot, now_ms);
+    if (job == NULL)
+        return false;
+    slot->last_operator = job->operator_hash;
+    start_step(group, task, job);
+    return true;
+}
+
+void delete_jobs_turn(struct node *node)
+{
+    struct delete_jobs_work *work = node->delete_jobs;
+    if (!work->is_active || work->task.kind != TASK_NONE || node->was_drained || node->is_failed)
+        return;
+    uint32_t idle = 0;
+    for (; idle < node->groups_count && !take_turn(&node->groups[work->next], &work->task); idle++)
+        work->next = (work->next + 1) % node->groups_count;
+    work->is_active = idle < node->groups_count;
+    for (uint32_t i = 0; i < node->groups_count && (work->is_time_to_end || !work->is_active); i++)
+        end_clean_jobs(&node->groups[i], &work->task);
+    work->is_time_to_end = false;
+}
+
+void delete_jobs_second(struct node *node)
+{
+    node->delete_jobs->is_active = node->delete_jobs->is_time_to_end = true;
+}
+
+/* Returns what keeps a job from going on, or NULL. */
+static const char *blocker_of(const struct group *group, const struct job *job)
+{
+    if (replica_is_halted(group) || job->damage_retry_ms != 0)
+        return "damaged";
+    return group->is_undecided ? "undecided" : NULL;
+}
+
+static void offer_overdue(const struct group *group, const struct list *jobs, struct node_metrics *ret)
+{
+    for (struct list *at = jobs->next; at != jobs; at = at->next) {
+        const struct job *job = job_at(at);
+        overdue_offer(ret, NODE_WORK_JOB, (int32_t)group->slot, (int64_t)(node_time_ms(group->node) - job->began_ms),
+                      blocker_of(group, job));
+    }
+}
+
+void delete_jobs_get_overdue(const struct group *group, struct node_metrics *ret)
+{
+    const struct led_slot *slot = led_slot_of(group);
+    if (slot->listed_term == group->term) {
+        offer_overdue(group, &slot->clean, ret);
+        offer_overdue(group, &slot->searching, ret);
+    }
+}
+
+static bool ends_job(uint8_t step)
+{
+    return step == DELETE_JOB_END || step == DELETE_JOB_END_HELD || step == DELETE_JOB_CANCEL;
+}
+
+void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded)
+{
+    struct delete_jobs_work *work = group->node->delete_jobs;
+    struct led_slot *slot = led_slot_of(group);
+    struct command command;
+    const struct command_delete_job *change = &command.delete_job;
+    work->is_active = true;
+    work->is_time_to_end |= slot->has_more_ends;
+    purge_reread(group);
+    if (slot->listed_term != group->term || encoded == NULL ||
+        command_decode(blob_bytes(encoded), &group->node->scratch, &command, NULL) != OK)
+        slot->must_list = true;
+    else if (change->step == DELETE_JOB_BEGIN)
+        list_append(&slot->searching,
+                    &job_new(change->job, &change->selection, &change->origin, index, command.time_ms)->link);
+    else if (ends_job(change->step) && !free_job_with_id(&work->task, &slot->clean, change->job))
+        (void)free_job_with_id(&work->task, &slot->searching, change->job);
+}
+
+struct delete_jobs_work *delete_jobs_new(uint32_t slots)
+{
+    struct delete_jobs_work *work = alloc_zero(sizeof(*work));
+    work->slots = alloc_array(slots, sizeof(*work->slots));
+    for (uint32_t i = 0; i < slots; i++) {
+        list_init(&work->slots[i].searching);
+        list_init(&work->slots[i].clean);
+    }
+    arena_init(&work->task.arena);
+    work->task.background = (struct node_background_job){
+        .lane = NODE_BACKGROUND_CATCHUP, .run = task_run, .done = task_done, .forget = task_clear};
+    return work;
+}
+
+void delete_jobs_free(struct delete_jobs_work *work, uint32_t slots)
+{
+    for (uint32_t i = 0; i < slots; i++) {
+        free_jobs(&work->task, &work->slots[i].searching, UINT64_MAX);
+        free_jobs(&work->task, &work->slots[i].clean, UINT64_MAX);
+    }
+    plan_free(&work->task.plan);
+    arena_done(&work->task.arena);
+    free(work->slots);
+    free(work);
+}

@@ -1,0 +1,77 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Carries out NODE_CALL_JOB: a request to one node rather than to a slot. It is about a job of that node, its report, one
+ * of its alarms, or its part of a certificate of erasure. The request is forwarded to that node at most once, as a
+ * CALL_ADMIN request, and does not depend on the leader of any slot.
+ *
+ * Request: u8 kind (enum node_job_ask), then a text with a length prefix: an id, the name of a column family, or the
+ * kind of an alarm. Response: what jobs_answer, node_report_encode or attest writes. */
+#include <stdio.h>
+
+#include "node/internal.h"
+#include "node/report.h"
+#include "node/state/node_state.h"
+
+static enum err clear_alarm(struct node *node, struct bytes slug, struct why *why)
+{
+    for (enum node_alarm_kind kind = 0; kind < NODE_ALARM_KINDS; kind++)
+        if (bytes_is_equal(slug, bytes_of_string(node_alarm_slug(kind))))
+            return node_clear_alarm(node, kind, why);
+    return why_set(why, ERR_NOT_FOUND, "unknown kind of alarm");
+}
+
+static enum err carry_out(struct node *node, uint8_t kind, struct bytes text, struct buf *out, struct why *why)
+{
+    if (kind == NODE_JOB_ASK_CLEAR_ALARM)
+        return clear_alarm(node, text, why);
+    if (kind == NODE_JOB_ASK_REPORT) {
+        struct node_report report;
+        node_get_report(node, &node->scratch, &report);
+        node_report_encode(out, &report);
+        return OK;
+    }
+    return jobs_answer(node, (enum node_job_ask)kind, text, out, why);
+}
+
+static void answer(struct group *group, struct node_call *call)
+{
+    struct node *node = group->node;
+    struct reader reader = reader_of(blob_bytes(call->command));
+    uint8_t kind = reader_u8(&reader);
+    struct bytes text = reader_block(&reader);
+    struct buf out = BUF_INIT;
+    struct why why = {.err = OK};
+    enum err err = ERR_NOT_SUPPORTED;
+    if (!reader_is_done(&reader) || text.len > JOBS_REQUEST_TEXT_MAX)
+        err = ERR_BAD_FORMAT;
+    else if (kind == NODE_JOB_ASK_ATTEST && !attest_has_rows(group, call, text))
+        return;
+    else if (kind == NODE_JOB_ASK_ATTEST)
+        err = attest(node, text, &out, &why);
+    else if (kind < NODE_JOB_ASKS)
+        err = carry_out(node, kind, text, &out, &why);
+    if (err == OK)
+        call->answer = blob_copy(buf_bytes(&out));
+    buf_done(&out);
+    waiter_finish(node, call, err, err == OK || why.err == OK ? NULL : why.text);
+}
+
+void node_request(struct group *group, struct node_call *call)
+{
+    struct node *node = group->node;
+    char text[160];
+    if (call->priv.is_remote || call->job.node == 0 || call->job.node == node->options.id) {
+        answer(group, call);
+        return;
+    }
+    if (node_find_peer(node, call->job.node) == NULL) {
+        (void)snprintf(text, sizeof(text), "there is no node %" PRIu64 " in this cluster: GET /v1/cluster lists them",
+                       (uint64_t)call->job.node);
+        waiter_finish(node, call, ERR_NOT_FOUND, text);
+        return;
+    }
+    if (!forward_call(group, call, call->job.node)) {
+        (void)snprintf(text, sizeof(text), "cannot reach node %" PRIu64 " from here: retry, or send the request to it",
+                       (uint64_t)call->job.node);
+        waiter_finish(node, call, ERR_BUSY, text);
+    }
+}

@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Notifies other threads that calls have ended or that slots have applied entries. Each slot also publishes its
+ * applied index. The listener of node_set_listener is called once for everything that has happened since the loop last
+ * waited. */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "node/notifications/notifications.h"
+#include "node/notifications/subscriptions.h"
+#include "node/state/node_state.h"
+
+struct listener {
+    struct mutex lock; /* held while on_notification runs, so that no call begins after node_set_listener(NULL) */
+    node_listener *on_notification;
+    void *arg;
+    /* Collected since the listener was last called. Thread: loop */
+    bool has_ended_call;
+    struct node_notification *notifications; /* owned; at most one local and one remote item per slot */
+    uint32_t notifications_count;
+    /* owned; two per slot, local and remote (place_of): 1 + the index of its item in `notifications`; 0: none */
+    uint32_t *places;
+};
+
+void notifications_new(struct node *node)
+{
+    node->listener = alloc_zero(sizeof(*node->listener));
+    mutex_init(&node->listener->lock);
+    node->listener->notifications = alloc_array(2 * (size_t)node->groups_count, sizeof(*node->listener->notifications));
+    node->listener->places = alloc_array(2 * (size_t)node->groups_count, sizeof(*node->listener->places));
+}
+
+void notifications_free(struct node *node)
+{
+    mutex_done(&node->listener->lock);
+    free(node->listener->notifications);
+    free(node->listener->places);
+    free(node->listener);
+}
+
+static uint32_t *place_of(struct listener *listener, struct node_notification notification)
+{
+    return &listener->places[2 * notification.slot + notification.is_remote];
+}
+
+void notifications_add(struct node *node, struct node_notification notification)
+{
+    struct listener *listener = node->listener;
+    uint32_t *place = place_of(listener, notification);
+    if (*place == 0) {
+        listener->notifications[listener->notifications_count++] = notification;
+        *place = listener->notifications_count;
+    }
+    listener->notifications[*place - 1].through = notification.through;
+}
+
+void notifications_applied(struct group *group)
+{
+    uint64_t before = atomic_exchange(&group->published_applied, group->applied);
+    notifications_add(group->node, (struct node_notification){group->slot, before, .through = group->applied});
+}
+
+void notifications_call_ended(struct node *node)
+{
+    node->listener->has_ended_call = true;
+}
+
+void node_notify_listener(struct node *node)
+{
+    struct listener *listener = node->listener;
+    if (listener->notifications_count == 0 && !listener->has_ended_call)
+        return;
+    mutex_lock(&listener->lock);
+    if (listener->on_notification != NULL)
+        listener->on_notification(listener->arg, listener->notifications, listener->notifications_count);
+    mutex_unlock(&listener->lock);
+    listener->has_ended_call = false;
+    while (listener->notifications_count > 0)
+        *place_of(listener, listener->notifications[--listener->notifications_count]) = 0;
+}
+
+bool node_visit_changed(struct node *node, struct node_notification notification, msg_on_changed *on_changed, void *arg)
+{
+    return notification.is_remote ? subscriptions_visit(node, notification, on_changed, arg)
+                                  : msg_visit_changed(node->msg, notification.slot, notification.after,
+                                                      notification.through, on_changed, arg);
+}
+
+/* Callback that sets the channel hash at arg to 0 if that channel has changed. */
+static void clear_if_changed(void *arg, uint64_t channel, uint64_t index)
+{
+    uint64_t *wanted = arg;
+    (void)index;
+    if (*wanted == channel)
+        *wanted = 0;
+}
+
+static bool may_have(struct node *node, struct node_notification notification, uint64_t channel)
+{
+    return notification.through > notification.after &&
+           (channel == 0 || !node_visit_changed(node, notification, clear_if_changed, &channel) || channel == 0);
+}
+
+bool node_has_changed(struct node *node, uint32_t slot, uint64_t channel, uint64_t index)
+{
+    if (may_have(node, (struct node_notification){slot, index, .through = node_applied_index(node, slot)}, channel))
+        return true;
+    return !replica_may(node_group(node, slot), REPLICA_READ) &&
+           may_have(node, (struct node_notification){slot, index, subscriptions_heard(node, slot), .is_remote = true},
+                    channel);
+}
+
+void node_set_listener(struct node *node, node_listener *on_notification, void *arg)
+{
+    struct listener *listener = node->listener;
+    mutex_lock(&listener->lock);
+    listener->on_notification = on_notification;
+    listener->arg = arg;
+    mutex_unlock(&listener->lock);
+}
+
+uint64_t node_applied_index(struct node *node, uint32_t slot)
+{
+    return slot >= node->groups_count
+               ? 0
+               : atomic_load_explicit(&node->groups[slot].published_applied, memory_order_acquire);
+}

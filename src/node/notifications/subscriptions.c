@@ -1,0 +1,334 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Wakes readers that wait for a slot that this node does not follow: it cannot read the slot, or its replica has no
+ * leader. The node subscribes to the slot at its leader,
+ * which then sends NOTIFICATION frames with the hashes of the channels that each applied entry changes.
+ *
+ * A subscription names the last log index that the subscriber has heard of, and is repeated every second. The
+ * subscriber accepts only notifications that continue from this index. So after a lost frame, a restart, a new
+ * leader or a moved slot, the next subscription asks for what is missing. If the leader no longer knows which
+ * channels have changed, all readers of the slot are woken.
+ *
+ * A replica that follows the slot answers every subscription, even if nothing has changed. While no answer comes, the
+ * node also subscribes at the other replicas, one after the other. So it need not know why a node is silent. */
+#include "node/notifications/subscriptions.h"
+
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "msg/msg.h"
+#include "node/limits.h"
+#include "node/notifications/notifications.h"
+#include "node/state/node_state.h"
+#include "wire/frame.h"
+#include "wire/limits.h"
+#include "wire/notification.h"
+
+enum { FRAME_SLOTS = 128 };
+static_assert(FRAME_SLOTS * (NOTIFICATION_CHANGES_MAX + 2) * 20 <= WIRE_NOTIFICATION_MAX_BYTES,
+              "the notification must fit into a frame");
+
+/* This node's subscription to one slot. */
+struct subscription {
+    atomic_uint_fast64_t wanted_until_ms;
+    bool is_active;       /* readers wait, and this node does not follow the slot */
+    node_id source;       /* the node that should send the notifications; 0: none */
+    node_id backup;       /* another replica, asked until `source` answers; 0: none */
+    uint64_t answered_ms; /* when the last answer came, or the wait for one began */
+    /* The loop changes these under the lock. `ring` has all changes of the entries in (after, heard]. */
+    raft_index after, heard;
+    struct wire_change *ring; /* owned; change n is at n % NOTIFICATION_CHANGES_MAX. NULL until the first change */
+    uint64_t added;
+};
+
+/* Another node that has subscribed here. */
+struct subscriber {
+    node_id id;
+    uint64_t until_ms;
+    struct sent {
+        slot_id slot;
+        raft_index index;
+        bool is_answered;
+    } *slots; /* owned */
+    uint32_t slots_count;
+};
+
+struct subscriptions {
+    struct mutex lock;
+    struct subscription *slots; /* owned; by slot */
+    atomic_bool is_due;         /* subscribe in the next turn */
+    uint64_t renewed_ms;
+    struct subscriber subscribers[NODE_MEMBERS_MAX];
+    uint32_t subscribers_count;
+};
+
+void subscriptions_new(struct node *node)
+{
+    node->subscriptions = alloc_zero(sizeof(*node->subscriptions));
+    mutex_init(&node->subscriptions->lock);
+    node->subscriptions->slots = alloc_array(node->groups_count, sizeof(*node->subscriptions->slots));
+}
+
+void subscriptions_free(struct node *node)
+{
+    struct subscriptions *all = node->subscriptions;
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        free(all->slots[i].ring);
+    for (uint32_t i = 0; i < all->subscribers_count; i++)
+        free(all->subscribers[i].slots);
+    mutex_done(&all->lock);
+    free(all->slots);
+    free(all);
+}
+
+/* Sends a NOTIFICATION frame unless it has no slots, and empties *notification. If the frame is lost, the next
+ * subscription asks again. */
+static void send_notification(struct node *node, node_id to, struct wire_notification *notification)
+{
+    struct buf body = BUF_INIT;
+    if (notification->slots_count == 0)
+        return;
+    notification_encode(&body, notification);
+    if (!node->world.send_frame(node->world.arg, to, FRAME_NOTIFICATION, buf_bytes(&body)))
+        STAT_ADD(node, packets_dropped_total, 1);
+    buf_done(&body);
+    notification->slots_count = 0;
+}
+
+/* Whether this node's replica applies the slot's new entries. */
+static bool follows(const struct group *group)
+{
+    return replica_may(group, REPLICA_READ) && node_peer_is_up(group->node, group->leader);
+}
+
+/* ---- this node subscribes -------------------------------------------------------------------- */
+
+void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
+{
+    atomic_uint_fast64_t *wanted = &node->subscriptions->slots[slot].wanted_until_ms;
+    uint64_t before_ms = atomic_load(wanted);
+    do {
+        if (before_ms > until_ms)
+            return;
+    } while (!atomic_compare_exchange_weak(wanted, &before_ms, until_ms + NODE_SUBSCRIPTION_MS));
+    if (before_ms <= node_now_us(node) / 1000 && !replica_may(node_group(node, slot), REPLICA_READ)) {
+        atomic_store(&node->subscriptions->is_due, true);
+        node->world.wake(node->world.arg);
+    }
+}
+
+/* Returns the next replica after slot->backup that is up and is not asked already, or 0. */
+static node_id next_backup(const struct group *group, const struct subscription *slot)
+{
+    node_id first = 0;
+    for (uint8_t i = 0; i < group->place.count; i++) {
+        node_id id = group->place.ids[i]; /* ascending */
+        if (id == group->node->options.id || id == slot->source || !node_peer_is_up(group->node, id))
+            continue;
+        if (id > slot->backup)
+            return id;
+        first = first == 0 ? id : first;
+    }
+    return first;
+}
+
+/* Chooses the nodes to subscribe to for each slot. Returns whether any choice has changed. */
+static bool choose_sources(struct node *node)
+{
+    bool ret = false;
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        const struct group *group = &node->groups[i];
+        struct subscription *slot = &node->subscriptions->slots[i];
+        bool was_active = slot->is_active;
+        slot->is_active = atomic_load(&slot->wanted_until_ms) > node->now_ms && !follows(group);
+        node_id source = slot->is_active ? group_route(group) : 0;
+        ret |= source != slot->source;
+        slot->source = source;
+        if (!slot->is_active || !was_active) {
+            slot->backup = 0;
+            slot->answered_ms = node->now_ms;
+        } else if (node->now_ms - slot->answered_ms >= NODE_SUBSCRIPTION_SILENT_MS) {
+            slot->backup = next_backup(group, slot);
+            slot->answered_ms = node->now_ms;
+            ret = true;
+        }
+        if (slot->is_active && replica_may(group, REPLICA_READ) && slot->heard < group->applied) {
+            mutex_lock(&node->subscriptions->lock);
+            slot->after = slot->heard = group->applied; /* the replica has reported the changes up to here */
+            mutex_unlock(&node->subscriptions->lock);
+        }
+    }
+    return ret;
+}
+
+static void subscribe(struct node *node)
+{
+    struct wire_slot_notification *slots = arena_alloc(&node->scratch, node->groups_count * sizeof(*slots));
+    node->subscriptions->renewed_ms = node->now_ms;
+    for (uint32_t p = 0; p < node->peers_count; p++) {
+        struct wire_notification notification = {.is_subscription = true, .slots = slots};
+        for (slot_id i = 0; i < node->groups_count; i++) {
+            const struct subscription *slot = &node->subscriptions->slots[i];
+            if (slot->source == node->peers[p].member.id || slot->backup == node->peers[p].member.id)
+                slots[notification.slots_count++] =
+                    (struct wire_slot_notification){i, slot->heard, .through = slot->heard};
+        }
+        send_notification(node, node->peers[p].member.id, &notification);
+    }
+}
+
+static void add_change(struct subscription *slot, struct wire_change change)
+{
+    if (slot->ring == NULL)
+        slot->ring = alloc_array(NOTIFICATION_CHANGES_MAX, sizeof(*slot->ring));
+    struct wire_change *oldest = &slot->ring[slot->added++ % NOTIFICATION_CHANGES_MAX];
+    slot->after = MAX(slot->after, oldest->index);
+    *oldest = change;
+}
+
+static void take_notification(struct node *node, node_id from, const struct wire_slot_notification *notification)
+{
+    struct subscription *slot = &node->subscriptions->slots[notification->slot];
+    raft_index before = slot->heard;
+    slot->answered_ms = node->now_ms;
+    if (from == slot->source)
+        slot->backup = 0;
+    if (!slot->is_active || notification->through <= before)
+        return;
+    if (notification->after > before) { /* a frame was lost */
+        atomic_store(&node->subscriptions->is_due, true);
+        return;
+    }
+    mutex_lock(&node->subscriptions->lock);
+    for (uint32_t i = 0; i < notification->changes_count; i++)
+        if (notification->changes[i].index > before)
+            add_change(slot, notification->changes[i]);
+    slot->after = notification->is_listed ? slot->after : notification->through;
+    slot->heard = notification->through;
+    mutex_unlock(&node->subscriptions->lock);
+    notifications_add(node,
+                      (struct node_notification){notification->slot, before, notification->through, .is_remote = true});
+}
+
+raft_index subscriptions_heard(struct node *node, slot_id slot)
+{
+    mutex_lock(&node->subscriptions->lock);
+    raft_index ret = node->subscriptions->slots[slot].heard;
+    mutex_unlock(&node->subscriptions->lock);
+    return ret;
+}
+
+bool subscriptions_visit(struct node *node, struct node_notification notification, msg_on_changed *on_changed,
+                         void *arg)
+{
+    const struct subscription *slot = &node->subscriptions->slots[notification.slot];
+    mutex_lock(&node->subscriptions->lock);
+    bool is_known = slot->after <= notification.after;
+    for (uint64_t n = slot->added; is_known && n > 0 && slot->added - n < NOTIFICATION_CHANGES_MAX; n--) {
+        struct wire_change change = slot->ring[(n - 1) % NOTIFICATION_CHANGES_MAX];
+        if (change.index <= notification.after)
+            break;
+        if (change.index <= notification.through)
+            on_changed(arg, change.channel, change.index);
+    }
+    mutex_unlock(&node->subscriptions->lock);
+    return is_known;
+}
+
+/* ---- other nodes subscribe ------------------------------------------------------------------- */
+
+static void take_subscription(struct node *node, node_id from, const struct wire_notification *notification)
+{
+    struct subscriptions *all = node->subscriptions;
+    uint32_t at = 0;
+    while (at < all->subscribers_count && all->subscribers[at].id != from)
+        at++;
+    if (at == NODE_MEMBERS_MAX)
+        return; /* the array is full of former members; their subscriptions will expire */
+    if (at == all->subscribers_count)
+        all->subscribers[all->subscribers_count++].slots = NULL;
+    free(all->subscribers[at].slots);
+    struct sent *slots = alloc_array(notification->slots_count, sizeof(*slots));
+    for (uint32_t i = 0; i < notification->slots_count; i++)
+        slots[i] = (struct sent){notification->slots[i].slot, notification->slots[i].through, false};
+    all->subscribers[at] =
+        (struct subscriber){from, node->now_ms + NODE_SUBSCRIPTION_MS, slots, notification->slots_count};
+}
+
+struct listing {
+    struct wire_change changes[NOTIFICATION_CHANGES_MAX];
+    uint32_t count; /* all changes, including those that did not fit into the array */
+};
+
+static void list_change(void *arg, uint64_t channel, uint64_t index)
+{
+    struct listing *listing = arg;
+    if (listing->count++ < NOTIFICATION_CHANGES_MAX)
+        listing->changes[listing->count - 1] = (struct wire_change){channel, index};
+}
+
+static struct wire_slot_notification notification_after(struct group *group, raft_index after)
+{
+    struct wire_slot_notification ret = {group->slot, after, .through = group->applied};
+    struct listing listing;
+    listing.count = 0;
+    ret.is_listed = msg_visit_changed(group->node->msg, group->slot, after, group->applied, list_change, &listing) &&
+                    listing.count <= NOTIFICATION_CHANGES_MAX;
+    ret.changes_count = ret.is_listed ? listing.count : 0;
+    struct bytes changes = bytes_of(listing.changes, ret.changes_count * sizeof(*ret.changes));
+    ret.changes = (const void *)arena_copy(&group->node->scratch, changes).data;
+    return ret;
+}
+
+static void publish(struct node *node, struct subscriber *subscriber)
+{
+    struct wire_slot_notification slots[FRAME_SLOTS];
+    struct wire_notification notification = {.slots = slots};
+    for (struct sent *sent = subscriber->slots; sent < subscriber->slots + subscriber->slots_count; sent++) {
+        struct group *group = node_group(node, sent->slot);
+        if (group->applied > sent->index && replica_may(group, REPLICA_READ)) {
+            slots[notification.slots_count++] = notification_after(group, sent->index);
+            sent->index = group->applied;
+        } else if (!sent->is_answered && follows(group)) {
+            slots[notification.slots_count++] =
+                (struct wire_slot_notification){sent->slot, sent->index, sent->index, .is_listed = true};
+        }
+        sent->is_answered = true;
+        if (notification.slots_count == FRAME_SLOTS)
+            send_notification(node, subscriber->id, &notification);
+    }
+    send_notification(node, subscriber->id, &notification);
+}
+
+/* ---- both directions ------------------------------------------------------------------------- */
+
+enum err subscriptions_receive(struct node *node, node_id from, struct bytes body, struct why *why)
+{
+    struct wire_notification notification;
+    enum err err = notification_decode(body, &node->scratch, &notification, why);
+    for (uint32_t i = 0; err == OK && i < notification.slots_count; i++)
+        if (notification.slots[i].slot >= node->groups_count)
+            return why_set(why, ERR_BAD_FORMAT, "there is no slot %u", notification.slots[i].slot);
+    if (err != OK || notification.slots_count == 0)
+        return err;
+    if (notification.is_subscription)
+        take_subscription(node, from, &notification);
+    for (uint32_t i = 0; !notification.is_subscription && i < notification.slots_count; i++)
+        take_notification(node, from, &notification.slots[i]);
+    return OK;
+}
+
+void subscriptions_turn(struct node *node, bool has_ticked)
+{
+    struct subscriptions *all = node->subscriptions;
+    bool is_due = atomic_exchange(&all->is_due, false) || node->now_ms - all->renewed_ms >= NODE_SUBSCRIBE_EVERY_MS;
+    if ((is_due || has_ticked) && (choose_sources(node) || is_due))
+        subscribe(node);
+    for (uint32_t i = all->subscribers_count; i-- > 0;) {
+        if (node->now_ms < all->subscribers[i].until_ms) {
+            publish(node, &all->subscribers[i]);
+        } else {
+            free(all->subscribers[i].slots);
+            all->subscribers[i] = all->subscribers[--all->subscribers_count];
+        }
+    }
+}

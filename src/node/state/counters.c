@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Updates the node's histograms, and the counters of appended and deleted messages. stats.c reads them for /metrics. */
+#include "node/state/node_state.h"
+#include "wire/command.h"
+
+void stat_observe(struct stat_histogram *histogram, uint64_t us)
+{
+    unsigned bucket = 0;
+    while (bucket < NODE_HISTOGRAM_BUCKETS - 1 && us > (16ull << bucket))
+        bucket++;
+    atomic_fetch_add_explicit(&histogram->buckets[bucket], 1, memory_order_relaxed);
+    atomic_fetch_add_explicit(&histogram->count, 1, memory_order_relaxed);
+    atomic_fetch_add_explicit(&histogram->sum_us, us, memory_order_relaxed);
+}
+
+void stats_appends(struct node *node, const struct msg_result *result)
+{
+    for (uint32_t i = 0; i < result->appends_count; i++) {
+        const struct msg_append_result *append = &result->appends[i];
+        if (append->err != OK)
+            continue;
+        if (append->duplicate)
+            STAT_ADD(node, duplicates_total, 1);
+        else
+            STAT_ADD(node, appended_messages_total, 1);
+    }
+}
+
+void stats_deletes(struct node *node, const struct msg_result *result)
+{
+    const struct msg_delete_result *deleted = &result->deleted;
+    if (deleted->logged && result->kind != COMMAND_EDIT) {
+        STAT_ADD(node, deletes_total, 1);
+        STAT_ADD(node, range_deletes_total, deleted->deleted_count + deleted->already_deleted > 1);
+        STAT_ADD(node, deleted_messages_total, deleted->deleted_count);
+    }
+}

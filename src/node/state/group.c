@@ -1,0 +1,152 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Small operations on struct group (group.h), the node's state for one slot: the lists of groups that need work,
+ * references to payloads, and packets that wait for the disk. */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "node/limits.h"
+#include "node/state/node_state.h"
+#include "wire/config.h"
+
+void group_init(struct group *group, struct node *node, slot_id slot)
+{
+    *group = (struct group){.node = node, .slot = slot, .may_lead = RAFT_LEAD_YES, .reliance = RELIANCE_SHARED};
+    list_init(&group->dirty);
+    list_init(&group->touched);
+    list_init(&group->undurable);
+    list_init(&group->commit_due);
+    list_init(&group->held);
+}
+
+void group_dirty(struct group *group)
+{
+    if (list_is_empty(&group->dirty) && raft_has_update(group->raft))
+        list_append(&group->node->dirty, &group->dirty);
+}
+
+/* When the leader changes, sets handover_ms to now if the change is orderly, and to 0 if the leader has failed.
+ * After a failure, a follower first has no leader in the same term, because a pre-vote comes before the new term. If
+ * instead the term rises while the group still has a leader, the cause is a transfer, or an election that a majority
+ * has already agreed to. */
+void group_note_leader(struct group *group, node_id leader, raft_term term)
+{
+    if (group->leader != 0 && leader != group->leader)
+        group->handover_ms = term > group->term ? group->node->now_ms : 0;
+}
+
+bool group_is_quarantined(const struct group *group)
+{
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    return status.quarantined;
+}
+
+static bool has_amnesia(const struct raft *raft)
+{
+    struct raft_status status;
+    if (raft_is_fit(raft)) /* this runs for each packet, and raft_status is slower */
+        return false;
+    raft_status(raft, &status);
+    return status.amnesia;
+}
+
+void group_touch(struct group *group)
+{
+    atomic_store_explicit(&group->has_amnesia, has_amnesia(group->raft), memory_order_release);
+    if (list_is_empty(&group->touched))
+        list_append(&group->node->touched, &group->touched);
+}
+
+void group_keep_payload(struct group *group, struct blob *blob)
+{
+    assert(blob != NULL);
+    group->payloads =
+        alloc_grow(group->payloads, group->payloads_count, &group->payloads_capacity, sizeof(struct blob *));
+    group->payloads[group->payloads_count++] = blob_ref(blob);
+    group->node->kept_bytes += blob->len;
+}
+
+void group_release_payloads(struct group *group)
+{
+    for (uint32_t i = 0; i < group->payloads_count; i++) {
+        group->node->kept_bytes -= group->payloads[i]->len;
+        blob_unref(group->payloads[i]);
+    }
+    group->payloads_count = 0;
+}
+
+void group_hold(struct group *group, const struct raft_packet *packet)
+{
+    assert(packet->wait_seq > group->durable_seq);
+    assert(packet->entries == NULL);
+    if (group->held_count == NODE_HELD_MAX) {
+        STAT_ADD(group->node, packets_dropped_total, 1);
+        return;
+    }
+    struct held *held = alloc(sizeof(*held));
+    held->packet = *packet;
+    list_append(&group->held, &held->link);
+    group->held_count++;
+}
+
+void group_add_config_row(struct group *group, raft_index index)
+{
+    group->config_rows =
+        alloc_grow(group->config_rows, group->config_rows_count, &group->config_rows_capacity, sizeof(raft_index));
+    group->config_rows[group->config_rows_count++] = index;
+}
+
+void group_done(struct group *group)
+{
+    for (struct list *item = list_first(&group->held); item != NULL; item = list_first(&group->held)) {
+        list_remove(item);
+        free(CONTAINER_OF(item, struct held, link));
+    }
+    group_release_payloads(group);
+    free(group->payloads);
+    free(group->config_rows);
+    tail_done(&group->tail);
+    raft_free(group->raft);
+    group->raft = NULL;
+}
+
+void group_set_voters(struct group *group, const struct raft_config *config)
+{
+    bool is_only_voter =
+        config->voters_count == 1 && config->voters_old_count == 0 && config->voters[0] == group->node->options.id;
+    if (!is_only_voter)
+        group->reliance = RELIANCE_SHARED;
+    else if (config->learners_count == 0 && config->learners_next_count == 0)
+        group->reliance = RELIANCE_ALONE;
+    else /* with learners: if this node had the only copy, it still has, until reconfigure.c sees a learner catch up */
+        group->reliance = group_has_only_copy(group) ? RELIANCE_ONLY_COPY : RELIANCE_ONLY_VOTER;
+}
+
+const struct raft_progress_status *group_find_progress(const struct raft_status *status, node_id id)
+{
+    for (uint32_t i = 0; i < status->peers_count; i++)
+        if (status->peers[i].peer == id)
+            return &status->peers[i];
+    return NULL;
+}
+
+uint8_t group_list_nodes(const struct group *group, node_id ret[GROUP_NODES_MAX])
+{
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    const struct raft_config *config = &status.config;
+    const struct {
+        const node_id *ids;
+        uint8_t count;
+    } parts[] = {{config->voters, config->voters_count},
+                 {config->voters_old, config->voters_old_count},
+                 {config->learners, config->learners_count},
+                 {config->learners_next, config->learners_next_count}};
+    uint8_t count = 0;
+    for (size_t p = 0; p < ARRAY_LEN(parts); p++) {
+        for (uint8_t i = 0; i < parts[p].count; i++)
+            if (count < GROUP_NODES_MAX && !wire_ids_have(ret, count, parts[p].ids[i]))
+                ret[count++] = parts[p].ids[i];
+    }
+    return count;
+}

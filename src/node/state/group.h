@@ -1,0 +1,158 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Defines struct group: the Raft core of one slot, and all other state that the node has for that slot. An *update*
+ * (struct raft_update) is the output of the core: what to write, send and apply. ready.c carries it out. Private to the
+ * module.
+ *
+ * Thread: loop, unless a comment says otherwise. */
+#ifndef NODE_GROUP_H
+#define NODE_GROUP_H
+
+#include <stdatomic.h>
+
+#include "base/list.h"
+#include "node/replica_state.h"
+#include "node/state/log_tail.h"
+#include "raft/raft.h"
+#include "wire/members.h"
+
+struct group_calls;
+
+/* A packet that must wait until a write is durable. */
+struct held {
+    struct list link;
+    struct raft_packet packet;
+};
+
+/* How much the slot depends on this node, by the current Raft configuration. ALONE implies ONLY_COPY, which implies
+ * ONLY_VOTER. */
+enum reliance {
+    RELIANCE_ALONE,     /* this node is the only member */
+    RELIANCE_ONLY_COPY, /* there are learners, but none of them has a complete copy */
+    RELIANCE_ONLY_VOTER,
+    RELIANCE_SHARED /* other nodes vote */
+};
+
+struct group {
+    struct node *node;
+    slot_id slot;
+    struct raft *raft;     /* owned */
+    struct list dirty;     /* in node->dirty: the core may have an update */
+    struct list touched;   /* in node->touched: changed since stats.c last copied it for other threads */
+    struct list undurable; /* in node->undurable: durable_applied < applied */
+    /* In node->commits_due: this leader must send the commit index to its followers at commit_due_ms at the latest */
+    struct list commit_due;
+    uint64_t commit_due_ms;
+
+    /* Copied from the last update of the Raft core */
+    _Atomic uint8_t role; /* enum raft_role. Any thread may read it */
+    node_id leader;
+    uint64_t leader_since_ms;
+    /* When the previous leader handed over its leadership; 0: that leader failed instead. On a node without a replica,
+     * members/ sets this field */
+    uint64_t handover_ms;
+    raft_term term;
+    node_id vote;
+    raft_index commit;
+    /* After a restart, the log is applied again. The node is ready when this index is applied. It decreases if the end
+     * of the log is replaced. */
+    raft_index last_at_start;
+    /* The slot was restored from a backup: reads wait until upkeep/expiry.c has deleted the messages that have expired
+     * meanwhile */
+    bool is_restored;
+
+    /* The log, including what the disk thread has not written yet */
+    struct raft_pos base, last; /* base: the entry before the first one */
+    struct tail tail;
+    raft_index *config_rows; /* owned: indexes of the configurations on disk, ascending */
+    uint32_t config_rows_count, config_rows_capacity;
+    struct blob **payloads; /* owned: payloads given to the core, kept until its next update is processed */
+    uint32_t payloads_count, payloads_capacity;
+    uint64_t durable_seq; /* the writes with tickets up to this number are durable (struct disk_ticket) */
+    struct list held;     /* struct held: packets that must not be sent until a later ticket is durable */
+    uint32_t held_count;
+
+    /* The last entry that was given to the disk thread, the last applied one, and the last one whose rows are
+     * durable */
+    raft_index applying, applied, durable_applied;
+    atomic_uint_fast64_t published_applied; /* a copy of `applied` for other threads */
+    /* The replica is current (calls/read.c) before this time, in world.boot_ms; 0: it never was. Any thread may read it */
+    atomic_uint_fast64_t current_until_ms;
+
+    /* Set by members/. place: the voters that the member table assigns to the slot. reported_leader: the node that has
+     * announced that it leads the slot; a node without a replica uses it instead of `leader`. */
+    struct members_place place;
+    node_id reported_leader;
+
+    /* What disk.c last passed to raft_may_lead: whether this node may lead, and its free disk space */
+    enum raft_may_lead may_lead;
+    uint32_t free_mb;
+    /* space.c: log index of the first entry that this follower has refused for lack of space; 0: none */
+    raft_index refused;
+    uint64_t refused_ms, needed_until_ms;
+
+    /* The state of the replica. Any thread may read these fields */
+    _Atomic enum replica_state state; /* the state of the rows; changed by replica_enter */
+    /* The next five fields are not part of `state`: each can change while `state` stays the same. */
+    atomic_bool has_amnesia; /* the log has lost acknowledged entries; copied from the Raft core */
+    /* This node holds a replica: it is in the slot's Raft configuration, the member table (if there is one yet) makes
+     * it a voter or learner of the slot, and the removal of the replica has not begun */
+    atomic_bool holds;
+    _Atomic enum reliance reliance;
+    /* Set from the discovery of wrong rows until their repair is durable, whatever the state. Keeps the alarm
+     * `diverged` active */
+    atomic_bool is_diverged;
+    /* Set by any thread that reads a damaged row, and makes checks/ check the slot. Only that check changes `state` */
+    atomic_bool is_damaged;
+    uint64_t last_check_ms; /* start of the last check of this replica; 0: none since startup. Thread: loop */
+
+    /* What a leader knows about the whole slot */
+    /* The replicas differ and no digest has a majority, so appends are refused. Any thread may read it */
+    atomic_bool is_undecided;
+    bool is_uncopyable; /* this node has the only copy, and cannot send it to others because rows are damaged */
+
+    struct group_calls *calls; /* owned by node->calls */
+};
+
+static inline bool group_is_alone(const struct group *group)
+{
+    return group->reliance == RELIANCE_ALONE;
+}
+
+static inline bool group_has_only_copy(const struct group *group)
+{
+    return group->reliance <= RELIANCE_ONLY_COPY;
+}
+
+static inline bool group_is_only_voter(const struct group *group)
+{
+    return group->reliance <= RELIANCE_ONLY_VOTER;
+}
+
+void group_init(struct group *group, struct node *node, slot_id slot);
+void group_done(struct group *group);
+/* Schedules the core's update, if it has one, for ready_run. Call it after every event that was passed to the core. */
+void group_dirty(struct group *group);
+/* Sets group->reliance from the current Raft configuration. */
+void group_set_voters(struct group *group, const struct raft_config *config);
+/* Updates handover_ms. Call it with the core's leader and term before they are copied to the group. */
+void group_note_leader(struct group *group, node_id leader, raft_term term);
+/* Returns whether the Raft core is quarantined. Unlike the state REPLICA_QUARANTINED, the result stays true during an
+ * install. */
+bool group_is_quarantined(const struct group *group);
+/* Marks the group as changed, so that stats.c publishes it again. */
+void group_touch(struct group *group);
+/* Keeps a reference to a payload that was passed to the Raft core, which may return it in its next update.
+ * group_release_payloads drops the references. */
+void group_keep_payload(struct group *group, struct blob *payload);
+void group_release_payloads(struct group *group);
+/* Keeps a copy of the packet until the write that it depends on is durable. Drops it if NODE_HELD_MAX packets wait. */
+void group_hold(struct group *group, const struct raft_packet *packet);
+void group_add_config_row(struct group *group, raft_index index);
+/* Returns the leader's replication progress for a member, or NULL if there is no such member. Points into status. */
+const struct raft_progress_status *group_find_progress(const struct raft_status *status, node_id id);
+
+enum { GROUP_NODES_MAX = 2 * RAFT_MEMBERS_MAX };
+/* Lists each node of the slot's Raft configuration once: voters, outgoing voters and learners. Returns their number. */
+uint8_t group_list_nodes(const struct group *group, node_id ret[GROUP_NODES_MAX]);
+
+#endif

@@ -1,0 +1,121 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Tracks the nodes of the cluster: when each node was last heard from, and what it reported about itself. members/
+ * fills the list from the member table. */
+#include <stdio.h>
+
+#include "node/limits.h"
+#include "node/state/node_state.h"
+
+struct peer *node_find_peer(const struct node *node, node_id id)
+{
+    for (uint32_t i = 0; i < node->peers_count; i++)
+        if (node->peers[i].member.id == id)
+            return (struct peer *)&node->peers[i];
+    return NULL;
+}
+
+bool peer_is_up(const struct node *node, const struct peer *peer, uint64_t now_ms)
+{
+    return peer->member.id == node->options.id ||
+           (!peer->lost && peer->contact_ms != 0 && now_ms - peer->contact_ms < NODE_PEER_SILENT_MS);
+}
+
+bool node_peer_is_up(const struct node *node, node_id id)
+{
+    const struct peer *peer = node_find_peer(node, id);
+    return id == node->options.id || (peer != NULL && peer_is_up(node, peer, node->now_ms));
+}
+
+void peers_list_down(const struct node *node, uint64_t now_ms, char *ret_text, size_t size)
+{
+    size_t len = 0;
+    (void)snprintf(ret_text, size, "none");
+    for (uint32_t i = 0; i < node->peers_count && len < size; i++) {
+        const struct peer *peer = &node->peers[i];
+        if (!peer_is_up(node, peer, now_ms))
+            len += (size_t)snprintf(ret_text + len, size - len, "%s%" PRIu64, len == 0 ? "" : ", ", peer->member.id);
+    }
+}
+
+uint32_t peers_count_wanted_copies(const struct node *node)
+{
+    uint32_t holders = node->published_missing;
+    for (uint32_t i = 0; i < node->peers_count; i++)
+        holders += !node->peers[i].learner && node->peers[i].state != MEMBERS_LEAVING;
+    return MIN(holders, node->published_replica_count);
+}
+
+void peers_heard(struct node *node, node_id id)
+{
+    struct peer *peer = node_find_peer(node, id);
+    if (peer == NULL || (!peer->lost && peer->contact_ms == node->now_ms))
+        return;
+    mutex_lock(&node->view_lock);
+    peer->lost = false;
+    if (peer->up_ms == 0 || node->now_ms - peer->contact_ms >= NODE_PEER_SILENT_MS)
+        peer->up_ms = node->now_ms;
+    peer->contact_ms = node->now_ms;
+    mutex_unlock(&node->view_lock);
+}
+
+void peers_lost(struct node *node, node_id id)
+{
+    struct peer *peer = node_find_peer(node, id);
+    if (peer != NULL) {
+        mutex_lock(&node->view_lock);
+        peer->lost = true;
+        peer->up_ms = 0;
+        mutex_unlock(&node->view_lock);
+    }
+}
+
+void peers_second(struct node *node)
+{
+    for (uint32_t i = 0; i < node->peers_count; i++) {
+        struct peer *peer = &node->peers[i];
+        uint64_t heard_ms = node->world.heard_ms(node->world.arg, peer->member.id);
+        if (!peer->lost && heard_ms > peer->contact_ms && heard_ms <= node->now_ms) {
+            mutex_lock(&node->view_lock);
+            peer->contact_ms = heard_ms;
+            mutex_unlock(&node->view_lock);
+        }
+    }
+}
+
+void peers_greeted(struct node *node, struct peer *peer, const struct node_peer_hello *hello)
+{
+    mutex_lock(&node->view_lock);
+    if (hello->http_address[0] != 0)
+        (void)snprintf(peer->member.http_address, NODE_ADDRESS_MAX_BYTES, "%s", hello->http_address);
+    peer->incarnation = hello->incarnation;
+    peer->feature_level = hello->feature_level;
+    (void)snprintf(peer->version, sizeof(peer->version), "%s", hello->version);
+    (void)snprintf(peer->said_zone, sizeof(peer->said_zone), "%s", hello->zone);
+    peer->refusal[0] = 0;
+    mutex_unlock(&node->view_lock);
+}
+
+void peers_refused(struct node *node, struct peer *peer, const char *text)
+{
+    mutex_lock(&node->view_lock);
+    (void)snprintf(peer->refusal, sizeof(peer->refusal), "%s", text);
+    mutex_unlock(&node->view_lock);
+}
+
+node_id group_route(const struct group *group)
+{
+    const struct node *node = group->node;
+    node_id self = node->options.id;
+    if (atomic_load(&group->holds))
+        return group->leader == self ? 0 : group->leader;
+    if (group->reported_leader != 0 && group->reported_leader != self && node_peer_is_up(node, group->reported_leader))
+        return group->reported_leader;
+    /* This node may still be a voter. After a transfer, its Raft core then knows the new leader before the announcement
+     * of the leaders (members/announce.c) arrives. */
+    if (group->leader != 0 && group->leader != self && node_peer_is_up(node, group->leader))
+        return group->leader;
+    for (uint8_t i = 0; i < group->place.count; i++)
+        if (group->place.ids[i] != self && node_peer_is_up(node, group->place.ids[i]))
+            return group->place.ids[i];
+    return group->leader == self ? 0 : group->leader;
+}

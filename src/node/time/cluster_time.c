@@ -1,0 +1,344 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Computes the cluster time: the *boot clock* (time since the machine started, which never jumps) plus an offset. The
+ * members exchange their wall clocks once a second.
+ *
+ * 1. The time follows the median of the clocks while a majority of the members agrees with that median. A node that
+ *    has seen no such majority since its start proposes nothing.
+ * 2. A clock *step* (a change of more than TIME_STEP_MS) is followed only when it has lasted for TIME_FRESH_MS.
+ *    Replies can be that old, so two clocks that are wrong one after the other could look like a majority. While a
+ *    forward step is pending, the node proposes nothing: its machine may have been suspended, and messages with the
+ *    old time would expire early.
+ * 3. Data expires only while a majority confirms the time.
+ * 4. The *brake*: nothing expires while the time is more than TIME_JUMP_MS ahead of the *trusted time*. The trusted
+ *    time is the last time at which expiry was allowed, on this node or on a member that replies. When an operator
+ *    clears the alarm clock_jumped, the current time becomes the trusted time. A new or restored cluster has no trusted
+ *    time, and so no brake.
+ * 5. A slot's leader proposes its writes and its expiry. So a node that has lacked the clocks of a majority for
+ *    TIME_LACK_MS leads only if no other node can.
+ *
+ * An alarm is raised whenever one of these rules delays writes or expiry. Only the trusted time is stored. */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "node/disk/disk.h"
+#include "node/health/alarm.h"
+#include "node/state/node_state.h"
+#include "node/time/cluster_time.h"
+#include "sys/log.h"
+#include "wire/frame.h"
+
+enum {
+    TIME_STEP_MS = 5000, /* clocks that differ by at most this much agree */
+    TIME_DAY_MS = 86400000,
+    TIME_JUMP_MS = 7 * TIME_DAY_MS,
+    TIME_ASK_MS = 1000,      /* interval at which clocks are exchanged */
+    TIME_ASK_FIRST_MS = 100, /* the same interval until a majority has agreed for the first time */
+    TIME_FRESH_MS = 10000,   /* older replies are ignored */
+    TIME_TRIP_MAX_MS = 2000, /* replies with a longer round trip are ignored */
+    TIME_LACK_MS = 2000,     /* rule 5; a start or a pause must not move leaders */
+    TIME_STORE_MS = 60000    /* the trusted time is stored when it has changed by this much */
+};
+#define TIME_LAST_MS 253402300799999ull /* end of the year 9999 */
+
+/* The state of the rules. Their result is node->clock. All offsets are a Unix time minus the boot clock of this node. */
+struct cluster_time {
+    bool has_time;                  /* rule 1: a majority has agreed at least once since the start */
+    int64_t step_ms;                /* rule 2: the offset that the majority reported last */
+    uint64_t step_since_ms;         /* rule 2: boot clock when the pending step began; 0: none is pending */
+    uint64_t trusted_ms, stored_ms; /* rule 4: the trusted time, and its value on disk; 0: none */
+    bool is_braked;
+    uint64_t lack_since_ms; /* rule 5: boot clock when the node first found that it lacks the time; 0: it has it */
+    /* Times of the boot clock. asked_ms: when the members' clocks were last requested. joined_ms: since when this
+     * process has been in a cluster */
+    uint64_t asked_ms, joined_ms;
+};
+
+/* Summary of the clocks that the members have reported recently. */
+struct poll {
+    /* number of members that count towards the majority, and of those that have replied, with this node */
+    uint32_t members, heard;
+    int64_t median_ms;   /* the median offset; this node's own offset if no majority agrees */
+    bool is_agreed;      /* a majority of the members is near the median */
+    uint64_t trusted_ms; /* the latest trusted time among the members that have replied */
+};
+
+static uint64_t boot_now(const struct node *node)
+{
+    return node->world.boot_ms(node->world.arg);
+}
+
+static int64_t offset_of(uint64_t wall_ms, uint64_t boot_ms)
+{
+    return (int64_t)(MIN(wall_ms, TIME_LAST_MS)) - (int64_t)boot_ms;
+}
+
+static int64_t own_offset(const struct node *node)
+{
+    return offset_of(node->world.wall_ms(node->world.arg), boot_now(node));
+}
+
+static bool is_near(int64_t a, int64_t b)
+{
+    return llabs(a - b) <= TIME_STEP_MS;
+}
+
+/* ---- the members' clocks --------------------------------------------------------------------- */
+
+static bool is_heard(const struct node *node, const struct peer *peer, uint64_t within_ms)
+{
+    return peer->clock_heard_ms != 0 && boot_now(node) - peer->clock_heard_ms < within_ms;
+}
+
+static void send_clock(struct node *node, const struct peer *peer, uint64_t answered_ms)
+{
+    bool asks = answered_ms == 0 || !is_heard(node, peer, TIME_FRESH_MS);
+    struct frame_clock clock = {.asked_ms = asks ? boot_now(node) : 0,
+                                .last_backup_ms = node_last_backup_ms(node),
+                                .answered_ms = answered_ms,
+                                .wall_ms = node->world.wall_ms(node->world.arg),
+                                .trusted_ms = node->time->trusted_ms};
+    struct buf body = BUF_INIT;
+    frame_put_clock(&body, &clock);
+    /* If the frame is lost, the next exchange repeats the request. */
+    (void)node->world.send_frame(node->world.arg, peer->member.id, FRAME_CLOCK, buf_bytes(&body));
+    buf_done(&body);
+}
+
+void time_receive(struct node *node, node_id from, const struct frame_clock *clock)
+{
+    struct peer *peer = node_find_peer(node, from);
+    uint64_t boot_ms = boot_now(node), trip_ms = boot_ms - clock->answered_ms;
+    if (peer == NULL || from == node->options.id)
+        return;
+    bool is_answer = clock->answered_ms != 0 && clock->answered_ms <= boot_ms && trip_ms <= TIME_TRIP_MAX_MS;
+    if (is_answer) {
+        peer->clock_ms = offset_of(clock->wall_ms, boot_ms - trip_ms / 2);
+        peer->trusted_ms = MIN(clock->trusted_ms, TIME_LAST_MS);
+        peer->clock_heard_ms = boot_ms;
+    }
+    if (clock->asked_ms != 0 && (is_answer || clock->answered_ms == 0))
+        send_clock(node, peer, clock->asked_ms);
+}
+
+static int compare(const void *a, const void *b)
+{
+    int64_t left = *(const int64_t *)a, right = *(const int64_t *)b;
+    return (left > right) - (left < right);
+}
+
+/* Returns whether the peer counts towards the majority even while it does not reply. Learners, nodes that have never
+ * connected and leaving nodes do not, so that their absence cannot stop the time. */
+static bool is_full_member(const struct peer *peer)
+{
+    return !peer->learner && !peer->is_awaited && peer->state != MEMBERS_LEAVING;
+}
+
+static struct poll take_poll(const struct node *node)
+{
+    int64_t clocks[NODE_MEMBERS_MAX + 1] = {own_offset(node)};
+    struct poll ret = {.members = 1, .heard = 1, .trusted_ms = node->time->trusted_ms};
+    for (uint32_t i = 0; i < node->peers_count; i++) {
+        const struct peer *peer = &node->peers[i];
+        if (peer->member.id == node->options.id)
+            continue;
+        if (is_heard(node, peer, TIME_FRESH_MS)) {
+            clocks[ret.heard++] = peer->clock_ms;
+            ret.trusted_ms = MAX(ret.trusted_ms, peer->trusted_ms);
+            ret.members++;
+        } else if (is_full_member(peer)) {
+            ret.members++;
+        }
+    }
+    qsort(clocks, ret.heard, sizeof(clocks[0]), compare);
+    ret.median_ms = clocks[ret.heard / 2];
+    uint32_t agreeing = 0;
+    for (uint32_t i = 0; i < ret.heard; i++)
+        agreeing += is_near(clocks[i], ret.median_ms);
+    ret.is_agreed = agreeing * 2 > ret.members;
+    if (!ret.is_agreed)
+        ret.median_ms = own_offset(node);
+    return ret;
+}
+
+/* ---- the rules ------------------------------------------------------------------------------- */
+
+/* Adjusts the offset by rules 1 and 2. Returns whether a majority confirms the time. */
+static bool follow_majority(struct node *node, const struct poll *poll)
+{
+    struct cluster_time *time = node->time;
+    int64_t offset_ms = atomic_load(&node->clock.offset_ms), by_ms = poll->median_ms - offset_ms;
+    bool is_step = poll->is_agreed && time->has_time && !is_near(by_ms, 0);
+    if (!is_step)
+        time->step_since_ms = 0;
+    else if (time->step_since_ms == 0 || !is_near(poll->median_ms, time->step_ms))
+        time->step_since_ms = boot_now(node);
+    time->step_ms = poll->median_ms;
+    bool must_wait = is_step && boot_now(node) - time->step_since_ms < TIME_FRESH_MS;
+    bool is_confirmed = poll->is_agreed && !must_wait;
+    if (is_confirmed && is_step)
+        log_warn("node", "the clocks of a majority have jumped, following them", "step_ms=%" PRId64, by_ms);
+    if (!time->has_time || is_confirmed) /* correct only half of a small difference, to smooth measurement errors */
+        atomic_store(&node->clock.offset_ms, offset_ms + (time->has_time && !is_step ? by_ms / 2 : by_ms));
+    time->has_time |= is_confirmed;
+    bool is_behind = must_wait && by_ms > 0;
+    atomic_store(&node->clock.is_known, time->has_time && !is_behind);
+    return is_confirmed;
+}
+
+/* Sets or releases the brake, and advances the trusted time (rule 4). Call it only while a majority confirms the
+ * time. */
+static void follow_brake(struct node *node, const struct poll *poll)
+{
+    struct cluster_time *time = node->time;
+    uint64_t now_ms = node_time_ms(node);
+    bool has_jumped = poll->trusted_ms != 0 && now_ms > poll->trusted_ms + TIME_JUMP_MS;
+    if (has_jumped && !time->is_braked) {
+        uint64_t days = (now_ms - poll->trusted_ms) / TIME_DAY_MS;
+        log_warn("node", "the time has jumped ahead, nothing expires until the alarm is cleared", "days=%" PRIu64,
+                 days);
+        alarm_raise(node, NODE_ALARM_CLOCK_JUMPED,
+                    "nothing expires, because the time has jumped ahead by %" PRIu64
+                    " days: correct the clocks if they "
+                    "are wrong, otherwise run 'lethectl alarm clear %" PRIu64 "-clock_jumped'",
+                    days, (uint64_t)node->options.id);
+    } else if (!has_jumped && time->is_braked) {
+        alarm_end(node, NODE_ALARM_CLOCK_JUMPED);
+    }
+    time->is_braked = has_jumped;
+    time->trusted_ms = has_jumped ? poll->trusted_ms : now_ms;
+}
+
+/* Tells the groups when this node begins or ceases to lack the time (rule 5). */
+static void follow_lack(struct node *node, const struct poll *poll)
+{
+    struct cluster_time *time = node->time;
+    if (poll->is_agreed && time_is_known(node))
+        time->lack_since_ms = 0;
+    else if (time->lack_since_ms == 0)
+        time->lack_since_ms = boot_now(node);
+    bool is_lacking = time->lack_since_ms != 0 && boot_now(node) - time->lack_since_ms > TIME_LACK_MS;
+    if (is_lacking == node->clock.is_lacking)
+        return;
+    node->clock.is_lacking = is_lacking;
+    disk_report(node);
+}
+
+static void store_trusted(struct node *node)
+{
+    struct cluster_time *time = node->time;
+    if (llabs((int64_t)time->trusted_ms - (int64_t)time->stored_ms) < TIME_STORE_MS)
+        return;
+    struct buf value = BUF_INIT;
+    buf_put_le64(&value, time->trusted_ms);
+    store_put_slot_value(disk_batch(node), 0, STORE_SLOT_TIME, buf_bytes(&value));
+    disk_want_sync(node);
+    buf_done(&value);
+    time->stored_ms = time->trusted_ms;
+}
+
+static void report(struct node *node, const struct poll *poll, bool is_confirmed)
+{
+    const char *effect = time_is_known(node) ? "nothing expires" : "writes are refused and nothing expires";
+    if (is_confirmed) {
+        alarm_end(node, NODE_ALARM_CLOCK_UNCONFIRMED);
+    } else if (poll->is_agreed) {
+        alarm_hold(node, NODE_ALARM_CLOCK_UNCONFIRMED,
+                   "%s until the clocks have been steady for %d s: if this lasts, check NTP on all nodes", effect,
+                   TIME_FRESH_MS / 1000);
+    } else {
+        bool hears_majority = poll->heard * 2 > poll->members;
+        alarm_hold(node, NODE_ALARM_CLOCK_UNCONFIRMED,
+                   "%s until the clocks of %u of the %u nodes agree within %d s; %u can be reached: %s", effect,
+                   poll->members / 2 + 1, poll->members, TIME_STEP_MS / 1000, poll->heard,
+                   hears_majority ? "correct their clocks" : "start or reconnect the others, or remove lost ones");
+    }
+    int64_t error_ms = own_offset(node) - (poll->is_agreed ? poll->median_ms : atomic_load(&node->clock.offset_ms));
+    if (is_near(error_ms, 0)) {
+        alarm_end(node, NODE_ALARM_CLOCK_WRONG);
+    } else {
+        alarm_hold(node, NODE_ALARM_CLOCK_WRONG,
+                   "the clock of this node is %lld s %s cluster time, which is used instead: correct the clock, for "
+                   "example with NTP",
+                   llabs(error_ms) / 1000, error_ms > 0 ? "ahead of" : "behind");
+    }
+}
+
+static void judge(struct node *node)
+{
+    struct cluster_time *time = node->time;
+    struct poll poll = take_poll(node);
+    bool is_confirmed = follow_majority(node, &poll);
+    /* Newly added nodes can form a majority that has no trusted time. Wait a while for the older nodes to report
+     * theirs. */
+    if (poll.trusted_ms == 0 && poll.heard < poll.members && boot_now(node) - time->joined_ms < TIME_FRESH_MS)
+        is_confirmed = false;
+    if (is_confirmed)
+        follow_brake(node, &poll);
+    bool may_expire = is_confirmed && !time->is_braked;
+    atomic_store(&node->clock.expiry_offset_ms, may_expire ? atomic_load(&node->clock.offset_ms) : TIME_NO_OFFSET);
+    follow_lack(node, &poll);
+    store_trusted(node);
+    report(node, &poll, is_confirmed);
+}
+
+void time_exchange_soon(struct node *node)
+{
+    node->time->asked_ms = 0;
+}
+
+bool time_turn(struct node *node)
+{
+    struct cluster_time *time = node->time;
+    uint64_t boot_ms = boot_now(node);
+    bool was_known = time_is_known(node);
+    bool is_due = time->asked_ms == 0 || boot_ms - time->asked_ms >= (time->has_time ? TIME_ASK_MS : TIME_ASK_FIRST_MS);
+    if (is_due) {
+        time->asked_ms = boot_ms;
+        for (uint32_t i = 0; i < node->peers_count; i++)
+            if (node->peers[i].member.id != node->options.id)
+                send_clock(node, &node->peers[i], 0);
+    }
+    bool is_cleared = time->is_braked && !alarm_is_raised(node, NODE_ALARM_CLOCK_JUMPED);
+    if (is_cleared) {
+        time->is_braked = false;
+        time->trusted_ms = node_time_ms(node);
+    }
+    /* Apply the rules only in a cluster. Otherwise this node would bring its own trusted time into the cluster that
+     * adds it. */
+    if (atomic_load(&node->history) == 0)
+        time->joined_ms = boot_ms;
+    else if (is_due || is_cleared || !time->has_time)
+        judge(node);
+    return time_is_known(node) && !was_known;
+}
+
+/* ---- creating and freeing -------------------------------------------------------------------- */
+
+void time_new(struct node *node)
+{
+    node->time = alloc_zero(sizeof(*node->time));
+    node->time->joined_ms = boot_now(node);
+    atomic_store(&node->clock.offset_ms, own_offset(node));
+    atomic_store(&node->clock.expiry_offset_ms, TIME_NO_OFFSET);
+}
+
+enum err time_boot(struct node *node, struct why *why)
+{
+    struct store_value value;
+    struct bytes bytes;
+    store_value_init(&value);
+    enum err err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_TIME, &value, &bytes);
+    if (err == OK) {
+        struct reader reader = reader_of(bytes);
+        uint64_t stored_ms = reader_le64(&reader);
+        node->time->trusted_ms = node->time->stored_ms = MIN(stored_ms, TIME_LAST_MS);
+    }
+    store_value_done(&value);
+    return err == OK || err == ERR_NOT_FOUND ? OK
+                                             : why_set(why, err, "cannot read the time at which this node last ran");
+}
+
+void time_free(struct node *node)
+{
+    free(node->time);
+}

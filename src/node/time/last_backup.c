@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Remembers when the last complete backup ended. Only the client knows that it has saved all slots, so it tells any
+ * node. Each node stores the latest time that it knows, and sends it to all members with its clock (cluster_time.c).
+ *
+ * The time is in no Raft log. So every node has it, whichever slots it holds, and also without a majority. A restore
+ * does not copy it: the new cluster needs a backup of its own. If a time is lost, the backup only seems older.
+ *
+ * A time in the future comes from a wrong clock. It counts as none, so that it cannot hide that backups have stopped. */
+#include "node/time/last_backup.h"
+
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "node/disk/disk.h"
+#include "node/state/node_state.h"
+#include "node/time/cluster_time.h"
+
+enum { FUTURE_MS = 60000 }; /* more than the cluster times of two nodes differ */
+
+/* All times are cluster times; 0: none. */
+struct last_backup {
+    struct node *node;
+    atomic_uint_fast64_t told_ms;   /* from a client, and not taken by the loop yet. Thread: any */
+    atomic_uint_fast64_t stored_ms; /* is on the disk. Thread: any */
+    uint64_t known_ms;              /* the latest one, stored or not */
+    uint64_t storing_ms;            /* what `task` writes; 0: the task is not in use */
+    struct disk_task task;
+};
+
+static uint64_t unless_future(const struct node *node, uint64_t time_ms)
+{
+    return time_ms > node_time_ms(node) + FUTURE_MS ? 0 : time_ms;
+}
+
+uint64_t node_last_backup_ms(const struct node *node)
+{
+    return unless_future(node, atomic_load(&node->last_backup->stored_ms));
+}
+
+uint64_t node_record_backup(struct node *node)
+{
+    uint64_t now_ms = node_time_ms(node);
+    atomic_store(&node->last_backup->told_ms, now_ms);
+    node->world.wake(node->world.arg);
+    return now_ms;
+}
+
+void last_backup_hear(struct node *node, uint64_t ended_ms)
+{
+    struct last_backup *backup = node->last_backup;
+    bool is_in_cluster = atomic_load(&node->history) != 0;
+    if (is_in_cluster && unless_future(node, ended_ms) > unless_future(node, backup->known_ms))
+        backup->known_ms = ended_ms;
+}
+
+static enum err store_run(struct disk_task *task, struct store_batch *batch, struct why *why)
+{
+    (void)why;
+    struct buf value = BUF_INIT;
+    buf_put_le64(&value, CONTAINER_OF(task, struct last_backup, task)->storing_ms);
+    store_put_slot_value(batch, 0, STORE_SLOT_LAST_BACKUP, buf_bytes(&value));
+    buf_done(&value);
+    return OK;
+}
+
+static void store_done(struct disk_task *task)
+{
+    struct last_backup *backup = CONTAINER_OF(task, struct last_backup, task);
+    atomic_store(&backup->stored_ms, backup->storing_ms);
+    backup->storing_ms = 0;
+    time_exchange_soon(backup->node);
+}
+
+static void store_forget(struct disk_task *task)
+{
+    CONTAINER_OF(task, struct last_backup, task)->storing_ms = 0;
+}
+
+void last_backup_turn(struct node *node)
+{
+    struct last_backup *backup = node->last_backup;
+    if (atomic_load_explicit(&backup->told_ms, memory_order_relaxed) != 0)
+        last_backup_hear(node, atomic_exchange(&backup->told_ms, 0));
+    if (backup->storing_ms != 0 || backup->known_ms == atomic_load(&backup->stored_ms))
+        return;
+    backup->storing_ms = backup->known_ms;
+    backup->task = (struct disk_task){.run = store_run, .done = store_done, .forget = store_forget};
+    disk_add_task(node, NODE_DISK_WRITE, &backup->task);
+    disk_want_sync(node);
+}
+
+void last_backup_new(struct node *node)
+{
+    node->last_backup = alloc_zero(sizeof(*node->last_backup));
+    node->last_backup->node = node;
+}
+
+void last_backup_free(struct node *node)
+{
+    free(node->last_backup);
+}
+
+enum err last_backup_boot(struct node *node, struct why *why)
+{
+    struct last_backup *backup = node->last_backup;
+    struct store_value value;
+    struct bytes bytes;
+    store_value_init(&value);
+    enum err err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_LAST_BACKUP, &value, &bytes);
+    if (err == OK) {
+        struct reader reader = reader_of(bytes);
+        backup->known_ms = reader_le64(&reader);
+        atomic_store(&backup->stored_ms, backup->known_ms);
+    }
+    store_value_done(&value);
+    /* A damaged row is no reason not to start: the other nodes or the next backup replace it. */
+    if (err == OK || err == ERR_NOT_FOUND || err == ERR_CORRUPT)
+        return OK;
+    return why_set(why, err, "cannot read the time of the last backup: %s", err_sentence(err));
+}
