@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command `deletes`: lists the newest deletes, or shows the state of one delete on each replica.
- * The server lists the delete log by slot, not by time. So the command reads the whole log, and keeps and sorts the
+/* `delete-log list` lists the newest deletes, and `delete-log show` shows the state of one delete on each replica.
+ * The server lists the delete log by slot, not by time. So the list reads the whole log, and keeps and sorts the
  * newest records. With -o ndjson or csv, it writes the server's list unsorted. */
 #include "base/alloc.h"
 #include "client/url.h"
@@ -124,6 +124,43 @@ static int list_newest(struct ctl *ctl, const char *path)
     return code;
 }
 
+static int list_deletes(struct ctl *ctl, const struct ctl_channel *channel)
+{
+    const struct ctl_flags *flags = &ctl->flags;
+    const char *const filters[][2] = {
+        {"operator", flags->operator_name},        {"reason", flags->reason}, {"all", flags->is_all ? "true" : NULL},
+        {"channel_prefix", flags->channel_prefix}, {"since", flags->since},   {"until", flags->until}};
+    struct buf path = BUF_INIT;
+    if (channel != NULL)
+        ctl_channel_path(channel, "/deletes", &path);
+    else
+        buf_append_string(&path, "/v1/deletes");
+    if (flags->has_channel_type)
+        client_url_append_query_u64(&path, "channel_type", flags->channel_type);
+    if (flags->has_slot)
+        client_url_append_query_u64(&path, "slot", flags->slot);
+    for (size_t i = 0; i < ARRAY_LEN(filters); i++)
+        if (filters[i][1] != NULL)
+            client_url_append_query(&path, filters[i][0], filters[i][1]);
+    int code = ctl->is_ndjson || ctl->is_csv ? ctl_write_lines(ctl, buf_string(&path), "deletes")
+                                             : list_newest(ctl, buf_string(&path));
+    buf_done(&path);
+    return code;
+}
+
+int ctl_run_delete_log_list(struct ctl *ctl)
+{
+    struct ctl_channel channel;
+    struct why why = {0};
+    if (ctl->words_count == 0)
+        return list_deletes(ctl, NULL);
+    if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
+        return ctl_fail(CTL_USAGE, "%s", why.text);
+    if (ctl->flags.has_slot)
+        return ctl_fail(CTL_USAGE, "--slot cannot be combined with a channel");
+    return list_deletes(ctl, &channel);
+}
+
 /* ---- one delete --------------------------------------------------------------------------------- */
 
 /* How many replicas have applied the delete, or with --purged, purged its messages from their files. */
@@ -222,58 +259,15 @@ static int get_delete(struct ctl *ctl, json_t **ret_root)
     return code;
 }
 
-static int run_one(struct ctl *ctl)
+int ctl_run_delete_log_show(struct ctl *ctl)
 {
     json_t *root = NULL;
+    if (ctl->flags.is_purged && ctl->flags.is_confirmed)
+        return ctl_fail(CTL_USAGE, "give --purged or --confirmed, not both");
     int code = get_delete(ctl, &root);
     if (code == CTL_OK)
         code = ctl->is_json ? ctl_write_tree(ctl, root, NULL) : show_one_delete(ctl, root);
     bool is_reached = is_done(ctl, root);
     json_decref(root);
     return code == CTL_OK && ctl->flags.has_wait && !is_reached ? CTL_NOT_YET : code;
-}
-
-static int list_deletes(struct ctl *ctl, const struct ctl_channel *channel)
-{
-    const struct ctl_flags *flags = &ctl->flags;
-    const char *const filters[][2] = {
-        {"operator", flags->operator_name},        {"reason", flags->reason}, {"all", flags->is_all ? "true" : NULL},
-        {"channel_prefix", flags->channel_prefix}, {"since", flags->since},   {"until", flags->until}};
-    struct buf path = BUF_INIT;
-    if (channel != NULL)
-        ctl_channel_path(channel, "/deletes", &path);
-    else
-        buf_append_string(&path, "/v1/deletes");
-    if (flags->has_channel_type)
-        client_url_append_query_u64(&path, "channel_type", flags->channel_type);
-    if (flags->has_slot)
-        client_url_append_query_u64(&path, "slot", flags->slot);
-    for (size_t i = 0; i < ARRAY_LEN(filters); i++)
-        if (filters[i][1] != NULL)
-            client_url_append_query(&path, filters[i][0], filters[i][1]);
-    int code = ctl->is_ndjson || ctl->is_csv ? ctl_write_lines(ctl, buf_string(&path), "deletes")
-                                             : list_newest(ctl, buf_string(&path));
-    buf_done(&path);
-    return code;
-}
-
-int ctl_run_deletes(struct ctl *ctl)
-{
-    struct ctl_channel channel;
-    struct why why = {0};
-    bool has_word = ctl->words_count == 1;
-    bool is_one = has_word && strchr(ctl->words[0], '/') == NULL;
-    if (is_one && ctl->is_csv)
-        return ctl_fail(CTL_USAGE, "-o csv works only for lists");
-    if (!is_one && (ctl->flags.has_wait || ctl->flags.is_purged || ctl->flags.is_confirmed))
-        return ctl_fail(CTL_USAGE, "--%s needs a DELETE_ID", ctl->flags.has_wait ? "wait" : awaited(ctl));
-    if (ctl->flags.is_purged && ctl->flags.is_confirmed)
-        return ctl_fail(CTL_USAGE, "give --purged or --confirmed, not both");
-    if (is_one)
-        return run_one(ctl);
-    if (has_word && ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
-        return ctl_fail(CTL_USAGE, "%s", why.text);
-    if (has_word && ctl->flags.has_slot)
-        return ctl_fail(CTL_USAGE, "--slot cannot be combined with a channel");
-    return list_deletes(ctl, has_word ? &channel : NULL);
 }

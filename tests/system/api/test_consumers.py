@@ -301,7 +301,7 @@ def test_lethectl_consumers(_daemon):
         shown = ctl(f"changes --channel-prefix room- --cursor {cursor}").splitlines()
         check("confirmed" in ctl(f"consumer set search --channel-prefix room- --cursor {shown[-1].split()[1]}"), "set")
         gone = json.loads(ctl("delete 2/room-1 1 --yes -o json"))["delete_id"]
-        check("consumer search: pending" in ctl(f"deletes {gone} --confirmed --wait=100ms", 7), "pending")
+        check("consumer search: pending" in ctl(f"delete-log show {gone} --confirmed --wait=100ms", 7), "pending")
         check("pending" in ctl("consumer list"), "list")
         cursor = json.loads(ctl("consumer show search -o json"))["cursor"]
         events = [
@@ -309,7 +309,7 @@ def test_lethectl_consumers(_daemon):
         ]
         equal([one["data"]["ranges"] for one in events if one["event"] != "cursor"], [spans([1, 1])])
         ctl(f"consumer set search --channel-prefix room- --cursor {events[-1]['data']['cursor']}")
-        check("consumer search: confirmed" in ctl(f"deletes {gone} --confirmed --wait"), "confirmed")
+        check("consumer search: confirmed" in ctl(f"delete-log show {gone} --confirmed --wait"), "confirmed")
         check("cursor" in ctl("changes --cursor x", 1), "a bad cursor")
         equal(ctl("consumer remove search --yes"), "removed\n")
         ctl("consumer show search", 1)

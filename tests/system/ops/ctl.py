@@ -51,18 +51,18 @@ def test_deletes(cluster):
     for start in range(1, 9):
         good(cluster, "delete", "2/ctl-0", str(start), "--yes", "--operator", "alice", "--reason", 'a "quoted", reason')
     good(cluster, "delete", "2/ctl-1", "1-4", "--yes", "--operator", "bob")
-    listed = json.loads(good(cluster, "deletes", "-o", "json"))
+    listed = json.loads(good(cluster, "delete-log", "list", "-o", "json"))
     check(len(listed["deletes"]) == 9 and not listed["more"], str(listed))
-    lines = good(cluster, "deletes", "--operator", "alice", "-o", "ndjson").splitlines()
+    lines = good(cluster, "delete-log", "list", "--operator", "alice", "-o", "ndjson").splitlines()
     check([json.loads(line)["start_seq"] for line in lines] == list(range(1, 9)), str(lines))
-    table = list(csv.DictReader(io.StringIO(good(cluster, "deletes", "2/ctl-0", "-o", "csv"))))
+    table = list(csv.DictReader(io.StringIO(good(cluster, "delete-log", "list", "2/ctl-0", "-o", "csv"))))
     check(len(table) == 8 and table[0]["reason"] == 'a "quoted", reason', str(table))
     one = listed["deletes"][0]["delete_id"]
-    out = good(cluster, "deletes", one, "--wait=20s")
+    out = good(cluster, "delete-log", "show", one, "--wait=20s")
     check("applied on all replicas" in out and out.count("applied  ") == 3, out)
     times = [record["deleted_at"] for record in listed["deletes"]]
     check(times == sorted(times) and listed["deletes"][-1]["operator"] == "bob", str(listed))
-    check(good(cluster, "deletes", "--operator", "nobody", "-o", "ndjson") == "", "filter")
+    check(good(cluster, "delete-log", "list", "--operator", "nobody", "-o", "ndjson") == "", "filter")
     rows = good(cluster, "get", "2/ctl-0", "7-10").splitlines()
     check([row.split()[0] for row in rows[1:4]] == ["7-8", "9", "10"] and "(deleted)" in rows[1], str(rows))
     one = json.loads(good(cluster, "get", "2/ctl-0", "9", "-o", "json"))
@@ -74,7 +74,7 @@ def test_deletes(cluster):
 def test_log(cluster):
     good(cluster, "send", "2/ctl-log", "text")
     good(cluster, "delete", "2/ctl-log", "1", "--yes")
-    slot = json.loads(good(cluster, "deletes", "2/ctl-log", "-o", "json"))["deletes"][0]["slot"]
+    slot = json.loads(good(cluster, "delete-log", "list", "2/ctl-log", "-o", "json"))["deletes"][0]["slot"]
     code, _, err = ctl(cluster, "log", "compact", "--slot", str(slot))
     check(code == 6 and "--yes" in err, f"{code} {err}")
     items = json.loads(good(cluster, "log", "compact", "--slot", str(slot), "--yes", "-o", "json"))["items"]
@@ -325,7 +325,7 @@ def certificate(cluster):
     deleted = good(cluster, "delete", "2/ctl-erased", "--all", "--erase", "--yes")
     check(", purge pending, " in edited and ", purge pending, " in deleted, edited + deleted)
     gone = deleted.split()[-1]
-    good(cluster, "deletes", gone, "--purged", "--wait=60s")
+    good(cluster, "delete-log", "show", gone, "--purged", "--wait=60s")
     return good(cluster, "certificate", "get", gone)
 
 

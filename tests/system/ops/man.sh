@@ -98,7 +98,7 @@ check_bash() {
         ask_bash lethectl -s host:5001 '' && offers "$temp/offered" status &&
         ask_bash lethectl --server=host:5001 node re && offers "$temp/offered" replace && offers "$temp/offered" remove &&
         ask_bash lethectl node add --le && offers "$temp/offered" --learner &&
-        ask_bash lethectl deletes --op && offers "$temp/offered" --operator &&
+        ask_bash lethectl delete-log list --op && offers "$temp/offered" --operator &&
         ask_bash lethectl channels -o js && [ "$(cat "$temp/offered")" = json ] &&
         ask_bash lethectl node drain --op && ! offers "$temp/offered" --operator >/dev/null
 }
@@ -108,7 +108,7 @@ check_fish() {
         ask_fish 'lethectl -s host:5001 ' && offers "$temp/offered" status &&
         ask_fish 'lethectl node re' && offers "$temp/offered" replace &&
         ask_fish 'lethectl node add --le' && offers "$temp/offered" --learner &&
-        ask_fish 'lethectl deletes --op' && offers "$temp/offered" --operator
+        ask_fish 'lethectl delete-log list --op' && offers "$temp/offered" --operator
 }
 
 # says TEXT COMMAND...: the command exits with 2, and prints the text

@@ -50,7 +50,7 @@ def use_messages(ctl, name):
         f"messages count --from-uid {name}",
         f"messages export --from-uid {name}",
         f"delete {room} 2 --yes",
-        f"deletes {room}",
+        f"delete-log list {room}",
         f"messages delete --from-uid {name}-2 --block --no-wait --yes",
         f"user unblock {name}-2",
         "retention set r --channel-type 9 --max-age 1h --yes",

@@ -58,7 +58,7 @@ START_TEST(test_deletes_of_several_pages)
                                    {"GET /v1/deletes?",
                                     "{\"deletes\":[" RECORD("3-7", "1000") "],\"floor\":4,"
                                                                            "\"more\":true,\"next_cursor\":\"NEXT\"}"}}};
-    ck_assert_int_eq(PROBE(&probe, "deletes", "--slot", "3", "--operator", "al", "--since", "-1h"), CTL_OK);
+    ck_assert_int_eq(PROBE(&probe, "delete-log", "list", "--slot", "3", "--operator", "al", "--since", "-1h"), CTL_OK);
     ck_assert(probe_said(&probe, "3-7") && probe_said(&probe, "3-9"));
 }
 END_TEST
@@ -71,7 +71,7 @@ START_TEST(test_lines_of_several_pages)
         .rows = {{"GET /v1/deletes?limit=3 ", HEADING "3-7,\"a\nb\"\r\n", 200, 0, "Lethe-Next-Cursor: NEXT\r\n"},
                  {"GET /v1/deletes?limit=2&cursor=NEXT ", HEADING "3-8,\"\"\r\n3-9,\"\"\r\n", 200, 0,
                   "Lethe-Next-Cursor: LATER\r\n"}}};
-    ck_assert_int_eq(PROBE(&csv, "deletes", "-o", "csv", "-n", "3"), CTL_OK);
+    ck_assert_int_eq(PROBE(&csv, "delete-log", "list", "-o", "csv", "-n", "3"), CTL_OK);
     ck_assert(probe_sent(&csv, "Accept: text/csv"));
     ck_assert_str_eq(csv.out, HEADING "3-7,\"a\nb\"\r\n3-8,\"\"\r\n3-9,\"\"\r\n");
 #undef HEADING
@@ -93,17 +93,17 @@ START_TEST(test_waits_for_a_delete)
                           "{\"node\":2,\"state\":\"unknown\"}],\"applied_everywhere\":true}";
     struct probe probe = {
         .rows = {{"GET /v1/deletes/3-7 ", pending}, {"GET /v1/deletes/3-7?wait_for=applied&wait=", applied}}};
-    ck_assert_int_eq(PROBE(&probe, "deletes", "3-7", "--wait=20s"), CTL_OK);
+    ck_assert_int_eq(PROBE(&probe, "delete-log", "show", "3-7", "--wait=20s"), CTL_OK);
     ck_assert(probe_told(&probe, "delete 3-7: applied on 1 of 2 replicas"));
     ck_assert(probe_said(&probe, "applied on all replicas"));
     struct probe late = {.rows = {{"GET /v1/deletes/3-7", pending}}};
-    ck_assert_int_eq(PROBE(&late, "deletes", "3-7", "--wait=150ms"), CTL_NOT_YET);
+    ck_assert_int_eq(PROBE(&late, "delete-log", "show", "3-7", "--wait=150ms"), CTL_NOT_YET);
     ck_assert(probe_said(&late, "delete 3-7: applied on 1 of 2 replicas\n"));
     ck_assert(probe_said(&late, "   2  pending  node_down"));
     struct probe now = {.rows = {{"GET /v1/deletes/3-7", pending}}};
-    ck_assert_int_eq(PROBE(&now, "deletes", "3-7"), CTL_OK);
-    ck_assert_int_eq(PROBE(&now, "deletes", "--wait"), CTL_USAGE);
-    ck_assert_int_eq(PROBE(&now, "deletes", "2/a", "--slot", "1"), CTL_USAGE);
+    ck_assert_int_eq(PROBE(&now, "delete-log", "show", "3-7"), CTL_OK);
+    ck_assert_int_eq(PROBE(&now, "delete-log", "show", "--wait"), CTL_USAGE);
+    ck_assert_int_eq(PROBE(&now, "delete-log", "list", "2/a", "--slot", "1"), CTL_USAGE);
 }
 END_TEST
 
@@ -113,12 +113,12 @@ START_TEST(test_newest_deletes)
         .rows = {{"GET /v1/deletes?", "{\"deletes\":[" RECORD("1-5", "3000") "," RECORD("2-5", "1000") "," RECORD(
                                           "3-5", "2000") "],"
                                                          "\"more\":false}"}}};
-    ck_assert_int_eq(PROBE(&probe, "deletes"), CTL_OK);
+    ck_assert_int_eq(PROBE(&probe, "delete-log", "list"), CTL_OK);
     ck_assert_ptr_nonnull(strstr(probe.out, "2-5"));
     ck_assert(strstr(probe.out, "2-5") < strstr(probe.out, "3-5") &&
               strstr(probe.out, "3-5") < strstr(probe.out, "1-5"));
     ck_assert(probe_said(&probe, "1-4 9  "));
-    ck_assert_int_eq(PROBE(&probe, "deletes", "-n", "2", "-o", "json"), CTL_OK);
+    ck_assert_int_eq(PROBE(&probe, "delete-log", "list", "-n", "2", "-o", "json"), CTL_OK);
     ck_assert(!probe_said(&probe, "2-5") && probe_said(&probe, "1-5"));
     ck_assert(probe_told(&probe, "older deletes are not shown"));
 }

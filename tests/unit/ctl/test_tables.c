@@ -192,7 +192,7 @@ START_TEST(test_completions_have_all)
     ck_assert_str_eq(probe.out, "log\n");
     ck_assert_int_eq(PROBE(&probe, "__complete", "node", "re"), CTL_OK);
     ck_assert(probe_said(&probe, "replace\t") && probe_said(&probe, "remove\t") && !probe_said(&probe, "add\t"));
-    ck_assert_int_eq(PROBE(&probe, "__complete", "deletes", "-o", ""), CTL_OK);
+    ck_assert_int_eq(PROBE(&probe, "__complete", "delete-log", "list", "-o", ""), CTL_OK);
     ck_assert_str_eq(probe.out, "table\njson\nndjson\ncsv\n");
 }
 END_TEST
