@@ -45,7 +45,7 @@ cluster: all failpoints cluster-tools cluster-checkers ## run the cluster tests 
 SOAK_STAGES := soak-cluster soak-random soak-address,undefined soak-thread
 .PHONY: $(SOAK_STAGES)
 soak: ## run all cluster tests, more random tests, all mutants, then the cluster tests of CI with sanitizers (HOURS= SEED=)
-	$(Q)scripts/install-deps build test
+	$(Q)scripts/install-deps build test clients
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) test-programs
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) mutant-programs
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(ASAN) sanitized-programs failpoints cluster-tools
