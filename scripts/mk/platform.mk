@@ -5,10 +5,12 @@
 #   make platform-check KEEP=folder                keep the system, and use it again
 SUITE ?= trixie
 GOALS ?= demo test-libraries
+# Right after the demo, the system has only what a reader of the README has.
+PLATFORM_GOALS = $(patsubst demo,demo readme-check,$(GOALS))
 
 .PHONY: platform-check arm64-check test-libraries
-platform-check: ## run the demo and the tests that depend on libraries in a new Debian 13, as an ordinary user (SUITE= GOALS=)
-	$(Q)scripts/platform-check $(SUITE) 'for goal in $(GOALS); do make -s WERROR=1 $$goal; done'
+platform-check: ## run the demo, the README and the tests that depend on libraries in a new Debian 13, as an ordinary user (SUITE= GOALS=)
+	$(Q)scripts/platform-check $(SUITE) 'for goal in $(PLATFORM_GOALS); do make -s WERROR=1 $$goal; done'
 
 arm64-check: ## cross-build for arm64 in a new Debian 13, and run the unit tests and the demo with qemu-user
 	$(Q)scripts/platform-check $(SUITE) 'scripts/install-deps arm64; \

@@ -8,7 +8,7 @@ api-check: all ## test the HTTP API of a running lethed against api/openapi.yaml
 generated-check: $(BUILD)/bin/lethed ## generate Go clients from api/openapi.yaml, and use one; skipped without Go
 	$(Q)$(RUN_SUITE).system.clients.generated
 
-clients-check: $(BUILD)/bin/lethed ## test the Python and the TypeScript client with three nodes (T=name FULL=1)
+clients-check: $(BUILD)/bin/lethed $(if $(filter 1,$(FULL)),client-packages) ## test the Python and the TypeScript client with three nodes (T=name FULL=1)
 	$(Q)FULL=$(FULL) $(RUN_SUITE).system.clients.run $(T)
 
 .PHONY: files-check
@@ -42,8 +42,11 @@ alerts-check: $(BUILD)/bin/lethed ## test the alert rules and the dashboard, als
 	$(Q)$(RUN_SUITE).system.prometheus.run $(T)
 
 # The documentation: tests of its commands, and the pages that are generated.
-.PHONY: guide-check
-guide-check: all ## run the commands of README.md and docs, and compare their output (T= pages)
+.PHONY: readme-check guide-check
+readme-check: all ## run the commands of README.md, and fail if no test runs one of them
+	$(Q)$(RUN_SUITE).system.guides.readme
+
+guide-check: all ## run the commands of the pages in docs, and compare their output (T= pages)
 	$(Q)$(RUN_SUITE).system.guides.run $(T)
 
 .PHONY: reference

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs the commands of documentation pages. Each section is a test. The arguments name pages; the default is every
-page that shows expected output. tests/system/package/guides.py runs the guides for operators.
+page in docs that shows expected output. readme.py runs README.md, and tests/system/package/guides.py the guides for
+operators.
 
 All blocks of a page that begin with ```sh form one bash script, so variables are kept. Expected output
 follows a command in lines that begin with `#>`. The output must contain these texts in this order; `...`
@@ -188,11 +189,7 @@ def check_self():
 def main():
     runner = Runner()
     check_self()
-    for page in sys.argv[1:] or [
-        "README.md",
-        "docs/tutorial.md",
-        *sorted(glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True)),
-    ]:
+    for page in sys.argv[1:] or sorted(glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True)):
         with open(os.path.join(ROOT, page), encoding="utf-8") as file:
             text = file.read()
         if page in sys.argv or re.search("^#>", text, re.M):
