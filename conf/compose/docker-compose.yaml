@@ -1,16 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
-# A Lethe cluster of three containers, for docker-compose 1.29 or Compose v2:
+# A Lethe cluster of three containers, for Compose v2 or docker-compose 1.29:
 #
-#   docker-compose -f conf/compose/docker-compose.yaml up -d --build
+#   docker compose -f conf/compose/docker-compose.yaml up -d
 #   curl http://127.0.0.1:5001/v1/cluster?pretty=1
 #
 # README.md in this folder describes the settings and the operation. The nodes may start in any order.
 x-node: &node
   image: ${LETHE_IMAGE:-lethe:latest}
-  build:
-    context: ../..
-    args:
-      BASE: ${LETHE_BASE:-lethe-base:trixie}
+  # node1 builds the image for all three.
+  pull_policy: never
   restart: unless-stopped
   # A stopping node transfers its leaderships and completes open requests, for at most 10 s.
   stop_grace_period: 20s
@@ -45,6 +43,10 @@ x-node: &node
 services:
   node1:
     <<: *node
+    build:
+      context: ../..
+      args:
+        BASE: ${LETHE_BASE:-debian:13-slim}
     hostname: node1
     ports: ["127.0.0.1:${LETHE_PORT1:-5001}:5001"]
     volumes: ["data1:/var/lib/lethe"]
@@ -77,7 +79,7 @@ services:
     build:
       context: watch
       args:
-        BASE: ${LETHE_BASE:-lethe-base:trixie}
+        BASE: ${LETHE_BASE:-debian:13-slim}
     command:
       - --config.file=/etc/prometheus/prometheus.yml
       - --storage.tsdb.path=/prometheus

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# Debian's Prometheus, so that no registry is needed. Paths are those of the usual image.
-ARG BASE=lethe-base:trixie
+# Debian's Prometheus, so that only the base image is needed. Paths are those of the usual image.
+ARG BASE=debian:13-slim
 FROM ${BASE}
 RUN apt-get -q update \
     && DEBIAN_FRONTEND=noninteractive apt-get -q -y install --no-install-recommends prometheus \

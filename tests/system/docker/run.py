@@ -20,6 +20,7 @@ import time
 import urllib.parse
 
 from tests.lib import ROOT, Skip, ask, check, free_port, retry
+from tests.system.guides.readme import DOCKER_COMMAND
 
 from . import pods
 from .engine import command, docker, run_in_turn
@@ -69,8 +70,14 @@ class Set:
             item = file.read().partition(f"- **{heading}.**")[2].partition("\n- **")[0]
         lines = re.findall("^      (.*)", item, re.M)
         check(lines, f"README.md has no commands for '{heading}'")
-        script = "\n".join([f'cd "{folder}"', *lines]).replace("docker-compose", " ".join(self.compose_words))
-        command(["sh", "-ec", script], 900, COMPOSE_PROJECT_NAME=self.project, **self.environment, **environment)
+        script = "\n".join([f'cd "{folder}"', *lines])
+        self.sh(script, **environment)
+
+    def sh(self, script, **environment):
+        """Runs commands of a page with the Compose of this machine, and returns their output."""
+        script = script.replace("docker compose", " ".join(self.compose_words))
+        environment = dict(self.environment, COMPOSE_PROJECT_NAME=self.project, **environment)
+        return command(["sh", "-ec", script], 900, **environment)[1]
 
     def remove_volume(self, node):
         docker("rm", "-f", self.container(node))
@@ -301,6 +308,19 @@ def runs_read_only(one):
     code = docker("inspect", "--format", "{{.State.ExitCode}}", name)
     check(code == "0", f"it exited with {code}: {docker('logs', name)}")
     docker("rm", "-v", name)
+
+
+def starts_with_one_command(one):
+    """the command of the main README builds the missing image once, pulls nothing, and starts three nodes"""
+    image = f"{one.project}-missing"
+    docker("rmi", image, may_fail=True)
+    try:
+        text = one.sh(f'cd "{ROOT}" && {DOCKER_COMMAND}', LETHE_IMAGE=image)
+        check(text.count("Successfully tagged") == 1 and "Pulling" not in text, text)
+        one.wait_ready(NODES)
+    finally:
+        one.down()
+        docker("rmi", image, may_fail=True)
 
 
 def starts_in_any_order(one):
@@ -609,6 +629,7 @@ TESTS = [
     image_is_sane,
     runs_read_only,
     refuses_to_be_open,
+    starts_with_one_command,
     starts_in_any_order,
     all_become_healthy,
     any_node_answers,
