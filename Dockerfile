@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Image with lethed, lethectl and the scripts of scripts/ops, for x86-64 or arm64.
-# It runs as an unprivileged user.
+# Builds the Debian package, and installs it in an image for x86-64 or arm64. lethed runs as an unprivileged user.
 #
 #   docker build -t lethe .
 #   docker run -p 127.0.0.1:5001:5001 -v lethe:/var/lib/lethe \
@@ -16,28 +15,21 @@ FROM ${BASE} AS build
 WORKDIR /src
 # A separate layer, which is reused when only the source changes.
 COPY scripts/install-deps scripts/install-deps
-RUN scripts/install-deps build
+RUN scripts/install-deps build deb
 COPY . .
-ARG JOBS=2
-RUN make -j "$JOBS" install-programs CFLAGS=-g0 DESTDIR=/out PREFIX=/usr && strip /out/usr/bin/* && rm -rf build
-# The packages of the shared libraries that the programs need. Their names differ between releases.
-RUN objdump -p /out/usr/bin/* | awk '$1 == "NEEDED" { print "*/" $2 }' | xargs dpkg-query --search >/owners \
-    && cut -d : -f 1 /owners | sort -u >/packages
+# `make release` takes its packages from this stage.
+RUN make deb
 
 FROM ${BASE}
-COPY --from=build /packages /tmp/packages
-# age, curl and rclone are for the script offsite, which sends backups to a bucket.
-RUN apt-get -q update \
+COPY --from=build /src/build/deb/lethe_*.deb /tmp/
+# The user exists before the package, so that its id is fixed. age, curl and rclone are for the script offsite, which
+# sends backups to a bucket.
+RUN groupadd --system --gid 10001 lethe \
+    && useradd --system --uid 10001 --gid lethe --home-dir /var/lib/lethe --shell /usr/sbin/nologin lethe \
+    && apt-get -q update \
     && DEBIAN_FRONTEND=noninteractive apt-get -q -y -o Dpkg::Use-Pty=0 install --no-install-recommends \
-        $(cat /tmp/packages) ca-certificates age curl rclone \
-    && rm -rf /tmp/packages /var/lib/apt/lists/* /var/cache/apt/*.bin /var/log/apt /var/log/*.log \
-    && groupadd --system --gid 10001 lethe \
-    && useradd --system --uid 10001 --gid lethe --home-dir /var/lib/lethe --shell /usr/sbin/nologin \
-        lethe \
-    && install -d -o lethe -g lethe -m 750 /var/lib/lethe
-COPY --from=build /out/ /
-COPY scripts/ops /usr/share/lethe/ops
-COPY LICENSE /usr/share/doc/lethe/copyright
+        /tmp/lethe_*.deb ca-certificates age curl rclone \
+    && rm -rf /tmp/lethe_*.deb /var/lib/apt/lists/* /var/cache/apt/*.bin /var/log/apt /var/log/*.log
 # Fails if a library is missing.
 RUN ["lethed", "--version"]
 RUN ["lethectl", "--version"]

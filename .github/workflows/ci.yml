@@ -13,7 +13,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
-      - run: make platform-check SUITE=${{ matrix.suite }} GOALS="demo test deb"
+      - run: make platform-check SUITE=${{ matrix.suite }} GOALS="demo test deb-lint"
   libraries:
     runs-on: ubuntu-24.04
     timeout-minutes: 30

@@ -1,11 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-# Installation, the Debian package, and releases.
+# Installation, and the Debian package.
 #
 #   make install                          below /usr/local; configuration in /etc/lethe
 #   make install PREFIX=/usr DESTDIR=dir  for packaging: below dir as if it were /
 #   make uninstall                        removes installed files, but not data and changed configuration
-#   make deb                              $(BUILD)/deb/lethe_VERSION_ARCHITECTURE.deb
-#   make release                          $(BUILD)/release: source archive, package, image and checksums
+#   make deb                              $(BUILD)/deb/lethe_VERSION+SYSTEM_ARCHITECTURE.deb
 SYSCONFDIR ?= /etc
 UNITDIR ?= $(PREFIX)/lib/systemd/system
 SYSUSERSDIR ?= $(PREFIX)/lib/sysusers.d
@@ -95,28 +94,34 @@ next: $(NEXT_PROGRAMS) ## build the programs with another version, for testing u
 
 # ---- the Debian package -----------------------------------------------------------------------
 DEB_TREE = $(BUILD)/deb/lethe
+# A package needs the libraries of the system that has built it. Its version ends with that system, as in 0.1.0+deb12,
+# so the package for the next Debian counts as an upgrade.
+DEB_SYSTEM = $(shell . /etc/os-release && echo "$$ID$$VERSION_ID" | sed 's/^debian/deb/')
 # $(call build_deb,VERSION,ENVIRONMENT): builds in the copy of the tree. The settings of this make are not passed on.
 define build_deb
 $(Q)cd $(DEB_TREE) && rm -rf debian && cp -R conf/debian debian && echo '$(1)' >VERSION && \
-    sed -i '1s/(.*)/($(subst -,~,$(1)))/' debian/changelog && \
+    sed -i '1s/(.*)/($(subst -,~,$(1))+$(DEB_SYSTEM))/' debian/changelog && \
     env -u MAKEFLAGS -u MAKELEVEL -u BUILD -u SANITIZE -u FAILPOINTS $(2) DEB_BUILD_OPTIONS="$${DEB_BUILD_OPTIONS:-nocheck terse}" \
     dpkg-buildpackage --build=binary --no-sign --no-pre-clean --check-builddeps
 endef
 
-.PHONY: deb deb-next deb-check
-deb: ## build the Debian package in $(BUILD)/deb, and check it with lintian
+.PHONY: deb deb-lint deb-next deb-check
+deb: ## build the Debian package for this system, in $(BUILD)/deb
 	$(Q)scripts/install-deps build deb
 	$(Q)rm -rf $(BUILD)/deb && mkdir -p $(DEB_TREE)
-	$(Q)cp -R Makefile LICENSE *.md api cmd conf docs scripts src tests $(DEB_TREE)
+	$(Q)cp -R Makefile LICENSE *.md api cmd conf docs scripts src $(wildcard tests) $(DEB_TREE)
 	$(call build_deb,$(VERSION))
-	$(Q)lintian --fail-on error $(BUILD)/deb/lethe_*.changes
+
+deb-lint: deb
+	$(Q)scripts/install-deps lintian
+	$(Q)lintian --fail-on error $(BUILD)/deb/lethe_$(subst -,~,$(VERSION))+$(DEB_SYSTEM)_*.changes
 
 # The package of the next version, for tests. It uses the objects of `make deb` again.
 deb-next: deb
 	$(Q)cd $(DEB_TREE) && touch $(NEXT_FILES)
 	$(call build_deb,$(NEXT_VERSION),BUILD=build FEATURE_LEVEL=$(NEXT_FEATURE_LEVEL))
 
-deb-check: deb-next ## test the Debian package and the guides for operators in containers with systemd; skipped without a container engine
+deb-check: deb-lint deb-next ## check the Debian package with lintian, and test it and the guides for operators in containers with systemd; skipped without a container engine
 	$(Q)MAKE="$(MAKE)" scripts/run-tests deb-service-check deb-guides-check
 
 # The two parts of deb-check, with the packages that exist.
@@ -126,18 +131,3 @@ deb-service-check:
 
 deb-guides-check:
 	$(Q)$(RUN_SUITE).system.package.guides
-
-# ---- a release: the package and the image are built from the archive, so they contain nothing that is not committed ----
-RELEASE = $(BUILD)/release
-RELEASE_TREE = $(BUILD)/release-tree
-
-.PHONY: release
-release: ## build the source archive, the package and the image of the last commit, with checksums, in $(BUILD)/release (BASE=)
-	$(Q)git diff --quiet HEAD || { echo "release: commit your changes first" >&2; exit 1; }
-	$(Q)rm -rf $(RELEASE) $(RELEASE_TREE) && mkdir -p $(RELEASE) $(RELEASE_TREE)
-	$(Q)git -c tar.umask=022 archive --prefix=lethe-$(VERSION)/ --output=$(RELEASE)/lethe-$(VERSION).tar.gz HEAD
-	$(Q)tar -xzf $(RELEASE)/lethe-$(VERSION).tar.gz -C $(RELEASE_TREE) --strip-components=1
-	$(Q)$(MAKE) --no-print-directory -C $(RELEASE_TREE) BUILD=build REVISION=$(REVISION) docker deb
-	$(Q)cp $(RELEASE_TREE)/build/deb/lethe_*.deb $(RELEASE)
-	$(Q)docker save --output $(RELEASE)/lethe-$(VERSION)-image.tar $(TAG) && gzip -n $(RELEASE)/*-image.tar
-	$(Q)cd $(RELEASE) && chmod 644 lethe* && sha256sum lethe* >SHA256SUMS && cat SHA256SUMS

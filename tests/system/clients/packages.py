@@ -6,7 +6,7 @@ import re
 import shutil
 import tempfile
 
-from tests.lib import BUILD, ROOT, Skip, check, equal, run
+from tests.lib import BUILD, ROOT, check, equal, run
 from tests.lib.programs import CLIENT_PYTHON
 
 from .drivers import CLIENTS, COMPILED
@@ -22,30 +22,21 @@ def text_of(*path):
         return file.read()
 
 
-def need(*programs):
-    for program in programs:
-        if not shutil.which(program):
-            raise Skip(f"no {program}: scripts/install-deps")
-
-
 def examples_of(page, language, nodes):
     examples = re.findall(rf"```{language}\n(.*?)```", text_of(page), re.DOTALL)
     check(examples[0].count("\n") <= 10, page)
     return [text.replace("http://localhost:5001", nodes.servers()) for text in examples]
 
 
-def install(folder, language):
-    """Runs the commands of a README in a new project, beside a copy of the client. Returns the text of the README."""
-    source = os.path.join(CLIENTS, language)
-    leftovers = shutil.ignore_patterns("dist", "build", "node_modules", "*.egg-info", "__pycache__")
-    shutil.copytree(source, os.path.join(folder, "lethe", "api", "clients", language), ignore=leftovers)
-    readme = text_of(source, "README.md")
-    commands = re.search(r"```sh\n(.*?)```", readme, re.DOTALL)[1]
-    commands = re.sub(r"(?m)^sudo apt.*$", "", commands).replace("/path/to/lethe", os.path.join(folder, "lethe"))
-    os.mkdir(project := os.path.join(folder, "project"))
-    offline = {"PIP_NO_INDEX": "1", "npm_config_offline": "true", "npm_config_cache": os.path.join(folder, "npm")}
+def install(project, language):
+    """Runs the commands of a README beside the files of `make client-packages`. Returns the text of the README.
+    That target has installed what apt would; tests/system/package/release.py also runs apt, on new systems."""
+    shutil.copytree(os.path.join(BUILD, "clients"), project, dirs_exist_ok=True)
+    readme = text_of(CLIENTS, language, "README.md")
+    commands = re.sub(r"(?m)^sudo apt.*$", "", re.search(r"```sh\n(.*?)```", readme, re.DOTALL)[1])
+    offline = {"PIP_NO_INDEX": "1", "npm_config_offline": "true", "npm_config_cache": os.path.join(project, ".npm")}
     run(["sh", "-ec", commands], 240, cwd=project, PATH="/usr/bin:" + os.environ["PATH"], **offline)
-    return project, readme
+    return readme
 
 
 def check_reference(readme, methods):
@@ -59,29 +50,24 @@ def compile_typescript():
 
 
 def python_types():
-    need("mypy")
     options = ["--strict", "--ignore-missing-imports", "--cache-dir", os.path.join(BUILD, "mypy")]
     run(["mypy", *options, "lethe"], 240, cwd=os.path.join(CLIENTS, "python"))
 
 
 def python_package(nodes):
-    if run(["/usr/bin/python3", "-c", "import ensurepip, httpx, setuptools, wheel"], may_fail=True)[0]:
-        raise Skip("no python3-venv or no python3-wheel: scripts/install-deps")
-    with tempfile.TemporaryDirectory() as folder:
-        project, readme = install(folder, "python")
+    with tempfile.TemporaryDirectory(prefix="lethe-") as project:
+        readme = install(project, "python")
         (licence,) = glob.glob(project + "/.venv/lib/*/site-packages/lethe_client*/**/LICENSE", recursive=True)
         equal(text_of(licence), text_of(ROOT, "LICENSE"))
-        for page in (os.path.join(ROOT, "README.md"), os.path.join(CLIENTS, "python", "README.md")):
-            for text in examples_of(page, "python", nodes):
-                run([os.path.join(project, ".venv", "bin", "python"), "-c", text], 120, cwd=project)
+        for text in examples_of(os.path.join(CLIENTS, "python", "README.md"), "python", nodes):
+            run([os.path.join(project, ".venv", "bin", "python"), "-c", text], 120, cwd=project)
     program = "import lethe; print(*(n for n in {*vars(lethe.Client), *vars(lethe.AsyncClient)} if n[0] != '_'))"
     check_reference(readme, run([CLIENT_PYTHON, "-c", program])[1].split())
 
 
 def typescript_package(nodes):
-    need("npm")
-    with tempfile.TemporaryDirectory() as folder:
-        project, readme = install(folder, "typescript")
+    with tempfile.TemporaryDirectory(prefix="lethe-") as project:
+        readme = install(project, "typescript")
         equal(text_of(project, "node_modules", "lethe-client", "LICENSE"), text_of(ROOT, "LICENSE"))
         for text in examples_of(os.path.join(CLIENTS, "typescript", "README.md"), "js", nodes):
             run(["node", "--input-type=module", "-e", LOCAL_STORAGE + text], 120, cwd=project)

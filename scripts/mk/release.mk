@@ -1,0 +1,51 @@
+# SPDX-License-Identifier: Apache-2.0
+# The packages of the clients, and all files of a release. CONTRIBUTING.md has the steps of a release.
+
+# ---- the clients: built in a copy, because their tools write beside the source ----
+CLIENT_PACKAGES = $(abspath $(BUILD))/clients
+CLIENTS_TREE = $(abspath $(BUILD))/clients-tree
+PROSODY_MODULE := mod_storage_lethe
+
+.PHONY: client-packages
+# Debian installs the tools for its own Python, which need not be the first on the PATH.
+client-packages: PYTHON := $(or $(wildcard /usr/bin/python3),$(PYTHON))
+client-packages: ## build the packages of the clients for Python, TypeScript and Prosody, in $(BUILD)/clients
+	$(Q)scripts/install-deps clients
+	$(Q)rm -rf $(CLIENT_PACKAGES) $(CLIENTS_TREE) && mkdir -p $(CLIENT_PACKAGES) && cp -R api/clients $(CLIENTS_TREE)
+	$(Q)cd $(CLIENTS_TREE)/python && $(PYTHON) -m build --no-isolation >build.log 2>&1 || { cat build.log >&2; exit 1; }
+	$(Q)cp $(CLIENTS_TREE)/python/dist/lethe_client-$(VERSION)-py3-none-any.whl $(CLIENT_PACKAGES)
+# The versions of setuptools differ in how they spell this name.
+	$(Q)cp $(CLIENTS_TREE)/python/dist/lethe?client-$(VERSION).tar.gz $(CLIENT_PACKAGES)/lethe_client-$(VERSION).tar.gz
+	$(Q)cd $(CLIENTS_TREE)/typescript && npm pack --offline --loglevel=warn && cp lethe-client-$(VERSION).tgz $(CLIENT_PACKAGES)
+	$(Q)cp LICENSE api/clients/prosody/README.md $(CLIENTS_TREE)/prosody/$(PROSODY_MODULE)
+	$(Q)tar -czf $(CLIENT_PACKAGES)/$(PROSODY_MODULE)-$(VERSION).tar.gz --sort=name --owner=0 --group=0 --numeric-owner \
+	    -C $(CLIENTS_TREE)/prosody $(PROSODY_MODULE)
+
+# ---- a release: everything is built from the archive, so it contains nothing that is not committed ----
+RELEASE = $(BUILD)/release
+RELEASE_TREE = $(BUILD)/release-tree
+RELEASE_IMAGE = $(RELEASE)/lethe-$(VERSION)-image-$(shell dpkg --print-architecture).tar
+IN_RELEASE_TREE = --no-print-directory -C $(RELEASE_TREE) BUILD=build
+refuse_release = { echo "release: $(1)" >&2; exit 1; }
+
+# Each package is built by the first stage of the Dockerfile. The image is the second stage, so it compiles nothing.
+.PHONY: release
+release: ## build and test the source archive, the packages, the image and the clients of the last commit, in $(BUILD)/release
+	$(Q)git diff --quiet HEAD || $(call refuse_release,commit your changes first)
+	$(Q)grep -qx '## $(VERSION) ([0-9-]\{10\})' CHANGELOG.md || $(call refuse_release,CHANGELOG.md has no $(VERSION) with a date)
+	$(Q)grep -q '^lethe ($(VERSION)) stable;' conf/debian/changelog || $(call refuse_release,conf/debian/changelog has no $(VERSION))
+	$(Q)git cat-file -e HEAD:tests/formats/$(VERSION) || $(call refuse_release,run make formats-sample and commit its data)
+	$(Q)rm -rf $(RELEASE) $(RELEASE_TREE) && mkdir -p $(RELEASE) $(RELEASE_TREE)
+	$(Q)git -c tar.umask=022 archive --prefix=lethe-$(VERSION)/ --output=$(RELEASE)/lethe-$(VERSION).tar.gz HEAD
+	$(Q)tar -xzf $(RELEASE)/lethe-$(VERSION).tar.gz -C $(RELEASE_TREE) --strip-components=1
+	$(Q)$(MAKE) $(IN_RELEASE_TREE) client-packages
+	$(Q)cp $(RELEASE_TREE)/build/clients/* $(RELEASE)
+	$(Q)set -e; for suite in bookworm trixie; do \
+	    scripts/base-image lethe-base:$$suite; \
+	    docker build --target build --build-arg BASE=lethe-base:$$suite -t lethe-build:$$suite $(RELEASE_TREE); \
+	    docker run --rm lethe-build:$$suite sh -c 'cd build/deb && tar -c lethe_*.deb' | tar -x -C $(RELEASE); \
+	done
+	$(Q)$(MAKE) $(IN_RELEASE_TREE) BASE=lethe-base:trixie TAG=lethe:$(VERSION) REVISION=$(REVISION) docker
+	$(Q)docker save --output $(RELEASE_IMAGE) lethe:$(VERSION) && gzip -n $(RELEASE_IMAGE)
+	$(Q)cd $(RELEASE) && chmod 644 * && files=$$(ls) && sha256sum $$files >SHA256SUMS && cat SHA256SUMS
+	$(Q)$(RUN_SUITE).system.package.release
