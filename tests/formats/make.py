@@ -351,9 +351,16 @@ def make(folder, out):
         os.chmod(os.path.join(out, name), 0o644)
 
 
+def is_released(version):
+    """A clone without tags cannot know it."""
+    return run(["git", "rev-parse", "--verify", f"refs/tags/v{version}"], may_fail=True, cwd=ROOT)[0] == 0
+
+
 def main():
     version = read("VERSION").strip()
     target = os.path.join(HERE, version)
+    if is_released(version):
+        sys.exit(f"{version} is released, so its data must not change. Raise VERSION.")
     if os.path.exists(target) and sys.argv[1:] != ["--replace"]:
         sys.exit(f"tests/formats/{version} exists. If {version} is released, raise VERSION. Otherwise add REPLACE=1.")
     with tempfile.TemporaryDirectory(prefix="lethe-formats-") as folder:
