@@ -102,7 +102,7 @@ define build_deb
 $(Q)cd $(DEB_TREE) && rm -rf debian && cp -R conf/debian debian && echo '$(1)' >VERSION && \
     sed -i '1s/(.*)/($(subst -,~,$(1))+$(DEB_SYSTEM))/' debian/changelog && \
     env -u MAKEFLAGS -u MAKELEVEL -u BUILD -u SANITIZE -u FAILPOINTS $(2) DEB_BUILD_OPTIONS="$${DEB_BUILD_OPTIONS:-nocheck terse}" \
-    dpkg-buildpackage --build=binary --no-sign --no-pre-clean --check-builddeps
+    dpkg-buildpackage --build=binary --no-sign --no-pre-clean --check-builddeps $(if $(DEB_BUILD_OPTIONS),,--build-profiles=nocheck)
 endef
 
 .PHONY: deb deb-lint deb-next deb-check
