@@ -78,7 +78,14 @@ struct space {
 
 static bool refuses(const struct node *node, enum refusal what)
 {
-    return ((level_refusals[node->space->level] | reserve_refusals[node->space->reserve]) & what) != 0;
+    unsigned refusals = level_refusals[node->space->level] | reserve_refusals[node->space->reserve];
+    return (refusals & what) != 0;
+}
+
+/* The hard limit in MiB, the unit in which members report their free space. Thread: loop */
+static uint64_t hard_mb(const struct node *node)
+{
+    return node->options.disk_hard_free_bytes >> 20;
 }
 
 /* Compactions stop when only the hard limit is free, so that they do not cause the release of the ballast. Without a
@@ -89,10 +96,17 @@ static void limit_compactions(struct node *node, uint64_t hard_bytes)
     store_keep_free(node->store, node->space->ballast == BALLAST_PRESENT ? hard_bytes : hard_bytes / 2);
 }
 
+static enum ballast_state ballast_at_start(const struct node_boot *boot)
+{
+    if (boot->has_ballast)
+        return BALLAST_PRESENT;
+    return boot->owes_ballast ? BALLAST_RELEASED : BALLAST_ABSENT;
+}
+
 void space_new(struct node *node, const struct node_boot *boot)
 {
     node->space = alloc_zero(sizeof(*node->space));
-    node->space->ballast = boot->has_ballast ? BALLAST_PRESENT : boot->owes_ballast ? BALLAST_RELEASED : BALLAST_ABSENT;
+    node->space->ballast = ballast_at_start(boot);
     node->space->share_bytes = RESERVE_MAX_BYTES;
     atomic_init(&node->space->free_mb, UINT32_MAX);
     /* a compaction may begin before the first measurement */
@@ -106,12 +120,17 @@ void space_free(struct node *node)
 
 bool space_is_low(const struct node *node)
 {
-    return (level_refusals[atomic_load_explicit(&node->space->level, memory_order_relaxed)] & NO_APPENDS) != 0;
+    enum space_level level = atomic_load_explicit(&node->space->level, memory_order_relaxed);
+    return (level_refusals[level] & NO_APPENDS) != 0;
 }
+
+/* ---- what a leader refuses: loop ------------------------------------------------------------- */
 
 bool space_refuses_appends(const struct group *group)
 {
-    return group->role == RAFT_LEADER && (space_is_low(group->node) || raft_is_disk_low(group->raft));
+    if (group->role != RAFT_LEADER)
+        return false;
+    return space_is_low(group->node) || raft_is_disk_low(group->raft);
 }
 
 /* Whether a command frees space on this node, by removing delete records or by moving slots to other nodes. */
@@ -120,50 +139,105 @@ static bool frees_space(uint8_t kind)
     return kind == COMMAND_RAISE_FLOOR || kind == COMMAND_MEMBERS;
 }
 
+/* Whether the peer votes, and its disk_free_mb is known. */
+static bool is_measured_voter(const struct raft_progress_status *peer)
+{
+    return !peer->learner && peer->has_reported_disk;
+}
+
+/* Whether a voter refuses deletes, as far as its leader can tell. */
+static bool is_exhausted(const struct node *node, const struct raft_status *status,
+                         const struct raft_progress_status *peer)
+{
+    /* It has exhausted its reserve (usable_mb). */
+    if (peer->disk_free_mb == 0)
+        return true;
+    /* A full follower that has refused an append accepts no later entry, so it never exhausts its reserve. */
+    bool is_full = peer->disk_free_mb <= hard_mb(node);
+    bool lacks_committed = status->read_ready && peer->match < status->commit;
+    return is_full && lacks_committed;
+}
+
 /* Whether so many followers refuse deletes that none could commit. The leader must then propose no delete: the entry
  * would block the first entry of the next term, and with it all reads. */
 static bool are_most_exhausted(const struct group *group)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
-    uint64_t hard_mb = group->node->options.disk_hard_free_bytes >> 20;
     uint32_t exhausted = 0;
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
-        if (peer->learner || !peer->has_reported_disk)
-            continue;
-        /* A full follower that has refused an append accepts no later entry, so it never exhausts its reserve. */
-        bool is_stuck = status.read_ready && peer->match < status.commit && peer->disk_free_mb <= hard_mb;
-        exhausted += peer->disk_free_mb == 0 || is_stuck;
+        if (is_measured_voter(peer) && is_exhausted(group->node, &status, peer))
+            exhausted++;
     }
     return exhausted * 2 >= status.config.voters_count;
 }
 
 bool space_is_exhausted_for(const struct group *group, uint8_t kind)
 {
-    return space_refuses_appends(group) && !frees_space(kind) &&
-           (refuses(group->node, NO_DELETES) || are_most_exhausted(group));
+    if (!space_refuses_appends(group) || frees_space(kind))
+        return false;
+    return refuses(group->node, NO_DELETES) || are_most_exhausted(group);
+}
+
+/* Whether a leader that refuses appends also refuses this CONSUMER or DELETE_JOB command. */
+static bool refuses_request(struct node *node, struct bytes encoded)
+{
+    struct command command;
+    if (command_decode(encoded, &node->scratch, &command, NULL) != OK)
+        return false; /* lack of space is not what is wrong with it */
+    /* A job that has begun may always end. */
+    if (command.kind == COMMAND_DELETE_JOB)
+        return command.delete_job.step == DELETE_JOB_BEGIN && refuses(node, NO_REQUESTS);
+    /* A new consumer stays on the disk, like a message. */
+    if (command.consumer.action == CONSUMER_CREATE)
+        return true;
+    /* A client can confirm without end. */
+    if (command.consumer.action == CONSUMER_CONFIRM)
+        return refuses(node, NO_REQUESTS);
+    /* CONSUMER_REMOVE cannot fill the disk, because repeating it needs a CONSUMER_CREATE. */
+    return false;
 }
 
 bool space_refuses(const struct group *group, struct bytes encoded)
 {
-    struct node *node = group->node;
-    struct command command;
+    /* Appends are the first to be refused. */
     if (!space_refuses_appends(group))
         return false;
     uint8_t kind = command_kind_of(encoded);
     if (space_is_exhausted_for(group, kind))
         return true;
-    if ((kind != COMMAND_CONSUMER && kind != COMMAND_DELETE_JOB) ||
-        command_decode(encoded, &node->scratch, &command, NULL) != OK)
-        return command_stores(kind);
-    if (kind == COMMAND_DELETE_JOB)
-        return command.delete_job.step == DELETE_JOB_BEGIN && refuses(node, NO_REQUESTS);
-    /* CONSUMER_REMOVE is accepted. It cannot fill the disk, because repeating it needs a CONSUMER_CREATE, which is
-     * refused. */
-    return command.consumer.action == CONSUMER_CREATE ||
-           (command.consumer.action == CONSUMER_CONFIRM && refuses(node, NO_REQUESTS));
+    if (kind == COMMAND_CONSUMER || kind == COMMAND_DELETE_JOB)
+        return refuses_request(group->node, encoded);
+    return command_stores(kind);
 }
+
+static void list_node(struct buf *out, node_id id, uint32_t free_mb)
+{
+    buf_printf(out, "%snode %u has %u MiB", out->len > 0 ? ", " : "", (unsigned)id, free_mb);
+}
+
+void space_explain(const struct group *group, struct why *why)
+{
+    uint32_t low_mb = space_low_mb(&group->node->options);
+    struct buf nodes = BUF_INIT;
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    if (space_is_low(group->node))
+        list_node(&nodes, status.self, space_free_mb(group->node));
+    for (uint32_t i = 0; i < status.peers_count; i++) {
+        const struct raft_progress_status *peer = &status.peers[i];
+        if (is_measured_voter(peer) && peer->disk_free_mb < low_mb)
+            list_node(&nodes, peer->peer, peer->disk_free_mb);
+    }
+    (void)why_set(why, ERR_DISK_FULL,
+                  "free some disk space, or enlarge the disk: appends need %u MiB of free space "
+                  "(storage.soft_free_bytes), and %s",
+                  low_mb, buf_string(&nodes));
+    buf_done(&nodes);
+}
+
+/* ---- the share, the limits and the last measurement ------------------------------------------ */
 
 bool space_has_share(const struct node *node)
 {
@@ -191,7 +265,7 @@ uint32_t space_free_mb(const struct node *node)
 uint32_t space_low_mb(const struct node_options *options)
 {
     uint64_t mb = (options->disk_soft_free_bytes + (1 << 20) - 1) >> 20;
-    return mb > UINT32_MAX ? UINT32_MAX : (uint32_t)mb;
+    return (uint32_t)MIN(mb, (uint64_t)UINT32_MAX);
 }
 
 void space_follow_options(struct node *node, const struct node_options *before)
@@ -204,31 +278,6 @@ void space_follow_options(struct node *node, const struct node_options *before)
     for (uint32_t i = 0; i < node->groups_count; i++)
         raft_set_disk_low(node->groups[i].raft, space_low_mb(now));
     disk_want_upkeep(node);
-}
-
-static void list_node(struct buf *out, node_id id, uint32_t free_mb)
-{
-    buf_printf(out, "%snode %u has %u MiB", out->len > 0 ? ", " : "", (unsigned)id, free_mb);
-}
-
-void space_explain(const struct group *group, struct why *why)
-{
-    uint32_t low_mb = space_low_mb(&group->node->options);
-    struct buf nodes = BUF_INIT;
-    struct raft_status status;
-    raft_status(group->raft, &status);
-    if (space_is_low(group->node))
-        list_node(&nodes, status.self, space_free_mb(group->node));
-    for (uint32_t i = 0; i < status.peers_count; i++) {
-        const struct raft_progress_status *peer = &status.peers[i];
-        if (!peer->learner && peer->has_reported_disk && peer->disk_free_mb < low_mb)
-            list_node(&nodes, peer->peer, peer->disk_free_mb);
-    }
-    (void)why_set(why, ERR_DISK_FULL,
-                  "free some disk space, or enlarge the disk: appends need %u MiB of free space "
-                  "(storage.soft_free_bytes), and %s",
-                  low_mb, buf_string(&nodes));
-    buf_done(&nodes);
 }
 
 /* ---- measuring: disk thread ------------------------------------------------------------------ */
@@ -245,20 +294,34 @@ static void read_sizes(struct node *node, struct space_measurement *ret)
     ret->spare_bytes = ret->free_bytes > released ? ret->free_bytes - released : 0;
 }
 
+static bool needs_reserve(struct node *node, enum space_level level)
+{
+    if (level == SPACE_ENOUGH)
+        return false;
+    /* The space of the ballast is used first. */
+    if (node->space->ballast == BALLAST_PRESENT)
+        return false;
+    return !store_has_space(node->store, 0);
+}
+
 static enum space_reserve measure_reserve(struct node *node, const struct space_measurement *measured)
 {
     struct space *space = node->space;
+    if (!needs_reserve(node, measured->level)) {
+        space->uses_reserve = false;
+        return RESERVE_UNUSED;
+    }
     if (!space->uses_reserve) {
+        space->uses_reserve = true;
         space->reserve_start = measured->written_bytes;
         space->reserve_bytes = MIN(measured->free_bytes / 8, (uint64_t)RESERVE_MAX_BYTES);
     }
-    space->uses_reserve =
-        measured->level != SPACE_ENOUGH && space->ballast != BALLAST_PRESENT && !store_has_space(node->store, 0);
     uint64_t used_bytes = measured->written_bytes - space->reserve_start;
-    return !space->uses_reserve                     ? RESERVE_UNUSED
-           : used_bytes <= space->reserve_bytes     ? RESERVE_IN_USE
-           : used_bytes <= 2 * space->reserve_bytes ? RESERVE_EXHAUSTED
-                                                    : RESERVE_OVERDRAWN;
+    if (used_bytes > 2 * space->reserve_bytes)
+        return RESERVE_OVERDRAWN;
+    if (used_bytes > space->reserve_bytes)
+        return RESERVE_EXHAUSTED;
+    return RESERVE_IN_USE;
 }
 
 static void release_ballast(struct node *node)
@@ -296,10 +359,25 @@ static bool adjust_ballast(struct node *node, const struct space_measurement *me
         release_ballast(node);
         return true;
     }
-    if (measured->free_bytes <= size || measured->free_bytes - size < TUNED(node, disk_soft_free_bytes))
+    /* It must fit. */
+    if (measured->free_bytes <= size)
+        return false;
+    /* It must not take the space that appends need. */
+    if (measured->free_bytes - size < TUNED(node, disk_soft_free_bytes))
         return false;
     create_ballast(node);
     return true;
+}
+
+static enum space_level level_of(const struct space_measurement *measured, uint64_t soft_bytes, uint64_t hard_bytes)
+{
+    if (measured->free_bytes < hard_bytes)
+        return SPACE_SPENT;
+    if (measured->spare_bytes < hard_bytes)
+        return SPACE_FULL;
+    if (measured->spare_bytes < soft_bytes)
+        return SPACE_LOW;
+    return SPACE_ENOUGH;
 }
 
 void space_measure(struct node *node, struct space_measurement *ret)
@@ -315,14 +393,17 @@ void space_measure(struct node *node, struct space_measurement *ret)
     if (adjust_ballast(node, ret))
         read_sizes(node, ret);
     limit_compactions(node, hard_bytes);
-    ret->level = ret->free_bytes < hard_bytes    ? SPACE_SPENT
-                 : ret->spare_bytes < hard_bytes ? SPACE_FULL
-                 : ret->spare_bytes < soft_bytes ? SPACE_LOW
-                                                 : SPACE_ENOUGH;
+    ret->level = level_of(ret, soft_bytes, hard_bytes);
     ret->reserve = measure_reserve(node, ret);
 }
 
 /* ---- acting on a measurement: loop ------------------------------------------------------------ */
+
+/* Whether the peer is willing to lead, replies, and receives new entries as they come. */
+static bool can_take_over(const struct raft_progress_status *peer)
+{
+    return peer->may_lead && peer->active && peer->state == RAFT_REPLICATE;
+}
 
 /* Returns the voter with the longest log among those that can lead and have more than least_mb free; 0: none. */
 static node_id find_successor(const struct group *group, uint64_t least_mb)
@@ -334,10 +415,12 @@ static node_id find_successor(const struct group *group, uint64_t least_mb)
         return 0;
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
-        if (peer->peer != status.self && peer->active && peer->may_lead && peer->state == RAFT_REPLICATE &&
-            peer->disk_free_mb > least_mb && (best == NULL || peer->match > best->match)) {
+        if (peer->peer == status.self || !can_take_over(peer))
+            continue;
+        if (peer->disk_free_mb <= least_mb)
+            continue;
+        if (best == NULL || peer->match > best->match)
             best = peer;
-        }
     }
     return best == NULL ? 0 : best->peer;
 }
@@ -353,27 +436,38 @@ static bool others_can_commit(const struct group *group, uint64_t least_mb)
         if (peer->peer == status.self || peer->learner)
             continue;
         voters++;
-        with_space += peer->active && peer->disk_free_mb > least_mb;
+        if (peer->active && peer->disk_free_mb > least_mb)
+            with_space++;
     }
     return with_space > voters / 2;
 }
 
-/* Transfers the leadership of this node's slots to other nodes, because its own disk is low.
- *
- * Normally the new leader must have more free space than the soft limit, so that appends continue. If no majority
- * has that much, this node stays the leader and serves deletes. If this node refuses deletes too, a new leader with
- * more than the hard limit is enough. But a majority must then have that much, or the new leader would log deletes
- * that cannot commit (are_most_exhausted). */
+/* Returns the node that should lead the slot instead of this one, whose disk is low; 0: this node stays the leader. */
+static node_id choose_leader(const struct group *group)
+{
+    const struct node *node = group->node;
+    bool refuses_deletes = refuses(node, NO_DELETES) && node->space->level >= SPACE_FULL;
+    if (refuses_deletes) {
+        /* A leader with more than the hard limit can at least serve deletes. But a majority must have that much, or
+         * the new leader would log deletes that cannot commit (are_most_exhausted). */
+        uint64_t least_mb = hard_mb(node) + 1;
+        return others_can_commit(group, least_mb) ? find_successor(group, least_mb) : 0;
+    }
+    /* If no majority has more than the soft limit, no leader could accept appends. This one still serves deletes. */
+    if (raft_is_disk_low(group->raft))
+        return 0;
+    return find_successor(group, space_low_mb(&node->options));
+}
+
+/* Transfers the leadership of this node's slots to other nodes, because its own disk is low. */
 static void hand_over(struct node *node)
 {
-    bool must_go = refuses(node, NO_DELETES) && node->space->level >= SPACE_FULL;
-    uint64_t least_mb = must_go ? (node->options.disk_hard_free_bytes >> 20) + 1 : space_low_mb(&node->options);
     uint32_t moved = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
-        bool goes = group->role == RAFT_LEADER &&
-                    (must_go ? others_can_commit(group, least_mb) : !raft_is_disk_low(group->raft));
-        node_id to = goes ? find_successor(group, least_mb) : 0;
+        if (group->role != RAFT_LEADER)
+            continue;
+        node_id to = choose_leader(group);
         if (to != 0 && raft_transfer(group->raft, to) == OK) {
             group_dirty(group);
             moved++;
@@ -383,42 +477,55 @@ static void hand_over(struct node *node)
         log_warn("node", "handing over leadership to nodes with free disk space", "slots=%" PRIu32, moved);
 }
 
-/* Logs each limit that the node has crossed, and raises or ends the alarm. */
-static void report(struct node *node, const struct space_measurement *measured, enum space_level before)
+/* Logs that the node has crossed the hard limit, and raises the alarm if the disk has become full. */
+static void report_full(struct node *node, const struct space_measurement *measured, enum space_level before)
 {
-    enum space_level level = measured->level;
-    uint64_t free_bytes = measured->free_bytes, spare_mb = measured->spare_bytes >> 20;
-    if (level >= SPACE_FULL && before < SPACE_FULL) {
-        log_warn("node", "the disk is full, accepting no appends as a follower",
-                 "free_bytes=%" PRIu64 " spare_bytes=%" PRIu64, free_bytes, measured->spare_bytes);
-        alarm_raise(node, NODE_ALARM_NOSPACE,
-                    "%" PRIu64 " MiB are free, less than the %" PRIu64
-                    " MiB of storage.hard_free_bytes: this node refuses appends, also as a "
-                    "follower; deletes use the space of the ballast file",
-                    spare_mb, node->options.disk_hard_free_bytes >> 20);
-    } else if (level < SPACE_FULL && before >= SPACE_FULL) {
+    bool is_full = measured->level >= SPACE_FULL;
+    bool was_full = before >= SPACE_FULL;
+    if (is_full == was_full)
+        return;
+    if (!is_full) {
         log_info("node", "the disk is no longer full, accepting appends as a follower", "free_bytes=%" PRIu64,
-                 free_bytes);
+                 measured->free_bytes);
+        return;
     }
-    if (level != SPACE_ENOUGH && before == SPACE_ENOUGH) {
-        log_warn("node", "the disk is nearly full, refusing appends", "free_bytes=%" PRIu64, free_bytes);
-    } else if (level == SPACE_ENOUGH && before != SPACE_ENOUGH) {
-        log_info("node", "the disk has free space again, accepting appends", "free_bytes=%" PRIu64, free_bytes);
+    log_warn("node", "the disk is full, accepting no appends as a follower",
+             "free_bytes=%" PRIu64 " spare_bytes=%" PRIu64, measured->free_bytes, measured->spare_bytes);
+    alarm_raise(node, NODE_ALARM_NOSPACE,
+                "%" PRIu64 " MiB are free, less than the %" PRIu64
+                " MiB of storage.hard_free_bytes: this node refuses appends, also as a "
+                "follower; deletes use the space of the ballast file",
+                measured->spare_bytes >> 20, hard_mb(node));
+}
+
+/* Logs that the node has crossed the soft limit. Ends the alarm above that limit, and raises it between the two limits. */
+static void report_low(struct node *node, const struct space_measurement *measured, enum space_level before)
+{
+    if (measured->level == before)
+        return;
+    if (measured->level == SPACE_ENOUGH) {
+        log_info("node", "the disk has free space again, accepting appends", "free_bytes=%" PRIu64,
+                 measured->free_bytes);
         alarm_end(node, NODE_ALARM_NOSPACE);
+        return;
     }
-    if (level == SPACE_LOW && before != SPACE_LOW) {
+    if (before == SPACE_ENOUGH)
+        log_warn("node", "the disk is nearly full, refusing appends", "free_bytes=%" PRIu64, measured->free_bytes);
+    if (measured->level == SPACE_LOW) {
         alarm_raise(node, NODE_ALARM_NOSPACE,
                     "%" PRIu64 " MiB are free, less than the %" PRIu64
                     " MiB of storage.soft_free_bytes: appends are refused",
-                    spare_mb, node->options.disk_soft_free_bytes >> 20);
+                    measured->spare_bytes >> 20, node->options.disk_soft_free_bytes >> 20);
     }
 }
 
 /* Returns the space that the node can still use, for space_free_mb. */
 static uint32_t usable_mb(const struct space_measurement *measured)
 {
+    if (measured->reserve >= RESERVE_EXHAUSTED)
+        return 0;
     uint64_t mb = MIN(measured->spare_bytes >> 20, (uint64_t)UINT32_MAX);
-    return measured->reserve >= RESERVE_EXHAUSTED ? 0 : MAX((uint32_t)mb, 1u);
+    return MAX((uint32_t)mb, 1u);
 }
 
 bool space_update(struct node *node, const struct space_measurement *measured)
@@ -431,7 +538,8 @@ bool space_update(struct node *node, const struct space_measurement *measured)
     space->reserve = measured->reserve;
     space->share_bytes = measured->total_bytes == 0 ? UINT64_MAX : measured->free_bytes / SHARES;
     space->taken_bytes = 0;
-    report(node, measured, before);
+    report_full(node, measured, before);
+    report_low(node, measured, before);
     disk_report(node);
     if (measured->level != SPACE_ENOUGH)
         hand_over(node);
@@ -446,7 +554,18 @@ static bool is_refused(const struct node *node, const struct raft_entry *entry)
     if (entry->kind != RAFT_ENTRY_DATA || entry->payload == NULL)
         return false;
     uint8_t kind = command_kind_of(blob_bytes(entry->payload));
-    return command_stores(kind) || (refuses(node, NO_DELETE_ENTRIES) && !frees_space(kind));
+    if (command_stores(kind))
+        return true;
+    return refuses(node, NO_DELETE_ENTRIES) && !frees_space(kind);
+}
+
+/* Returns the number of the packet's entries before the first one that is_refused. */
+static uint32_t count_acceptable(const struct node *node, const struct raft_packet *packet)
+{
+    uint32_t count = 0;
+    while (count < packet->entries_count && !is_refused(node, &packet->entries[count]))
+        count++;
+    return count;
 }
 
 /* Whether a full follower accepts entries after all, because the slot cannot commit them without it. `at` is the index
@@ -476,14 +595,16 @@ static const struct raft_packet *admit(struct group *group, const struct raft_pa
         group->refused = 0;
         return packet;
     }
+    /* There is no space for a new copy of the slot. The leader offers it again. */
     if (packet->kind == RAFT_INSTALL && group->state != REPLICA_INSTALLING)
-        return NULL; /* no space for a copy of the slot; the leader offers it again */
+        return NULL;
     if (group->refused != 0 && packet->commit >= group->refused)
         group->refused = 0; /* the refused entry was committed without this replica */
-    uint32_t keep = 0;
-    while (keep < packet->entries_count && !is_refused(group->node, &packet->entries[keep]))
-        keep++;
-    if (keep == packet->entries_count || is_needed(group, packet->pos.index + 1 + keep))
+    uint32_t keep = count_acceptable(group->node, packet);
+    if (keep == packet->entries_count)
+        return packet;
+    raft_index first_refused = packet->pos.index + 1 + keep;
+    if (is_needed(group, first_refused))
         return packet;
     if (keep == 0)
         return NULL;
@@ -495,11 +616,14 @@ static const struct raft_packet *admit(struct group *group, const struct raft_pa
 const struct raft_packet *space_admit(struct group *group, const struct raft_packet *packet, struct raft_packet *cut)
 {
     const struct raft_packet *taken = admit(group, packet, cut);
+    if (taken == NULL)
+        return NULL;
     uint64_t bytes = 0;
-    for (uint32_t i = 0; taken != NULL && i < taken->entries_count; i++)
+    for (uint32_t i = 0; i < taken->entries_count; i++)
         bytes += taken->entries[i].size_bytes;
     if (bytes == 0)
         return taken;
+    /* The entries must wait for the next measurement. The leader sends them again. */
     if (!space_has_share(group->node))
         return NULL;
     space_take(group->node, bytes);
