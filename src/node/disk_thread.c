@@ -305,8 +305,10 @@ static enum err job_upkeep(struct node_disk_job *job, struct why *why)
 
 bool node_disk_is_short(const struct node_disk_job *job)
 {
-    return !job->has_install && job->write.moved == 0 && !job->write.renews_log && !job->write.continues_renewal &&
-           !job->apply.reads_log && job->apply.bytes < SHORT_BYTES && store_batch_bytes(job->write.batch) < SHORT_BYTES;
+    bool rewrites_log = job->write.moved != 0 || job->write.renews_log || job->write.continues_renewal;
+    if (job->has_install || rewrites_log || job->apply.reads_log)
+        return false;
+    return job->apply.bytes < SHORT_BYTES && store_batch_bytes(job->write.batch) < SHORT_BYTES;
 }
 
 bool node_disk_run(struct node_disk_job *job)

@@ -33,12 +33,14 @@ call_handler *const node_call_table[NODE_CALL_KINDS] = {
 static bool may_begin(struct group *group, const struct raft_packet *packet)
 {
     bool is_delta = packet->kind == RAFT_INSTALL && packet->install.kind == RAFT_DELTA;
-    bool is_applying = !replica_is_halted(group) && group->applying != group->applied;
-    /* A replica that is installing has no such rows, and one that is quarantined refuses every delta. */
-    if (!is_delta || group->state == REPLICA_INSTALLING || group_is_quarantined(group) ||
-        (!is_applying && group->applied == group->durable_applied)) {
+    if (!is_delta)
         return true;
-    }
+    /* A replica that is installing has no such rows, and one that is quarantined refuses every delta. */
+    if (group->state == REPLICA_INSTALLING || group_is_quarantined(group))
+        return true;
+    bool is_applying = !replica_is_halted(group) && group->applying != group->applied;
+    if (!is_applying && group->applied == group->durable_applied)
+        return true;
     flush_want(group->node);
     return false;
 }

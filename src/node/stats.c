@@ -153,9 +153,12 @@ static void stats_members(const struct group *group, const struct raft_status *s
  * second, the replica probably needs an install, which can take long and does not count as replaying. */
 static bool is_replaying(const struct group *group)
 {
+    if (group->is_restored)
+        return true;
+    if (group->applied >= group->last_at_start || replica_is_halted(group))
+        return false;
     bool has_new_leader = group->leader != 0 && group->node->now_ms - group->leader_since_ms < NODE_SECOND_MS;
-    return group->is_restored || (group->applied < group->last_at_start && !replica_is_halted(group) &&
-                                  (group->applied < group->applying || has_new_leader));
+    return group->applied < group->applying || has_new_leader;
 }
 
 static void stats_view(struct group *group, struct node_slot *view)
@@ -518,7 +521,8 @@ static void cluster_peers(struct node *node, uint64_t now_ms, struct node_cluste
         out->up = peer_is_up(node, peer, now_ms);
         out->draining =
             (out->self && ret->draining) || peer->state == MEMBERS_DRAINING || peer->state == MEMBERS_LEAVING;
-        out->last_contact_ms = out->self ? 0 : (peer->contact_ms == 0 ? NODE_UNKNOWN : now_ms - peer->contact_ms);
+        uint64_t silent_ms = peer->contact_ms == 0 ? NODE_UNKNOWN : now_ms - peer->contact_ms;
+        out->last_contact_ms = out->self ? 0 : silent_ms;
         out->slots = peer->slots;
     }
 }
@@ -566,9 +570,10 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
             ret->peers[p].leaders += leader == ret->peers[p].id;
     }
     mutex_unlock(&node->view_lock);
-    ret->serving = ret->slots_with_leader == ret->slots_total && ret->slots_replaying == 0 &&
-                   ret->slots_halted < ret->slots_total && !ret->is_stalled && !ret->draining && ret->rejection == OK &&
-                   ret->notice[0] == 0;
+    bool are_all_led = ret->slots_with_leader == ret->slots_total;
+    bool is_store_ready = ret->slots_replaying == 0 && ret->slots_halted < ret->slots_total && !ret->is_stalled;
+    bool is_accepted = ret->rejection == OK && ret->notice[0] == 0;
+    ret->serving = are_all_led && is_store_ready && is_accepted && !ret->draining;
 }
 
 void node_plan_leaders(struct node *node, struct arena *arena, struct node_leader_plan *ret)

@@ -59,7 +59,8 @@ void admission_tick(struct node *node)
     bool is_late = calls->late * NODE_ADMIT_LATE_ONE_OF > calls->answered;
     uint64_t part = calls->late * 2 > calls->answered ? 2 : 8;
     window = is_late ? window - window / part : window + window / 8 + 1;
-    window = window < least ? least : window > most ? most : window;
+    window = MIN(window, most);
+    window = MAX(window, least);
     atomic_store_explicit(&calls->window, window, memory_order_relaxed);
     calls->answered = calls->late = 0;
 }

@@ -11,16 +11,21 @@
 #include "node/health/fail.h"
 #include "node/limits.h"
 
+static const char *refusal_text(const struct group *group, enum err err)
+{
+    if (err != ERR_CORRUPT)
+        return "the disk failed a read";
+    if (group_is_only_voter(group))
+        return "a row that it needs is damaged, and no other node can lead the slot";
+    return "a row that it needs is damaged";
+}
+
 static void refuse(struct group *group, struct node_call *call, enum err err, const struct why *found)
 {
     struct why why;
     if (err == ERR_CORRUPT)
         damage_found(group->node, group->slot);
-    (void)why_set(&why, ERR_UNREADY, "not stored: %s: %s",
-                  err != ERR_CORRUPT           ? "the disk failed a read"
-                  : group_is_only_voter(group) ? "a row that it needs is damaged, and no other node can lead the slot"
-                                               : "a row that it needs is damaged",
-                  found->text);
+    (void)why_set(&why, ERR_UNREADY, "not stored: %s: %s", refusal_text(group, err), found->text);
     waiter_finish(group->node, call, ERR_UNREADY, why.text);
 }
 

@@ -53,20 +53,24 @@ static bool take_former(const struct fan *fan, struct node_admin_item *item)
     return true;
 }
 
+static const char *skipped_reason_of(enum err err)
+{
+    if (err == ERR_OUTCOME_UNKNOWN)
+        return "no_answer";
+    if (err == ERR_CLOSED || err == ERR_DRAINING || err == ERR_STARTING)
+        return "node_down";
+    return err_slug(err);
+}
+
 static void part_done(struct node_call *call, void *arg)
 {
     struct fan_part *part = arg;
     struct fan *fan = part->fan;
     struct node_admin_item item = {.unheard = true};
-    bool is_down = call->err == ERR_CLOSED || call->err == ERR_DRAINING || call->err == ERR_STARTING;
-    if (call->err == OK && call->admin != NULL && call->admin->items_count > 0) {
+    if (call->err == OK && call->admin != NULL && call->admin->items_count > 0)
         item = call->admin->items[0];
-    } else {
-        (void)snprintf(item.skipped_reason, sizeof(item.skipped_reason), "%s",
-                       call->err == ERR_OUTCOME_UNKNOWN ? "no_answer"
-                       : is_down                        ? "node_down"
-                                                        : err_slug(call->err));
-    }
+    else
+        (void)snprintf(item.skipped_reason, sizeof(item.skipped_reason), "%s", skipped_reason_of(call->err));
     item.node = part->to;
     item.is_former = !part->is_member;
     if (part->is_member || (fan->room > 0 && take_former(fan, &item))) {

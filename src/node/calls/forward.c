@@ -128,22 +128,23 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     enum err err = response->err;
     /* Other calls are for one node, and no other may answer in its place. */
     bool is_leaders = call->kind != NODE_CALL_JOB && !call->priv.is_part;
-    if (is_leaders && err_kind(err) == ERR_KIND_REFUSED && response->leader != 0 && response->leader != from &&
-        response->leader != node->options.id) {
+    bool names_third_node = response->leader != 0 && response->leader != from && response->leader != node->options.id;
+    if (is_leaders && err_kind(err) == ERR_KIND_REFUSED && names_third_node) {
         forward_forget(node, call);
         list_remove(&call->priv.link);
         if (forward_call(node_group(node, call->slot), call, response->leader))
             return;
     }
-    if (is_leaders && (err == ERR_NO_LEADER || err == ERR_NOT_LEADER || err == ERR_TRANSFERRING ||
-                       err == ERR_DRAINING || err == ERR_STARTING)) {
+    bool does_not_lead = err == ERR_NO_LEADER || err == ERR_NOT_LEADER || err == ERR_TRANSFERRING;
+    bool starts_or_stops = err == ERR_STARTING || err == ERR_DRAINING;
+    if (is_leaders && (does_not_lead || starts_or_stops)) {
         forward_forget(node, call);
         list_remove(&call->priv.link);
         if (leaderless_refused(node_group(node, call->slot), call))
             return;
     }
-    if (is_leaders && (err == ERR_DRAINING || err == ERR_STARTING))
-        err = ERR_NO_LEADER; /* the other node is starting or stopping; the client must not think that this one is */
+    if (is_leaders && starts_or_stops)
+        err = ERR_NO_LEADER; /* the client must not think that this node is starting or stopping */
     call->served_by = response->served_by;
     call->applied_index = response->applied_index;
     if (err == OK && call->kind == NODE_CALL_TRANSFER)

@@ -52,13 +52,13 @@ static bool ask_member(struct group *group, struct node_call *call)
     const struct members_place *place = &group->place;
     for (uint8_t i = 0; i < place->count; i++) {
         node_id id = place->ids[i];
+        if (id == node->options.id || id == first || id == call->priv.avoided)
+            continue;
         /* Test only whether the link broke (`lost`), not node_peer_is_up: followers seldom exchange packets, so a
          * silent peer may be up. */
         const struct peer *peer = node_find_peer(node, id);
-        if (id != node->options.id && id != first && id != call->priv.avoided && peer != NULL && !peer->lost &&
-            ask(group, call, id)) {
+        if (peer != NULL && !peer->lost && ask(group, call, id))
             return true;
-        }
     }
     return false;
 }
@@ -206,6 +206,16 @@ void query_response(struct group *group, struct node_call *call, const struct ca
     waiter_finish(node, call, err, said);
 }
 
+/* Whether the number of items in another node's answer is one that the query allows. */
+static bool fits_query(const struct msg_answer *answer, const struct msg_query *query)
+{
+    if (query->kind == MSG_QUERY_CHANGES)
+        return answer->changes.count <= query->changes.readers_count;
+    if (query->kind == MSG_QUERY_LAGS && answer->err == OK)
+        return answer->lags.count == query->lags.count;
+    return true;
+}
+
 enum err node_answer(struct node *node, const struct node_call *call, uint32_t at, struct arena *arena,
                      struct msg_answer *ret, struct why *why)
 {
@@ -221,9 +231,8 @@ enum err node_answer(struct node *node, const struct node_call *call, uint32_t a
         is_sound = !reader.failed;
     }
     const struct msg_query *query = &call->read.queries[at];
-    if (!is_sound || msg_decode_answer(block, query->kind, arena, ret, NULL) != OK ||
-        (query->kind == MSG_QUERY_CHANGES && ret->changes.count > query->changes.readers_count) ||
-        (query->kind == MSG_QUERY_LAGS && ret->err == OK && ret->lags.count != query->lags.count)) {
+    is_sound = is_sound && msg_decode_answer(block, query->kind, arena, ret, NULL) == OK;
+    if (!is_sound || !fits_query(ret, query)) {
         *ret = (struct msg_answer){.err = ERR_UNREADY};
         return why_set(why, ERR_UNREADY, "node %u sent a malformed answer", (unsigned)call->served_by);
     }

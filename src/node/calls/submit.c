@@ -28,13 +28,20 @@ static bool is_of_first_slot(enum node_call_kind kind)
            kind == NODE_CALL_JOB;
 }
 
+static bool is_well_formed(const struct node *node, const struct node_call *call)
+{
+    if (call->slot >= node->groups_count || call->kind >= NODE_CALL_KINDS)
+        return false;
+    if (is_of_first_slot(call->kind) && call->slot != 0)
+        return false;
+    return has_command(call->kind) == (call->command != NULL);
+}
+
 /* Makes the checks that need no state of the loop. If the call is refused, frees its command. */
 static enum err check(const struct node *node, struct node_call *call, struct why *why)
 {
-    if (call->slot >= node->groups_count || call->kind >= NODE_CALL_KINDS ||
-        (is_of_first_slot(call->kind) && call->slot != 0) || has_command(call->kind) != (call->command != NULL)) {
+    if (!is_well_formed(node, call))
         return refuse(call, ERR_BAD_PARAMETER, NULL, why);
-    }
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return refuse(call, ERR_DRAINING, NULL, why);
     enum err err = node_rejection(node);

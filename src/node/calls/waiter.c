@@ -105,11 +105,11 @@ static void waiter_end(struct node *node, struct node_call *call, bool by_deadli
 {
     const char *late = "the deadline passed";
     if (call->priv.stage == WAITER_FORWARDED && call->kind == NODE_CALL_READ) {
-        waiter_finish(node, call,
-                      !by_deadline                ? ERR_DRAINING
-                      : call->read.min_index != 0 ? ERR_TOO_STALE
-                                                  : ERR_NO_LEADER,
-                      by_deadline ? "the member that was asked did not answer before the deadline" : NULL);
+        enum err late_err = call->read.min_index != 0 ? ERR_TOO_STALE : ERR_NO_LEADER;
+        if (by_deadline)
+            waiter_finish(node, call, late_err, "the member that was asked did not answer before the deadline");
+        else
+            waiter_finish(node, call, ERR_DRAINING, NULL);
         return;
     }
     switch ((enum waiter_stage)call->priv.stage) {

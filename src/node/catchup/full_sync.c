@@ -23,9 +23,12 @@ void full_sync_call(struct group *group, struct node_call *call)
         log_info("node", "full sync requested", "slot=%u peer=%" PRIu64 " " ORIGIN_FIELDS, group->slot,
                  call->full_sync.node, ORIGIN_ARGS(node_origin_id(call), node_origin_trace(call)));
     }
-    const char *text = err == ERR_NOT_FOUND ? "no such member of this slot"
-                       : err == ERR_BUSY    ? "the other replicas do not have all committed entries yet"
-                       : err == ERR_IGNORED ? "a sync of that replica is already running"
-                                            : NULL;
-    waiter_finish(node, call, err == ERR_IGNORED ? ERR_CONFLICT : err, text);
+    if (err == ERR_NOT_FOUND)
+        waiter_finish(node, call, err, "no such member of this slot");
+    else if (err == ERR_BUSY)
+        waiter_finish(node, call, err, "the other replicas do not have all committed entries yet");
+    else if (err == ERR_IGNORED)
+        waiter_finish(node, call, ERR_CONFLICT, "a sync of that replica is already running");
+    else
+        waiter_finish(node, call, err, NULL);
 }

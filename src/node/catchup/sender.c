@@ -366,8 +366,10 @@ static void open_done(struct node_background_job *job)
                   LOG_QUOTED(session->why.text));
         session_note_damage(session);
     }
-    if (session->err != OK || session->state == SESSION_ENDED || group->role != RAFT_LEADER ||
-        raft_current_term(group->raft) != session->term || node->is_failed || !session_offer(session)) {
+    bool has_failed = session->err != OK || node->is_failed;
+    bool still_leads = group->role == RAFT_LEADER && raft_current_term(group->raft) == session->term;
+    bool may_offer = !has_failed && still_leads && session->state != SESSION_ENDED;
+    if (!may_offer || !session_offer(session)) {
         session_close(session);
         return;
     }

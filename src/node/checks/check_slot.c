@@ -265,8 +265,10 @@ void check_slot_second(struct group *group)
 bool check_disagrees(const struct group *group, raft_index index, struct hash128 digest)
 {
     const struct replica_check *check = checks_of(group)->check;
-    return check != NULL && check->result_index != 0 && check->result_index == index &&
-           (!check->is_intact || !hash128_is_equal(check->digest, digest));
+    bool has_result = check != NULL && check->result_index != 0;
+    if (!has_result || check->result_index != index)
+        return false;
+    return !check->is_intact || !hash128_is_equal(check->digest, digest);
 }
 
 void check_slot_forget(struct group *group)

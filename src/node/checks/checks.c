@@ -45,21 +45,35 @@ void checks_forget(struct group *group)
     check_slot_forget(group);
 }
 
+static bool needs_repair(const struct group *group)
+{
+    if (replica_is_halted(group) || atomic_load(&group->is_diverged))
+        return true;
+    bool is_copying = !replica_is_complete(group) && !replica_is_removed(group);
+    if (is_copying)
+        return true;
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    return status.amnesia && group->holds;
+}
+
+static const char *repair_blocked_by(const struct group *group)
+{
+    if (group_is_only_voter(group))
+        return "only_copy";
+    if (space_is_low(group->node))
+        return "disk";
+    if (group->state == REPLICA_INSTALLING)
+        return "installing";
+    return "no_source";
+}
+
 void checks_get_overdue(const struct node *node, struct node_metrics *ret)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct group *group = &node->groups[i];
         struct slot_checks *checks = checks_of(group);
-        struct raft_status status;
-        raft_status(group->raft, &status);
-        bool is_copying = !replica_is_complete(group) && !replica_is_removed(group);
-        bool is_owed = replica_is_halted(group) || atomic_load(&group->is_diverged) || is_copying ||
-                       (status.amnesia && group->holds);
-        const char *blocked_by = group_is_only_voter(group)           ? "only_copy"
-                                 : space_is_low(node)                 ? "disk"
-                                 : group->state == REPLICA_INSTALLING ? "installing"
-                                                                      : "no_source";
-        owed_set(&checks->repair, node->now_ms, is_owed ? blocked_by : NULL);
+        owed_set(&checks->repair, node->now_ms, needs_repair(group) ? repair_blocked_by(group) : NULL);
         overdue_offer_owed(ret, NODE_WORK_REPAIR, (int32_t)i, &checks->repair, node->now_ms);
     }
 }

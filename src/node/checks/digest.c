@@ -445,10 +445,11 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
     struct node *node = group->node;
     struct comparison *comparison = comparison_of(group);
     struct answer *answer = find_answer(comparison, from);
-    if (group->role != RAFT_LEADER || answer == NULL || digest->index != comparison->sent.index ||
-        comparison->term != raft_current_term(group->raft) || answer->has_answered || answer->is_replaced) {
+    bool still_leads = group->role == RAFT_LEADER && comparison->term == raft_current_term(group->raft);
+    if (!still_leads || digest->index != comparison->sent.index)
+        return; /* it answers an earlier comparison */
+    if (answer == NULL || answer->has_answered || answer->is_replaced)
         return;
-    }
     if (digest->verdict == DIGEST_UNKNOWN) {
         STAT_ADD(node, digests_unknown_total, 1);
         return;

@@ -226,8 +226,8 @@ static void show(const struct job *job, uint64_t wall_ms, struct node_job *ret)
 {
     *ret = job->view;
     uint64_t parts = NODE_JOB_PROGRESS_MAX;
-    bool is_done = job->view.state == NODE_JOB_DONE;
-    ret->progress = (uint32_t)(is_done ? parts : job->total == 0 ? 0 : job->done * parts / job->total);
+    uint64_t parts_done = job->total == 0 ? 0 : job->done * parts / job->total;
+    ret->progress = (uint32_t)(job->view.state == NODE_JOB_DONE ? parts : parts_done);
     if (job->view.state == NODE_JOB_RUNNING && job->done > 0 && wall_ms > job->view.started_ms) {
         uint64_t spent_ms = wall_ms - job->view.started_ms;
         ret->eta_ms = spent_ms * (job->total - job->done) / job->done;

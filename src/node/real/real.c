@@ -184,9 +184,11 @@ static bool real_is_over(struct real *real)
     bool has_background = false;
     for (unsigned i = 0; i < real->lanes_count; i++)
         has_background |= real->background_jobs[i] != NULL;
-    return real->calls_ended_ms != 0 && real->job == NULL && !has_background &&
-           (node_is_failed(real->node) || node_is_idle(real->node)) &&
-           (real->net == NULL || now_ms >= real->calls_ended_ms + REAL_LINGER_MS);
+    if (real->calls_ended_ms == 0 || real->job != NULL || has_background)
+        return false;
+    if (!node_is_failed(real->node) && !node_is_idle(real->node))
+        return false;
+    return real->net == NULL || now_ms >= real->calls_ended_ms + REAL_LINGER_MS;
 }
 
 static uint64_t real_turn(void *arg)

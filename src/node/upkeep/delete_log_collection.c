@@ -184,6 +184,18 @@ static bool make_plan(struct group *group, bool force, struct plan *ret)
     return true;
 }
 
+/* Returns what the removal of old records waits for, or NULL if none is due. */
+static const char *blocked_by(const struct group *group, const struct plan *plan)
+{
+    if (plan->due_ms == 0)
+        return NULL;
+    if (replica_is_halted(group))
+        return "damaged";
+    if (plan->held_by_count > 0 || plan->is_held_by_job)
+        return "replica_behind";
+    return "running";
+}
+
 static bool has_work(const struct plan *plan)
 {
     return plan->floor_after > plan->floor_before || plan->requested_after > plan->requested_before;
@@ -246,10 +258,8 @@ void delete_log_second(struct group *group)
         owed_set(&upkeep->delete_log, node->now_ms, "damaged");
         return;
     }
-    const char *blocked_by = replica_is_halted(group)                        ? "damaged"
-                             : plan.held_by_count > 0 || plan.is_held_by_job ? "replica_behind"
-                                                                             : "running";
-    upkeep->delete_log = (struct owed){plan.due_ms == 0 ? NULL : blocked_by, (int64_t)(node->now_ms - plan.due_ms)};
+    upkeep->delete_log =
+        (struct owed){.blocked_by = blocked_by(group, &plan), .since_ms = (int64_t)(node->now_ms - plan.due_ms)};
     struct raft_pos pos;
     /* If the proposal is refused, the next check retries. */
     if (has_work(&plan) && !replica_is_halted(group) && propose(group, &plan, &pos) == OK && plan.has_more)
