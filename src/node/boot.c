@@ -412,7 +412,7 @@ static enum err boot_again(struct group *group, struct why *why)
     group->raft = NULL;
     node->tail_bytes -= group->tail.bytes;
     tail_done(&group->tail);
-    group->tail = (struct tail){0};
+    group->tail = (struct log_tail){0};
     group->config_rows_count = 0;
     raft_log_reset(group);
     group->may_lead = RAFT_LEAD_YES;

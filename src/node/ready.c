@@ -379,7 +379,7 @@ static void ready_evict(struct node *node)
 {
     for (uint32_t i = 0; i < node->groups_count && node->tail_bytes > node->options.buffer_bytes; i++) {
         struct group *group = &node->groups[(node->now_ms + i) % node->groups_count];
-        struct tail *tail = &group->tail;
+        struct log_tail *tail = &group->tail;
         uint64_t before = tail->bytes;
         if (tail->first < tail->next && tail->first <= group->applied)
             tail_evict(tail, tail->first + (group->applied - tail->first) / 4);

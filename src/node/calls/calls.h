@@ -42,7 +42,7 @@ void route_again(struct group *group, struct node_call *call);
 bool route_to_leader(struct group *group, struct node_call *call);
 void route_command(struct group *group, struct node_call *call);  /* NODE_CALL_COMMAND */
 void route_transfer(struct group *group, struct node_call *call); /* NODE_CALL_TRANSFER */
-/* Proposes a command that the leader creates itself, such as a delete for retention. Sets *ret_pos to its position
+/* Proposes a command that the leader creates itself, such as a delete for retention. Sets *ret_pos to its log position
  * in the log.
  * Errors: ERR_BUSY   the cluster time is unknown, or disk space is short: try again later
  *         and those of raft_propose */

@@ -87,7 +87,7 @@ void query_elsewhere(struct group *group, struct node_call *call)
 {
     node_id to = group_route(group);
     list_remove(&call->priv.link);
-    /* A new node must not forward reads before it knows the history id, which positions and cursors contain. It can
+    /* A new node must not forward reads before it knows the history id, which the positions and cursors of clients contain. It can
      * learn the leaders earlier than that. */
     if (call->read.consistency == NODE_LOCAL || node_history(group->node) == 0)
         refuse_unready(group, call, ERR_UNREADY, "");

@@ -43,14 +43,14 @@ struct answer {
 };
 
 /* The last states (log index and digest) that this replica has reached by applying entries. */
-struct ring {
+struct digest_ring {
     struct row_applied states[NODE_DIGESTS_KEPT];
     uint32_t count, at;
 };
 
 struct comparison {
-    struct ring recent;  /* after each apply */
-    struct ring strides; /* at multiples of NODE_DIGEST_STRIDE */
+    struct digest_ring recent;  /* after each apply */
+    struct digest_ring strides; /* at multiples of NODE_DIGEST_STRIDE */
 
     /* follower: the leader's question about an index that is not applied yet; index 0: none */
     struct wire_digest pending;
@@ -75,14 +75,14 @@ static struct comparison *comparison_of(struct group *group)
     return checks->comparison;
 }
 
-static void ring_add(struct ring *ring, const struct row_applied *state)
+static void ring_add(struct digest_ring *ring, const struct row_applied *state)
 {
     ring->states[ring->at] = *state;
     ring->at = (ring->at + 1) % NODE_DIGESTS_KEPT;
     ring->count += ring->count < NODE_DIGESTS_KEPT;
 }
 
-static const struct row_applied *ring_find(const struct ring *ring, raft_index index)
+static const struct row_applied *ring_find(const struct digest_ring *ring, raft_index index)
 {
     for (uint32_t i = 0; i < ring->count; i++)
         if (ring->states[i].index == index)
@@ -151,7 +151,7 @@ void digest_forget(struct group *group)
 {
     struct comparison *comparison = checks_of(group)->comparison;
     if (comparison != NULL) {
-        comparison->recent = comparison->strides = (struct ring){0};
+        comparison->recent = comparison->strides = (struct digest_ring){0};
         comparison->pending.index = 0;
     }
 }
@@ -288,7 +288,7 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
     comparison->term = status.term;
     /* Prefer the newest index that is a multiple of NODE_DIGEST_STRIDE, unless it was sent already. Replicas that are
      * ahead have recorded it, and replicas that are behind will stop at it. */
-    const struct ring *strides = &comparison->strides;
+    const struct digest_ring *strides = &comparison->strides;
     if (strides->count > 0) {
         const struct row_applied *newest = &strides->states[(strides->at + NODE_DIGESTS_KEPT - 1) % NODE_DIGESTS_KEPT];
         own = newest->index > comparison->sent.index ? *newest : own;

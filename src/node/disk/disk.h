@@ -55,7 +55,7 @@ struct disk_ticket {
     slot_id slot;
     uint64_t seq;
     struct promise_row promise; /* what to record in the promise file once the batch is synced */
-    bool is_rewritten; /* log entries were replaced, so the position in the promise file may have to be lowered */
+    bool is_rewritten;          /* log entries were replaced, so the promised log position may have to be lowered */
 };
 
 struct disk_compaction {

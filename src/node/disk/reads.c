@@ -43,7 +43,7 @@ struct read_job {
     struct why why;
 };
 
-struct reads {
+struct prefetcher {
     struct list *prefetches; /* owned array, by slot */
     uint32_t prefetches_count;
     struct list due;
@@ -54,7 +54,7 @@ struct reads {
 
 static struct prefetch *prefetch_new(struct group *group, raft_index index, struct blob *command)
 {
-    struct reads *reads = group->node->reads;
+    struct prefetcher *reads = group->node->reads;
     struct prefetch *prefetch = alloc_zero(sizeof(*prefetch));
     prefetch->group = group;
     prefetch->index = index;
@@ -372,7 +372,7 @@ bool reads_are_idle(const struct node *node)
 
 void reads_new(struct node *node)
 {
-    struct reads *reads = node->reads = alloc_zero(sizeof(*reads));
+    struct prefetcher *reads = node->reads = alloc_zero(sizeof(*reads));
     reads->prefetches = alloc_array(node->groups_count, sizeof(*reads->prefetches));
     for (uint32_t i = 0; i < node->groups_count; i++)
         list_init(&reads->prefetches[i]);

@@ -18,10 +18,12 @@
 #include "node/state/node_state.h"
 #include "sys/log.h"
 
-struct job_slot {
+/* Checks one slot, and then takes the next one. A job has NODE_CHECK_SLOTS checkers. */
+struct slot_checker {
     struct node_call call;
     struct node *node;
-    bool is_used, is_called; /* is_used: a slot is assigned to this struct. is_called: its call is pending */
+    bool is_used;    /* it has a slot: call.slot */
+    bool is_waiting; /* its call is pending */
     uint32_t tries;
     uint64_t retry_ms; /* 0: no retry is due */
 };
@@ -30,7 +32,7 @@ struct check_job {
     char id[NODE_JOB_ID_BYTES];
     bool is_own;               /* a periodic job: only the slots that this node leads */
     uint32_t next, end, ended; /* the next slot to check, the end of the range, the number finished */
-    struct job_slot slots[NODE_CHECK_SLOTS];
+    struct slot_checker checkers[NODE_CHECK_SLOTS];
 };
 
 struct check_jobs {
@@ -47,50 +49,50 @@ struct check_jobs {
 static const char *const result_slugs[] = {
     [NODE_UNCHECKED] = "unchecked", [NODE_CHECKED_OK] = "ok", [NODE_DIVERGED] = "diverged"};
 
-static void slot_answered(struct node_call *call, void *arg)
+static void checker_answered(struct node_call *call, void *arg)
 {
-    struct job_slot *slot = arg;
+    struct slot_checker *checker = arg;
     (void)call;
-    assert(slot->is_called);
-    slot->is_called = false;
-    slot->node->check_jobs->has_work = true;
-    slot->node->world.wake(slot->node->world.arg);
+    assert(checker->is_waiting);
+    checker->is_waiting = false;
+    checker->node->check_jobs->has_work = true;
+    checker->node->world.wake(checker->node->world.arg);
 }
 
-static void slot_call(struct node *node, struct job_slot *slot)
+static void checker_call(struct node *node, struct slot_checker *checker)
 {
-    assert(slot->is_used && !slot->is_called);
-    uint32_t number = slot->call.slot;
-    slot->call =
+    assert(checker->is_used && !checker->is_waiting);
+    slot_id slot = checker->call.slot;
+    checker->call =
         (struct node_call){.kind = NODE_CALL_CHECK,
-                           .slot = number,
+                           .slot = slot,
                            .deadline_ms = node->now_ms + MAX(NODE_CHECK_SLOT_MS, node->options.check_interval_ms),
-                           .on_done = slot_answered,
-                           .arg = slot,
+                           .on_done = checker_answered,
+                           .arg = checker,
                            .priv.started_us = node_now_us(node)};
-    slot->is_called = true;
-    slot->tries++;
-    route_call(node, &slot->call);
+    checker->is_waiting = true;
+    checker->tries++;
+    route_call(node, &checker->call);
 }
 
 /* Adds the results to the job: one item for the slot, and one for each of its members. */
-static void slot_report(struct node *node, const struct check_job *job, struct job_slot *slot)
+static void checker_report(struct node *node, const struct check_job *job, struct slot_checker *checker)
 {
-    struct node_job_item whole = {.slot = slot->call.slot, .result = "ok"};
-    const struct node_admin *admin = slot->call.admin;
-    if (slot->call.err != OK) {
+    struct node_job_item whole = {.slot = checker->call.slot, .result = "ok"};
+    const struct node_admin *admin = checker->call.admin;
+    if (checker->call.err != OK) {
         whole.result = "unchecked";
-        (void)snprintf(whole.reason, sizeof(whole.reason), "%s", err_slug(slot->call.err));
+        (void)snprintf(whole.reason, sizeof(whole.reason), "%s", err_slug(checker->call.err));
     }
     uint32_t counts[ARRAY_LEN(result_slugs)] = {0};
-    for (uint32_t i = 0; slot->call.err == OK && i < admin->items_count; i++)
+    for (uint32_t i = 0; checker->call.err == OK && i < admin->items_count; i++)
         counts[admin->items[i].checked]++;
     if (counts[NODE_DIVERGED] > 0)
         whole.result = "diverged";
     else if (counts[NODE_UNCHECKED] > 0)
         whole.result = "unchecked";
     jobs_add_item(node->job_table, job->id, &whole);
-    for (uint32_t i = 0; slot->call.err == OK && i < admin->items_count; i++) {
+    for (uint32_t i = 0; checker->call.err == OK && i < admin->items_count; i++) {
         const struct node_admin_item *from = &admin->items[i];
         struct node_job_item item = {.slot = whole.slot, .node = from->node, .result = result_slugs[from->checked]};
         (void)snprintf(item.reason, sizeof(item.reason), "%s", from->skipped_reason);
@@ -100,21 +102,22 @@ static void slot_report(struct node *node, const struct check_job *job, struct j
 
 static bool is_worth_a_retry(enum err err)
 {
+    if (err == OK || err == ERR_DRAINING)
+        return false;
     return err == ERR_NO_LEADER || err == ERR_NOT_LEADER || err == ERR_OUTCOME_UNKNOWN ||
            err_kind(err) == ERR_KIND_REFUSED;
 }
 
-static void slot_ended(struct node *node, struct check_job *job, struct job_slot *slot)
+static void checker_ended(struct node *node, struct check_job *job, struct slot_checker *checker)
 {
-    assert(slot->is_used && !slot->is_called);
-    enum err err = slot->call.err;
-    if (err != OK && is_worth_a_retry(err) && slot->tries < NODE_CHECK_TRIES && err != ERR_DRAINING) {
-        slot->retry_ms = node->now_ms + NODE_SECOND_MS;
+    assert(checker->is_used && !checker->is_waiting);
+    if (is_worth_a_retry(checker->call.err) && checker->tries < NODE_CHECK_TRIES) {
+        checker->retry_ms = node->now_ms + NODE_SECOND_MS;
         return;
     }
-    slot_report(node, job, slot);
-    free(slot->call.admin);
-    slot->is_used = false;
+    checker_report(node, job, checker);
+    free(checker->call.admin);
+    checker->is_used = false;
     jobs_report(node->job_table, job->id, ++job->ended);
 }
 
@@ -127,19 +130,19 @@ static bool leads_unchecked(const struct group *group, uint64_t for_ms)
     return group->last_check_ms == 0 || group->node->now_ms - group->last_check_ms >= for_ms;
 }
 
-/* Assigns the next slot that needs a check to `slot`. Returns false if there is none. */
-static bool take_slot(struct node *node, struct check_job *job, struct job_slot *slot)
+/* Assigns the next slot that needs a check to the checker. Returns false if there is none. */
+static bool take_slot(struct node *node, struct check_job *job, struct slot_checker *checker)
 {
     while (job->next < job->end) {
-        uint32_t number = job->next++;
-        if (job->is_own && !leads_unchecked(&node->groups[number], node->options.check_interval_ms / 2)) {
+        slot_id slot = job->next++;
+        if (job->is_own && !leads_unchecked(&node->groups[slot], node->options.check_interval_ms / 2)) {
             jobs_report(node->job_table, job->id, ++job->ended);
             continue;
         }
         if (job->is_own) /* counts as checked even if the check fails */
-            node->groups[number].last_check_ms = node->now_ms;
-        *slot = (struct job_slot){.node = node, .is_used = true};
-        slot->call.slot = number;
+            node->groups[slot].last_check_ms = node->now_ms;
+        *checker = (struct slot_checker){.node = node, .is_used = true};
+        checker->call.slot = slot;
         return true;
     }
     return false;
@@ -150,18 +153,18 @@ static bool continue_job(struct node *node, struct check_job *job, bool is_cance
 {
     bool is_busy = false;
     for (uint32_t i = 0; i < NODE_CHECK_SLOTS; i++) {
-        struct job_slot *slot = &job->slots[i];
-        if (slot->is_used && !slot->is_called && slot->retry_ms == 0)
-            slot_ended(node, job, slot);
-        if (slot->is_used && !slot->is_called && is_cancelled)
-            slot->is_used = false;
-        bool is_new = !slot->is_used && !is_cancelled && take_slot(node, job, slot);
-        bool is_due = slot->is_used && slot->retry_ms != 0 && slot->retry_ms <= node->now_ms;
+        struct slot_checker *checker = &job->checkers[i];
+        if (checker->is_used && !checker->is_waiting && checker->retry_ms == 0)
+            checker_ended(node, job, checker);
+        if (checker->is_used && !checker->is_waiting && is_cancelled)
+            checker->is_used = false;
+        bool is_new = !checker->is_used && !is_cancelled && take_slot(node, job, checker);
+        bool is_due = checker->is_used && checker->retry_ms != 0 && checker->retry_ms <= node->now_ms;
         if (is_new || is_due) {
-            slot->retry_ms = 0;
-            slot_call(node, slot);
+            checker->retry_ms = 0;
+            checker_call(node, checker);
         }
-        is_busy |= slot->is_used;
+        is_busy |= checker->is_used;
     }
     return is_busy;
 }
@@ -252,9 +255,9 @@ void check_jobs_free(struct check_jobs *checks)
 {
     struct check_job *job = checks->job;
     for (uint32_t i = 0; job != NULL && i < NODE_CHECK_SLOTS; i++) {
-        if (job->slots[i].is_used) {
-            assert(!job->slots[i].is_called);
-            free(job->slots[i].call.admin);
+        if (job->checkers[i].is_used) {
+            assert(!job->checkers[i].is_waiting);
+            free(job->checkers[i].call.admin);
         }
     }
     free(job);

@@ -44,7 +44,7 @@ enum job_state {
 
 /* The FORGET commands that a job has found. Finding them is expensive, so the job keeps them, and proposes some in
  * each step. */
-struct plan {
+struct forget_plan {
     struct arena arena;
     struct msg_forgets forgets;
     uint32_t next, end; /* the current step has the commands in [next, end) */
@@ -66,7 +66,7 @@ struct sweep {
 };
 
 /* A running job in a slot that this node leads. */
-struct job {
+struct running_job {
     struct list link; /* in led_slot.searching or led_slot.clean */
     enum job_state state;
     struct bytes id, users; /* owned; users is the from_uid of the selection */
@@ -76,7 +76,7 @@ struct job {
     uint64_t began_ms;
 
     struct sweep sweep;
-    struct plan *plan;        /* FORGETTING: owned; NULL if all its commands are proposed, or while the task holds it */
+    struct forget_plan *plan; /* FORGETTING: owned; NULL if all its commands are proposed, or while the task holds it */
     uint64_t damage_retry_ms; /* if damaged rows hold the job up, its next step waits until this time; else 0 */
 
     uint64_t deletes, messages, last_index; /* after DELETING: the totals for its END */
@@ -113,12 +113,12 @@ struct task {
     struct msg_delete_jobs listed;
 
     /* FIND_MESSAGES, FIND_CHANNELS */
-    struct job *job;                  /* NULL if the job has ended meanwhile. Thread: loop */
+    struct running_job *job;          /* NULL if the job has ended meanwhile. Thread: loop */
     struct msg_selection_query query; /* its below_index is the job's log_index */
     struct msg_delete_job stored;     /* the job's row */
     struct msg_selected found;        /* FIND_MESSAGES; without the held channels */
     uint64_t held_messages;           /* FIND_MESSAGES: the selected messages in those */
-    struct plan *plan;                /* FIND_CHANNELS; owned */
+    struct forget_plan *plan;         /* FIND_CHANNELS; owned */
 };
 
 struct delete_jobs_work {
@@ -137,9 +137,9 @@ static struct led_slot *led_slot_of(const struct group *group)
 
 /* ---- the jobs of a slot ------------------------------------------------------------------------ */
 
-static struct job *job_at(struct list *link)
+static struct running_job *job_at(struct list *link)
 {
-    return CONTAINER_OF(link, struct job, link);
+    return CONTAINER_OF(link, struct running_job, link);
 }
 
 static struct bytes copy_of(struct bytes bytes)
@@ -147,21 +147,21 @@ static struct bytes copy_of(struct bytes bytes)
     return bytes.len == 0 ? BYTES_NONE : bytes_of(alloc_copy(bytes.data, bytes.len), bytes.len);
 }
 
-static struct job *job_new(struct bytes id, const struct selection *selection, const struct delete_origin *origin,
-                           raft_index log_index, uint64_t began_ms)
+static struct running_job *job_new(struct bytes id, const struct selection *selection,
+                                   const struct delete_origin *origin, raft_index log_index, uint64_t began_ms)
 {
-    struct job *job = alloc_zero(sizeof(*job));
-    *job = (struct job){.state = JOB_DELETING,
-                        .id = copy_of(id),
-                        .users = copy_of(selection->from_uid),
-                        .operator_hash = hash128_of(origin->operator_name, 0).low,
-                        .wants_forget = selection->forget_channels,
-                        .log_index = log_index,
-                        .began_ms = began_ms};
+    struct running_job *job = alloc_zero(sizeof(*job));
+    *job = (struct running_job){.state = JOB_DELETING,
+                                .id = copy_of(id),
+                                .users = copy_of(selection->from_uid),
+                                .operator_hash = hash128_of(origin->operator_name, 0).low,
+                                .wants_forget = selection->forget_channels,
+                                .log_index = log_index,
+                                .began_ms = began_ms};
     return job;
 }
 
-static void plan_free(struct plan **plan)
+static void plan_free(struct forget_plan **plan)
 {
     if (*plan != NULL)
         arena_done(&(*plan)->arena);
@@ -169,7 +169,7 @@ static void plan_free(struct plan **plan)
     *plan = NULL;
 }
 
-static void job_free(struct task *task, struct job *job)
+static void job_free(struct task *task, struct running_job *job)
 {
     if (task->job == job)
         task->job = NULL;
@@ -219,7 +219,7 @@ static bool end_step(struct sweep *sweep, bool has_more, struct channel next, ui
 }
 
 /* Moves a job to its next state after an empty sweep. */
-static void advance(struct group *group, struct job *job)
+static void advance(struct group *group, struct running_job *job)
 {
     job->state = job->state == JOB_DELETING && job->wants_forget ? JOB_FORGETTING : JOB_CLEAN;
     if (job->state != JOB_CLEAN)
@@ -335,7 +335,7 @@ static enum err find_messages_run(const struct group *group, struct task *task)
  * far off, the last DELETE of each sweep starts one too, with COMMAND_ERASE. */
 static void find_messages_done(struct group *group, struct task *task)
 {
-    struct job *job = task->job;
+    struct running_job *job = task->job;
     const struct msg_selected *found = &task->found;
     if (found->has_damage)
         damage_found(group->node, group->slot);
@@ -372,7 +372,7 @@ static enum err find_channels_run(const struct group *group, struct task *task)
     enum err err = read_job(group, task, false);
     if (err != OK)
         return err;
-    struct plan *plan = task->plan;
+    struct forget_plan *plan = task->plan;
     if (plan == NULL) {
         const struct msg_forgets_query query = {.slot = task->slot,
                                                 .selection = task->query.selection,
@@ -393,7 +393,7 @@ static enum err find_channels_run(const struct group *group, struct task *task)
 
 static void find_channels_done(struct group *group, struct task *task)
 {
-    struct job *job = task->job;
+    struct running_job *job = task->job;
     const struct msg_forgets *forgets = &task->plan->forgets;
     for (uint32_t i = task->plan->next; i < task->plan->end; i++) {
         bool is_last = !forgets->more && i + 1 == forgets->count;
@@ -515,7 +515,7 @@ static void start_task(struct group *group, struct task *task, enum task_kind ki
     background_submit(group->node, &task->background);
 }
 
-static void start_step(struct group *group, struct task *task, struct job *job)
+static void start_step(struct group *group, struct task *task, struct running_job *job)
 {
     /* The query has a copy of the id, because the job can end while the task runs. */
     struct channel next = {job->sweep.next.type, arena_copy(&task->arena, job->sweep.next.id)};
@@ -561,7 +561,7 @@ static bool share_a_user(struct bytes these, struct bytes those)
 
 /* The END of a job removes the user rows of the users that it selects. Returns whether another job still needs those
  * rows, to find the channels that it must forget. */
-static bool are_rows_needed(const struct led_slot *slot, const struct job *job)
+static bool are_rows_needed(const struct led_slot *slot, const struct running_job *job)
 {
     for (struct list *at = slot->searching.next; at != &slot->searching; at = at->next)
         if (job_at(at)->wants_forget && share_a_user(job->users, job_at(at)->users))
@@ -569,7 +569,7 @@ static bool are_rows_needed(const struct led_slot *slot, const struct job *job)
     return false;
 }
 
-static enum err propose_end(struct group *group, const struct job *job)
+static enum err propose_end(struct group *group, const struct running_job *job)
 {
     bool is_held = job->held.messages > 0 || job->held.has_empty_channel;
     struct command command = {.kind = COMMAND_DELETE_JOB,
@@ -591,7 +591,7 @@ static void end_clean_jobs(struct group *group, const struct task *task)
     if (needs_list(group) || is_listing || !may_work(group))
         return;
     for (struct list *at = slot->clean.next; at != &slot->clean; at = at->next) {
-        struct job *job = job_at(at);
+        struct running_job *job = job_at(at);
         if (ends == ends_max) {
             slot->has_more_ends = true;
             return;
@@ -611,12 +611,12 @@ static void end_clean_jobs(struct group *group, const struct task *task)
 
 /* Returns the job that makes the next step, or NULL. Operators take turns, in the order of their hashes, each with its
  * oldest job. So the backlog of one tenant does not hold up the erasures of another. */
-static struct job *choose_job(const struct led_slot *slot, uint64_t now_ms)
+static struct running_job *choose_job(const struct led_slot *slot, uint64_t now_ms)
 {
-    struct job *ret = NULL;
+    struct running_job *ret = NULL;
     uint64_t nearest = 0;
     for (struct list *at = slot->searching.next; at != &slot->searching; at = at->next) {
-        struct job *job = job_at(at);
+        struct running_job *job = job_at(at);
         uint64_t distance = job->operator_hash - slot->last_operator - 1; /* wraps around */
         if (now_ms >= job->damage_retry_ms && (ret == NULL || distance < nearest)) {
             ret = job;
@@ -644,7 +644,7 @@ static bool take_turn(struct group *group, struct task *task)
     }
     if (group->applied < slot->proposed)
         return now_ms - slot->proposed_ms < NODE_SECOND_MS;
-    struct job *job = choose_job(slot, now_ms);
+    struct running_job *job = choose_job(slot, now_ms);
     if (job == NULL)
         return false;
     slot->last_operator = job->operator_hash;
@@ -672,7 +672,7 @@ void delete_jobs_second(struct node *node)
 }
 
 /* Returns what keeps a job from going on, or NULL. */
-static const char *blocker_of(const struct group *group, const struct job *job)
+static const char *blocker_of(const struct group *group, const struct running_job *job)
 {
     if (replica_is_halted(group) || job->damage_retry_ms != 0)
         return "damaged";
@@ -682,7 +682,7 @@ static const char *blocker_of(const struct group *group, const struct job *job)
 static void offer_overdue(const struct group *group, const struct list *jobs, struct node_metrics *ret)
 {
     for (struct list *at = jobs->next; at != jobs; at = at->next) {
-        const struct job *job = job_at(at);
+        const struct running_job *job = job_at(at);
         overdue_offer(ret, NODE_WORK_JOB, (int32_t)group->slot, (int64_t)(node_time_ms(group->node) - job->began_ms),
                       blocker_of(group, job));
     }

@@ -14,7 +14,7 @@
 #include "node/limits.h"
 #include "sys/thread.h"
 
-struct job {
+struct job_record {
     struct node_job view; /* the job as clients see it; view.items is owned */
     uint32_t items_capacity;
     uint64_t total, done;
@@ -25,7 +25,7 @@ struct jobs {
     struct mutex lock;
     _Atomic node_id self;
     uint64_t boot, made;
-    struct job items[NODE_JOBS_MAX]; /* oldest first */
+    struct job_record items[NODE_JOBS_MAX]; /* oldest first */
     uint32_t count;
 };
 
@@ -75,12 +75,12 @@ const char *node_job_state_slug(enum node_job_state state)
     return slugs[state];
 }
 
-static bool is_open(const struct job *job)
+static bool is_open(const struct job_record *job)
 {
     return job->view.state == NODE_JOB_QUEUED || job->view.state == NODE_JOB_RUNNING;
 }
 
-static struct job *find_open(struct jobs *jobs, enum node_job_kind kind)
+static struct job_record *find_open(struct jobs *jobs, enum node_job_kind kind)
 {
     for (uint32_t i = 0; i < jobs->count; i++)
         if (jobs->items[i].view.kind == kind && is_open(&jobs->items[i]))
@@ -88,7 +88,7 @@ static struct job *find_open(struct jobs *jobs, enum node_job_kind kind)
     return NULL;
 }
 
-static struct job *find(struct jobs *jobs, struct bytes id)
+static struct job_record *find(struct jobs *jobs, struct bytes id)
 {
     for (uint32_t i = 0; i < jobs->count; i++)
         if (bytes_is_equal(bytes_of_string(jobs->items[i].view.id), id))
@@ -97,9 +97,9 @@ static struct job *find(struct jobs *jobs, struct bytes id)
 }
 
 /* Returns the job with this id, or NULL if it is unknown or has ended. */
-static struct job *find_open_id(struct jobs *jobs, const char *id)
+static struct job_record *find_open_id(struct jobs *jobs, const char *id)
 {
-    struct job *job = find(jobs, bytes_of_string(id));
+    struct job_record *job = find(jobs, bytes_of_string(id));
     return job != NULL && is_open(job) ? job : NULL;
 }
 
@@ -111,7 +111,7 @@ static bool make_room(struct jobs *jobs)
     for (uint32_t i = 0; i < jobs->count; i++) {
         if (!is_open(&jobs->items[i])) {
             free(jobs->items[i].view.items);
-            memmove(&jobs->items[i], &jobs->items[i + 1], (jobs->count - i - 1) * sizeof(struct job));
+            memmove(&jobs->items[i], &jobs->items[i + 1], (jobs->count - i - 1) * sizeof(struct job_record));
             jobs->count--;
             return true;
         }
@@ -124,15 +124,15 @@ enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t slot, uint
 {
     enum err err = OK;
     mutex_lock(&jobs->lock);
-    const struct job *same = find_open(jobs, kind);
+    const struct job_record *same = find_open(jobs, kind);
     if (same != NULL) {
         err = why_set(why, ERR_CONFLICT, "job '%s' is of the same kind (%s) and has not ended", same->view.id,
                       node_job_kind_slug(kind));
     } else if (!make_room(jobs)) {
         err = why_set(why, ERR_BUSY, "%d jobs are queued or running: wait for one to end, or cancel it", NODE_JOBS_MAX);
     } else {
-        struct job *job = &jobs->items[jobs->count++];
-        *job = (struct job){.total = total};
+        struct job_record *job = &jobs->items[jobs->count++];
+        *job = (struct job_record){.total = total};
         job->view.kind = kind;
         job->view.slot = slot;
         job->view.created_ms = wall_ms;
@@ -147,7 +147,7 @@ enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t slot, uint
 bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_ms, char *ret_id, int64_t *ret_slot)
 {
     mutex_lock(&jobs->lock);
-    struct job *job = find_open(jobs, kind);
+    struct job_record *job = find_open(jobs, kind);
     bool is_new = job != NULL && job->view.state == NODE_JOB_QUEUED;
     if (is_new) {
         job->view.state = NODE_JOB_RUNNING;
@@ -162,7 +162,7 @@ bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_ms, ch
 void jobs_report(struct jobs *jobs, const char *id, uint64_t done)
 {
     mutex_lock(&jobs->lock);
-    struct job *job = find_open_id(jobs, id);
+    struct job_record *job = find_open_id(jobs, id);
     if (job != NULL && done > job->done && done <= job->total)
         job->done = done;
     mutex_unlock(&jobs->lock);
@@ -171,7 +171,7 @@ void jobs_report(struct jobs *jobs, const char *id, uint64_t done)
 void jobs_get_overdue(struct jobs *jobs, uint64_t now_ms, struct node_metrics *ret)
 {
     mutex_lock(&jobs->lock);
-    for (struct job *job = jobs->items; job < jobs->items + jobs->count; job++) {
+    for (struct job_record *job = jobs->items; job < jobs->items + jobs->count; job++) {
         if (!is_open(job))
             continue;
         if (job->seen_ms == 0 || job->done != job->seen_done) {
@@ -186,7 +186,7 @@ void jobs_get_overdue(struct jobs *jobs, uint64_t now_ms, struct node_metrics *r
 void jobs_add_item(struct jobs *jobs, const char *id, const struct node_job_item *item)
 {
     mutex_lock(&jobs->lock);
-    struct job *job = find_open_id(jobs, id);
+    struct job_record *job = find_open_id(jobs, id);
     if (job != NULL && job->view.items_count == NODE_JOB_ITEMS_MAX) {
         job->view.items_left_out++;
     } else if (job != NULL) {
@@ -200,7 +200,7 @@ void jobs_add_item(struct jobs *jobs, const char *id, const struct node_job_item
 bool jobs_is_cancelled(struct jobs *jobs, const char *id)
 {
     mutex_lock(&jobs->lock);
-    const struct job *job = find(jobs, bytes_of_string(id));
+    const struct job_record *job = find(jobs, bytes_of_string(id));
     bool ret = job == NULL || job->view.state == NODE_JOB_CANCELLED;
     mutex_unlock(&jobs->lock);
     return ret;
@@ -209,7 +209,7 @@ bool jobs_is_cancelled(struct jobs *jobs, const char *id)
 void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, const char *text, uint64_t wall_ms)
 {
     mutex_lock(&jobs->lock);
-    struct job *job = find_open_id(jobs, id);
+    struct job_record *job = find_open_id(jobs, id);
     if (job != NULL) {
         job->view.state = state;
         job->view.ended_ms = wall_ms;
@@ -222,7 +222,7 @@ void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, cons
 /* ---- what clients see ------------------------------------------------------------------------ */
 
 /* Fills *ret with the job as clients see it. The remaining time is extrapolated from the parts done so far. */
-static void show(const struct job *job, uint64_t wall_ms, struct node_job *ret)
+static void show(const struct job_record *job, uint64_t wall_ms, struct node_job *ret)
 {
     *ret = job->view;
     uint64_t parts = NODE_JOB_PROGRESS_MAX;
@@ -237,7 +237,7 @@ static void show(const struct job *job, uint64_t wall_ms, struct node_job *ret)
 bool jobs_get(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct arena *arena, struct node_job *ret)
 {
     mutex_lock(&jobs->lock);
-    const struct job *job = find(jobs, id);
+    const struct job_record *job = find(jobs, id);
     if (job != NULL) {
         show(job, wall_ms, ret);
         size_t size = job->view.items_count * sizeof(struct node_job_item);
@@ -290,7 +290,7 @@ enum err jobs_cancel(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struc
 {
     enum err err = OK;
     mutex_lock(&jobs->lock);
-    struct job *job = find(jobs, id);
+    struct job_record *job = find(jobs, id);
     if (job == NULL) {
         err = ERR_NOT_FOUND;
     } else if (!is_open(job)) {

@@ -9,7 +9,7 @@
 #include "node/notifications/subscriptions.h"
 #include "node/state/node_state.h"
 
-struct listener {
+struct notifier {
     struct mutex lock; /* held while on_notification runs, so that no call begins after node_set_listener(NULL) */
     node_listener *on_notification;
     void *arg;
@@ -23,34 +23,34 @@ struct listener {
 
 void notifications_new(struct node *node)
 {
-    node->listener = alloc_zero(sizeof(*node->listener));
-    mutex_init(&node->listener->lock);
-    node->listener->notifications = alloc_array(2 * (size_t)node->groups_count, sizeof(*node->listener->notifications));
-    node->listener->places = alloc_array(2 * (size_t)node->groups_count, sizeof(*node->listener->places));
+    node->notifier = alloc_zero(sizeof(*node->notifier));
+    mutex_init(&node->notifier->lock);
+    node->notifier->notifications = alloc_array(2 * (size_t)node->groups_count, sizeof(*node->notifier->notifications));
+    node->notifier->places = alloc_array(2 * (size_t)node->groups_count, sizeof(*node->notifier->places));
 }
 
 void notifications_free(struct node *node)
 {
-    mutex_done(&node->listener->lock);
-    free(node->listener->notifications);
-    free(node->listener->places);
-    free(node->listener);
+    mutex_done(&node->notifier->lock);
+    free(node->notifier->notifications);
+    free(node->notifier->places);
+    free(node->notifier);
 }
 
-static uint32_t *place_of(struct listener *listener, struct node_notification notification)
+static uint32_t *place_of(struct notifier *notifier, struct node_notification notification)
 {
-    return &listener->places[2 * notification.slot + notification.is_remote];
+    return &notifier->places[2 * notification.slot + notification.is_remote];
 }
 
 void notifications_add(struct node *node, struct node_notification notification)
 {
-    struct listener *listener = node->listener;
-    uint32_t *place = place_of(listener, notification);
+    struct notifier *notifier = node->notifier;
+    uint32_t *place = place_of(notifier, notification);
     if (*place == 0) {
-        listener->notifications[listener->notifications_count++] = notification;
-        *place = listener->notifications_count;
+        notifier->notifications[notifier->notifications_count++] = notification;
+        *place = notifier->notifications_count;
     }
-    listener->notifications[*place - 1].through = notification.through;
+    notifier->notifications[*place - 1].through = notification.through;
 }
 
 void notifications_applied(struct group *group)
@@ -61,21 +61,21 @@ void notifications_applied(struct group *group)
 
 void notifications_call_ended(struct node *node)
 {
-    node->listener->has_ended_call = true;
+    node->notifier->has_ended_call = true;
 }
 
 void node_notify_listener(struct node *node)
 {
-    struct listener *listener = node->listener;
-    if (listener->notifications_count == 0 && !listener->has_ended_call)
+    struct notifier *notifier = node->notifier;
+    if (notifier->notifications_count == 0 && !notifier->has_ended_call)
         return;
-    mutex_lock(&listener->lock);
-    if (listener->on_notification != NULL)
-        listener->on_notification(listener->arg, listener->notifications, listener->notifications_count);
-    mutex_unlock(&listener->lock);
-    listener->has_ended_call = false;
-    while (listener->notifications_count > 0)
-        *place_of(listener, listener->notifications[--listener->notifications_count]) = 0;
+    mutex_lock(&notifier->lock);
+    if (notifier->on_notification != NULL)
+        notifier->on_notification(notifier->arg, notifier->notifications, notifier->notifications_count);
+    mutex_unlock(&notifier->lock);
+    notifier->has_ended_call = false;
+    while (notifier->notifications_count > 0)
+        *place_of(notifier, notifier->notifications[--notifier->notifications_count]) = 0;
 }
 
 bool node_visit_changed(struct node *node, struct node_notification notification, msg_on_changed *on_changed, void *arg)
@@ -111,11 +111,11 @@ bool node_has_changed(struct node *node, uint32_t slot, uint64_t channel, uint64
 
 void node_set_listener(struct node *node, node_listener *on_notification, void *arg)
 {
-    struct listener *listener = node->listener;
-    mutex_lock(&listener->lock);
-    listener->on_notification = on_notification;
-    listener->arg = arg;
-    mutex_unlock(&listener->lock);
+    struct notifier *notifier = node->notifier;
+    mutex_lock(&notifier->lock);
+    notifier->on_notification = on_notification;
+    notifier->arg = arg;
+    mutex_unlock(&notifier->lock);
 }
 
 uint64_t node_applied_index(struct node *node, uint32_t slot)

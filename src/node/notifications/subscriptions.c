@@ -44,7 +44,7 @@ struct subscription {
 struct subscriber {
     node_id id;
     uint64_t until_ms;
-    struct sent {
+    struct subscribed_slot {
         slot_id slot;
         raft_index index;
         bool is_answered;
@@ -247,34 +247,34 @@ static void take_subscription(struct node *node, node_id from, const struct wire
     if (at == all->subscribers_count)
         all->subscribers[all->subscribers_count++].slots = NULL;
     free(all->subscribers[at].slots);
-    struct sent *slots = alloc_array(notification->slots_count, sizeof(*slots));
+    struct subscribed_slot *slots = alloc_array(notification->slots_count, sizeof(*slots));
     for (uint32_t i = 0; i < notification->slots_count; i++)
-        slots[i] = (struct sent){notification->slots[i].slot, notification->slots[i].through, false};
+        slots[i] = (struct subscribed_slot){notification->slots[i].slot, notification->slots[i].through, false};
     all->subscribers[at] =
         (struct subscriber){from, node->now_ms + NODE_SUBSCRIPTION_MS, slots, notification->slots_count};
 }
 
-struct listing {
+struct change_list {
     struct wire_change changes[NOTIFICATION_CHANGES_MAX];
     uint32_t count; /* all changes, including those that did not fit into the array */
 };
 
 static void list_change(void *arg, uint64_t channel, uint64_t index)
 {
-    struct listing *listing = arg;
-    if (listing->count++ < NOTIFICATION_CHANGES_MAX)
-        listing->changes[listing->count - 1] = (struct wire_change){channel, index};
+    struct change_list *list = arg;
+    if (list->count++ < NOTIFICATION_CHANGES_MAX)
+        list->changes[list->count - 1] = (struct wire_change){channel, index};
 }
 
 static struct wire_slot_notification notification_after(struct group *group, raft_index after)
 {
     struct wire_slot_notification ret = {group->slot, after, .through = group->applied};
-    struct listing listing;
-    listing.count = 0;
-    ret.is_listed = msg_visit_changed(group->node->msg, group->slot, after, group->applied, list_change, &listing) &&
-                    listing.count <= NOTIFICATION_CHANGES_MAX;
-    ret.changes_count = ret.is_listed ? listing.count : 0;
-    struct bytes changes = bytes_of(listing.changes, ret.changes_count * sizeof(*ret.changes));
+    struct change_list list;
+    list.count = 0;
+    ret.is_listed = msg_visit_changed(group->node->msg, group->slot, after, group->applied, list_change, &list) &&
+                    list.count <= NOTIFICATION_CHANGES_MAX;
+    ret.changes_count = ret.is_listed ? list.count : 0;
+    struct bytes changes = bytes_of(list.changes, ret.changes_count * sizeof(*ret.changes));
     ret.changes = (const void *)arena_copy(&group->node->scratch, changes).data;
     return ret;
 }
@@ -283,7 +283,7 @@ static void publish(struct node *node, struct subscriber *subscriber)
 {
     struct wire_slot_notification slots[FRAME_SLOTS];
     struct wire_notification notification = {.slots = slots};
-    for (struct sent *sent = subscriber->slots; sent < subscriber->slots + subscriber->slots_count; sent++) {
+    for (struct subscribed_slot *sent = subscriber->slots; sent < subscriber->slots + subscriber->slots_count; sent++) {
         struct group *group = node_group(node, sent->slot);
         if (group->applied > sent->index && replica_may(group, REPLICA_READ)) {
             slots[notification.slots_count++] = notification_after(group, sent->index);

@@ -67,8 +67,8 @@ struct node {
     struct space *space;                  /* disk/space.c */
     struct cluster_time *time;            /* time/cluster_time.c */
     struct background *background;        /* disk/background.c */
-    struct reads *reads;                  /* disk/reads.c */
-    struct listener *listener;            /* notifications/notifications.c */
+    struct prefetcher *reads;             /* disk/reads.c */
+    struct notifier *notifier;            /* notifications/notifications.c */
     struct alarms *alarms;                /* health/alarm.c */
     struct last_backup *last_backup;      /* time/last_backup.c */
     struct calls *calls;                  /* calls/ */

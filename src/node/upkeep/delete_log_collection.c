@@ -31,7 +31,7 @@
 #include "sys/log.h"
 #include "wire/command.h"
 
-struct plan {
+struct collection_plan {
     raft_index floor_before, floor_after;
     raft_index requested_before, requested_after; /* the floor of requested deletes */
     bool is_forced;                               /* a member may lack some of the records to be removed */
@@ -85,7 +85,8 @@ static enum err find_old_successor(struct node *node, slot_id slot, raft_index f
 
 /* Moves both floors of the plan past the old records and jobs that no member needs for a delta. Sets *ret_by_age to the
  * log index of the last old record. */
-static enum err pass_old(struct group *group, const struct bounds *bounds, struct plan *plan, raft_index *ret_by_age)
+static enum err pass_old(struct group *group, const struct bounds *bounds, struct collection_plan *plan,
+                         raft_index *ret_by_age)
 {
     raft_index old_to;
     enum err err = find_old_successor(group->node, group->slot, plan->requested_before, bounds->young_ms, &old_to);
@@ -122,7 +123,8 @@ static enum err pass_old(struct group *group, const struct bounds *bounds, struc
 }
 
 /* Moves the floor until at most delete_log_max_records of `count` records are above it. */
-static enum err pass_excess(struct group *group, const struct bounds *bounds, uint64_t count, struct plan *plan)
+static enum err pass_excess(struct group *group, const struct bounds *bounds, uint64_t count,
+                            struct collection_plan *plan)
 {
     uint64_t max_records = group->node->options.delete_log_max_records;
     if (max_records == 0 || count <= max_records)
@@ -138,7 +140,7 @@ static enum err pass_excess(struct group *group, const struct bounds *bounds, ui
 
 /* Computes the new floors. With force, both become this node's applied index, whatever the records' age. Returns
  * false if the store cannot be read. */
-static bool make_plan(struct group *group, bool force, struct plan *ret)
+static bool make_plan(struct group *group, bool force, struct collection_plan *ret)
 {
     struct node *node = group->node;
     struct msg_slot_state state;
@@ -150,10 +152,10 @@ static bool make_plan(struct group *group, bool force, struct plan *ret)
         node_fail(node, err, why.text);
     if (err != OK)
         return false;
-    *ret = (struct plan){.floor_before = state.floor,
-                         .floor_after = state.floor,
-                         .requested_before = state.requested_floor,
-                         .requested_after = state.requested_floor};
+    *ret = (struct collection_plan){.floor_before = state.floor,
+                                    .floor_after = state.floor,
+                                    .requested_before = state.requested_floor,
+                                    .requested_after = state.requested_floor};
     struct raft_status status;
     raft_status(group->raft, &status);
     struct bounds bounds;
@@ -185,7 +187,7 @@ static bool make_plan(struct group *group, bool force, struct plan *ret)
 }
 
 /* Returns what the removal of old records waits for, or NULL if none is due. */
-static const char *blocked_by(const struct group *group, const struct plan *plan)
+static const char *blocked_by(const struct group *group, const struct collection_plan *plan)
 {
     if (plan->due_ms == 0)
         return NULL;
@@ -196,12 +198,12 @@ static const char *blocked_by(const struct group *group, const struct plan *plan
     return "running";
 }
 
-static bool has_work(const struct plan *plan)
+static bool has_work(const struct collection_plan *plan)
 {
     return plan->floor_after > plan->floor_before || plan->requested_after > plan->requested_before;
 }
 
-static enum err propose(struct group *group, const struct plan *plan, struct raft_pos *ret_pos)
+static enum err propose(struct group *group, const struct collection_plan *plan, struct raft_pos *ret_pos)
 {
     struct command command = {.kind = COMMAND_RAISE_FLOOR,
                               .raise_floor = {.floor = plan->floor_after, .keeps_from = plan->requested_after + 1}};
@@ -253,7 +255,7 @@ void delete_log_second(struct group *group)
         return;
     }
     upkeep->collected_ms = node->now_ms;
-    struct plan plan;
+    struct collection_plan plan;
     if (!make_plan(group, false, &plan)) {
         owed_set(&upkeep->delete_log, node->now_ms, "damaged");
         return;
@@ -271,7 +273,7 @@ void delete_log_collect(struct group *group, struct node_call *call)
     struct node *node = group->node;
     if (route_to_leader(group, call))
         return;
-    struct plan plan;
+    struct collection_plan plan;
     if (!make_plan(group, call->collect.force_floor, &plan)) {
         waiter_finish(node, call, ERR_INTERNAL, "cannot read the delete log");
         return;

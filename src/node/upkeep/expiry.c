@@ -44,7 +44,7 @@ enum {
 };
 
 /* A channel in the schedule. While a step checks the channel, the item is in the map but not in the heap. */
-struct item {
+struct scheduled_channel {
     struct heap_node node;
     bool is_due; /* the item is in the heap */
     uint64_t ttl_from_ms;
@@ -111,7 +111,7 @@ static struct bytes key_of(struct channel channel, uint8_t space[static 1 + CHAN
     return bytes_of(space, 1 + channel.id.len);
 }
 
-static void item_leave(struct schedule *schedule, struct item *item)
+static void item_leave(struct schedule *schedule, struct scheduled_channel *item)
 {
     if (item->is_due)
         heap_remove(&schedule->due, &item->node);
@@ -124,7 +124,7 @@ static void schedule_add(struct schedule *schedule, const struct msg_due *due, u
 {
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
     struct bytes key = key_of(due->channel, space);
-    struct item *item = map_find(schedule->items, key);
+    struct scheduled_channel *item = map_find(schedule->items, key);
     uint64_t due_ms = MAX(due->due_ms, from_ms);
     if (item != NULL)
         item->ttl_from_ms = MIN(item->ttl_from_ms, due->ttl_from_ms);
@@ -150,7 +150,7 @@ static void schedule_release(struct schedule *schedule, struct channel channel)
 {
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
     struct bytes key = key_of(channel, space);
-    const struct item *item = map_find(schedule->items, key);
+    const struct scheduled_channel *item = map_find(schedule->items, key);
     if (item != NULL && !item->is_due)
         free(map_remove(schedule->items, key));
 }
@@ -354,7 +354,7 @@ static void ask_for(struct expiry *expiry, struct schedule *schedule)
     struct msg_due *channels = arena_alloc(&expiry->arena, (MIN(heap->count, STEP_CHANNELS) + 1) * sizeof(*channels));
     query->channels = channels;
     while (query->count < STEP_CHANNELS && first_ms(heap) <= query->now_ms) {
-        struct item *item = CONTAINER_OF(heap_peek(heap), struct item, node);
+        struct scheduled_channel *item = CONTAINER_OF(heap_peek(heap), struct scheduled_channel, node);
         struct bytes id = arena_copy(&expiry->arena, bytes_of(item->key + 1, item->key_len - 1));
         channels[query->count++] = (struct msg_due){{item->key[0], id}, item->node.key, item->ttl_from_ms};
         item->ttl_from_ms = MSG_NEVER;

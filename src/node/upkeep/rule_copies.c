@@ -26,7 +26,7 @@ struct rule_copies {
     uint32_t open;
 };
 
-struct sent {
+struct copy_call {
     struct node_call call;
     struct rule_copies *copies;
     uint64_t revision;
@@ -42,7 +42,7 @@ void rule_copies_set(struct node *node, const struct retention_rules *rules)
     copies->revision = copies->slots[0].revision = rules->revision;
 }
 
-static void end_call(struct sent *sent, bool is_applied)
+static void end_call(struct copy_call *sent, bool is_applied)
 {
     struct copy *copy = &sent->copies->slots[sent->call.slot];
     if (is_applied) {
@@ -62,7 +62,7 @@ static void on_done(struct node_call *call, void *arg)
 
 static void send_copy(struct node *node, struct rule_copies *copies, slot_id slot)
 {
-    struct sent *sent = alloc_zero(sizeof(*sent));
+    struct copy_call *sent = alloc_zero(sizeof(*sent));
     sent->copies = copies;
     sent->revision = copies->revision;
     sent->call = (struct node_call){.kind = NODE_CALL_COMMAND,
