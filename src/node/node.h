@@ -181,7 +181,7 @@ enum node_call_kind {
     NODE_CALL_MEMBER,    /* changes the nodes of the cluster; command is from node_member_encode */
     NODE_CALL_PLACEMENT, /* returns which nodes hold each slot now, and which ones should */
     NODE_CALL_ANNOUNCE,  /* between nodes: announces the member table and the leaders */
-    /* Asks a node about one of its jobs (operations.h). slot must be 0 */
+    /* Asks one node about its jobs, alarms, report or purges (enum node_job_ask). slot must be 0 */
     NODE_CALL_JOB,
     NODE_CALL_GONE, /* between nodes: asks the leader whether a node may remove its replica */
     NODE_CALL_KINDS
@@ -257,7 +257,7 @@ struct node_call_private {
 struct node_call {
     enum node_call_kind kind;
     uint32_t slot;
-    /* COMMAND, MEMBER, TELL, JOB: node_call_start takes the caller's reference, also on failure */
+    /* COMMAND, MEMBER, ANNOUNCE, JOB: node_call_start takes the caller's reference, also on failure */
     struct blob *command;
     uint64_t deadline_ms; /* clock_mono_ms: the call ends at this time or earlier */
     /* for logs (base/origin.h); borrowed until on_done; NULL: none */
@@ -309,7 +309,7 @@ struct node_call {
     union {                        /* owned by the caller; NULL after an error */
         struct msg_result *result; /* COMMAND; msg_result_free */
         struct node_admin *admin;  /* COMPACT, COLLECT, REPLICAS, SLOT, CHECK; free */
-        /* MEMBER, PLACEMENT, TELL, JOB, GONE, and a READ that another node carried out; blob_unref */
+        /* MEMBER, PLACEMENT, ANNOUNCE, JOB, GONE, and a READ that another node carried out; blob_unref */
         struct blob *answer;
     };
 
