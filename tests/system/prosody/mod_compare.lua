@@ -1,6 +1,6 @@
 -- SPDX-License-Identifier: Apache-2.0
--- `prosodyctl mod_compare SEED STEPS` makes the same random calls to an archive in Lethe and to one in Prosody's SQL module,
--- and fails at the first result that differs.
+-- `prosodyctl mod_compare SEED STEPS` makes the same random calls to an archive in Lethe and to one in Prosody's SQL
+-- module, and fails at the first result that differs.
 module:set_global()
 
 local serialize = require "util.serialization".new({ preset = "oneline", freeze = true })
@@ -9,7 +9,9 @@ local storagemanager = require "core.storagemanager"
 
 local HOST = "localhost"
 local OWNERS = { "ann", "annabel", "zoë%?#", ("long"):rep(100), false } -- false: the host itself
-local CONTACTS = { "bob@localhost", "bob@localhost", "bob@localhost", "cy@example.org", ("e"):rep(400) .. "@example.org", "" }
+local CONTACTS = {
+    "bob@localhost", "bob@localhost", "bob@localhost", "cy@example.org", ("e"):rep(400) .. "@example.org", "",
+}
 local TEXTS = { "hi", "<&\"'>\\ \n\t", "日本語 🙂", " " }
 local BEGIN = 1700000000
 
@@ -85,7 +87,8 @@ end
 -- A key that the owner has or had, or one that no one has.
 function Comparison:key(owner)
     local keys = self.keys[owner or ""]
-    return keys[1] and maybe(90, keys[math.random(math.max(#keys - 40, 1), #keys)]) or pick({ "unknown", "1.unknown", "0.", "9e99." })
+    local recent = keys[1] and maybe(90, keys[math.random(math.max(#keys - 40, 1), #keys)])
+    return recent or pick({ "unknown", "1.unknown", "0.", "9e99." })
 end
 
 function Comparison:time()
@@ -118,7 +121,9 @@ function Comparison:find(owner, query)
     self:agree("find", { owner, query }, function(archive)
         local result = found(archive:find(owner, query))
         if archive == self.sql and not result.error then -- its own total can be an old one from a cache
-            local unbounded = { with = query.with, start = query.start, ["end"] = query["end"], key = query.key, ids = query.ids }
+            local unbounded = {
+                with = query.with, start = query.start, ["end"] = query["end"], key = query.key, ids = query.ids,
+            }
             result.total = query.total and #found(archive:find(owner, unbounded))
         end
         return result
@@ -188,7 +193,8 @@ function Comparison:expiry()
     for day = 1, 4 do
         self:append(pick({ "ann", "annabel" }), random_value(), self.clock + day * 86400)
     end
-    assert(#self.lethe:dates("ann") + #self.lethe:dates("annabel") == #found(self.sql:find("ann")) + #found(self.sql:find("annabel")))
+    local dates = #self.lethe:dates("ann") + #self.lethe:dates("annabel")
+    assert(dates == #found(self.sql:find("ann")) + #found(self.sql:find("annabel")))
     self:delete(true, { ["end"] = self.clock + 2 * 86400 })
     self:delete("annabel")
 end

@@ -1,5 +1,6 @@
 -- SPDX-License-Identifier: Apache-2.0
--- `prosodyctl mod_measure CONTACT STORAGE...` times calls to Bob's archive as mod_mam makes them, for tests/bench/prosody.py.
+-- `prosodyctl mod_measure CONTACT STORAGE...` times calls to Bob's archive as mod_mam makes them, for
+-- tests/bench/prosody.py.
 -- It prints a line for each case: its name, and for each storage a tab and the median in milliseconds.
 module:set_global()
 
@@ -51,7 +52,8 @@ function module.command(arguments)
     measure(archives, "a page with one contact", ROUNDS, page(contact, false))
     measure(archives, "a page with one contact, with the total", ROUNDS, page(contact, true))
     measure(archives, "storing a message", ROUNDS, function(archive)
-        local message = st.message({ from = contact .. "/phone", to = "bob@localhost", type = "chat" }, ("word "):rep(20))
+        local attributes = { from = contact .. "/phone", to = "bob@localhost", type = "chat" }
+        local message = st.message(attributes, ("word "):rep(20))
         assert(archive:append("bob", nil, message, os.time(), contact))
     end)
     return 0

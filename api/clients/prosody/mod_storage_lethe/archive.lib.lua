@@ -169,7 +169,10 @@ end
 
 -- Tries to answer a query from one page, without an index. Returns an iterator over the items, or nil.
 function Archive:read_page(channel, filter, limit, is_reverse)
-    local size = limit and (has_filter(filter) and 2 * limit or limit) or MAX_PAGE
+    local size = limit or MAX_PAGE
+    if limit and has_filter(filter) then
+        size = 2 * limit
+    end
     local path = ("%s/messages?limit=%d&order=%s&after_seq=%d")
         :format(channel.path, math.min(size, MAX_PAGE), is_reverse and "desc" or "asc", filter.after_seq or 0)
     if filter.before_seq then
@@ -378,8 +381,8 @@ end
 
 -- An old item gets its own time as the timestamp, so that it expires in time. Returns the seq.
 --
--- If the author is deleted meanwhile, the remaining attempts have no text. They continue, because a slow node may still have
--- an earlier one: Lethe refuses that when it knows the client_msg_no.
+-- If the author is deleted meanwhile, the remaining attempts have no text. They continue, because a slow node may still
+-- have an earlier one: Lethe refuses that when it knows the client_msg_no.
 function Archive:send(channel, message, when, mark)
     local function current_message()
         if Deletions.covers(mark) then

@@ -8,8 +8,8 @@ local INVITER = "{http://jabber.org/protocol/muc#user}x/invite@from"
 
 local Authors = {}
 
--- Returns a bare JID, or nil. A room replaces the author by a nickname; real_jid(nickname, stanza) returns the JID behind
--- it, or nil if it is not that of a room of this server.
+-- Returns a bare JID, or nil. A room replaces the author by a nickname; real_jid(nickname, stanza) returns the JID
+-- behind it, or nil if it is not that of a room of this server.
 function Authors.of(value, real_jid)
     local from = st.is_stanza(value) and value.attr.from
     if not from then

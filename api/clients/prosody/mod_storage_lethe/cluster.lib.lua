@@ -220,8 +220,8 @@ function Cluster:insist(request)
     end
 end
 
--- body: a table, nil, or a function that returns the table for each attempt. Returns the decoded reply, whose numbers are
--- floats, and its text.
+-- body: a table, nil, or a function that returns the table for each attempt. Returns the decoded reply, whose numbers
+-- are floats, and its text.
 function Cluster:call(method, path, body)
     self:prepare()
     local request = { method = method, path = path }

@@ -57,7 +57,8 @@ local function empty_if_deleted(stanza)
     if stanza.name ~= "message" or not Deletions.covers(Deletions.mark_of(stanza)) then
         return stanza
     end
-    return st.message({ xmlns = stanza.attr.xmlns, from = stanza.attr.from, to = stanza.attr.to, type = stanza.attr.type })
+    local attr = stanza.attr
+    return st.message({ xmlns = attr.xmlns, from = attr.from, to = attr.to, type = attr.type })
 end
 
 local function add_filters(session)

@@ -3,8 +3,8 @@
 --
 -- An account needs two jobs of Lethe: "sent" erases the person's messages in all archives, and "archives" the person's
 -- own archives. A job can wait for days for a node, and the process that deletes an account can be prosodyctl. So each
--- job is first written to a file, NAME.pending. The server works through these files, and replaces each by NAME.json and
--- NAME.json.salt. Every step is safe to repeat.
+-- job is first written to a file, NAME.pending. The server works through these files, and replaces each by NAME.json
+-- and NAME.json.salt. Every step is safe to repeat.
 local async = require "util.async"
 local hex = require "util.hex"
 local json = require "util.json"
@@ -191,7 +191,8 @@ end
 function Erasures:start_without_file(pending, why)
     local ok, result = Cluster.try(self.request_job, self, pending)
     if ok then
-        module:log("error", "Erasure of %s runs as the job %s, but Prosody cannot follow it or save its certificate: %s",
+        module:log("error",
+            "Erasure of %s runs as the job %s, but Prosody cannot follow it or save its certificate: %s",
             pending.jid, result, tostring(why))
     else
         module:log("error", "Erasure of %s has NOT begun; use 'lethectl erase': %s; %s", pending.jid, tostring(why),
@@ -203,10 +204,18 @@ end
 function Erasures:begin(username)
     local jid, channel_type = username .. "@" .. module.host, self.settings.channel_type
     local selectors = {
-        archives = { channel_type = channel_type, channel_prefix = self.names:owner_prefix(username), forget_channels = true },
+        archives = {
+            channel_type = channel_type,
+            channel_prefix = self.names:owner_prefix(username),
+            forget_channels = true,
+        },
     }
     if self.settings.erases_everywhere then
-        selectors.sent = { channel_type = channel_type, channel_prefix = self.settings.prefix, from_uid = self.names.sender(jid) }
+        selectors.sent = {
+            channel_type = channel_type,
+            channel_prefix = self.settings.prefix,
+            from_uid = self.names.sender(jid),
+        }
     end
     lfs.mkdir(self.settings.erasures_folder) -- if that fails, so does writing the file
     lfs.mkdir(self.folder)

@@ -1,5 +1,6 @@
 -- SPDX-License-Identifier: Apache-2.0
--- The command `prosodyctl mod_storage_lethe import FROM`. It copies the archives of all hosts from another storage module.
+-- The command `prosodyctl mod_storage_lethe import FROM`. It copies the archives of all hosts from another storage
+-- module.
 --
 -- prosody-migrator cannot do this well: that of 0.12 passes no options to a module, it sends one item at a time, and it
 -- does not know who is behind a nickname. Each message has an import position, so a repeated import adds only what is
@@ -62,8 +63,8 @@ function Import:note_accounts(host)
     end
 end
 
--- In prosodyctl, a storage module that one host loads replaces that of the hosts before. So this gets all that is needed
--- from a host before the next one is opened.
+-- In prosodyctl, a storage module that one host loads replaces that of the hosts before. So this gets all that is
+-- needed from a host before the next one is opened.
 function Import:open_host(host, from)
     local context, stores = module:context(host), {}
     local storage, component = context:get_option("storage"), configmanager.get(host, "component_module")
@@ -110,7 +111,8 @@ end
 
 function Import:send(host, channel, messages)
     local counts = self.counts
-    for at, result in ipairs(host.cluster:call("POST", channel.path .. "/messages:batch", { messages = messages }).results) do
+    local reply = host.cluster:call("POST", channel.path .. "/messages:batch", { messages = messages })
+    for at, result in ipairs(reply.results) do
         local was_erased = result.deleted or result.code == "seq_skipped"
         if result.duplicate or was_erased then
             counts.known = counts.known + 1
@@ -165,7 +167,8 @@ end
 function Import:copy_store(host, store, from)
     local source, err = host.source:open(store, "archive")
     if not source or not source.users then
-        Cluster.fail("bad-source", ("cannot list the archives of the store %s: %s"):format(store, err or "not supported"))
+        Cluster.fail("bad-source",
+            ("cannot list the archives of the store %s: %s"):format(store, err or "not supported"))
     end
     local owners = { [""] = true }
     for owner in source:users() do
@@ -180,15 +183,18 @@ function Import:copy_store(host, store, from)
         return
     end
     self.has_found_messages = true
-    print(("%s, %s: %d messages copied, %d copied or erased before"):format(host.name, store, counts.stored, counts.known))
+    print(("%s, %s: %d messages copied, %d copied or erased before")
+        :format(host.name, store, counts.stored, counts.known))
     if from == "internal" then
         print("    old copies: " .. datamanager.getpath("owner", host.name, store):match("^(.*)/"))
     end
     if counts.late > 0 then
-        print(("    %d come after newer messages, which Prosody stored in Lethe before this import"):format(counts.late))
+        print(("    %d come after newer messages, which Prosody stored in Lethe before this import")
+            :format(counts.late))
     end
     if counts.anonymous > 0 then
-        print(("    %d have a nickname whose JID is unknown; deleting an account will not erase them"):format(counts.anonymous))
+        print(("    %d have a nickname whose JID is unknown; deleting an account will not erase them")
+            :format(counts.anonymous))
     end
 end
 
@@ -200,7 +206,8 @@ function Import:run(from)
         end
     end
     if #hosts == 0 then
-        Cluster.fail("bad-option", 'no host keeps a store in Lethe; set storage = { archive = "lethe", muc_log = "lethe" }')
+        Cluster.fail("bad-option",
+            'no host keeps a store in Lethe; set storage = { archive = "lethe", muc_log = "lethe" }')
     end
     for _, host in ipairs(hosts) do
         for _, store in ipairs(host.stores) do
@@ -216,7 +223,8 @@ end
 return function(arguments)
     if arguments[1] ~= "import" or #arguments ~= 2 or arguments[2] == "lethe" then
         print("Usage: prosodyctl mod_storage_lethe import FROM")
-        print("Copies the archives that 'storage' assigns to Lethe from the storage module FROM, such as internal or sql.")
+        print("Copies the archives that 'storage' assigns to Lethe from the storage module FROM,")
+        print("such as internal or sql.")
         return 2
     end
     local ok, fault = pcall(Import.run, setmetatable({ rooms = {}, people = {} }, Import), arguments[2])

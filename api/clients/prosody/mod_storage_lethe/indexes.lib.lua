@@ -1,7 +1,7 @@
 -- SPDX-License-Identifier: Apache-2.0
--- Lethe finds messages by seq and time, but Prosody also asks by contact and key, and counts the results. An index answers
--- such queries for one archive. It is in memory, and has no texts. The first query reads the whole archive. Each later one
--- syncs the index first, so it also sees what other programs have stored or deleted.
+-- Lethe finds messages by seq and time, but Prosody also asks by contact and key, and counts the results. An index
+-- answers such queries for one archive. It is in memory, and has no texts. The first query reads the whole archive.
+-- Each later one syncs the index first, so it also sees what other programs have stored or deleted.
 local cache = require "util.cache"
 
 local Items = module:require "items"

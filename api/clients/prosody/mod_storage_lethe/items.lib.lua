@@ -1,5 +1,6 @@
 -- SPDX-License-Identifier: Apache-2.0
--- Converts between the items of an archive and the messages of a channel. A payload is a JSON object with these members:
+-- Converts between the items of an archive and the messages of a channel. A payload is a JSON object with these
+-- members:
 --
 --   xml or json   the value: a stanza, or anything else as JSON text
 --   time_us       Prosody's time, in microseconds since 1970. The timestamp of the message is only close to it: Lethe
@@ -16,7 +17,12 @@ local Deletions = module:require "deletions"
 local Items = {}
 
 function Items.payload(channel, key, value, when, with)
-    local payload = { key = key, time_us = math.floor(when * 1e6 + 0.5), with = with or "", owner = channel.hidden_owner }
+    local payload = {
+        key = key,
+        time_us = math.floor(when * 1e6 + 0.5),
+        with = with or "",
+        owner = channel.hidden_owner,
+    }
     if st.is_stanza(value) then
         payload.xml = tostring(value)
     else

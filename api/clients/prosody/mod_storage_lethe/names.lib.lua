@@ -1,13 +1,14 @@
 -- SPDX-License-Identifier: Apache-2.0
--- Names the channels of a host. Each archive is one channel, with the id PREFIX HOST/OWNER/STORE. The owner is a user or
--- a room, and is empty for an archive of the host itself. So one prefix selects all archives of a user.
+-- Names the channels of a host. Each archive is one channel, with the id PREFIX HOST/OWNER/STORE. The owner is a user
+-- or a room, and is empty for an archive of the host itself. So one prefix selects all archives of a user.
 local sha256 = require "util.hashes".sha256
 local urlencode = require "util.http".urlencode
 
 local MAX_PART_BYTES = 64
 local MAX_SENDER_BYTES = 255
 
--- XMPP allows longer names than Lethe. They are replaced by a hash, which begins with a character that no JID begins with.
+-- XMPP allows longer names than Lethe. They are replaced by a hash, which begins with a character that no JID begins
+-- with.
 local function fit(name, max_bytes)
     if #name <= max_bytes and not name:find("^@") and not name:find("%c") then
         return name

@@ -23,8 +23,9 @@ end
 
 local Settings = {}
 
--- context: the module API of the host. If the module fails to load, Prosody runs without it, and deletes accounts without
--- a trace. So this raises an error only if the channels are unknown. Another wrong option is described in `mistake`.
+-- context: the module API of the host. If the module fails to load, Prosody runs without it, and deletes accounts
+-- without a trace. So this raises an error only if the channels are unknown. Another wrong option is described in
+-- `mistake`.
 function Settings.read(context)
     local addresses = context:get_option_array("lethe_servers", { "http://127.0.0.1:5001" })
     local settings = {
