@@ -8,6 +8,7 @@ lint: all ## check includes, sizes, format, headers, links and scripts
 format: ## format all source code
 	$(Q)scripts/lint/check-format --fix
 	$(Q)scripts/lint/check-python --fix
+	$(Q)scripts/lint/check-typescript --fix
 
 # The commands are those that make would run.
 .PHONY: compile_commands.json

@@ -106,7 +106,7 @@ window.onhashchange = handler(async (event) => {
 const MESSAGE_ACTIONS = {
   react: (room, message, button) => chat.toggleReaction(room, message, button.value),
 
-  edit(room, message) {
+  edit(_room, message) {
     setDraft({ editing: message }, message.payload.text);
     $("text").focus();
   },
@@ -115,7 +115,7 @@ const MESSAGE_ACTIONS = {
     if (confirm("Delete this message for everyone?")) await chat.delete(room, message);
   },
 
-  async download(room, { payload: { file } }) {
+  async download(_room, { payload: { file } }) {
     const href = URL.createObjectURL(await chat.download(file));
     Object.assign(document.createElement("a"), { href, download: file.name }).click();
     URL.revokeObjectURL(href);

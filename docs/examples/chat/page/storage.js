@@ -10,7 +10,10 @@ export class Saved {
   static async open() {
     const saved = new Saved();
     saved.#disk = await caches.open(NAME);
-    for (const response of await saved.#disk.matchAll()) saved.#values.set(...(await response.json()));
+    for (const response of await saved.#disk.matchAll()) {
+      const [key, value] = await response.json();
+      saved.#values.set(key, value);
+    }
     return saved;
   }
 
