@@ -22,6 +22,9 @@
 #define LISTED {MEDIA_JSON, MEDIA_CSV}
 #define JSON {MEDIA_JSON}
 #define MAYBE_JSON (TAKES_JSON | TAKES_OPTIONAL)
+#define SENDS .operation = STATS_SEND
+#define READS .operation = STATS_READ
+#define DELETES .operation = STATS_DELETE
 #define WUKONG .write_problem = wukong_write_problem
 #define SEES_STATE (ROLE_READ | ROLE_ADMIN | ACCESS_NO_CHANNEL)
 #define SEES_JOB (ROLE_ADMIN | ROLE_DELETE | ACCESS_IN_BODY) /* limited tokens (access.h) see only their own jobs */
@@ -43,14 +46,14 @@ const struct route routes[] = {
     {"GET", "/ui", "ui", ui_run, PUBLIC, .offers = {MEDIA_HTML}},
     {"GET", "/ui/{file}", "ui", ui_file_run, PUBLIC, .offers = {MEDIA_SCRIPT, MEDIA_CSS, MEDIA_SVG}},
 
-    {"POST", CHANNEL "/messages", "send", send_run, ROLE_WRITE, .offers = JSON,
+    {"POST", CHANNEL "/messages", "send", send_run, ROLE_WRITE, .offers = JSON, SENDS,
      .parameters = "from_uid client_msg_no expected_last_seq timestamp ttl", .takes = TAKES_JSON | TAKES_RAW,
      .members = MESSAGE_MEMBERS, .takes_if_match = true, .takes_idempotency_key = true, .needs_queue_space = true},
-    {"GET", CHANNEL "/messages", "read", messages_run, ROLE_READ, .offers = JSON,
+    {"GET", CHANNEL "/messages", "read", messages_run, ROLE_READ, .offers = JSON, READS,
      .parameters = READ_PARAMETERS},
-    {"DELETE", CHANNEL "/messages", "delete_range", delete_range_run, ROLE_DELETE, .offers = JSON,
+    {"DELETE", CHANNEL "/messages", "delete_range", delete_range_run, ROLE_DELETE, .offers = JSON, DELETES,
      .parameters = "start_seq end_seq " DELETE_OPTIONS, .takes_if_match = true},
-    {"POST", CHANNEL "/messages:batch", "send_batch", batch_channel_run, ROLE_WRITE,
+    {"POST", CHANNEL "/messages:batch", "send_batch", batch_channel_run, ROLE_WRITE, SENDS,
      .offers = {MEDIA_JSON, MEDIA_NDJSON}, .parameters = "atomic dry_run", .takes = TAKES_JSON | TAKES_NDJSON,
      .members = "messages", .message_members = BATCH_MEMBERS, .takes_if_match = true},
     {"GET", CHANNEL "/messages:tail", "tail", tail_run, ROLE_READ,
@@ -59,14 +62,14 @@ const struct route routes[] = {
      .parameters = "channel_type channel_prefix slots from cursor"},
     {"GET", CHANNEL "/messages:export", "export", export_run, ROLE_READ, .offers = {MEDIA_NDJSON},
      .parameters = "start_seq end_seq consistency max_staleness min_index"},
-    {"GET", CHANNEL "/messages/{message_seq}", "read_one", message_run, ROLE_READ,
+    {"GET", CHANNEL "/messages/{message_seq}", "read_one", message_run, ROLE_READ, READS,
      .offers = {MEDIA_JSON, MEDIA_RAW}, .parameters = "consistency max_staleness min_index"},
     {"PUT", CHANNEL "/messages/{message_seq}", "edit", edit_run, ROLE_DELETE, .offers = JSON,
      .parameters = "expected_version erase " DELETE_ORIGIN, .takes = TAKES_JSON | TAKES_RAW,
      .members = "payload payload_encoding expected_version erase " DELETE_ORIGIN, .takes_if_match = true, .needs_queue_space = true},
-    {"DELETE", CHANNEL "/messages/{message_seq}", "delete_one", delete_one_run, ROLE_DELETE, .offers = JSON,
+    {"DELETE", CHANNEL "/messages/{message_seq}", "delete_one", delete_one_run, ROLE_DELETE, .offers = JSON, DELETES,
      .parameters = DELETE_ORIGIN " dry_run erase"},
-    {"POST", CHANNEL "/deletes", "delete", delete_run, ROLE_DELETE, .offers = JSON,
+    {"POST", CHANNEL "/deletes", "delete", delete_run, ROLE_DELETE, .offers = JSON, DELETES,
      .takes = TAKES_JSON,
      .members = "start_seq end_seq ranges seqs keep before " DELETE_OPTIONS, .takes_if_match = true},
     {"GET", CHANNEL "/deletes", "channel_deletes", channel_deletes_run, ROLE_READ | ROLE_DELETE,
@@ -76,16 +79,16 @@ const struct route routes[] = {
     {"GET", CHANNEL "/retention", "retention", retention_get_run, ROLE_READ | ROLE_DELETE,
      .offers = JSON, .parameters = "consistency max_staleness min_index"},
     {"DELETE", CHANNEL "/retention", "end_retention", retention_delete_run, ROLE_DELETE, .offers = JSON},
-    {"GET", CHANNEL, "channel", channel_run, ROLE_READ, .offers = JSON,
+    {"GET", CHANNEL, "channel", channel_run, ROLE_READ, .offers = JSON, READS,
      .parameters = "consistency max_staleness min_index"},
-    {"DELETE", CHANNEL, "delete_channel", delete_channel_run, ROLE_DELETE, .offers = JSON,
+    {"DELETE", CHANNEL, "delete_channel", delete_channel_run, ROLE_DELETE, .offers = JSON, DELETES,
      .parameters = DELETE_OPTIONS, .takes_if_match = true},
     {"GET", "/v1/channels", "channels", channels_run, ROLE_READ | ACCESS_IN_BODY,
      .offers = JSON,
      .parameters = "channel_type channel_prefix order include_empty include_first_message slot limit cursor consistency"},
-    {"POST", "/v1/channels:sync", "sync", sync_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON, .parameters = "wait",
-     .takes = TAKES_JSON, .members = "channels newest"},
-    {"POST", "/v1/messages:batch", "batch", batch_run, ROLE_WRITE | ACCESS_IN_BODY,
+    {"POST", "/v1/channels:sync", "sync", sync_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON, READS,
+     .parameters = "wait", .takes = TAKES_JSON, .members = "channels newest"},
+    {"POST", "/v1/messages:batch", "batch", batch_run, ROLE_WRITE | ACCESS_IN_BODY, SENDS,
      .offers = {MEDIA_JSON, MEDIA_NDJSON}, .parameters = "dry_run", .takes = TAKES_JSON | TAKES_NDJSON,
      .members = "messages", .message_members = "channel_type channel_id " BATCH_MEMBERS},
     {"GET", "/v1/deletes/{delete_id}/certificate", "delete_certificate", delete_certificate_run,
@@ -172,14 +175,14 @@ const struct route routes[] = {
      .members = "family node"},
     {"GET", "/v1/admin/snapshot", "snapshot", snapshot_run, ROLE_ADMIN, .offers = {MEDIA_RAW}, .parameters = "since slot saved"},
 
-    {"POST", "/message/send", "wukong_send", wukong_send_run, ROLE_WRITE | ACCESS_IN_BODY, .offers = JSON,
+    {"POST", "/message/send", "wukong_send", wukong_send_run, ROLE_WRITE | ACCESS_IN_BODY, .offers = JSON, SENDS,
      .takes = TAKES_JSON, WUKONG},
-    {"POST", "/channel/messagesync", "wukong_sync", wukong_sync_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON,
+    {"POST", "/channel/messagesync", "wukong_sync", wukong_sync_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON, READS,
      .takes = TAKES_JSON, WUKONG},
-    {"GET", "/channel/max_message_seq", "wukong_max_seq", wukong_max_seq_run, ROLE_READ | ACCESS_IN_BODY,
+    {"GET", "/channel/max_message_seq", "wukong_max_seq", wukong_max_seq_run, ROLE_READ | ACCESS_IN_BODY, READS,
      .offers = JSON, .parameters = "channel_id channel_type login_uid", WUKONG},
     {"GET", "/health", "wukong_health", wukong_health_run, PUBLIC, .offers = JSON, .is_always_served = true, WUKONG},
-    {"POST", "/messages/deleteRange", "wukong_delete", wukong_delete_range_run, ROLE_DELETE | ACCESS_IN_BODY,
+    {"POST", "/messages/deleteRange", "wukong_delete", wukong_delete_range_run, ROLE_DELETE | ACCESS_IN_BODY, DELETES,
      .offers = JSON, .takes = TAKES_JSON,
      .members = "login_uid channel_id channel_type start_msg_seq end_msg_seq start_message_seq end_message_seq", WUKONG},
 };

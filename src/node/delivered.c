@@ -71,8 +71,6 @@ static void command_applied(struct node *node, struct node_call *call, struct di
         call->admin->removed = result->removed;
     } else if (result != NULL) {
         stats_appends(node, result);
-        if (result->appends_count > 0)
-            stat_observe(&node->stats.append, node_now_us(node) - call->priv.started_us);
     }
     if (call->kind == NODE_CALL_MEMBER) {
         member_change_applied(node, call, result);

@@ -197,7 +197,6 @@ static enum err job_install(struct node_disk_job *job, struct why *why)
 static enum err job_apply(struct node_disk_job *job, struct why *why)
 {
     struct node *node = job->node;
-    uint64_t began_us = node_now_us(node);
     struct log_reads reads = {0};
     store_value_init(&reads.value);
     enum err err = OK;
@@ -232,7 +231,6 @@ static enum err job_apply(struct node_disk_job *job, struct why *why)
     for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++)
         if (job->apply.runs[r].wants_state && job->apply.runs[r].waiting == 0 && job->apply.runs[r].applied.index == 0)
             err = job_note_state(node, &job->apply.runs[r], why);
-    stat_observe(&node->stats.apply, node_now_us(node) - began_us);
     return err;
 }
 

@@ -25,11 +25,8 @@
       "Times a slot stopped applying entries until their rows were read from the disk. Other slots continue.") \
     X(apply_stalls_total, "apply_stalls_total", \
       "Entries for whose rows all slots had to wait, because the rows did not stay in the cache.") \
-    X(reads_ahead_total, "apply_reads_ahead_total", \
-      "Messages and other commands whose rows were read from the disk by a read thread.") \
     X(packets_dropped_total, "packets_dropped_total", \
       "Packets not sent: a link was down, a queue was full, or log entries could not be read.") \
-    X(elections_total, "elections_total", "Elections started by this node.") \
     X(leader_changes_total, "leader_changes_total", "Leader changes seen by this node.") \
     X(catchup_failed_total, "catchup_failed_total", "Catch-ups that this node started as leader and that failed.") \
     X(catchup_sent_bytes_total, "catchup_sent_bytes_total", "Bytes sent in catch-ups.") \
@@ -37,8 +34,6 @@
     X(refused_chunks_total, "refused_chunks_total", "Catch-up chunks that were refused.") \
     X(full_syncs_total, "replica_full_sync_total", "Full copies of a slot received by this node.") \
     X(recoveries_total, "replica_recovery_total", "Catch-ups received by this node, in any mode.") \
-    X(floor_raises_total, "delete_log_floor_raises_total", \
-      "Times this node, as leader, collected old entries of a delete log.") \
     X(purges_total, "erasure_purges_total", \
       "Passes that removed the bytes of deleted messages from the files of this node.")
 
@@ -102,9 +97,7 @@
     X(pending_compaction_bytes, "rocksdb_pending_compaction_bytes", "Estimated number of bytes to be compacted.") \
     X(background_errors, "rocksdb_background_errors", "Background errors of RocksDB.") \
     X(snapshots, "rocksdb_snapshots", "Open snapshots.") \
-    X(live_versions, "rocksdb_live_versions", "Versions of the SST file set that are still in use.") \
     X(immutable_memtables, "rocksdb_immutable_memtables", "Memtables waiting to be flushed.") \
-    X(level0_files, "rocksdb_level0_files", "SST files in level 0.") \
     X(running_compactions, "rocksdb_running_compactions", "Running compactions.") \
     X(writes_stopped, "rocksdb_writes_stopped", "1 while RocksDB has stopped all writes.") \
     X(delayed_writes_bytes_per_s, "rocksdb_delayed_write_bytes_per_second", \
@@ -118,10 +111,7 @@
 /* Histograms of durations, filled by stat_observe. */
 #define NODE_HISTOGRAMS(X) \
     X(fsync, "fsync_seconds", "Duration of synced writes.") \
-    X(apply, "apply_seconds", "Time to apply a batch of log entries.") \
-    X(commit, "commit_seconds", "Time from a proposal to its commit.") \
-    X(append, "append_seconds", "Time to append messages on the leader, until the reply.") \
-    X(loop_turn, "loop_turn_seconds", "Duration of the turns of the node's event loop.")
+    X(commit, "commit_seconds", "Time from a proposal to its commit.")
 /* clang-format on */
 
 enum { NODE_HISTOGRAM_BUCKETS = 24 };

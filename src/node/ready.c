@@ -279,8 +279,6 @@ static void ready_roles(struct group *group, const struct raft_update *update)
             STAT_ADD(node, leader_changes_total, 1);
     }
     if (update->role != group->role) {
-        if (update->role == RAFT_CANDIDATE)
-            STAT_ADD(node, elections_total, 1);
         group->role = update->role;
         node->view_due = true;
         log_debug("node", "role changed", "slot=%u role=%u term=%" PRIu64 " leader=%" PRIu64, group->slot, update->role,

@@ -85,7 +85,6 @@ static void node_time(struct node *node)
 void node_turn(struct node *node)
 {
     ASSERT_THREAD(&node->loop);
-    uint64_t began_us = node_now_us(node);
     if (node->is_failed)
         return;
     node_wake(node);
@@ -132,7 +131,6 @@ void node_turn(struct node *node)
     disk_hand_over(node);
     node->world.flush(node->world.arg);
     arena_clear(&node->scratch);
-    stat_observe(&node->stats.loop_turn, node_now_us(node) - began_us);
 }
 
 uint64_t node_next_deadline_ms(const struct node *node)

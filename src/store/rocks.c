@@ -542,15 +542,6 @@ uint64_t rocks_background_errors(struct rocks *rocks)
     return rocks_property(rocks, "rocksdb.background-errors");
 }
 
-/* Returns the value of a numeric property that RocksDB provides only as text, or 0 if it is unavailable. */
-static uint64_t text_property_of(struct rocks *rocks, const char *name)
-{
-    char *text = rocksdb_property_value(rocks->db, name);
-    uint64_t value = text == NULL ? 0 : strtoull(text, NULL, 10);
-    rocksdb_free(text);
-    return value;
-}
-
 uint64_t rocks_table_number(const char *name)
 {
     return strtoull(name + 1, NULL, 10);
@@ -667,9 +658,7 @@ static void rocks_stats(struct engine *engine, struct store_stats *ret)
     ret->live_sst_bytes = rocks_property(rocks, "rocksdb.live-sst-files-size");
     ret->pending_compaction_bytes = rocks_property(rocks, "rocksdb.estimate-pending-compaction-bytes");
     ret->estimated_keys = rocks_property(rocks, "rocksdb.estimate-num-keys");
-    ret->live_versions = rocks_property(rocks, "rocksdb.num-live-versions");
     ret->immutable_memtables = rocks_property(rocks, "rocksdb.num-immutable-mem-table");
-    ret->level0_files = text_property_of(rocks, "rocksdb.num-files-at-level0");
     ret->running_compactions = rocks_property(rocks, "rocksdb.num-running-compactions");
     ret->oldest_snapshot_s = rocks_property(rocks, "rocksdb.oldest-snapshot-time");
     ret->writes_stopped = rocks_property(rocks, "rocksdb.is-write-stopped");

@@ -416,8 +416,8 @@ struct store_stats {
     uint64_t pending_compaction_bytes, running_compactions, background_errors;
     uint64_t snapshots, estimated_keys, disk_free_bytes, disk_total_bytes;
     uint64_t writes, synced_writes, written_bytes, range_tombstones_in_memtables;
-    uint64_t live_versions, oldest_snapshot_s; /* oldest_snapshot_s is a Unix time; 0: no snapshot is open */
-    uint64_t immutable_memtables, level0_files;
+    uint64_t oldest_snapshot_s; /* Unix time; 0: no snapshot is open */
+    uint64_t immutable_memtables;
     uint64_t writes_stopped, delayed_writes_bytes_per_s; /* writes_stopped 1: all writes wait; rate 0: no delay */
 };
 void store_stats(struct store *store, struct store_stats *ret);

@@ -10,6 +10,7 @@
 Counters restart at 0 with each process, so nodes that were restarted have lower ones.
 """
 import json
+import re
 from collections import namedtuple
 
 from .history import outcome
@@ -31,7 +32,8 @@ def read(cluster, moment):
     """Reads the counters of a cluster without load."""
     nodes = []
     for node in cluster.nodes:
-        lines = node.get("/metrics")[2].decode().splitlines()
+        text = node.get("/metrics")[2].decode()
+        lines = re.sub(r'operation="\w+",(?=route=)', "", text).splitlines()  # it follows from the route
         pairs = (line.removeprefix("lethe_").rsplit(" ", 1) for line in lines if not line.startswith("#"))
         nodes.append(Figures(node.id, node.boot, moment, {name: float(value) for name, value in pairs}))
     placement = json.loads(cluster.nodes[0].get("/v1/admin/placement")[2])

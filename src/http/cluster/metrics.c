@@ -3,8 +3,6 @@
  * gauge whose value is unknown is left out. No label contains the name of a channel. */
 #include "http/cluster/metrics.h"
 
-#include <string.h>
-
 #include "http/cluster/handlers.h"
 #include "http/request/reply.h"
 #include "http/request/stats.h"
@@ -21,13 +19,6 @@ void metrics_write(struct buf *buf, const char *prefix, const char *name, const 
 {
     metrics_head(buf, prefix, name, type, help);
     buf_printf(buf, "%s%s %llu\n", prefix, name, (unsigned long long)value);
-}
-
-uint64_t metrics_field(const void *base, size_t offset)
-{
-    uint64_t value;
-    memcpy(&value, (const char *)base + offset, sizeof(value));
-    return value;
 }
 
 static void write_histogram(struct buf *buf, const char *prefix, const char *name, const char *help,

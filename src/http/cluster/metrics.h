@@ -10,14 +10,7 @@ void metrics_head(struct buf *buf, const char *prefix, const char *name, const c
 void metrics_write(struct buf *buf, const char *prefix, const char *name, const char *type, const char *help,
                    uint64_t value);
 
-/* A metric that is a field of a struct. */
-struct metrics_row {
-    const char *name, *type, *help;
-    size_t offset; /* offset of a uint64_t */
-};
-uint64_t metrics_field(const void *base, size_t offset);
-
-/* metrics_requests.c: HTTP requests per route */
+/* metrics_requests.c: HTTP requests */
 void metrics_write_requests(struct request *req, const char *prefix);
 
 /* alarms.c */

@@ -6,19 +6,6 @@
 #include "http/request/limits.h"
 #include "http/cluster/metrics.h"
 
-#define SLOT(field) offsetof(struct node_slot, field)
-
-static const struct metrics_row slot_rows[] = {
-    {"raft_log_count", "gauge", "Entries in the log of the slot.", SLOT(log_count)},
-    {"raft_log_size_bytes", "gauge", "Size of the log of the slot.", SLOT(log_bytes)},
-    {"raft_log_first_index", "gauge", "First index in the log of the slot.", SLOT(first_index)},
-    {"raft_log_last_index", "gauge", "Last index in the log of the slot.", SLOT(last_index)},
-    {"raft_log_applied_index", "gauge", "Last index applied on this node.", SLOT(applied_index)},
-    {"message_delete_records_count", "gauge", "Records in the delete log of the slot.", SLOT(delete_log_count)},
-    {"delete_log_floor", "gauge", "Records of the delete log up to this index may have been collected.",
-     SLOT(delete_log_floor)},
-};
-
 /* The deletes that one node has not applied yet, summed over the slots that this node leads. */
 struct pending {
     node_id node;
@@ -28,14 +15,13 @@ struct pending {
 
 struct sums {
     uint64_t led, without_leader, at_risk, amnesia, quarantined, undecided;
-    uint64_t lagging, channels;
+    uint64_t lagging;
     uint64_t states[NODE_DOWN + 1], checked[NODE_DIVERGED + 1];
     struct pending pending[NODE_MEMBERS_MAX];
     uint32_t pending_count;
     uint64_t deletes_left; /* how many more delete records this request may read */
     /* may_wait: reads may block on the disk. is_incomplete: a read was skipped because it would have blocked */
     bool may_wait, is_incomplete;
-    bool lacks_channels; /* the number of channels is unknown for at least one slot */
 };
 
 static const char *const state_names[] = {[NODE_PROBE] = "probe",
@@ -89,8 +75,6 @@ static void add_led(struct request *req, const struct node_slot *slot, struct su
     uint32_t voters = 0, alive = 0;
     sums->led++;
     sums->undecided += slot->undecided;
-    sums->channels += slot->channels;
-    sums->lacks_channels |= !slot->has_counts;
     for (uint32_t i = 0; i < slot->replicas_count; i++) {
         const struct node_replica *replica = &slot->replicas[i];
         voters += !replica->learner;
@@ -132,7 +116,7 @@ static void write_replicas(struct buf *out, const char *prefix, const struct sum
     for (size_t i = 0; i < ARRAY_LEN(checked_names); i++)
         buf_printf(out, "%sreplicas_compared{result=\"%s\"} %llu\n", prefix, checked_names[i],
                    (unsigned long long)sums->checked[i]);
-    write_gauge(out, prefix, "replica_lag_count",
+    write_gauge(out, prefix, "replicas_lagging",
                 "Follower replicas of slots led by this node that lag by more than the threshold, or are down "
                 "with an unknown lag.",
                 sums->lagging);
@@ -186,8 +170,19 @@ static void write_sums(struct buf *out, const char *prefix, const struct sums *s
                 "Slots led by this node whose replicas differ without a majority. Appends to them "
                 "are refused.",
                 sums->undecided);
-    if (!sums->lacks_channels)
-        write_gauge(out, prefix, "channels", "Channels in the slots led by this node.", sums->channels);
+}
+
+static void write_logs(struct buf *out, const char *prefix, const struct node_slot *all, uint32_t slots)
+{
+    metrics_head(out, prefix, "raft_log_entries", "gauge", "Entries in the log of the slot.");
+    for (uint32_t i = 0; i < slots; i++)
+        if (all[i].holds && all[i].has_counts)
+            buf_printf(out, "%sraft_log_entries{slot=\"%u\"} %llu\n", prefix, i, (unsigned long long)all[i].log_count);
+    metrics_head(out, prefix, "delete_log_records", "gauge", "Records in the delete log of the slot.");
+    for (uint32_t i = 0; i < slots; i++)
+        if (all[i].holds && all[i].has_counts)
+            buf_printf(out, "%sdelete_log_records{slot=\"%u\"} %llu\n", prefix, i,
+                       (unsigned long long)all[i].delete_log_count);
 }
 
 bool metrics_write_slots(struct request *req, const char *prefix)
@@ -209,14 +204,7 @@ bool metrics_write_slots(struct request *req, const char *prefix)
         if (may_retry && (sums->is_incomplete || !all[i].has_counts))
             return false;
     }
-    for (size_t f = 0; f < ARRAY_LEN(slot_rows); f++) {
-        const struct metrics_row *row = &slot_rows[f];
-        metrics_head(out, prefix, row->name, row->type, row->help);
-        for (uint32_t i = 0; i < slots; i++)
-            if (all[i].holds && all[i].has_counts)
-                buf_printf(out, "%s%s{slot=\"%u\"} %llu\n", prefix, row->name, i,
-                           (unsigned long long)metrics_field(&all[i], row->offset));
-    }
+    write_logs(out, prefix, all, slots);
     metrics_head(out, prefix, "replica_lag_entries", "gauge",
                  "Log entries that a replica lacks, in slots led by this node.");
     for (uint32_t i = 0; i < slots; i++) {

@@ -20,8 +20,8 @@ struct http_shared {
     bool has_tls;
     atomic_uint_fast64_t certificate_expiry_s; /* Unix time; 0: no TLS */
     atomic_bool is_stopping;
-    struct http_stats *stats;                  /* one for each of options.threads */
-    const char *route_names[STATS_ROUTES_MAX]; /* the name for each entry of http_stats.routes; NULL: not in use */
+    struct http_stats *stats;                     /* one for each of options.threads */
+    struct stats_labels labels[STATS_ROUTES_MAX]; /* of each entry of http_stats.routes; zero: not in use */
     /* `http.max_connections`, or less if the process lacks descriptors */
     atomic_uint connection_limit;
     atomic_uint readers_count; /* long polls and streams */

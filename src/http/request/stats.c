@@ -13,6 +13,15 @@ void stats_add(atomic_uint_fast64_t *counter, uint64_t value)
     atomic_store_explicit(counter, before + value, memory_order_relaxed);
 }
 
+void stats_observe(struct stats_latency *latency, uint64_t took_us)
+{
+    uint32_t bucket = 0;
+    while (bucket < STATS_BUCKETS && took_us > stats_bounds_us[bucket])
+        bucket++;
+    stats_add(&latency->buckets[bucket], 1);
+    stats_add(&latency->sum_us, took_us);
+}
+
 /* Treats the struct as an array of counters. */
 void stats_sum(struct http_stats *sum, const struct http_stats *stats)
 {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counters of requests and their latency, per route. Each event loop has its own, so that counting
+/* Counters of requests by route, and of their latency by operation. Each event loop has its own, so that counting
  * needs no shared memory. Thread: one thread adds; any thread may read or sum meanwhile. */
 #ifndef HTTP_STATS_H
 #define HTTP_STATS_H
@@ -11,12 +11,23 @@
 
 enum { STATS_ROUTES_MAX = 96, STATS_CLASSES = 5, STATS_BUCKETS = 14 };
 
-/* Upper bounds of the latency buckets, in microseconds. Slower requests are only in the count. */
+/* Upper bounds of the latency buckets, in microseconds. */
 extern const uint32_t stats_bounds_us[STATS_BUCKETS];
+
+/* What a route does with messages. The latency of the other routes is not measured. */
+enum stats_operation { STATS_OTHER, STATS_SEND, STATS_READ, STATS_DELETE, STATS_OPERATIONS };
+
+struct stats_labels {
+    const char *route;
+    enum stats_operation operation;
+};
 
 struct stats_route {
     atomic_uint_fast64_t by_class[STATS_CLASSES]; /* 1xx to 5xx */
-    atomic_uint_fast64_t buckets[STATS_BUCKETS];
+};
+
+struct stats_latency {
+    atomic_uint_fast64_t buckets[STATS_BUCKETS + 1]; /* the last one has the requests above all bounds */
     atomic_uint_fast64_t sum_us;
 };
 
@@ -34,6 +45,7 @@ struct http_stats {
     /* Indexed like the route table. Routes with the same name use the entry of the first of them. The last entry
      * counts requests without a route. */
     struct stats_route routes[STATS_ROUTES_MAX];
+    struct stats_latency latencies[STATS_OPERATIONS];
 #define X(field, name, help) atomic_uint_fast64_t field;
     HTTP_COUNTERS(X)
 #undef X
@@ -42,6 +54,7 @@ struct http_stats {
 };
 
 void stats_add(atomic_uint_fast64_t *counter, uint64_t value);
+void stats_observe(struct stats_latency *latency, uint64_t took_us);
 /* Adds all counters of stats to sum, which no other thread may use. */
 void stats_sum(struct http_stats *sum, const struct http_stats *stats);
 

@@ -54,19 +54,14 @@ static void count_request(struct loop *loop, const struct request *req, uint64_t
         return; /* the client disconnected before the reply */
     struct http_stats *stats = loop->stats;
     uint8_t at = req->route == NULL ? STATS_ROUTES_MAX - 1 : loop->http->stats_of_route[req->route - routes];
-    struct stats_route *route = &stats->routes[at];
-    uint64_t took_us = now_us - req->started_us;
-    uint32_t bucket = 0;
-    while (bucket < STATS_BUCKETS && took_us > stats_bounds_us[bucket])
-        bucket++;
-    if (bucket < STATS_BUCKETS)
-        stats_add(&route->buckets[bucket], 1);
-    stats_add(&route->by_class[req->status / 100 - 1], 1);
+    stats_add(&stats->routes[at].by_class[req->status / 100 - 1], 1);
     if (req->status >= 500)
         stats_add(&stats->failed[reply_public_error(req->err)], 1);
     stats_add(&stats->unauthorized, req->status == 401);
     stats_add(&stats->forbidden, req->status == 403);
-    stats_add(&route->sum_us, took_us);
+    /* A reader waits as long as the client wants. */
+    if (req->route != NULL && req->route->operation != STATS_OTHER && !req->is_reader)
+        stats_observe(&stats->latencies[req->route->operation], now_us - req->started_us);
 }
 
 void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_context,

@@ -78,9 +78,9 @@ static void name_stats(struct http *http)
         while (strcmp(routes[first].name, routes[i].name) != 0)
             first++;
         http->stats_of_route[i] = first;
-        http->shared.route_names[first] = routes[first].name;
+        http->shared.labels[first] = (struct stats_labels){routes[first].name, routes[first].operation};
     }
-    http->shared.route_names[STATS_ROUTES_MAX - 1] = "none";
+    http->shared.labels[STATS_ROUTES_MAX - 1] = (struct stats_labels){"none", STATS_OTHER};
 }
 
 static struct http *new_http(const struct http_options *options, struct node *node)

@@ -175,7 +175,6 @@ static void prefetch_read(struct prefetch *prefetch)
     struct node *node = prefetch->group->node;
     uint32_t shares = MAX(MIN(prefetch->missing.count, (uint32_t)NODE_PREFETCH_SHARES), 1u);
     node->reads->slow_until_ms = node->now_ms + NODE_READS_SLOW_MS;
-    STAT_ADD(node, reads_ahead_total, MAX(prefetch->missing.count, 1u));
     for (uint32_t i = 0; i < shares; i++) {
         struct read_job *read = alloc(sizeof(*read));
         *read = (struct read_job){

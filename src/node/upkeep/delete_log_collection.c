@@ -210,7 +210,6 @@ static enum err propose(struct group *group, const struct collection_plan *plan,
     FAILPOINT("collect.propose");
     enum err err = route_propose_own(group, &command, ret_pos);
     if (err == OK) {
-        STAT_ADD(group->node, floor_raises_total, 1);
         log_info("node", "removing old records of the delete log", "slot=%u from=%" PRIu64 " to=%" PRIu64 " forced=%d",
                  group->slot, plan->floor_before, plan->floor_after, plan->is_forced);
     }

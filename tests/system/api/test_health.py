@@ -5,9 +5,8 @@ import json
 import os
 import pathlib
 import re
-import subprocess
 
-from tests.lib import Daemon, Failure, check, equal, wait_job, wait_until
+from tests.lib import Daemon, check, equal, wait_job, wait_until
 
 from .lib import Client
 from .test_reload import Reloaded
@@ -81,25 +80,18 @@ def test_metrics(daemon):
     for name in [
         "message_delete_total",
         "message_delete_range_total",
-        "message_delete_records_count",
-        "raft_log_count",
-        "raft_log_size_bytes",
-        "raft_log_first_index",
-        "raft_log_last_index",
-        "raft_log_applied_index",
-        "replica_lag_count",
+        "delete_log_records",
+        "raft_log_entries",
+        "replicas_lagging",
         "replica_full_sync_total",
         "replica_recovery_total",
         "http_requests_total",
         "http_errors_total",
         "http_request_seconds",
         "fsync_seconds",
-        "apply_seconds",
         "commit_seconds",
-        "append_seconds",
         "submit_queue_depth",
         "rocksdb_memtable_bytes",
-        "rocksdb_live_versions",
         "rocksdb_writes_stopped",
         "rocksdb_background_errors",
         "catchup_total",
@@ -109,7 +101,6 @@ def test_metrics(daemon):
         "deletes_pending_oldest_seconds",
         "slots_without_leader",
         "slots_at_risk",
-        "delete_log_floor",
         "replica_comparisons_total",
         "slot_checks_total",
         "disk_free_bytes",
@@ -134,21 +125,6 @@ def test_metrics(daemon):
         labels = labels.rstrip(",")
         wanted = f"{name}_count{{{labels}}} {value}" if labels else f"{name}_count {value}"
         check(wanted in text, wanted)
-
-
-def test_metrics_promtool(daemon):
-    """promtool only complains about three names that are part of the contract."""
-    text = Client(daemon).get("/metrics", expect=200).body
-    try:
-        done = subprocess.run(
-            ["promtool", "check", "metrics"], input=text, capture_output=True, check=False, timeout=30
-        )
-    except FileNotFoundError:
-        raise Failure("no promtool: scripts/install-deps test") from None
-    words = (done.stdout + done.stderr).decode().splitlines()
-    named = ["lethe_message_delete_records_count", "lethe_raft_log_count", "lethe_replica_lag_count"]
-    equal([line.split()[0] for line in words], named, "names that promtool complains about")
-    check(all('"_count" suffix' in line for line in words), words)
 
 
 def test_metrics_prefix(_daemon):
@@ -182,12 +158,29 @@ def test_metrics_count(daemon):
         text = client.get("/metrics", expect=200).body.decode()
         return float(re.search(rf"^{re.escape(name)} (\S+)$", text, re.M)[1])
 
-    sends = 'lethe_http_requests_total{route="send",code="2xx"}'
+    sends = 'lethe_http_requests_total{operation="send",route="send",code="2xx"}'
     before = value(sends), value("lethe_messages_appended_total"), value("lethe_message_delete_total")
     client.send((1, "metrics"))
     client.delete("/v1/channels/1/metrics/messages?start_seq=1&end_seq=1", expect=200)
     after = value(sends), value("lethe_messages_appended_total"), value("lethe_message_delete_total")
     equal([b - a for a, b in zip(before, after)], [1, 1, 1])
+
+
+def test_metrics_latency(_daemon):
+    """The histograms have sends, reads and deletes, but neither other requests nor a sync that waits."""
+    with Daemon("--http-threads", "1") as daemon:  # so that a request is counted before the next one runs
+        client = Client(daemon, record=False)
+        client.send((1, "timed"))
+        sync = {"channels": [{"channel_type": 1, "channel_id": "timed"}]}
+        (change,) = daemon.ask("POST", "/v1/channels:sync", sync, expect=200).json["channels"]
+        sync["channels"][0]["position"] = change["position"]
+        daemon.ask("POST", "/v1/channels:sync?wait=50ms", sync, expect=200)
+        client.get("/v1/deletes", expect=200)
+        client.delete("/v1/channels/1/timed/messages/1", expect=200)
+        text = client.get("/metrics", expect=200).body.decode()
+    timed = dict(re.findall(r'^lethe_http_request_seconds_count\{operation="(\w+)"\} (\d+)$', text, re.M))
+    equal(timed, {"send": "1", "read": "1", "delete": "1"})
+    check('lethe_http_requests_total{operation="read",route="sync",code="2xx"} 2\n' in text, "both syncs are counted")
 
 
 def alarms_of(client):

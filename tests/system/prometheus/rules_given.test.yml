@@ -7,7 +7,7 @@ tests:
   - name: a log with a million and one entries for five minutes
     interval: 15s
     input_series:
-      - series: 'lethe_raft_log_count{instance="a",slot="7"}'
+      - series: 'lethe_raft_log_entries{instance="a",slot="7"}'
         values: '1000001x40'
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
@@ -21,7 +21,7 @@ tests:
   - name: exactly a million is not too large
     interval: 15s
     input_series:
-      - series: 'lethe_raft_log_count{instance="a",slot="7"}'
+      - series: 'lethe_raft_log_entries{instance="a",slot="7"}'
         values: '1000000x40'
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
@@ -52,24 +52,10 @@ tests:
         eval_time: 15m
         exp_samples: []
 
-  - name: a long log does not count as lag
-    interval: 15s
-    input_series:
-      - series: 'lethe_raft_log_first_index{instance="a",slot="7"}'
-        values: '1x80'
-      - series: 'lethe_raft_log_last_index{instance="a",slot="7"}'
-        values: '900000x80'
-      - series: 'lethe_replica_lag_entries{instance="a",slot="7",replica="3"}'
-        values: '0x80'
-    promql_expr_test:
-      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
-        eval_time: 19m
-        exp_samples: []
-
   - name: more than 100000 delete records for an hour
     interval: 1m
     input_series:
-      - series: 'lethe_message_delete_records_count{instance="a",slot="7"}'
+      - series: 'lethe_delete_log_records{instance="a",slot="7"}'
         values: '100001x70'
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
@@ -83,7 +69,7 @@ tests:
   - name: exactly 100000 delete records
     interval: 1m
     input_series:
-      - series: 'lethe_message_delete_records_count{instance="a",slot="7"}'
+      - series: 'lethe_delete_log_records{instance="a",slot="7"}'
         values: '100000x70'
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
@@ -93,11 +79,11 @@ tests:
   - name: texts of the three alerts
     interval: 1m
     input_series:
-      - series: 'lethe_raft_log_count{instance="a",slot="7"}'
+      - series: 'lethe_raft_log_entries{instance="a",slot="7"}'
         values: '2000000x70'
       - series: 'lethe_replica_lag_entries{instance="a",slot="7",replica="3"}'
         values: '20000x70'
-      - series: 'lethe_message_delete_records_count{instance="a",slot="7"}'
+      - series: 'lethe_delete_log_records{instance="a",slot="7"}'
         values: '150000x70'
     alert_rule_test:
       - eval_time: 65m

@@ -6,6 +6,7 @@ import json
 import os
 import re
 import shutil
+import subprocess
 import sys
 import tempfile
 import threading
@@ -34,6 +35,10 @@ SAMPLE = os.path.join(ROOT, "conf", "prometheus", "prometheus.yml")
 DASHBOARD = os.path.join(ROOT, "conf", "grafana", "lethe.json")
 RUNBOOK = os.path.join(ROOT, "docs", "reference", "alerts.md")
 
+QUESTIONS = ["Is it healthy?", "Is it fast?", "Are deletes done?"]
+SCREEN_HEIGHT = 20  # in units of Grafana's grid, which have 38 pixels
+MAX_PANELS = 25
+MAX_SERIES = 800  # of a node with 64 slots
 LAG_THRESHOLD = 5
 CERTIFICATE = "lethe_certificate_expiry_timestamp_seconds"
 # From Prometheus itself; only with TLS, or with an open snapshot.
@@ -114,9 +119,10 @@ def test_dashboard_is_sound():
     board = dashboard()
     ids = [panel["id"] for panel in board["panels"]]
     check(len(ids) == len(set(ids)), "two panels have one id")
-    rows = [panel["title"] for panel in board["panels"] if panel["type"] == "row"]
-    for word in ("Traffic", "Latency", "Raft", "Catch-up", "Deletes", "Storage"):
-        check(any(word in row for row in rows), f"no row for {word}: {rows}")
+    rows = [panel for panel in board["panels"] if panel["type"] == "row"]
+    check([row["title"] for row in rows[:3]] == QUESTIONS, f"the first rows are not {QUESTIONS}")
+    check(rows[3]["gridPos"]["y"] <= SCREEN_HEIGHT, "the first three rows do not fit on a screen")
+    check(len(ids) - len(rows) <= MAX_PANELS, f"more than {MAX_PANELS} panels")
     taken = {}
     for panel in board["panels"]:
         place = panel["gridPos"]
@@ -251,7 +257,32 @@ def test_every_metric_is_scraped(cluster):
                             f'{where}: {name} of node {node.id} has no {label}="{value}"',
                         )
                 seen += 1
-        check(seen > 100, f"only {seen} names were found in rules and dashboard")
+        check(seen > 80, f"only {seen} names were found in rules and dashboard")
+
+
+def test_promtool_accepts_the_metrics(cluster):
+    text = scrape(cluster.node(1))
+    done = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True, text=True, timeout=60)
+    check(done.returncode == 0, done.stdout + done.stderr)
+
+
+def test_series_are_few():
+    """Use adds no series. In particular, the one for a first error exists before it, so that rate() sees the error."""
+
+    def series(node):
+        return {line.rsplit(" ", 1)[0] for line in scrape(node).splitlines() if not line.startswith("#")}
+
+    with Daemon() as daemon:
+        fresh = series(daemon)
+        room = "/v1/channels/2/room/messages"
+        daemon.ask("POST", room, {"payload": "hi"}, expect=201)
+        daemon.ask("GET", room, expect=200)
+        daemon.ask("GET", room + "?limit=many", expect=400)
+        daemon.ask("DELETE", room + "/1", expect=200)
+        daemon.ask("GET", "/v1/cluster", expect=200)
+        added = {name for name in series(daemon) - fresh if "{" in name}  # a gauge without labels may have been unknown
+    check(len(fresh) <= MAX_SERIES, f"{len(fresh)} series")
+    check(not added, f"new series: {added}")
 
 
 def test_certificates_are_scraped():
@@ -296,7 +327,7 @@ def test_a_node_that_is_down_shows(cluster):
         "their age increases",
     )
     retry(
-        lambda: total(others, "lethe_replica_lag_count") >= len(slots),
+        lambda: total(others, "lethe_replicas_lagging") >= len(slots),
         60,
         "node 3 lags in all slots with messages, also in those that it led",
     )
@@ -304,7 +335,7 @@ def test_a_node_that_is_down_shows(cluster):
     retry(lambda: total(others, "lethe_replicas", 'state="down"') == 64, 60, "each replica of node 3 is down")
     check(figures(scrape(first), "lethe_peer_up", 'peer="3"') == [0], "node 3 counts as up")
     third.start().wait_ready()
-    gauges = [(pending,), ("lethe_slots_at_risk",), ("lethe_replica_lag_count",), ("lethe_replicas", 'state="down"')]
+    gauges = [(pending,), ("lethe_slots_at_risk",), ("lethe_replicas_lagging",), ("lethe_replicas", 'state="down"')]
     retry(
         lambda: all(total(cluster.nodes, *gauge) == 0 for gauge in gauges),
         60,
