@@ -137,22 +137,23 @@ function ago(ms) {
 }
 
 // ---- metrics --------------------------------------------------------------------------------------------------------
-// Parses /metrics and sums each metric over all labels. Also sums the 5xx replies, and the latency buckets by bound.
-// Tails are left out of the latencies, because they last as long as the client wants. The prefix of the names is
-// configurable, so it is derived from a known metric.
+// Parses /metrics and sums each metric over all labels. Also sums the requests for reads, those that got 5xx, and the
+// latency buckets by bound. Only sends, reads and deletes count as requests, because the others include those of this
+// page. The prefix of the names is configurable, so it is derived from a known metric.
 function parseMetrics(text) {
   const sums = new Map(), durations = new Map();
   const add = (map, key, value) => map.set(key, (map.get(key) || 0) + value);
   for (const line of text.split("\n")) {
-    if (line === "" || line[0] === "#") continue;
-    const end = line.search(/[{ ]/), space = line.lastIndexOf(" ");
-    const name = line.slice(0, end), value = Number(line.slice(space + 1));
+    if (line === "" || line[0] === "#" || line.includes('operation="other"')) continue;
+    const name = line.slice(0, line.search(/[{ ]/)), value = Number(line.slice(line.lastIndexOf(" ") + 1));
     if (!Number.isFinite(value)) continue;
-    const limit = /le="([^"]+)"/.exec(line);
-    if (!limit) add(sums, name, value);
-    else if (name.endsWith("http_request_seconds_bucket") && !line.includes('route="tail"'))
-      add(durations, limit[1] === "+Inf" ? Infinity : Number(limit[1]), value);
-    if (name.endsWith("http_requests_total") && line.includes('code="5xx"')) add(sums, name + ":5xx", value);
+    add(sums, name, value);
+    if (line.includes('operation="read"')) add(sums, name + ":read", value);
+    if (line.includes('code="5xx"')) add(sums, name + ":5xx", value);
+    if (name.endsWith("http_request_seconds_bucket")) {
+      const [, bound] = /le="([^"]+)"/.exec(line);
+      add(durations, bound === "+Inf" ? Infinity : Number(bound), value);
+    }
   }
   const known = [...sums.keys()].find((name) => name.endsWith("messages_appended_total"));
   const prefix = known ? known.slice(0, -"messages_appended_total".length) : "";
@@ -163,7 +164,7 @@ function parseMetrics(text) {
 const CHARTS = [
   { key: "appends", title: "Messages sent", of: perSecond("messages_appended_total"), text: rate },
   { key: "deleted", title: "Messages deleted", of: perSecond("messages_deleted_total"), text: rate },
-  { key: "reads", title: "Reads", of: perSecond("reads_total"), text: rate },
+  { key: "reads", title: "Reads", of: perSecond("http_requests_total:read"), text: rate },
   { key: "fsync", title: "Log sync", of: mean("fsync_seconds"), text: milliseconds },
   { key: "commit", title: "Commit time", of: mean("commit_seconds"), text: milliseconds },
   { key: "peer", title: "Sent to other nodes", of: perSecond("peer_sent_bytes_total"), text: byteRate },
@@ -564,17 +565,17 @@ function moveInGrid(event) {
 const DELETES_SHOWN = 25;
 // Values of the parameter `since`, and their names.
 const PERIODS = [
-  ["-8760h", "year"], ["-720h", "30 days"], ["-24h", "24 h"], ["-1h", "hour"], ["-5m", "5 min"], ["-30s", "30 s"],
-  ["-5s", "5 s"],
+  ["-168h", "7 days"], ["-24h", "24 h"], ["-1h", "hour"], ["-5m", "5 min"], ["-30s", "30 s"], ["-5s", "5 s"],
 ];
 
-// Returns the newest deletes of all slots, from the longest period that fits into one reply.
+// Returns the records of the delete logs of all slots, newest first. If they do not fit into one reply, it returns
+// those of the longest period that does, and its name.
 async function newestDeletes(filter = "limit=1000") {
-  let reply, period;
+  let reply = await ask("/v1/deletes?" + filter), period = null;
   for (const [since, name] of PERIODS) {
+    if (!reply.more) break;
     reply = await ask(`/v1/deletes?${filter}&since=${since}`);
     period = name;
-    if (!reply.more) break;
   }
   reply.deletes.sort((a, b) => b.deleted_at - a.deleted_at || b.log_index - a.log_index);
   return { period, more: reply.more, deletes: reply.deletes };
@@ -615,7 +616,7 @@ async function oldestUnpurged() {
     if (low < records.length) oldest = Math.min(oldest, records[low].deleted_at);
   }
   const checked = found.more ? "some deletes" : "deletes";
-  const scope = found.period === "year" ? "" : ` (only ${checked} of the last ${found.period} were checked)`;
+  const scope = found.period ? ` (only ${checked} of the last ${found.period} were checked)` : "";
   return [[oldest === Infinity ? "none" : time(oldest) + " UTC", "oldest unpurged delete" + scope]];
 }
 
@@ -742,7 +743,8 @@ async function drawConsumers() {
 function deletesNote(found, shown) {
   if (shown.length === 0) return "";
   const total = (found.more ? "more than " : "") + plural(found.deletes.length, "delete");
-  return `The newest ${count(shown.length)} of ${total} in the last ${found.period}.` + filesText();
+  const scope = found.period ? "in the last " + found.period : "in the delete log";
+  return `The newest ${count(shown.length)} of ${total} ${scope}.` + filesText();
 }
 
 function deletedText(record) {
@@ -763,7 +765,7 @@ async function drawDeletes() {
     { name: "State", of: (d) => stepsOf(progressOf(d)) },
     { name: "Waits for", class: "wrap", of: (d) => progressOf(d).waits.map((text) => el("div", {}, text)) },
     { name: "Certificate", of: (d) => certificateButton("/v1/deletes/", d.delete_id, progressOf(d)) },
-  ], shown, "No deletes in the last year."));
+  ], shown, "The delete log is empty."));
 }
 
 // ---- channels -------------------------------------------------------------------------------------------------------

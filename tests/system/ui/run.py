@@ -199,14 +199,13 @@ def test_overview(nodes, browser):
     shows(browser, "#totals", "242\nmessages", "KiB\nsize", " UTC\noldest unpurged delete")
     check(browser.text(".brand").strip() == "Lethe", browser.text(".brand"))
     shows(browser, "#replicas", "All replicas are up to date")
-    soon(
-        browser,
-        "free disk space, errors and durations",
-        """
-        const facts = document.querySelector('#service').innerText;
-        return ['free disk space of', 'errors in', 'for 99 % of them'].every((text) => facts.includes(text))""",
-    )
     soon(browser, "charts", "return document.querySelectorAll('svg.spark').length === 6")
+    # The page does not count its own requests.
+    check(not any(browser.run("return state.history.reads")), "the chart has reads")
+    shows(browser, "#service", "free disk space of", "\u2013\nerrors in the last minute")
+    call(nodes, "GET", "/v1/channels/2/room-1/messages")
+    shows(browser, "#service", "0 %\nerrors in 1 request of", "s\nfor 99 % of them")
+    check(any(browser.run("return state.history.reads")), "the chart lacks the read")
     browser.shot("overview")
 
 
@@ -368,7 +367,7 @@ def test_deletes(nodes, browser):
     call(nodes, "POST", "/v1/channels/2/room-1/deletes", {"start_seq": 1, "end_seq": 10, "operator": "eve"})
     shows(browser, "#deletes tbody tr", "eve", "node 3 (node down)")
     check(browser.text("#deletes tbody tr .next") == "applied" and "Download" not in browser.text("#deletes tbody tr"))
-    shows(browser, "#deletes-note", "still have 111 deleted messages")
+    shows(browser, "#deletes-note", "deletes in the delete log.", "still have 111 deleted messages")
     browser.shot("deletes")
     soon(browser, "the health label shows it", HAS, "#health", "1 node down")
     browser.run("location.hash = '#slots'")
