@@ -34,7 +34,7 @@ from tests.lib.programs import CLIENT_PYTHON
 from tests.lib.search import find, read_files
 from tests.system.ui.run import SHOTS, Browser, shows, soon
 
-from .packages import need
+from .drivers import need
 
 EXAMPLE = os.path.join(ROOT, "docs", "examples", "chat")
 BUNDLE = os.path.join(BUILD, "chat", "lethe.js")

@@ -5,11 +5,12 @@ import http.server
 import json
 import os
 import re
+import shutil
 import subprocess
 import threading
 import types
 
-from tests.lib import BUILD, ROOT, check, equal, run
+from tests.lib import BUILD, ROOT, Skip, check, equal, run
 from tests.lib.programs import CLIENT_PYTHON
 from tests.system.ui.run import Browser
 
@@ -30,6 +31,12 @@ import * as lethe from "{COMPILED}/index.js";
 import {{ driverOf }} from "{HERE}/driver.mjs";
 window.drive = driverOf(lethe);
 """
+
+
+def need(*programs):
+    for program in programs:
+        if not shutil.which(program):
+            raise Skip(f"no {program}: scripts/install-deps")
 
 
 def camel_case(name):

@@ -33,7 +33,7 @@ from tests.lib import (
 from tests.lib.programs import CLIENT_PYTHON
 from tests.lib.search import find, read_files
 
-from .packages import need
+from .drivers import need
 
 HERE = os.path.dirname(__file__)
 EXAMPLE = os.path.join(ROOT, "docs", "examples", "sealed_files.py")
