@@ -11,13 +11,10 @@
 #include <string.h>
 
 #include "base/alloc.h"
-#include "node/calls/calls.h"
 #include "node/disk/disk.h"
 #include "node/health/fail.h"
-#include "node/limits.h"
 #include "node/members/state.h"
 #include "sys/log.h"
-#include "wire/config.h"
 
 /* ---- reading and storing --------------------------------------------------------------------- */
 
@@ -106,24 +103,6 @@ const char *node_address_of(const struct node *node, const struct members_row *r
 
 /* ---- what the table says --------------------------------------------------------------------- */
 
-static struct members_place place_of(const struct node *node, slot_id slot)
-{
-    const struct members *table = &node->membership->table;
-    return slot < table->places_count ? table->places[slot] : (struct members_place){0};
-}
-
-uint8_t table_learners(const struct node *node, node_id *ids)
-{
-    const struct members *table = &node->membership->table;
-    uint8_t count = 0;
-    for (uint32_t i = 0; i < table->rows_count && count < RAFT_MEMBERS_MAX; i++) {
-        const struct members_row *row = &table->rows[i];
-        if (row->learner && row->state == MEMBERS_ACTIVE)
-            ids[count++] = row->id;
-    }
-    return count;
-}
-
 bool table_may_lead(const struct node *node, node_id id)
 {
     const struct members_row *row = members_find(&node->membership->table, id);
@@ -154,41 +133,6 @@ const struct members_row *table_find_successor(const struct members *table, cons
     return named->state == MEMBERS_LEAVING ? NULL : named;
 }
 
-/* Whether several members that are not removed have the row's name, and one of them is among the slot's nodes (`place`)
- * or is a learner of all slots. */
-static bool shares_place(const struct members *table, const struct members_row *row, const struct members_place *place)
-{
-    uint32_t count = 0;
-    bool is_placed = false;
-    for (uint32_t i = 0; i < table->rows_count; i++) {
-        const struct members_row *one = &table->rows[i];
-        if (members_is_live(one) && strcmp(one->name, row->name) == 0) {
-            count++;
-            is_placed |= one->learner || members_has(place, one->id);
-        }
-    }
-    return count > 1 && is_placed;
-}
-
-bool members_may_be_former_replica(const struct group *group, node_id id)
-{
-    return group->node->membership->table.operation.state != MEMBERS_OPERATION_NONE && !members_may_return(group, id);
-}
-
-bool members_may_return(const struct group *group, node_id id)
-{
-    const struct members *table = &group->node->membership->table;
-    const struct members_operation *operation = &table->operation;
-    const struct members_row *row = members_find(table, id);
-    if (!members_is_live(row))
-        return false;
-    for (uint32_t i = 0; i < operation->moves_count && row->state == MEMBERS_LEAVING; i++)
-        if (operation->moves[i].slot == group->slot && members_has(&operation->moves[i].from, id))
-            return true;
-    return shares_place(table, row, &group->place) ||
-           (operation->state == MEMBERS_OPERATION_CANCELLED && members_has(&group->place, id));
-}
-
 uint32_t table_count_live(const struct members *table)
 {
     uint32_t ret = 0;
@@ -200,190 +144,6 @@ uint32_t table_count_live(const struct members *table)
 bool members_is_single(const struct node *node)
 {
     return node->membership->table.rows_count < 2;
-}
-
-void members_config_changed(struct group *group)
-{
-    struct node *node = group->node;
-    struct raft_status status;
-    raft_status(group->raft, &status);
-    const struct raft_config *config = &status.config;
-    const struct members *table = &node->membership->table;
-    node_id self = node->options.id;
-    bool is_member = wire_ids_have(config->voters, config->voters_count, self) ||
-                     wire_ids_have(config->voters_old, config->voters_old_count, self) ||
-                     wire_ids_have(config->learners, config->learners_count, self);
-    group->place = place_of(node, group->slot);
-    const struct members_row *row = members_find(table, self);
-    bool is_learner = row != NULL && row->learner && row->state == MEMBERS_ACTIVE;
-    bool is_wanted = members_has(&group->place, self) || is_learner || table->revision == 0;
-    /* The configuration alone is not enough: a replica that was removed from it may never receive the entry with the
-     * new configuration. */
-    bool holds = is_member && is_wanted && !replica_is_removed(group);
-    if (holds != atomic_load(&group->holds)) {
-        atomic_store(&group->holds, holds);
-        group_touch(group);
-    }
-    if (!holds && group->role != RAFT_LEADER)
-        read_leave(group);
-}
-
-/* Returns false while a running change of the members adds a learner that has not caught up in this slot. After the
- * change, a learner that is down does not keep the slot from counting as settled (table_is_settled). */
-static bool new_learner_is_ready(const struct group *group, const struct raft_status *status)
-{
-    const struct node *node = group->node;
-    const struct members *table = &node->membership->table;
-    const struct members_operation *operation = &table->operation;
-    const struct members_row *row = members_find(table, operation->node);
-    if (operation->state != MEMBERS_OPERATION_RUNNING || operation->what != NODE_MEMBER_ADD || row == NULL ||
-        !row->learner) {
-        return true;
-    }
-    for (uint32_t i = 0; i < status->peers_count; i++) {
-        const struct raft_progress_status *peer = &status->peers[i];
-        if (peer->peer == row->id)
-            return peer_is_complete(group, status, peer);
-    }
-    return false;
-}
-
-bool table_is_settled(const struct group *group)
-{
-    const struct node *node = group->node;
-    struct raft_status status;
-    raft_status(group->raft, &status);
-    const struct raft_config *config = &status.config;
-    struct members_place place = place_of(node, group->slot);
-    node_id learners[RAFT_MEMBERS_MAX];
-    uint8_t count = table_learners(node, learners);
-    return !status.config_pending && config->voters_old_count == 0 && new_learner_is_ready(group, &status) &&
-           config->voters_count == place.count &&
-           memcmp(config->voters, place.ids, place.count * sizeof(node_id)) == 0 && config->learners_count == count &&
-           memcmp(config->learners, learners, count * sizeof(node_id)) == 0;
-}
-
-/* ---- nodes that may not take part ------------------------------------------------------------ */
-
-/* STORE_SLOT_TOMBSTONE records why this node must refuse all requests. This value means that the data directory is
- * an old copy. Any other value means that the node was removed. */
-#define TOMBSTONE_OLD_DIRECTORY "outdated"
-
-static enum err find_rejection(const struct node *node)
-{
-    const struct membership *membership = node->membership;
-    if (membership->is_removed)
-        return ERR_REMOVED;
-    if (membership->has_old_directory)
-        return ERR_OLD_DIRECTORY;
-    if (membership->restored.is_replaced)
-        return ERR_REPLACED;
-    for (uint32_t i = 0; i < node->peers_count; i++)
-        if (membership->notes[i].rejects_directory)
-            return ERR_NEW_DIRECTORY;
-    return grow_rejection(node);
-}
-
-void table_update_rejection(struct node *node)
-{
-    atomic_store(&node->rejection, find_rejection(node));
-}
-
-static void set_removed(struct node *node, const char *detail)
-{
-    node->membership->is_removed = true;
-    table_update_rejection(node);
-    log_error("node",
-              "this node was removed from the cluster and refuses all requests; to use the machine "
-              "again, start it with an empty data directory, and add it unless a member has its name",
-              "detail=%s", LOG_QUOTED(detail));
-}
-
-static void set_old_directory(struct node *node, const char *detail)
-{
-    node->membership->has_old_directory = true;
-    table_update_rejection(node);
-    log_error("node",
-              "the data directory is an older copy of this node's data, and the node refuses all "
-              "requests; "
-              "start it with the newest copy, or with an empty data directory so that it is replaced",
-              "detail=%s", LOG_QUOTED(detail));
-}
-
-/* Stores why this node must refuse all requests, so that it still knows after a restart without asking a peer. */
-static void store_tombstone(struct node *node, const char *text)
-{
-    store_put_slot_value(disk_batch(node), 0, STORE_SLOT_TOMBSTONE, bytes_of_string(text));
-    disk_want_sync(node);
-}
-
-static void table_removes_self(struct node *node, const char *detail)
-{
-    if (!node->membership->is_removed) {
-        set_removed(node, detail);
-        store_tombstone(node, "removed");
-    }
-}
-
-/* Records whether the peer refuses this blank node because it knows the node's name with another data directory.
- * This happens when a member has lost its data. */
-static void set_rejected(struct node *node, struct peer *peer, bool is_rejected)
-{
-    struct peer_notes *notes = notes_of(node, peer);
-    if (is_rejected)
-        copy_text(node->membership->rejected_for, NODE_NOTICE_MAX_BYTES, peer->refusal);
-    if (notes->rejects_directory == is_rejected || (is_rejected && !members_is_blank(node)))
-        return;
-    notes->rejects_directory = is_rejected;
-    bool was_rejected = node_rejection(node) != OK && node_rejection(node) != ERR_STARTING;
-    table_update_rejection(node);
-    if (is_rejected && !was_rejected) {
-        log_warn("node",
-                 "the cluster knows this node with another data directory: the node refuses all requests until it is "
-                 "replaced",
-                 "peer=%s detail=%s", peer->member.name, LOG_QUOTED(peer->refusal));
-    }
-}
-
-void table_set_outdated(struct node *node, const char *detail)
-{
-    if (!node->membership->has_old_directory && !node->membership->is_removed) {
-        set_old_directory(node, detail);
-        store_tombstone(node, TOMBSTONE_OLD_DIRECTORY);
-    }
-}
-
-void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer, enum err err, const char *text)
-{
-    notes_of(node, peer)->was_refused = true;
-    if (!is_by_peer)
-        notes_of(node, peer)->has_new_directory |= err == ERR_NEW_DIRECTORY;
-    else if (err == ERR_REMOVED)
-        table_removes_self(node, text);
-    else if (err == ERR_NEW_DIRECTORY)
-        set_rejected(node, peer, true);
-    else if (err == ERR_OLD_DIRECTORY)
-        table_set_outdated(node, text);
-    else if (err == ERR_REPLACED)
-        restored_found_successor(node, peer->member.address);
-}
-
-void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
-{
-    struct peer_notes *notes = notes_of(node, peer);
-    notes->is_blank = is_blank;
-    notes->was_refused = notes->has_new_directory = false;
-    set_rejected(node, peer, false);
-    announce_peer_up(node, peer);
-}
-
-void members_notice(struct node *node, const char *text)
-{
-    if (strcmp(node->notice, text) != 0) {
-        mutex_lock(&node->view_lock);
-        copy_text(node->notice, sizeof(node->notice), text);
-        mutex_unlock(&node->view_lock);
-    }
 }
 
 /* ---- a new table ----------------------------------------------------------------------------- */
@@ -398,8 +158,7 @@ static void show_removed(struct node *node, const struct members *table)
             node->removed[node->removed_count++] = table->rows[i].id;
 }
 
-/* Rebuilds node->peers from the member table, keeping the state of known peers, and publishes the result. */
-static void update_peers(struct node *node)
+void table_update_peers(struct node *node)
 {
     struct membership *membership = node->membership;
     const struct members *table = &membership->table;
@@ -463,7 +222,7 @@ static void follow_table(struct node *node)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
-    update_peers(node);
+    table_update_peers(node);
     table_update_rejection(node);
     node->world.set_members(node->world.arg, table);
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -570,10 +329,18 @@ void table_refresh(struct node *node)
     table_adopt(node, &table);
 }
 
-/* ---- start and end --------------------------------------------------------------------------- */
+void table_tick(struct node *node)
+{
+    struct membership *membership = node->membership;
+    if (!membership->has_read_table ||
+        (may_have_changed(node) && reads_pass(&membership->table_gate, &node->groups[0], read_table_ahead, 0))) {
+        table_refresh(node);
+    }
+}
 
-/* Loads the newest table among slot 0's state, this node's stored copy, and the cluster's first table. */
-static enum err boot_table(struct node *node, struct why *why)
+/* ---- at the start ---------------------------------------------------------------------------- */
+
+enum err table_boot(struct node *node, struct why *why)
 {
     struct members *table = &node->membership->table;
     struct members announced = {0}, own = {0};
@@ -604,108 +371,6 @@ static enum err boot_table(struct node *node, struct why *why)
     return err == OK ? check_level(node, table, why) : err;
 }
 
-enum err members_boot(struct node *node, struct why *why)
-{
-    struct membership *membership = node->membership = alloc_zero(sizeof(*membership));
-    node->may_be_former_replica = members_may_be_former_replica;
-    membership->slots = alloc_array(node->groups_count, sizeof(struct slot_membership));
-    enum err err = bootstrap_boot(node, why);
-    if (err == OK)
-        err = boot_table(node, why);
-    if (err == OK)
-        err = restored_boot(node, why);
-    if (err != OK)
-        return err;
-    struct store_value value;
-    store_value_init(&value);
-    struct bytes tombstone;
-    err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_TOMBSTONE, &value, &tombstone);
-    if (err == OK && bytes_is_equal(tombstone, bytes_of_string(TOMBSTONE_OLD_DIRECTORY)))
-        set_old_directory(node, "known from an earlier start");
-    else if (err == OK && tombstone.len > 0)
-        set_removed(node, "known from an earlier start");
-    store_value_done(&value);
-    return err == ERR_NOT_FOUND ? OK : err;
-}
-
-void members_start(struct node *node)
-{
-    node->membership->started_ms = node->now_ms;
-    node->membership->growth.was_blank = members_is_blank(node);
-    update_peers(node);
-    for (uint32_t i = 0; i < node->groups_count; i++)
-        members_config_changed(&node->groups[i]);
-    /* Skip the wait after startup (grow.c) if this node does not listen for peers, or if every slot needs other
-     * voters. In the second case the node cannot serve apart from its cluster. */
-    bool can_serve_alone = false;
-    for (uint32_t i = 0; i < node->groups_count; i++)
-        can_serve_alone |= group_is_only_voter(&node->groups[i]);
-    node->membership->growth.may_serve = !can_serve_alone || node->options.listen[0] == 0;
-    table_update_rejection(node);
-    replace_raise_alarm(node);
-}
-
-void members_free(struct node *node)
-{
-    struct membership *membership = node->membership;
-    if (membership == NULL)
-        return;
-    announce_free(membership);
-    offer_clear(&membership->offer);
-    members_done(&membership->first);
-    members_done(&membership->table);
-    free(membership->slots);
-    free(membership);
-}
-
-void members_tick(struct node *node)
-{
-    struct membership *membership = node->membership;
-    if (!membership->has_read_table ||
-        (may_have_changed(node) && reads_pass(&membership->table_gate, &node->groups[0], read_table_ahead, 0))) {
-        table_refresh(node);
-    }
-    bootstrap_tick(node);
-    grow_tick(node);
-    restored_tick(node);
-}
-
-static void watch_operation(struct node *node)
-{
-    struct membership *membership = node->membership;
-    uint32_t settled = announce_count_settled(node);
-    bool is_owed =
-        node->groups[0].role == RAFT_LEADER && settled < node->groups_count && members_may_move(&membership->table);
-    owed_set(&membership->operation, node->now_ms, is_owed && settled == membership->settled ? "moving" : NULL);
-    membership->settled = settled;
-}
-
-void members_get_overdue(const struct node *node, struct node_metrics *ret)
-{
-    const struct membership *membership = node->membership;
-    int64_t allowed_ms = (int64_t)node->options.erase_deadline_ms + NODE_PURGE_DROPPED_MS;
-    for (uint32_t i = 0; i < node->groups_count; i++) {
-        const struct slot_membership *slot = &membership->slots[i];
-        if (slot->settled != membership->table.revision)
-            overdue_offer_owed(ret, NODE_WORK_JOB, (int32_t)i, &membership->operation, node->now_ms);
-        if (slot->stale.blocked_by != NULL)
-            overdue_offer(ret, NODE_WORK_PURGE, (int32_t)i, (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms,
-                          slot->stale.blocked_by);
-    }
-}
-
-void members_second(struct node *node)
-{
-    watch_operation(node);
-    balance_second(node);
-    change_second(node);
-    grow_second(node);
-    replace_second(node);
-    reconfigure_second(node);
-    announce_second(node);
-    removal_second(node);
-}
-
 /* ---- driver.h -------------------------------------------------------------------------------- */
 
 const struct members *node_members(const struct node *node)
@@ -732,63 +397,4 @@ bool node_has_peers(struct store *store, bool otherwise)
 uint32_t node_feature_level(const struct node *node)
 {
     return node->options.feature_level;
-}
-
-enum err node_admits(const struct node *node, node_id peer, uint64_t incarnation, uint32_t feature_level,
-                     bool has_identity, struct why *why)
-{
-    const struct members *table = &node->membership->table;
-    const struct members_row *row = members_find(table, peer);
-    if (row == NULL && has_identity)
-        return OK;
-    if (row == NULL)
-        return why_set(why, ERR_WRONG_IDENTITY, "node %u is not a member: add it first", (unsigned)peer);
-    if (row->state == MEMBERS_REMOVED) {
-        return why_set(why, ERR_REMOVED,
-                       "node %u was removed from the cluster permanently: start it with an empty data directory",
-                       (unsigned)peer);
-    }
-    if (row->incarnation != 0 && row->incarnation != incarnation)
-        return why_set(why, ERR_NEW_DIRECTORY, "the cluster knows node %u with another data directory", (unsigned)peer);
-    if (feature_level < table->feature_level) {
-        return why_set(why, ERR_WRONG_FORMAT,
-                       "node %u supports feature level %u, and the cluster uses level %u: start it "
-                       "with a newer build",
-                       (unsigned)peer, feature_level, table->feature_level);
-    }
-    return OK;
-}
-
-static bool votes_in_slot_0(const struct node *node, node_id id)
-{
-    struct raft_status status;
-    raft_status(node->groups[0].raft, &status);
-    return wire_ids_have(status.config.voters, status.config.voters_count, id) ||
-           wire_ids_have(status.config.voters_old, status.config.voters_old_count, id);
-}
-
-/* Whether this node accepts Raft packets from the peer. A new node may connect as soon as it is in the table, so
- * that any node can send it the table. But until the table records its incarnation, two partitioned nodes could
- * accept different data directories under its id. So until then only the leader of slot 0, which records the
- * incarnation, accepts its packets. Voters of slot 0 are exempt, because they are needed to elect that leader. */
-static bool accepts_peer(const struct node *node, node_id peer)
-{
-    const struct members *table = &node->membership->table;
-    const struct members_row *row = members_find(table, peer);
-    return row == NULL || row->incarnation != 0 || table->revision == 0 || node->groups[0].role == RAFT_LEADER ||
-           votes_in_slot_0(node, peer);
-}
-
-bool members_accept(const struct group *group, const struct raft_packet *packet)
-{
-    const struct node *node = group->node;
-    bool is_in_cluster = !members_is_blank(node);
-    return is_in_cluster && node_rejection(node) == OK && accepts_peer(node, packet->from) &&
-           removal_accepts_packets(group);
-}
-
-bool members_may_tick(const struct group *group)
-{
-    enum err err = node_rejection(group->node);
-    return (err == OK || err == ERR_STARTING) && removal_may_tick(group);
 }

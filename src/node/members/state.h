@@ -161,6 +161,9 @@ static inline struct peer_notes *notes_of(const struct node *node, const struct 
 }
 
 /* ---- member_table.c -------------------------------------------------------------------------- */
+/* Loads the newest table among slot 0's state, this node's stored copy, and the cluster's first table. */
+enum err table_boot(struct node *node, struct why *why);
+void table_tick(struct node *node);
 /* Builds the table that the options describe. The caller frees it. */
 void table_from_options(const struct node *node, struct members *ret);
 /* Rereads the member table from slot 0's state, if entries were applied since the last read. */
@@ -170,12 +173,8 @@ void table_adopt(struct node *node, struct members *table);
 /* Makes `table` the current table without storing it. Takes ownership of its content. */
 void table_set(struct node *node, struct members *table);
 void table_put(struct store_batch *batch, const struct members *table);
-/* Recomputes the error with which this node refuses all requests (node_rejection). */
-void table_update_rejection(struct node *node);
-/* Records that the data directory is an old copy. The node then refuses all requests, also after a restart. */
-void table_set_outdated(struct node *node, const char *detail);
-/* Sets the reason why this node is not ready, for /readyz; "": it is ready. */
-void members_notice(struct node *node, const char *text);
+/* Rebuilds node->peers from the member table, keeping the state of known peers, and publishes the result. */
+void table_update_peers(struct node *node);
 /* Whether a member has or had this name. */
 bool table_knows_name(const struct members *table, const char *name);
 /* Whether 'cluster.members' has this name. */
@@ -184,8 +183,22 @@ bool options_have_name(const struct node *node, const char *name);
 const struct members_row *table_find_successor(const struct members *table, const struct members_row *row);
 uint32_t table_count_live(const struct members *table);
 bool table_may_lead(const struct node *node, node_id id);
+
+/* ---- holders.c ------------------------------------------------------------------------------- */
 /* Whether the slot's Raft configuration matches the member table. This node must lead the slot. */
 bool table_is_settled(const struct group *group);
+
+/* ---- rejection.c ----------------------------------------------------------------------------- */
+/* Reads whether an earlier run has found that this node must refuse all requests. */
+enum err rejection_boot(struct node *node);
+/* Records that this node was removed. It then refuses all requests, also after a restart. */
+void table_removes_self(struct node *node, const char *detail);
+/* Recomputes the error with which this node refuses all requests (node_rejection). */
+void table_update_rejection(struct node *node);
+/* Records that the data directory is an old copy. The node then refuses all requests, also after a restart. */
+void table_set_outdated(struct node *node, const char *detail);
+/* Sets the reason why this node is not ready, for /readyz; "": it is ready. */
+void members_notice(struct node *node, const char *text);
 
 /* ---- announce.c ------------------------------------------------------------------------------ */
 void announce_second(struct node *node);

@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Starts and stops the parts of src/node/members, and calls them at each tick and once a second. */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "node/limits.h"
+#include "node/members/state.h"
+
+enum err members_boot(struct node *node, struct why *why)
+{
+    struct membership *membership = node->membership = alloc_zero(sizeof(*membership));
+    node->may_be_former_replica = members_may_be_former_replica;
+    membership->slots = alloc_array(node->groups_count, sizeof(struct slot_membership));
+    enum err err = bootstrap_boot(node, why);
+    if (err == OK)
+        err = table_boot(node, why);
+    if (err == OK)
+        err = restored_boot(node, why);
+    return err == OK ? rejection_boot(node) : err;
+}
+
+void members_start(struct node *node)
+{
+    node->membership->started_ms = node->now_ms;
+    node->membership->growth.was_blank = members_is_blank(node);
+    table_update_peers(node);
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        members_config_changed(&node->groups[i]);
+    /* Skip the wait after startup (grow.c) if this node does not listen for peers, or if every slot needs other
+     * voters. In the second case the node cannot serve apart from its cluster. */
+    bool can_serve_alone = false;
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        can_serve_alone |= group_is_only_voter(&node->groups[i]);
+    node->membership->growth.may_serve = !can_serve_alone || node->options.listen[0] == 0;
+    table_update_rejection(node);
+    replace_raise_alarm(node);
+}
+
+void members_free(struct node *node)
+{
+    struct membership *membership = node->membership;
+    if (membership == NULL)
+        return;
+    announce_free(membership);
+    offer_clear(&membership->offer);
+    members_done(&membership->first);
+    members_done(&membership->table);
+    free(membership->slots);
+    free(membership);
+}
+
+void members_tick(struct node *node)
+{
+    table_tick(node);
+    bootstrap_tick(node);
+    grow_tick(node);
+    restored_tick(node);
+}
+
+static void watch_operation(struct node *node)
+{
+    struct membership *membership = node->membership;
+    uint32_t settled = announce_count_settled(node);
+    bool is_owed =
+        node->groups[0].role == RAFT_LEADER && settled < node->groups_count && members_may_move(&membership->table);
+    owed_set(&membership->operation, node->now_ms, is_owed && settled == membership->settled ? "moving" : NULL);
+    membership->settled = settled;
+}
+
+void members_get_overdue(const struct node *node, struct node_metrics *ret)
+{
+    const struct membership *membership = node->membership;
+    int64_t allowed_ms = (int64_t)node->options.erase_deadline_ms + NODE_PURGE_DROPPED_MS;
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        const struct slot_membership *slot = &membership->slots[i];
+        if (slot->settled != membership->table.revision)
+            overdue_offer_owed(ret, NODE_WORK_JOB, (int32_t)i, &membership->operation, node->now_ms);
+        if (slot->stale.blocked_by != NULL)
+            overdue_offer(ret, NODE_WORK_PURGE, (int32_t)i, (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms,
+                          slot->stale.blocked_by);
+    }
+}
+
+void members_second(struct node *node)
+{
+    watch_operation(node);
+    balance_second(node);
+    change_second(node);
+    grow_second(node);
+    replace_second(node);
+    reconfigure_second(node);
+    announce_second(node);
+    removal_second(node);
+}

@@ -1,0 +1,209 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Decides which nodes may take part in the cluster. This node *rejects* all requests if it was removed, or if its data
+ * directory is not the one that the cluster knows. For the same reasons, it refuses the connections and the packets of
+ * other nodes. */
+#include <stdio.h>
+#include <string.h>
+
+#include "node/disk/disk.h"
+#include "node/members/state.h"
+#include "sys/log.h"
+#include "wire/config.h"
+
+/* ---- this node ------------------------------------------------------------------------------- */
+
+/* STORE_SLOT_TOMBSTONE records why this node must refuse all requests. This value means that the data directory is
+ * an old copy. Any other value means that the node was removed. */
+#define TOMBSTONE_OLD_DIRECTORY "outdated"
+
+static enum err find_rejection(const struct node *node)
+{
+    const struct membership *membership = node->membership;
+    if (membership->is_removed)
+        return ERR_REMOVED;
+    if (membership->has_old_directory)
+        return ERR_OLD_DIRECTORY;
+    if (membership->restored.is_replaced)
+        return ERR_REPLACED;
+    for (uint32_t i = 0; i < node->peers_count; i++)
+        if (membership->notes[i].rejects_directory)
+            return ERR_NEW_DIRECTORY;
+    return grow_rejection(node);
+}
+
+void table_update_rejection(struct node *node)
+{
+    atomic_store(&node->rejection, find_rejection(node));
+}
+
+static void set_removed(struct node *node, const char *detail)
+{
+    node->membership->is_removed = true;
+    table_update_rejection(node);
+    log_error("node",
+              "this node was removed from the cluster and refuses all requests; to use the machine "
+              "again, start it with an empty data directory, and add it unless a member has its name",
+              "detail=%s", LOG_QUOTED(detail));
+}
+
+static void set_old_directory(struct node *node, const char *detail)
+{
+    node->membership->has_old_directory = true;
+    table_update_rejection(node);
+    log_error("node",
+              "the data directory is an older copy of this node's data, and the node refuses all "
+              "requests; "
+              "start it with the newest copy, or with an empty data directory so that it is replaced",
+              "detail=%s", LOG_QUOTED(detail));
+}
+
+/* Stores why this node must refuse all requests, so that it still knows after a restart without asking a peer. */
+static void store_tombstone(struct node *node, const char *text)
+{
+    store_put_slot_value(disk_batch(node), 0, STORE_SLOT_TOMBSTONE, bytes_of_string(text));
+    disk_want_sync(node);
+}
+
+void table_removes_self(struct node *node, const char *detail)
+{
+    if (!node->membership->is_removed) {
+        set_removed(node, detail);
+        store_tombstone(node, "removed");
+    }
+}
+
+/* Records whether the peer refuses this blank node because it knows the node's name with another data directory.
+ * This happens when a member has lost its data. */
+static void set_rejected(struct node *node, struct peer *peer, bool is_rejected)
+{
+    struct peer_notes *notes = notes_of(node, peer);
+    if (is_rejected)
+        (void)snprintf(node->membership->rejected_for, NODE_NOTICE_MAX_BYTES, "%s", peer->refusal);
+    if (notes->rejects_directory == is_rejected || (is_rejected && !members_is_blank(node)))
+        return;
+    notes->rejects_directory = is_rejected;
+    bool was_rejected = node_rejection(node) != OK && node_rejection(node) != ERR_STARTING;
+    table_update_rejection(node);
+    if (is_rejected && !was_rejected) {
+        log_warn("node",
+                 "the cluster knows this node with another data directory: the node refuses all requests until it is "
+                 "replaced",
+                 "peer=%s detail=%s", peer->member.name, LOG_QUOTED(peer->refusal));
+    }
+}
+
+void table_set_outdated(struct node *node, const char *detail)
+{
+    if (!node->membership->has_old_directory && !node->membership->is_removed) {
+        set_old_directory(node, detail);
+        store_tombstone(node, TOMBSTONE_OLD_DIRECTORY);
+    }
+}
+
+void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer, enum err err, const char *text)
+{
+    notes_of(node, peer)->was_refused = true;
+    if (!is_by_peer)
+        notes_of(node, peer)->has_new_directory |= err == ERR_NEW_DIRECTORY;
+    else if (err == ERR_REMOVED)
+        table_removes_self(node, text);
+    else if (err == ERR_NEW_DIRECTORY)
+        set_rejected(node, peer, true);
+    else if (err == ERR_OLD_DIRECTORY)
+        table_set_outdated(node, text);
+    else if (err == ERR_REPLACED)
+        restored_found_successor(node, peer->member.address);
+}
+
+void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
+{
+    struct peer_notes *notes = notes_of(node, peer);
+    notes->is_blank = is_blank;
+    notes->was_refused = notes->has_new_directory = false;
+    set_rejected(node, peer, false);
+    announce_peer_up(node, peer);
+}
+
+void members_notice(struct node *node, const char *text)
+{
+    if (strcmp(node->notice, text) != 0) {
+        mutex_lock(&node->view_lock);
+        (void)snprintf(node->notice, sizeof(node->notice), "%s", text);
+        mutex_unlock(&node->view_lock);
+    }
+}
+
+enum err rejection_boot(struct node *node)
+{
+    struct store_value value;
+    store_value_init(&value);
+    struct bytes tombstone;
+    enum err err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_TOMBSTONE, &value, &tombstone);
+    if (err == OK && bytes_is_equal(tombstone, bytes_of_string(TOMBSTONE_OLD_DIRECTORY)))
+        set_old_directory(node, "known from an earlier start");
+    else if (err == OK && tombstone.len > 0)
+        set_removed(node, "known from an earlier start");
+    store_value_done(&value);
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+/* ---- other nodes ----------------------------------------------------------------------------- */
+
+enum err node_admits(const struct node *node, node_id peer, uint64_t incarnation, uint32_t feature_level,
+                     bool has_identity, struct why *why)
+{
+    const struct members *table = &node->membership->table;
+    const struct members_row *row = members_find(table, peer);
+    if (row == NULL && has_identity)
+        return OK;
+    if (row == NULL)
+        return why_set(why, ERR_WRONG_IDENTITY, "node %u is not a member: add it first", (unsigned)peer);
+    if (row->state == MEMBERS_REMOVED) {
+        return why_set(why, ERR_REMOVED,
+                       "node %u was removed from the cluster permanently: start it with an empty data directory",
+                       (unsigned)peer);
+    }
+    if (row->incarnation != 0 && row->incarnation != incarnation)
+        return why_set(why, ERR_NEW_DIRECTORY, "the cluster knows node %u with another data directory", (unsigned)peer);
+    if (feature_level < table->feature_level) {
+        return why_set(why, ERR_WRONG_FORMAT,
+                       "node %u supports feature level %u, and the cluster uses level %u: start it "
+                       "with a newer build",
+                       (unsigned)peer, feature_level, table->feature_level);
+    }
+    return OK;
+}
+
+static bool votes_in_slot_0(const struct node *node, node_id id)
+{
+    struct raft_status status;
+    raft_status(node->groups[0].raft, &status);
+    return wire_ids_have(status.config.voters, status.config.voters_count, id) ||
+           wire_ids_have(status.config.voters_old, status.config.voters_old_count, id);
+}
+
+/* Whether this node accepts Raft packets from the peer. A new node may connect as soon as it is in the table, so
+ * that any node can send it the table. But until the table records its incarnation, two partitioned nodes could
+ * accept different data directories under its id. So until then only the leader of slot 0, which records the
+ * incarnation, accepts its packets. Voters of slot 0 are exempt, because they are needed to elect that leader. */
+static bool accepts_peer(const struct node *node, node_id peer)
+{
+    const struct members *table = &node->membership->table;
+    const struct members_row *row = members_find(table, peer);
+    return row == NULL || row->incarnation != 0 || table->revision == 0 || node->groups[0].role == RAFT_LEADER ||
+           votes_in_slot_0(node, peer);
+}
+
+bool members_accept(const struct group *group, const struct raft_packet *packet)
+{
+    const struct node *node = group->node;
+    bool is_in_cluster = !members_is_blank(node);
+    return is_in_cluster && node_rejection(node) == OK && accepts_peer(node, packet->from) &&
+           removal_accepts_packets(group);
+}
+
+bool members_may_tick(const struct group *group)
+{
+    enum err err = node_rejection(group->node);
+    return (err == OK || err == ERR_STARTING) && removal_may_tick(group);
+}
