@@ -19,59 +19,118 @@
 #include "wire/command.h"
 #include "wire/limits.h"
 
-/* ---- checks ---------------------------------------------------------------------------------- */
-
-static enum err check_address(const char *address, struct why *why)
-{
-    const char *colon = strrchr(address, ':');
-    unsigned port = 0;
-    bool is_good = colon != NULL && colon != address && colon[1] != 0;
-    for (const char *at = colon == NULL ? "" : colon + 1; is_good && *at != 0; at++)
-        is_good = *at >= '0' && *at <= '9' && (port = port * 10 + (unsigned)(*at - '0')) <= 65535;
-    return is_good && port > 0 ? OK
-                               : why_set(why, ERR_BAD_PARAMETER,
-                                         "'address' must be the host:port of the new node's peer "
-                                         "listener ('cluster.listen' or 'cluster.advertise' there)");
-}
-
-static uint32_t count_state(const struct members *table, bool only_voters)
-{
-    uint32_t ret = 0;
-    for (uint32_t i = 0; i < table->rows_count; i++) {
-        const struct members_row *row = &table->rows[i];
-        ret += members_is_live(row) && (!only_voters || (row->state == MEMBERS_ACTIVE && !row->learner));
-    }
-    return ret;
-}
+/* ---- members and their states ---------------------------------------------------------------- */
 
 node_id change_choose_id(const struct members *table, node_id wanted)
 {
-    node_id id = wanted;
-    for (node_id next = 1; id == 0 || members_find(table, id) != NULL; next++)
-        id = next;
+    if (wanted != 0 && members_find(table, wanted) == NULL)
+        return wanted;
+    node_id id = 1;
+    while (members_find(table, id) != NULL)
+        id++;
     return id;
+}
+
+/* Whether the member is neither leaving nor removed. */
+static bool is_staying(const struct members_row *row)
+{
+    return row->state == MEMBERS_ACTIVE || row->state == MEMBERS_DRAINING;
+}
+
+static bool has_active_voter(const struct members *table)
+{
+    for (uint32_t i = 0; i < table->rows_count; i++)
+        if (table->rows[i].state == MEMBERS_ACTIVE && !table->rows[i].learner)
+            return true;
+    return false;
 }
 
 /* If the change replaces a member by a new member with the same name, returns the old member. Otherwise returns
  * NULL. */
 static const struct members_row *find_namesake(const struct members *table, const struct node_member_change *change)
 {
-    const struct members_row *row = change->what == NODE_MEMBER_ADD ? members_find(table, change->replaces) : NULL;
-    return members_is_live(row) && strcmp(row->name, change->name) == 0 ? row : NULL;
+    if (change->what != NODE_MEMBER_ADD)
+        return NULL;
+    const struct members_row *row = members_find(table, change->replaces);
+    if (!members_is_live(row))
+        return NULL;
+    return strcmp(row->name, change->name) == 0 ? row : NULL;
 }
 
-static enum err check_name(const struct members *table, const struct node_member_change *change, struct why *why)
+static bool is_port(const char *text)
 {
-    const struct members_row *old = members_find_named(table, change->name, 0);
+    unsigned port = 0;
+    for (const char *at = text; *at != 0; at++) {
+        if (*at < '0' || *at > '9')
+            return false;
+        port = port * 10 + (unsigned)(*at - '0');
+        if (port > UINT16_MAX)
+            return false;
+    }
+    return port > 0;
+}
+
+static bool is_host_and_port(const char *address)
+{
+    const char *colon = strrchr(address, ':');
+    bool has_host = colon != NULL && colon != address;
+    return has_host && is_port(colon + 1);
+}
+
+/* Returns a member that has the address of the new node, or NULL. The new node may take the address of the member that
+ * it replaces, and of earlier members with its name. */
+static const struct members_row *find_address_owner(const struct members *table,
+                                                    const struct node_member_change *change)
+{
+    for (uint32_t i = 0; i < table->rows_count; i++) {
+        const struct members_row *row = &table->rows[i];
+        bool is_predecessor = row->id == change->replaces || strcmp(row->name, change->name) == 0;
+        if (members_is_live(row) && !is_predecessor && strcmp(row->address, change->address) == 0)
+            return row;
+    }
+    return NULL;
+}
+
+static enum err check_new_member(const struct members *table, const struct node_member_change *change, struct why *why)
+{
     if (!name_is_valid(bytes_of_string(change->name)))
         return why_set(why, ERR_BAD_PARAMETER, "'name' must have " NAME_RULE);
-    if (old != NULL && old != find_namesake(table, change)) {
+
+    /* Two members share a name only while one replaces the other. */
+    const struct members_row *named = members_find_named(table, change->name, 0);
+    if (named != NULL && named != find_namesake(table, change)) {
         return why_set(why, ERR_CONFLICT,
                        "node %s is a member already: to replace its disk, add it with \"replaces\":%u", change->name,
-                       (unsigned)old->id);
+                       (unsigned)named->id);
     }
+
+    /* An id stands for one log and its votes, also after its member was removed. */
     if (members_find(table, change->id) != NULL)
         return why_set(why, ERR_CONFLICT, "the id %u cannot be reused", (unsigned)change->id);
+
+    if (change->replaces == change->id)
+        return why_set(why, ERR_BAD_PARAMETER, "a new node cannot replace itself: 'replaces' must be a member");
+
+    if (!is_host_and_port(change->address)) {
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'address' must be the host:port of the new node's peer "
+                       "listener ('cluster.listen' or 'cluster.advertise' there)");
+    }
+
+    /* Only one process can listen at an address. */
+    const struct members_row *owner = find_address_owner(table, change);
+    if (owner != NULL) {
+        return why_set(why, ERR_CONFLICT,
+                       "node %u has the address '%s' already: give the new node another address, "
+                       "or let it replace node %u",
+                       (unsigned)owner->id, change->address, (unsigned)owner->id);
+    }
+
+    /* No node could decode a larger table. */
+    if (table_count_live(table) >= MEMBERS_LIVE_MAX || table->rows_count >= MEMBERS_ROWS_MAX) {
+        return why_set(why, ERR_CONFLICT, "a cluster can have at most %d nodes, and %d with those that were removed",
+                       MEMBERS_LIVE_MAX, MEMBERS_ROWS_MAX);
+    }
     return OK;
 }
 
@@ -95,27 +154,9 @@ static enum err add_row(struct members *table, struct node_member_change *change
 {
     if (change->id == 0)
         change->id = change_choose_id(table, name_number(change->name));
-    enum err err = check_name(table, change, why);
-    if (err == OK && change->replaces == change->id)
-        err = why_set(why, ERR_BAD_PARAMETER, "a new node cannot replace itself: 'replaces' must be a member");
-    if (err == OK)
-        err = check_address(change->address, why);
+    enum err err = check_new_member(table, change, why);
     if (err != OK)
         return err;
-    for (uint32_t i = 0; i < table->rows_count; i++) {
-        const struct members_row *row = &table->rows[i];
-        if (members_is_live(row) && strcmp(row->address, change->address) == 0 && row->id != change->replaces &&
-            strcmp(row->name, change->name) != 0) {
-            return why_set(why, ERR_CONFLICT,
-                           "node %u has the address '%s' already: give the new node another address, "
-                           "or let it replace node %u",
-                           (unsigned)row->id, change->address, (unsigned)row->id);
-        }
-    }
-    if (count_state(table, false) >= MEMBERS_LIVE_MAX || table->rows_count >= MEMBERS_ROWS_MAX) {
-        return why_set(why, ERR_CONFLICT, "a cluster can have at most %d nodes, and %d with those that were removed",
-                       MEMBERS_LIVE_MAX, MEMBERS_ROWS_MAX);
-    }
     struct members_row *row = members_insert(table, change->id);
     row->state = MEMBERS_ACTIVE;
     row->learner = change->learner;
@@ -128,7 +169,7 @@ static enum err add_row(struct members *table, struct node_member_change *change
 static enum err set_leaving(struct members *table, node_id id, struct why *why)
 {
     struct members_row *row = members_find(table, id);
-    if (row == NULL || row->state == MEMBERS_REMOVED)
+    if (!members_is_live(row))
         return why_set(why, ERR_NOT_FOUND, "there is no node %u: GET /v1/cluster lists the nodes", (unsigned)id);
     if (row->state == MEMBERS_LEAVING)
         return why_set(why, ERR_CONFLICT, "node %u is leaving already: GET /v1/jobs shows the progress", (unsigned)id);
@@ -136,29 +177,60 @@ static enum err set_leaving(struct members *table, node_id id, struct why *why)
     return OK;
 }
 
-static enum err set_state(struct members *table, const struct node_member_change *change, struct why *why)
+static enum err add_member(const struct node *node, struct node_member_change *change, struct members *next,
+                           struct why *why)
 {
-    struct members_row *row = members_find(table, change->id);
-    unsigned id = (unsigned)change->id;
-    if (row == NULL || row->state == MEMBERS_REMOVED)
-        return why_set(why, ERR_NOT_FOUND, "there is no node %u: GET /v1/cluster lists the nodes", id);
+    /* The new node could not connect to this one. */
+    if (node->is_unlisted) {
+        return why_set(why, ERR_CONFLICT,
+                       "this node does not listen for peers: name it in 'cluster.members', and restart it");
+    }
+    enum err err = add_row(next, change, why);
+    if (err != OK)
+        return err;
+    return change->replaces == 0 ? OK : set_leaving(next, change->replaces, why);
+}
+
+static enum err promote(struct members_row *row, struct why *why)
+{
+    if (!row->learner) {
+        return why_set(why, ERR_CONFLICT, "node %u is not a learner: it has its share of the slots already",
+                       (unsigned)row->id);
+    }
+    row->learner = false;
+    return OK;
+}
+
+static enum err drain(struct members_row *row, struct why *why)
+{
+    if (row->state == MEMBERS_DRAINING) {
+        return why_set(why, ERR_CONFLICT, "node %u is draining already: GET /v1/jobs shows the progress",
+                       (unsigned)row->id);
+    }
+    row->state = MEMBERS_DRAINING;
+    return OK;
+}
+
+static enum err undrain(struct members_row *row, struct why *why)
+{
+    if (row->state == MEMBERS_ACTIVE)
+        return why_set(why, ERR_CONFLICT, "node %u is not draining", (unsigned)row->id);
+    row->state = MEMBERS_ACTIVE;
+    return OK;
+}
+
+/* Calls `edit` with the row of member `id`, unless that member is leaving or removed. */
+static enum err edit_row(struct members *table, node_id id, enum err (*edit)(struct members_row *, struct why *),
+                         struct why *why)
+{
+    struct members_row *row = members_find(table, id);
+    if (!members_is_live(row))
+        return why_set(why, ERR_NOT_FOUND, "there is no node %u: GET /v1/cluster lists the nodes", (unsigned)id);
     if (row->state == MEMBERS_LEAVING) {
         return why_set(why, ERR_CONFLICT, "node %u is leaving the cluster: to keep it, cancel that job (GET /v1/jobs)",
-                       id);
+                       (unsigned)id);
     }
-    if (change->what == NODE_MEMBER_PROMOTE) {
-        if (!row->learner)
-            return why_set(why, ERR_CONFLICT, "node %u is not a learner: it has its share of the slots already", id);
-        row->learner = false;
-        return OK;
-    }
-    uint8_t state = change->what == NODE_MEMBER_DRAIN ? MEMBERS_DRAINING : MEMBERS_ACTIVE;
-    if (row->state == state) {
-        return why_set(why, ERR_CONFLICT, "node %u is %s", id,
-                       state == MEMBERS_ACTIVE ? "not draining" : "draining already: GET /v1/jobs shows the progress");
-    }
-    row->state = state;
-    return OK;
+    return edit(row, why);
 }
 
 /* Gives member `id` the state and the slots of `old`, and its zone if `id` has none. No other replica moves, so the
@@ -173,154 +245,14 @@ static void inherit_slots(const struct members_row *old, struct members *next, n
     placement_substitute(next, old->id, id);
 }
 
-static uint32_t count_up(const struct node *node, const struct members_place *place)
-{
-    uint32_t ret = 0;
-    for (uint8_t i = 0; i < place->count; i++)
-        ret += node_peer_is_up(node, place->ids[i]);
-    return ret;
-}
-
-/* Returns the slot's place before the running operation, or NULL if the slot is settled or is not being moved. */
-static const struct members_place *find_old_place(const struct node *node, slot_id slot)
-{
-    const struct membership *membership = node->membership;
-    const struct members_operation *operation = &membership->table.operation;
-    if (operation->state != MEMBERS_OPERATION_RUNNING || membership->slots[slot].settled == membership->table.revision)
-        return NULL;
-    for (uint32_t i = 0; i < operation->moves_count; i++)
-        if (operation->moves[i].slot == slot)
-            return &operation->moves[i].from;
-    return NULL;
-}
-
-/* Checks that a majority of each slot's nodes is up, both before and after the change. If an earlier change is still
- * moving a slot, a majority in the slot's old place is enough for the time before. */
-static enum err check_quorums(const struct node *node, const struct members *from, const struct members *to,
-                              struct why *why)
-{
-    for (uint32_t i = 0; i < to->places_count; i++) {
-        const struct members_place *places[] = {i < from->places_count ? &from->places[i] : NULL, &to->places[i]};
-        const struct members_place *before = find_old_place(node, i);
-        for (size_t p = 0; p < ARRAY_LEN(places); p++) {
-            const struct members_place *place = places[p];
-            uint32_t up = place == NULL ? 0 : count_up(node, place);
-            bool is_held = p == 0 && before != NULL && count_up(node, before) > before->count / 2u;
-            if (place != NULL && up <= place->count / 2u && !is_held) {
-                return why_set(why, ERR_CONFLICT,
-                               "slot %u would have %u of %u replicas up %s the change: start or "
-                               "add a node first",
-                               i, up, place->count, p == 0 ? "during" : "after");
-            }
-        }
-    }
-    return OK;
-}
-
-/* The members whose clocks count for the cluster time (cluster_time.c), once the leaving ones have left. */
-struct clocks {
-    int up, down;
-};
-
-static struct clocks count_clocks(const struct node *node, const struct members *table)
-{
-    struct clocks ret = {0};
-    for (uint32_t i = 0; i < table->rows_count; i++) {
-        const struct members_row *row = &table->rows[i];
-        if (!members_is_live(row) || row->state == MEMBERS_LEAVING)
-            continue;
-        if (node_peer_is_up(node, row->id))
-            ret.up++;
-        else if (!row->learner && row->incarnation != 0)
-            ret.down++;
-    }
-    return ret;
-}
-
-/* Checks that the cluster time has the clocks of a majority after the change. A cluster that lacks them already may
- * make any change that does not make this worse. */
-static enum err check_clocks(const struct node *node, const struct members *from, const struct members *to,
-                             struct why *why)
-{
-    struct clocks before = count_clocks(node, from), after = count_clocks(node, to);
-    bool is_worse = after.up - after.down < before.up - before.down;
-    if (after.up > after.down || !is_worse)
-        return OK;
-    return why_set(why, ERR_CONFLICT,
-                   "%d of %d nodes would be up after the change, but the cluster time needs the clocks of a majority: "
-                   "first start or remove the nodes that are down",
-                   after.up, after.up + after.down);
-}
-
-/* Refuses a change while an earlier one is still moving slots. Cancels and dry runs are exempt. So are the changes
- * that the earlier one may need in order to finish: adding a node, ending a drain, removing a node that is down, and
- * replacing a node under its own name. */
-static enum err check_no_other(const struct node *node, const struct node_member_change *change, struct why *why)
-{
-    bool removes_down_node = (change->what == NODE_MEMBER_REMOVE && !node_peer_is_up(node, change->id)) ||
-                             find_namesake(&node->membership->table, change) != NULL;
-    bool is_free = (change->what == NODE_MEMBER_ADD && change->replaces == 0) || change->what == NODE_MEMBER_UNDRAIN ||
-                   change->what == NODE_MEMBER_CANCEL || change->dry_run;
-    const struct members_operation *operation = &node->membership->table.operation;
-    /* If the last operation is done, all slots are settled, even if a new leader of slot 0 has not been told so yet. */
-    bool is_over = operation->state == MEMBERS_OPERATION_NONE || operation->state == MEMBERS_OPERATION_DONE;
-    uint32_t settled = announce_count_settled(node);
-    if (is_over || removes_down_node || is_free || settled == node->groups_count)
-        return OK;
-    return why_set(why, ERR_CONFLICT,
-                   "an earlier change is in progress (job 'members-%" PRIu64
-                   "'%s): %u of %u slots are still moving; wait until it is done%s",
-                   operation->revision, operation->state == MEMBERS_OPERATION_CANCELLED ? ", which was cancelled" : "",
-                   node->groups_count - settled, node->groups_count,
-                   operation->state == MEMBERS_OPERATION_CANCELLED ? "" : ", or cancel it");
-}
-
-/* ---- making the next table ------------------------------------------------------------------- */
-
-/* Proposes table as the next one. */
-static enum err propose_table(struct node *node, const struct members *table, struct raft_pos *ret_pos)
-{
-    struct group *group = &node->groups[0];
-    struct buf buf = BUF_INIT;
-    members_encode(&buf, table);
-    struct command command = {.kind = COMMAND_MEMBERS,
-                              .members = {.expected_revision = table->revision - 1, .table = buf_bytes(&buf)}};
-    enum err err = command_check(&command, NULL);
-    err = err == OK ? route_propose_own(group, &command, ret_pos) : err;
-    buf_done(&buf);
-    if (err == OK)
-        node->membership->proposed = *ret_pos;
-    return err;
-}
-
-/* Whether this leader's table may be out of date: it has not applied all committed entries, or its own last
- * proposal. */
-static bool is_behind(const struct node *node)
-{
-    const struct group *group = &node->groups[0];
-    struct raft_status status;
-    raft_status(group->raft, &status);
-    const struct raft_pos *proposed = &node->membership->proposed;
-    return !status.read_ready || group->applied < status.commit ||
-           (proposed->term == status.term && proposed->index > group->applied);
-}
-
-bool change_must_wait(const struct node *node)
-{
-    return node->groups[0].role != RAFT_LEADER || is_behind(node);
-}
-
-enum err change_propose(struct node *node, const struct members *next)
-{
-    struct raft_pos pos;
-    return change_must_wait(node) ? ERR_CONFIG_PENDING : propose_table(node, next, &pos);
-}
-
 bool change_update_row(const struct node *node, struct members_row *row)
 {
     const struct peer *peer = node_find_peer(node, row->id);
+    if (peer == NULL)
+        return false;
     bool is_self = row->id == node->options.id;
-    if (peer == NULL || (peer->incarnation == 0 && !is_self))
+    bool has_connected = is_self || peer->incarnation != 0;
+    if (!has_connected)
         return false;
     struct members_row old = *row;
     if (row->incarnation == 0)
@@ -335,74 +267,104 @@ bool change_update_row(const struct node *node, struct members_row *row)
            strcmp(old.http_address, row->http_address) != 0 || strcmp(old.zone, row->zone) != 0;
 }
 
-/* Returns the highest feature level that all nodes support, and sets *ret_node to a node that supports no higher one.
- * Leaving nodes do not count. */
-static uint32_t lowest_level(const struct members *table, node_id *ret_node)
+/* Calls change_update_row for each member. Returns whether a row changed. */
+static bool update_rows(const struct node *node, struct members *table)
 {
+    bool has_changed = false;
+    for (uint32_t i = 0; i < table->rows_count; i++)
+        if (members_is_live(&table->rows[i]))
+            has_changed |= change_update_row(node, &table->rows[i]);
+    return has_changed;
+}
+
+/* ---- feature levels -------------------------------------------------------------------------- */
+
+/* Returns the first member with the lowest feature level, or NULL. Members that are leaving or have never connected do
+ * not count. */
+static const struct members_row *find_oldest_build(const struct members *table)
+{
+    const struct members_row *oldest = NULL;
     uint32_t lowest = UINT32_MAX;
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
-        if (members_is_live(row) && row->state != MEMBERS_LEAVING && row->incarnation != 0 &&
-            row->feature_level < lowest) {
+        if (!is_staying(row) || row->incarnation == 0)
+            continue;
+        if (row->feature_level < lowest) {
             lowest = row->feature_level;
-            *ret_node = row->id;
+            oldest = row;
         }
     }
-    return lowest == UINT32_MAX ? 0 : lowest;
+    return oldest;
 }
 
-static bool has_above(const struct members *table, uint32_t level)
+/* Returns the highest feature level that all nodes support; 0 if it is unknown. */
+static uint32_t common_level(const struct members *table)
 {
-    for (uint32_t i = 0; i < table->rows_count; i++) {
-        const struct members_row *row = &table->rows[i];
-        if (members_is_live(row) && row->state != MEMBERS_LEAVING && row->feature_level > level)
+    const struct members_row *oldest = find_oldest_build(table);
+    return oldest == NULL ? 0 : oldest->feature_level;
+}
+
+static bool has_newer_build(const struct members *table)
+{
+    for (uint32_t i = 0; i < table->rows_count; i++)
+        if (is_staying(&table->rows[i]) && table->rows[i].feature_level > table->feature_level)
             return true;
-    }
     return false;
 }
 
+/* Raises the feature level of the cluster. From then on, older builds are refused. */
 static enum err finalize(struct members *next, struct why *why)
 {
+    /* A node with an unknown build might be locked out. */
     for (uint32_t i = 0; i < next->rows_count; i++) {
         const struct members_row *row = &next->rows[i];
-        if (members_is_live(row) && row->state != MEMBERS_LEAVING && row->incarnation == 0) {
+        if (is_staying(row) && row->incarnation == 0) {
             return why_set(why, ERR_CONFLICT,
-                           "node %u has not connected yet, so its build is unknown: start or remove it "
-                           "first",
+                           "node %u has not connected yet, so its build is unknown: start or remove it first",
                            (unsigned)row->id);
         }
     }
-    node_id oldest = 0;
-    uint32_t level = lowest_level(next, &oldest);
-    if (level <= next->feature_level && !has_above(next, next->feature_level)) {
+
+    if (!has_newer_build(next)) {
         return why_set(why, ERR_CONFLICT,
-                       "feature level %u is in force, and no node supports a higher one: there is "
-                       "nothing to finalize",
+                       "feature level %u is in force, and no node supports a higher one: there is nothing to finalize",
                        next->feature_level);
     }
+
+    /* A node with an old build would be locked out. */
+    uint32_t level = common_level(next);
     if (level <= next->feature_level) {
+        const struct members_row *oldest = find_oldest_build(next);
         return why_set(why, ERR_CONFLICT,
                        "feature level %u is in force, and node %u supports only level %u: upgrade every "
                        "node first, also those that are down",
-                       next->feature_level, (unsigned)oldest, level);
+                       next->feature_level, oldest == NULL ? 0 : (unsigned)oldest->id, level);
     }
     next->feature_level = level;
     return OK;
 }
 
+/* ---- cancelling an operation ----------------------------------------------------------------- */
+
 /* Refuses to cancel an operation that is not the last one, because later operations were planned from its result. */
-static enum err refuse_earlier(const struct members *table, uint64_t revision, struct why *why)
+static enum err check_not_earlier(const struct members *table, uint64_t revision, struct why *why)
 {
     const struct members_operation *operation = operation_find_earlier(table, revision);
     if (operation == NULL)
         return OK;
-    return operation->state == MEMBERS_OPERATION_RUNNING
-               ? why_set(why, ERR_CONFLICT,
-                         "job 'members-%" PRIu64 "' has started after job 'members-%" PRIu64
-                         "': cancel that job, or remove the node that this job has added",
-                         table->operation.revision, revision)
-               : why_set(why, ERR_CONFLICT, "job 'members-%" PRIu64 "' has ended: it is %s", revision,
-                         operation->state == MEMBERS_OPERATION_DONE ? "done" : "cancelled");
+    if (operation->state == MEMBERS_OPERATION_RUNNING) {
+        return why_set(why, ERR_CONFLICT,
+                       "job 'members-%" PRIu64 "' has started after job 'members-%" PRIu64
+                       "': cancel that job, or remove the node that this job has added",
+                       table->operation.revision, revision);
+    }
+    return why_set(why, ERR_CONFLICT, "job 'members-%" PRIu64 "' has ended: it is %s", revision,
+                   operation->state == MEMBERS_OPERATION_DONE ? "done" : "cancelled");
+}
+
+static bool is_leaving(const struct members *table, node_id id)
+{
+    return members_find(table, id)->state == MEMBERS_LEAVING;
 }
 
 /* Refuses to cancel the replacement of a node under its own name, unless the old member is up and its successor will
@@ -412,9 +374,11 @@ static enum err check_returns(const struct node *node, const struct members *nex
     const struct members *table = &node->membership->table;
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i], *successor = table_find_successor(table, row);
-        if (successor == NULL || members_find(next, row->id)->state == MEMBERS_LEAVING)
+        bool returns = successor != NULL && !is_leaving(next, row->id);
+        if (!returns)
             continue;
-        if (!node_peer_is_up(node, row->id) || members_find(next, successor->id)->state != MEMBERS_LEAVING) {
+        bool may_return = node_peer_is_up(node, row->id) && is_leaving(next, successor->id);
+        if (!may_return) {
             return why_set(why, ERR_CONFLICT,
                            "node %s has the id %u now: to return to the id %u, start it with that data directory",
                            row->name, (unsigned)successor->id, (unsigned)row->id);
@@ -423,44 +387,202 @@ static enum err check_returns(const struct node *node, const struct members *nex
     return OK;
 }
 
+static enum err cancel(const struct node *node, uint64_t revision, struct members *next, struct why *why)
+{
+    enum err err = check_not_earlier(next, revision, why);
+    if (err != OK)
+        return err;
+    err = operation_cancel(next, revision, node_time_ms(node), why);
+    if (err != OK)
+        return err;
+    return check_returns(node, next, why);
+}
+
+/* ---- whether the cluster can bear a change now ----------------------------------------------- */
+
+static uint32_t count_up(const struct node *node, const struct members_place *place)
+{
+    uint32_t ret = 0;
+    for (uint8_t i = 0; i < place->count; i++)
+        ret += node_peer_is_up(node, place->ids[i]);
+    return ret;
+}
+
+static bool has_majority_up(const struct node *node, const struct members_place *place)
+{
+    return count_up(node, place) > place->count / 2u;
+}
+
+/* Whether the running operation is still moving the slot, and a majority is up in the place that the slot comes from. */
+static bool has_majority_in_old_place(const struct node *node, slot_id slot)
+{
+    const struct membership *membership = node->membership;
+    const struct members_operation *operation = &membership->table.operation;
+    bool is_settled = membership->slots[slot].settled == membership->table.revision;
+    if (operation->state != MEMBERS_OPERATION_RUNNING || is_settled)
+        return false;
+    for (uint32_t i = 0; i < operation->moves_count; i++)
+        if (operation->moves[i].slot == slot)
+            return has_majority_up(node, &operation->moves[i].from);
+    return false;
+}
+
+static enum err refuse_minority(const struct node *node, slot_id slot, const struct members_place *place,
+                                const char *when, struct why *why)
+{
+    return why_set(why, ERR_CONFLICT,
+                   "slot %u would have %u of %u replicas up %s the change: start or add a node first", slot,
+                   count_up(node, place), place->count, when);
+}
+
+/* Checks that a majority of each slot's nodes is up, both during and after the change. */
+static enum err check_quorums(const struct node *node, const struct members *from, const struct members *to,
+                              struct why *why)
+{
+    for (slot_id slot = 0; slot < to->places_count; slot++) {
+        /* The slot's present voters must commit its move. */
+        if (slot < from->places_count) {
+            bool can_commit = has_majority_up(node, &from->places[slot]) || has_majority_in_old_place(node, slot);
+            if (!can_commit)
+                return refuse_minority(node, slot, &from->places[slot], "during", why);
+        }
+
+        /* Its new voters must keep it running. */
+        if (!has_majority_up(node, &to->places[slot]))
+            return refuse_minority(node, slot, &to->places[slot], "after", why);
+    }
+    return OK;
+}
+
+/* Whether the change can take a replica from a node. Only such a change needs check_quorums. */
+static bool takes_replicas_away(const struct members *table, const struct node_member_change *change,
+                                const struct members *next)
+{
+    if (change->replaces != 0)
+        return true;
+    if (next->replica_count < table->replica_count)
+        return true;
+    return change->what == NODE_MEMBER_REMOVE || change->what == NODE_MEMBER_DRAIN ||
+           change->what == NODE_MEMBER_CANCEL;
+}
+
+/* The members whose clocks count for the cluster time (cluster_time.c), once the leaving ones have left. */
+struct clock_count {
+    int up, down;
+};
+
+static struct clock_count count_clocks(const struct node *node, const struct members *table)
+{
+    struct clock_count ret = {0};
+    for (uint32_t i = 0; i < table->rows_count; i++) {
+        const struct members_row *row = &table->rows[i];
+        if (!is_staying(row))
+            continue;
+        if (node_peer_is_up(node, row->id))
+            ret.up++;
+        else if (!row->learner && row->incarnation != 0)
+            ret.down++;
+    }
+    return ret;
+}
+
+/* Checks that the cluster time has the clocks of a majority after the change. */
+static enum err check_clocks(const struct node *node, const struct members *from, const struct members *to,
+                             struct why *why)
+{
+    struct clock_count before = count_clocks(node, from), after = count_clocks(node, to);
+    if (after.up > after.down)
+        return OK;
+
+    /* A cluster that lacks a majority already may make any change that does not make this worse. */
+    bool is_worse = after.up - after.down < before.up - before.down;
+    if (!is_worse)
+        return OK;
+    return why_set(why, ERR_CONFLICT,
+                   "%d of %d nodes would be up after the change, but the cluster time needs the clocks of a majority: "
+                   "first start or remove the nodes that are down",
+                   after.up, after.up + after.down);
+}
+
+/* Whether the change is allowed while an earlier one is moving slots, because the earlier one may be unable to end
+ * without it. */
+static bool may_interrupt(const struct node *node, const struct node_member_change *change)
+{
+    /* Slots may be waiting for one more node, or for a new disk of a member. */
+    if (change->what == NODE_MEMBER_ADD)
+        return change->replaces == 0 || find_namesake(&node->membership->table, change) != NULL;
+
+    /* They may be waiting for a node that is down. */
+    if (change->what == NODE_MEMBER_REMOVE)
+        return !node_peer_is_up(node, change->id);
+
+    return change->what == NODE_MEMBER_CANCEL || change->what == NODE_MEMBER_UNDRAIN;
+}
+
+/* Refuses a change while an earlier one is still moving slots. */
+static enum err check_no_other(const struct node *node, const struct node_member_change *change, struct why *why)
+{
+    const struct members_operation *operation = &node->membership->table.operation;
+    if (change->dry_run || may_interrupt(node, change))
+        return OK;
+
+    /* If the last operation is done, all slots are settled, even if a new leader of slot 0 has not been told so yet. */
+    if (operation->state == MEMBERS_OPERATION_NONE || operation->state == MEMBERS_OPERATION_DONE)
+        return OK;
+
+    uint32_t moving = node->groups_count - announce_count_settled(node);
+    if (moving == 0)
+        return OK;
+    bool is_cancelled = operation->state == MEMBERS_OPERATION_CANCELLED;
+    return why_set(why, ERR_CONFLICT,
+                   "an earlier change is in progress (job 'members-%" PRIu64
+                   "'%s): %u of %u slots are still moving; wait until it is done%s",
+                   operation->revision, is_cancelled ? ", which was cancelled" : "", moving, node->groups_count,
+                   is_cancelled ? "" : ", or cancel it");
+}
+
+/* ---- making the next table ------------------------------------------------------------------- */
+
+/* Sets *next to a copy of the current table, with the next revision. */
+static void begin_next(const struct node *node, struct members *next)
+{
+    members_copy(&node->membership->table, next);
+    next->revision++;
+}
+
+static enum err set_replica_count(struct members *next, uint8_t count, struct why *why)
+{
+    if (count == 0) /* the slots are only placed again */
+        return OK;
+    next->replica_count = count;
+    return check_learners(next, why);
+}
+
 /* Applies the change to next, but does not plan where the slots go. */
 static enum err change_rows(const struct node *node, struct node_member_change *change, struct members *next,
                             struct why *why)
 {
-    enum err err = OK;
     switch (change->what) {
     case NODE_MEMBER_ADD:
-        err = node->is_unlisted ? why_set(why, ERR_CONFLICT,
-                                          "this node does not listen for peers: name it in 'cluster.members', "
-                                          "and restart it")
-                                : add_row(next, change, why);
-        if (err == OK && change->replaces != 0)
-            err = set_leaving(next, change->replaces, why);
-        break;
+        return add_member(node, change, next, why);
     case NODE_MEMBER_REMOVE:
-        err = set_leaving(next, change->id, why);
-        break;
+        return set_leaving(next, change->id, why);
     case NODE_MEMBER_PROMOTE:
+        return edit_row(next, change->id, promote, why);
     case NODE_MEMBER_DRAIN:
+        return edit_row(next, change->id, drain, why);
     case NODE_MEMBER_UNDRAIN:
-        err = set_state(next, change, why);
-        break;
+        return edit_row(next, change->id, undrain, why);
     case NODE_MEMBER_CANCEL:
-        err = refuse_earlier(next, change->revision, why);
-        if (err == OK)
-            err = operation_cancel(next, change->revision, node_time_ms(node), why);
-        return err == OK ? check_returns(node, next, why) : err;
+        return cancel(node, change->revision, next, why);
     case NODE_MEMBER_FINALIZE:
         return finalize(next, why);
     case NODE_MEMBER_PLAN:
-        if (change->replica_count == 0)
-            break;
-        next->replica_count = change->replica_count;
-        return check_learners(next, why);
+        return set_replica_count(next, change->replica_count, why);
     case NODE_MEMBER_WHATS:
         break;
     }
-    return err;
+    return OK;
 }
 
 static struct placement_down find_down(const struct node *node)
@@ -473,46 +595,133 @@ static struct placement_down find_down(const struct node *node)
 }
 
 /* Places the slots for the change. A new number of replicas leaves as many of them as possible on nodes that are up.
- * Other changes must not depend on which node happens to be restarting. */
-static bool place_slots(const struct node *node, struct members *next)
+ * Other changes must not depend on which node happens to be restarting. next must have an active voter. */
+static void place_slots(const struct node *node, struct members *next)
 {
-    if (next->replica_count == node->membership->table.replica_count)
-        return placement_plan(next, node->groups_count);
-    const struct placement_down down = find_down(node);
-    return placement_plan_around(next, node->groups_count, &down);
+    struct placement_down down = {0};
+    if (next->replica_count != node->membership->table.replica_count)
+        down = find_down(node);
+    bool is_placed = placement_plan_around(next, node->groups_count, &down);
+    assert(is_placed);
+}
+
+/* Applies the change to the rows and the places of next, and starts its operation. */
+static enum err apply_change(const struct node *node, struct node_member_change *change, struct members *next,
+                             struct why *why)
+{
+    const struct members *table = &node->membership->table;
+    const struct members_row *namesake = find_namesake(table, change);
+
+    /* A member that is up has not lost its disk. */
+    if (namesake != NULL && node_peer_is_up(node, namesake->id))
+        return why_set(why, ERR_CONFLICT, "another process with the name %s is a member, and is up", namesake->name);
+
+    enum err err = change_rows(node, change, next, why);
+    if (err != OK)
+        return err;
+    if (namesake != NULL)
+        inherit_slots(namesake, next, change->id);
+
+    /* Some node must take over from those that are draining or leaving. */
+    if (!has_active_voter(next))
+        return why_set(why, ERR_CONFLICT, "no node would be left that can hold slots: add one first");
+
+    bool starts_operation = change->what != NODE_MEMBER_CANCEL && change->what != NODE_MEMBER_FINALIZE;
+    if (!starts_operation)
+        return OK;
+    if (namesake == NULL)
+        place_slots(node, next);
+    operation_start(table, next, change, node_time_ms(node));
+    return OK;
 }
 
 enum err change_make_table(const struct node *node, struct node_member_change *change, struct members *next,
                            struct why *why)
 {
     const struct members *table = &node->membership->table;
-    node_id oldest = 0;
-    members_copy(table, next);
-    next->revision = table->revision + 1;
-    for (uint32_t i = 0; i < next->rows_count; i++)
-        if (members_is_live(&next->rows[i]))
-            (void)change_update_row(node, &next->rows[i]);
+    begin_next(node, next);
+    (void)update_rows(node, next);
     if (next->feature_level == 0)
-        next->feature_level = lowest_level(next, &oldest);
-    const struct members_row *namesake = find_namesake(table, change);
-    if (namesake != NULL && node_peer_is_up(node, namesake->id))
-        return why_set(why, ERR_CONFLICT, "another process with the name %s is a member, and is up", namesake->name);
-    enum err err = change_rows(node, change, next, why);
-    if (err == OK && namesake != NULL)
-        inherit_slots(namesake, next, change->id);
-    bool is_planned = change->what != NODE_MEMBER_CANCEL && change->what != NODE_MEMBER_FINALIZE;
-    if (err == OK && (count_state(next, true) == 0 || (is_planned && namesake == NULL && !place_slots(node, next))))
-        err = why_set(why, ERR_CONFLICT, "no node would be left that can hold slots: add one first");
-    if (err == OK && is_planned)
-        operation_start(table, next, change, node_time_ms(node));
-    bool takes_away = change->what == NODE_MEMBER_REMOVE || change->what == NODE_MEMBER_DRAIN ||
-                      change->what == NODE_MEMBER_CANCEL || change->replaces != 0 ||
-                      next->replica_count < table->replica_count;
-    if (err == OK && takes_away)
+        next->feature_level = common_level(next);
+    enum err err = apply_change(node, change, next, why);
+    if (err != OK)
+        return err;
+    if (takes_replicas_away(table, change, next)) {
         err = check_quorums(node, table, next, why);
+        if (err != OK)
+            return err;
+    }
+    err = check_clocks(node, table, next, why);
+    if (err != OK)
+        return err;
+    return check_no_other(node, change, why);
+}
+
+/* ---- proposing it ---------------------------------------------------------------------------- */
+
+/* Whether this leader's table may be out of date. */
+static bool is_behind(const struct node *node)
+{
+    const struct group *group = &node->groups[0];
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    bool has_applied_all = status.read_ready && group->applied >= status.commit;
+    const struct raft_pos *proposed = &node->membership->proposed;
+    bool has_open_proposal = proposed->term == status.term && proposed->index > group->applied;
+    return !has_applied_all || has_open_proposal;
+}
+
+bool change_must_wait(const struct node *node)
+{
+    return node->groups[0].role != RAFT_LEADER || is_behind(node);
+}
+
+static enum err propose_table(struct node *node, const struct members *next, struct raft_pos *ret_pos)
+{
+    struct buf buf = BUF_INIT;
+    members_encode(&buf, next);
+    struct command command = {.kind = COMMAND_MEMBERS,
+                              .members = {.expected_revision = next->revision - 1, .table = buf_bytes(&buf)}};
+    enum err err = command_check(&command, NULL);
     if (err == OK)
-        err = check_clocks(node, table, next, why);
-    return err == OK ? check_no_other(node, change, why) : err;
+        err = route_propose_own(&node->groups[0], &command, ret_pos);
+    buf_done(&buf);
+    if (err == OK)
+        node->membership->proposed = *ret_pos;
+    return err;
+}
+
+enum err change_propose(struct node *node, const struct members *next)
+{
+    struct raft_pos pos;
+    return change_must_wait(node) ? ERR_CONFIG_PENDING : propose_table(node, next, &pos);
+}
+
+/* ---- calls ----------------------------------------------------------------------------------- */
+
+/* Answers the call with the plan of a valid change. Unless it is a dry run, the call first waits until `next` is
+ * applied. */
+static void carry_out(struct group *group, struct node_call *call, const struct node_member_change *change,
+                      const struct members *next)
+{
+    struct node *node = group->node;
+    const struct placement_progress progress = {.slots = node->groups_count, .down = find_down(node)};
+    call->answer = placement_encode(&node->membership->table, next, &progress);
+    if (change->dry_run) {
+        waiter_finish(node, call, OK, NULL);
+        return;
+    }
+    struct raft_pos pos;
+    enum err err = propose_table(node, next, &pos);
+    if (err != OK) {
+        waiter_finish(node, call, err, NULL);
+        return;
+    }
+    log_info("node", "changing the member table", "what=%d node=%u replaces=%u", (int)change->what,
+             (unsigned)change->id, (unsigned)change->replaces);
+    call->priv.index = pos.index;
+    call->priv.term = pos.term;
+    waiter_add_command(group, call);
 }
 
 void member_change(struct group *group, struct node_call *call)
@@ -533,35 +742,25 @@ void member_change(struct group *group, struct node_call *call)
     struct members next = {0};
     struct why why = {0};
     enum err err = change_make_table(node, &change, &next, &why);
-    struct raft_pos pos = {0};
-    if (err == OK && change.what == NODE_MEMBER_ADD && probe_start(node, call, &change)) {
+    if (err != OK) {
         members_done(&next);
+        waiter_finish(node, call, err, why.text);
         return;
     }
-    if (err == OK) {
-        const struct placement_progress progress = {.slots = node->groups_count, .down = find_down(node)};
-        call->answer = placement_encode(&node->membership->table, &next, &progress);
-    }
-    if (err == OK && !change.dry_run)
-        err = propose_table(node, &next, &pos);
+    /* A new node is probed first. Its answer brings the call here again. */
+    bool awaits_probe = change.what == NODE_MEMBER_ADD && probe_start(node, call, &change);
+    if (!awaits_probe)
+        carry_out(group, call, &change, &next);
     members_done(&next);
-    if (err != OK || change.dry_run) {
-        waiter_finish(node, call, err, why.err == OK ? NULL : why.text);
-        return;
-    }
-    log_info("node", "changing the member table", "what=%d node=%u replaces=%u", (int)change.what, (unsigned)change.id,
-             (unsigned)change.replaces);
-    call->priv.index = pos.index;
-    call->priv.term = pos.term;
-    waiter_add_command(group, call);
 }
 
 void member_change_applied(struct node *node, struct node_call *call, const struct msg_result *result)
 {
     table_refresh(node);
-    bool is_taken = result != NULL && result->members_err == OK;
-    waiter_finish(node, call, is_taken ? OK : ERR_CONFLICT,
-                  is_taken ? NULL : "another change was made first: look at the nodes and retry");
+    if (result != NULL && result->members_err == OK)
+        waiter_finish(node, call, OK, NULL);
+    else
+        waiter_finish(node, call, ERR_CONFLICT, "another change was made first: look at the nodes and retry");
 }
 
 void member_placement(struct group *group, struct node_call *call)
@@ -587,8 +786,7 @@ void change_make_return(const struct node *node, const struct members_row *row, 
 {
     const struct members *table = &node->membership->table;
     const struct members_row *successor = table_find_successor(table, row);
-    members_copy(table, next);
-    next->revision++;
+    begin_next(node, next);
     inherit_slots(successor, next, row->id);
     members_find(next, successor->id)->state = MEMBERS_LEAVING;
     operation_cancel_additions(next, row->name, node_time_ms(node));
@@ -600,8 +798,7 @@ enum err change_add_configured(struct node *node, const bool *is_chosen, struct 
     struct node_member_change change = {.what = NODE_MEMBER_ADD};
     struct members next = {0};
     enum err err = OK;
-    members_copy(table, &next);
-    next.revision++;
+    begin_next(node, &next);
     (void)change_update_row(node, members_find(&next, node->options.id));
     for (uint32_t i = 0; i < node->options.members_count && err == OK; i++) {
         const struct node_member *member = &node->options.members[i];
@@ -627,43 +824,58 @@ static bool end_changes(const struct node *node, struct members *next)
 {
     if (announce_count_settled(node) < node->groups_count)
         return false;
-    bool did = operation_end(next, node_time_ms(node));
+    bool has_changed = operation_end(next, node_time_ms(node));
     for (uint32_t i = 0; i < next->rows_count; i++) {
         struct members_row *row = &next->rows[i];
         if (row->state == MEMBERS_LEAVING) {
             row->state = MEMBERS_REMOVED;
             row->address[0] = row->http_address[0] = 0;
-            did = true;
+            has_changed = true;
         }
     }
-    return did;
+    return has_changed;
+}
+
+static bool have_all_connected(const struct members *table)
+{
+    for (uint32_t i = 0; i < table->rows_count; i++)
+        if (members_is_live(&table->rows[i]) && table->rows[i].incarnation == 0)
+            return false;
+    return true;
+}
+
+/* Turns a copy of the initial table into revision 1. Returns whether to propose it, which is so when all initial members
+ * have connected: the table then records their incarnations. */
+static bool make_first_revision(const struct node *node, struct members *next)
+{
+    if (members_is_single(node))
+        return false;
+    (void)update_rows(node, next);
+    if (next->feature_level == 0)
+        next->feature_level = common_level(next);
+    return have_all_connected(next);
+}
+
+/* Records in next what has happened since the current table was made. Returns whether next changed. */
+static bool record_news(const struct node *node, struct members *next)
+{
+    bool has_changed = update_rows(node, next);
+    bool needs_level = next->feature_level == 0 && have_all_connected(next);
+    has_changed |= end_changes(node, next);
+    if (needs_level)
+        next->feature_level = common_level(next);
+    return has_changed || needs_level;
 }
 
 void change_second(struct node *node)
 {
-    const struct members *table = &node->membership->table;
-    if (change_must_wait(node) || (table->rows_count < 2 && table->revision == 0))
+    if (change_must_wait(node))
         return;
     struct members next = {0};
-    members_copy(table, &next);
-    next.revision++;
-    bool is_all = true, did = false;
-    for (uint32_t i = 0; i < next.rows_count; i++) {
-        if (members_is_live(&next.rows[i])) {
-            did |= change_update_row(node, &next.rows[i]);
-            is_all &= next.rows[i].incarnation != 0;
-        }
-    }
-    /* Revision 1 is proposed when all initial members have connected, so that it records their incarnations. */
-    did = table->revision == 0 ? is_all : did;
-    if (table->revision != 0)
-        did |= end_changes(node, &next);
-    if (next.feature_level == 0 && is_all) {
-        node_id oldest = 0;
-        next.feature_level = lowest_level(&next, &oldest);
-        did |= table->revision != 0;
-    }
-    if (did)
+    begin_next(node, &next);
+    bool is_initial = node->membership->table.revision == 0;
+    bool is_due = is_initial ? make_first_revision(node, &next) : record_news(node, &next);
+    if (is_due)
         (void)change_propose(node, &next); /* if refused, this is retried in a second */
     members_done(&next);
 }

@@ -185,7 +185,7 @@ static void dispute(struct node *node, node_id id, const char *name, const struc
         if (members_find(&node->membership->table, id) == NULL) {
             if (is_probed || !growth->relative.is_probed)
                 growth->relative = (struct relative){id, is_probed, node->now_ms};
-            table_update_rejection(node);
+            rejection_update(node);
         }
         return;
     }
@@ -341,7 +341,7 @@ static bool check_relative(struct node *node)
                    "is from a time before that",
                    (unsigned)relative->id);
     if (relative->is_probed) {
-        table_set_outdated(node, text);
+        rejection_set_outdated(node, text);
     } else {
         log_every(LOG_EVERY_MS, LOG_LEVEL_ERROR, "node",
                   "another node says that the data directory is an older copy, and this node refuses all requests "
@@ -378,7 +378,7 @@ void grow_tick(struct node *node)
         bool has_listened = node->now_ms - node->membership->started_ms >= LISTEN_MS;
         growth->may_serve = (has_asked && has_listened) || is_accepted(node);
     }
-    table_update_rejection(node);
+    rejection_update(node);
 }
 
 /* Ends the growth after a restore. From then on, only an operator adds nodes. */

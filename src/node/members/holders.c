@@ -19,7 +19,7 @@ uint8_t table_learners(const struct node *node, node_id *ids)
     uint8_t count = 0;
     for (uint32_t i = 0; i < table->rows_count && count < RAFT_MEMBERS_MAX; i++) {
         const struct members_row *row = &table->rows[i];
-        if (row->learner && row->state == MEMBERS_ACTIVE)
+        if (table_is_learner(row))
             ids[count++] = row->id;
     }
     return count;
@@ -43,7 +43,17 @@ static bool shares_place(const struct members *table, const struct members_row *
 
 bool members_may_be_former_replica(const struct group *group, node_id id)
 {
-    return group->node->membership->table.operation.state != MEMBERS_OPERATION_NONE && !members_may_return(group, id);
+    bool has_any_moved = group->node->membership->table.operation.state != MEMBERS_OPERATION_NONE;
+    return has_any_moved && !members_may_return(group, id);
+}
+
+/* Whether node `id` held the slot before the operation, and the operation moves the slot. */
+static bool held_before(const struct members_operation *operation, slot_id slot, node_id id)
+{
+    for (uint32_t i = 0; i < operation->moves_count; i++)
+        if (operation->moves[i].slot == slot)
+            return members_has(&operation->moves[i].from, id);
+    return false;
 }
 
 bool members_may_return(const struct group *group, node_id id)
@@ -53,11 +63,27 @@ bool members_may_return(const struct group *group, node_id id)
     const struct members_row *row = members_find(table, id);
     if (!members_is_live(row))
         return false;
-    for (uint32_t i = 0; i < operation->moves_count && row->state == MEMBERS_LEAVING; i++)
-        if (operation->moves[i].slot == group->slot && members_has(&operation->moves[i].from, id))
-            return true;
-    return shares_place(table, row, &group->place) ||
-           (operation->state == MEMBERS_OPERATION_CANCELLED && members_has(&group->place, id));
+
+    /* Its removal can still be cancelled. */
+    if (row->state == MEMBERS_LEAVING && held_before(operation, group->slot, id))
+        return true;
+
+    /* A replacement under one name can still be reversed. */
+    if (shares_place(table, row, &group->place))
+        return true;
+
+    /* A cancelled operation is moving the slot back to it. */
+    return operation->state == MEMBERS_OPERATION_CANCELLED && members_has(&group->place, id);
+}
+
+/* Whether the member table wants this node to hold the slot. The initial table leaves that to the configuration. */
+static bool is_wanted(const struct group *group)
+{
+    const struct members *table = &group->node->membership->table;
+    node_id self = group->node->options.id;
+    if (table->revision == 0)
+        return true;
+    return members_has(&group->place, self) || table_is_learner(members_find(table, self));
 }
 
 void members_config_changed(struct group *group)
@@ -66,18 +92,14 @@ void members_config_changed(struct group *group)
     struct raft_status status;
     raft_status(group->raft, &status);
     const struct raft_config *config = &status.config;
-    const struct members *table = &node->membership->table;
     node_id self = node->options.id;
     bool is_member = wire_ids_have(config->voters, config->voters_count, self) ||
                      wire_ids_have(config->voters_old, config->voters_old_count, self) ||
                      wire_ids_have(config->learners, config->learners_count, self);
     group->place = place_of(node, group->slot);
-    const struct members_row *row = members_find(table, self);
-    bool is_learner = row != NULL && row->learner && row->state == MEMBERS_ACTIVE;
-    bool is_wanted = members_has(&group->place, self) || is_learner || table->revision == 0;
     /* The configuration alone is not enough: a replica that was removed from it may never receive the entry with the
      * new configuration. */
-    bool holds = is_member && is_wanted && !replica_is_removed(group);
+    bool holds = is_member && is_wanted(group) && !replica_is_removed(group);
     if (holds != atomic_load(&group->holds)) {
         atomic_store(&group->holds, holds);
         group_touch(group);
@@ -94,16 +116,17 @@ static bool new_learner_is_ready(const struct group *group, const struct raft_st
     const struct members *table = &node->membership->table;
     const struct members_operation *operation = &table->operation;
     const struct members_row *row = members_find(table, operation->node);
-    if (operation->state != MEMBERS_OPERATION_RUNNING || operation->what != NODE_MEMBER_ADD || row == NULL ||
-        !row->learner) {
+    bool is_adding = operation->state == MEMBERS_OPERATION_RUNNING && operation->what == NODE_MEMBER_ADD;
+    bool is_learner = row != NULL && row->learner;
+    if (!is_adding || !is_learner)
         return true;
-    }
-    for (uint32_t i = 0; i < status->peers_count; i++) {
-        const struct raft_progress_status *peer = &status->peers[i];
-        if (peer->peer == row->id)
-            return peer_is_complete(group, status, peer);
-    }
-    return false;
+    const struct raft_progress_status *peer = group_find_progress(status, row->id);
+    return peer != NULL && peer_is_complete(group, status, peer);
+}
+
+static bool are_same_ids(const node_id *a, uint8_t a_count, const node_id *b, uint8_t b_count)
+{
+    return a_count == b_count && memcmp(a, b, a_count * sizeof(node_id)) == 0;
 }
 
 bool table_is_settled(const struct group *group)
@@ -112,11 +135,12 @@ bool table_is_settled(const struct group *group)
     struct raft_status status;
     raft_status(group->raft, &status);
     const struct raft_config *config = &status.config;
+    bool is_changing = status.config_pending || config->voters_old_count > 0;
+    if (is_changing || !new_learner_is_ready(group, &status))
+        return false;
     struct members_place place = place_of(node, group->slot);
     node_id learners[RAFT_MEMBERS_MAX];
-    uint8_t count = table_learners(node, learners);
-    return !status.config_pending && config->voters_old_count == 0 && new_learner_is_ready(group, &status) &&
-           config->voters_count == place.count &&
-           memcmp(config->voters, place.ids, place.count * sizeof(node_id)) == 0 && config->learners_count == count &&
-           memcmp(config->learners, learners, count * sizeof(node_id)) == 0;
+    uint8_t learners_count = table_learners(node, learners);
+    return are_same_ids(config->voters, config->voters_count, place.ids, place.count) &&
+           are_same_ids(config->learners, config->learners_count, learners, learners_count);
 }

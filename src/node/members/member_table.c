@@ -18,33 +18,50 @@
 
 /* ---- reading and storing --------------------------------------------------------------------- */
 
-/* Reads the table under a key of slot 0. Leaves *ret unchanged if there is none. */
+/* Decodes what table_put has written. */
+static enum err decode_stored(struct bytes bytes, struct members *ret, struct why *why)
+{
+    struct reader reader = reader_of(bytes);
+    uint64_t revision = reader_le64(&reader);
+    enum err err = members_decode(reader_bytes(&reader, reader_left(&reader)), ret, why);
+    if (err == OK)
+        ret->revision = revision;
+    return err;
+}
+
+/* Reads the table under a key of slot 0 into *ret, which is zeroed. Its revision stays 0 if there is none. */
 static enum err table_load(struct store *store, enum store_slot_key key, struct members *ret, struct why *why)
 {
     struct store_value value;
     store_value_init(&value);
     struct bytes bytes;
     enum err err = store_get_slot_value(store, NULL, 0, key, &value, &bytes);
-    if (err == ERR_NOT_FOUND || (err == OK && bytes.len == 0)) {
-        store_value_done(&value);
-        return OK;
-    }
-    struct members table = {0};
-    if (err == OK) {
-        struct reader reader = reader_of(bytes);
-        uint64_t revision = reader_le64(&reader);
-        err = members_decode(reader_bytes(&reader, reader_left(&reader)), &table, why);
-        table.revision = revision;
-    } else {
+    if (err == ERR_NOT_FOUND)
+        err = OK;
+    else if (err != OK)
         (void)why_set(why, err, "cannot read it: %s", err_sentence(err));
-    }
-    if (err == OK) {
-        members_done(ret);
-        *ret = table;
-    } else {
-        why_wrap(why, "the member table");
-    }
+    else if (bytes.len > 0)
+        err = decode_stored(bytes, ret, why);
     store_value_done(&value);
+    if (err != OK)
+        why_wrap(why, "the member table");
+    return err;
+}
+
+/* Replaces *table by the newest stored table, if there is one: this node's copy, or the table in slot 0's state. */
+static enum err load_newest(struct store *store, struct members *table, struct why *why)
+{
+    struct members copy = {0}, replicated = {0};
+    enum err err = table_load(store, STORE_SLOT_KNOWN_MEMBERS, &copy, why);
+    if (err == OK)
+        err = table_load(store, STORE_SLOT_MEMBERS, &replicated, why);
+    const struct members *newest = replicated.revision > copy.revision ? &replicated : &copy;
+    if (err == OK && newest->revision > 0) {
+        members_done(table);
+        members_copy(newest, table);
+    }
+    members_done(&replicated);
+    members_done(&copy);
     return err;
 }
 
@@ -106,7 +123,14 @@ const char *node_address_of(const struct node *node, const struct members_row *r
 bool table_may_lead(const struct node *node, node_id id)
 {
     const struct members_row *row = members_find(&node->membership->table, id);
-    return row == NULL || (row->state == MEMBERS_ACTIVE && !row->learner);
+    if (row == NULL) /* it was added after this table */
+        return true;
+    return row->state == MEMBERS_ACTIVE && !row->learner;
+}
+
+bool table_is_learner(const struct members_row *row)
+{
+    return row != NULL && row->learner && row->state == MEMBERS_ACTIVE;
 }
 
 bool table_knows_name(const struct members *table, const char *name)
@@ -148,14 +172,72 @@ bool members_is_single(const struct node *node)
 
 /* ---- a new table ----------------------------------------------------------------------------- */
 
-/* Publishes the ids of the removed nodes. The caller holds view_lock. */
-static void show_removed(struct node *node, const struct members *table)
+/* Returns the number of slots in which the member should be a voter or a learner. */
+static uint32_t count_slots(const struct members *table, const struct members_row *row)
+{
+    if (table_is_learner(row))
+        return table->places_count;
+    uint32_t ret = 0;
+    for (uint32_t i = 0; i < table->places_count; i++)
+        ret += members_has(&table->places[i], row->id);
+    return ret;
+}
+
+/* Copies what the table says about a member into its peer. */
+static void describe_peer(const struct node *node, const struct members_row *row, struct peer *peer)
+{
+    const struct members *table = &node->membership->table;
+    peer->member.id = row->id;
+    memcpy(peer->member.name, row->name, NAME_SIZE);
+    copy_text(peer->member.address, NODE_ADDRESS_MAX_BYTES, node_address_of(node, row));
+    /* Prefer the HTTP address that the peer reported itself: the table's may predate the peer's last restart. */
+    bool is_self_reported = peer->incarnation != 0;
+    if (row->id == node->options.id)
+        copy_text(peer->member.http_address, NODE_ADDRESS_MAX_BYTES, node->options.http_address);
+    else if (!is_self_reported && row->http_address[0] != 0)
+        copy_text(peer->member.http_address, NODE_ADDRESS_MAX_BYTES, row->http_address);
+    copy_text(peer->zone, sizeof(peer->zone), row->zone);
+    peer->state = row->state;
+    peer->learner = row->learner;
+    peer->is_awaited = table->revision != 0 && row->incarnation == 0;
+    peer->slots = count_slots(table, row);
+}
+
+static void warn_of_replica_count(const struct node *node)
+{
+    unsigned count = node->membership->table.replica_count;
+    bool is_new = count != node->published_replica_count;
+    if (is_new && count != node->options.replica_count) {
+        log_warn("node",
+                 "'cluster.replica_count' differs from the number in use: a restore would use it, and 'lethectl "
+                 "replicas set' changes the number now",
+                 "replicas=%u configured=%" PRIu64, count, node->options.replica_count);
+    }
+}
+
+/* Shows the peers, and what other threads need of the table, to these threads. */
+static void publish(struct node *node, const struct peer *peers, uint32_t count)
 {
     static_assert((int)NODE_REMOVED_MAX == (int)MEMBERS_ROWS_MAX, "all rows fit");
+    const struct membership *membership = node->membership;
+    const struct members *table = &membership->table;
+    mutex_lock(&node->view_lock);
+    memcpy(node->peers, peers, count * sizeof(*peers));
+    node->peers_count = count;
     node->removed_count = 0;
     for (uint32_t i = 0; i < table->rows_count; i++)
         if (!members_is_live(&table->rows[i]))
             node->removed[node->removed_count++] = table->rows[i].id;
+    node->published_revision = table->revision;
+    if (!members_is_blank(node)) {
+        (void)snprintf(node->published_identity, sizeof(node->published_identity), "%.16s",
+                       cluster_identity_text(&membership->identity).text);
+    }
+    node->published_cluster = membership->identity;
+    node->published_replica_count = table->replica_count;
+    node->published_missing = grow_count_missing(node);
+    node->published_level = table->feature_level;
+    mutex_unlock(&node->view_lock);
 }
 
 void table_update_peers(struct node *node)
@@ -176,45 +258,12 @@ void table_update_peers(struct node *node)
         }
         notes[count].needs_table = true;
         notes[count].rejects_directory &= members_is_blank(node);
-        struct peer *peer = &peers[count++];
-        peer->member.id = row->id;
-        memcpy(peer->member.name, row->name, NAME_SIZE);
-        copy_text(peer->member.address, NODE_ADDRESS_MAX_BYTES, node_address_of(node, row));
-        /* Prefer the HTTP address that the peer reported itself: the table's may predate the peer's last restart. */
-        bool is_self_reported = peer->incarnation != 0;
-        if (row->id == node->options.id)
-            copy_text(peer->member.http_address, NODE_ADDRESS_MAX_BYTES, node->options.http_address);
-        else if (!is_self_reported && row->http_address[0] != 0)
-            copy_text(peer->member.http_address, NODE_ADDRESS_MAX_BYTES, row->http_address);
-        copy_text(peer->zone, sizeof(peer->zone), row->zone);
-        peer->state = row->state;
-        peer->learner = row->learner;
-        peer->is_awaited = table->revision != 0 && row->incarnation == 0;
-        peer->slots = 0;
-        for (uint32_t k = 0; k < table->places_count; k++)
-            peer->slots += (row->learner && row->state == MEMBERS_ACTIVE) || members_has(&table->places[k], row->id);
+        describe_peer(node, row, &peers[count]);
+        count++;
     }
     memcpy(membership->notes, notes, sizeof(notes));
-    if (table->replica_count != node->published_replica_count && table->replica_count != node->options.replica_count) {
-        log_warn("node",
-                 "'cluster.replica_count' differs from the number in use: a restore would use it, and 'lethectl "
-                 "replicas set' changes the number now",
-                 "replicas=%u configured=%" PRIu64, (unsigned)table->replica_count, node->options.replica_count);
-    }
-    mutex_lock(&node->view_lock);
-    memcpy(node->peers, peers, count * sizeof(*peers));
-    node->peers_count = count;
-    show_removed(node, table);
-    node->published_revision = table->revision;
-    if (!members_is_blank(node)) {
-        (void)snprintf(node->published_identity, sizeof(node->published_identity), "%.16s",
-                       cluster_identity_text(&membership->identity).text);
-    }
-    node->published_cluster = membership->identity;
-    node->published_replica_count = table->replica_count;
-    node->published_missing = grow_count_missing(node);
-    node->published_level = table->feature_level;
-    mutex_unlock(&node->view_lock);
+    warn_of_replica_count(node);
+    publish(node, peers, count);
     free(peers);
 }
 
@@ -223,14 +272,14 @@ static void follow_table(struct node *node)
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
     table_update_peers(node);
-    table_update_rejection(node);
+    rejection_update(node);
     node->world.set_members(node->world.arg, table);
     for (uint32_t i = 0; i < node->groups_count; i++) {
         members_config_changed(&node->groups[i]);
         group_touch(&node->groups[i]);
     }
     if (self != NULL && self->state == MEMBERS_REMOVED)
-        table_removes_self(node, "the member table says so");
+        rejection_set_removed(node, "the member table says so");
     node->view_due = true;
 }
 
@@ -239,11 +288,11 @@ static void follow_table(struct node *node)
 static enum err check_level(const struct node *node, const struct members *table, struct why *why)
 {
     uint32_t own = node->options.feature_level;
-    return table->feature_level <= own ? OK
-                                       : why_set(why, ERR_WRONG_FORMAT,
-                                                 "the cluster uses feature level %u, and this build supports level %u: "
-                                                 "start a newer build",
-                                                 table->feature_level, own);
+    if (table->feature_level <= own)
+        return OK;
+    return why_set(why, ERR_WRONG_FORMAT,
+                   "the cluster uses feature level %u, and this build supports level %u: start a newer build",
+                   table->feature_level, own);
 }
 
 /* If this node is the only member, sets its name in the table to the configured name. */
@@ -257,7 +306,8 @@ static void rename_self(const struct node *node, struct members *table)
 static enum err check_name(const struct node *node, const struct members *table, struct why *why)
 {
     const struct members_row *self = members_find(table, node->options.id);
-    if (self == NULL || node->options.name[0] == 0 || strcmp(self->name, node->options.name) == 0)
+    bool can_compare = self != NULL && node->options.name[0] != 0;
+    if (!can_compare || strcmp(self->name, node->options.name) == 0)
         return OK;
     return why_set(why, ERR_WRONG_IDENTITY,
                    "the data belongs to node '%s', but this is node '%s': correct 'node.name', or use another data "
@@ -298,8 +348,8 @@ static bool may_have_changed(const struct node *node)
 {
     const struct membership *membership = node->membership;
     const struct group *group = &node->groups[0];
-    return (!membership->has_read_table || membership->table_read_index != group->applied) &&
-           replica_is_complete(group);
+    bool is_current = membership->has_read_table && membership->table_read_index == group->applied;
+    return !is_current && replica_is_complete(group);
 }
 
 /* Reads the table only to bring it into the cache, so that table_refresh does not block the loop on the disk. */
@@ -332,10 +382,11 @@ void table_refresh(struct node *node)
 void table_tick(struct node *node)
 {
     struct membership *membership = node->membership;
-    if (!membership->has_read_table ||
-        (may_have_changed(node) && reads_pass(&membership->table_gate, &node->groups[0], read_table_ahead, 0))) {
+    if (!may_have_changed(node))
+        return;
+    bool is_first_read = !membership->has_read_table; /* it does not wait for a prefetch */
+    if (is_first_read || reads_pass(&membership->table_gate, &node->groups[0], read_table_ahead, 0))
         table_refresh(node);
-    }
 }
 
 /* ---- at the start ---------------------------------------------------------------------------- */
@@ -343,31 +394,21 @@ void table_tick(struct node *node)
 enum err table_boot(struct node *node, struct why *why)
 {
     struct members *table = &node->membership->table;
-    struct members announced = {0}, own = {0};
     if (members_is_blank(node))
         table_from_options(node, table);
     else if (node->membership->first.rows_count > 0)
         members_copy(&node->membership->first, table);
     else
         table_of_one(node, table);
-    enum err err = table_load(node->store, STORE_SLOT_KNOWN_MEMBERS, &announced, why);
-    if (err == OK)
-        err = table_load(node->store, STORE_SLOT_MEMBERS, &own, why);
-    struct members *newest = own.revision > announced.revision ? &own : &announced;
-    if (err == OK && newest->revision > 0) {
-        members_done(table);
-        *table = *newest;
-        *newest = (struct members){0};
-    }
-    members_done(&own);
-    members_done(&announced);
+    enum err err = load_newest(node->store, table, why);
+    if (err != OK)
+        return err;
     /* Do not rename this node if 'cluster.members' still lists the stored name. The data directory then belongs to
      * that node, or is a copy of it, and check_name refuses it. */
     const struct members_row *self = members_find(table, node->options.id);
     if (self != NULL && !options_have_name(node, self->name))
         rename_self(node, table);
-    if (err == OK)
-        err = check_name(node, table, why);
+    err = check_name(node, table, why);
     return err == OK ? check_level(node, table, why) : err;
 }
 
@@ -380,17 +421,12 @@ const struct members *node_members(const struct node *node)
 
 bool node_has_peers(struct store *store, bool otherwise)
 {
-    struct members first = {0}, announced = {0}, own = {0};
+    struct members table = {0};
     struct cluster_identity identity;
     struct why why = {0};
-    bool is_read = bootstrap_read(store, &identity, &first, &why) == OK &&
-                   table_load(store, STORE_SLOT_KNOWN_MEMBERS, &announced, &why) == OK &&
-                   table_load(store, STORE_SLOT_MEMBERS, &own, &why) == OK;
-    const struct members *newest = own.revision > announced.revision ? &own : &announced;
-    uint32_t live = table_count_live(newest->revision > 0 ? newest : &first);
-    members_done(&first);
-    members_done(&announced);
-    members_done(&own);
+    bool is_read = bootstrap_read(store, &identity, &table, &why) == OK && load_newest(store, &table, &why) == OK;
+    uint32_t live = table_count_live(&table);
+    members_done(&table);
     return is_read ? live > 1 : otherwise;
 }
 

@@ -32,7 +32,7 @@ void members_start(struct node *node)
     for (uint32_t i = 0; i < node->groups_count; i++)
         can_serve_alone |= group_is_only_voter(&node->groups[i]);
     node->membership->growth.may_serve = !can_serve_alone || node->options.listen[0] == 0;
-    table_update_rejection(node);
+    rejection_update(node);
     replace_raise_alarm(node);
 }
 
@@ -61,9 +61,10 @@ static void watch_operation(struct node *node)
 {
     struct membership *membership = node->membership;
     uint32_t settled = announce_count_settled(node);
-    bool is_owed =
-        node->groups[0].role == RAFT_LEADER && settled < node->groups_count && members_may_move(&membership->table);
-    owed_set(&membership->operation, node->now_ms, is_owed && settled == membership->settled ? "moving" : NULL);
+    bool is_moving = settled < node->groups_count && members_may_move(&membership->table);
+    bool is_stuck = is_moving && settled == membership->settled;
+    bool is_leader = node->groups[0].role == RAFT_LEADER;
+    owed_set(&membership->operation, node->now_ms, is_leader && is_stuck ? "moving" : NULL);
     membership->settled = settled;
 }
 

@@ -31,7 +31,7 @@ static enum err find_rejection(const struct node *node)
     return grow_rejection(node);
 }
 
-void table_update_rejection(struct node *node)
+void rejection_update(struct node *node)
 {
     atomic_store(&node->rejection, find_rejection(node));
 }
@@ -39,7 +39,7 @@ void table_update_rejection(struct node *node)
 static void set_removed(struct node *node, const char *detail)
 {
     node->membership->is_removed = true;
-    table_update_rejection(node);
+    rejection_update(node);
     log_error("node",
               "this node was removed from the cluster and refuses all requests; to use the machine "
               "again, start it with an empty data directory, and add it unless a member has its name",
@@ -49,7 +49,7 @@ static void set_removed(struct node *node, const char *detail)
 static void set_old_directory(struct node *node, const char *detail)
 {
     node->membership->has_old_directory = true;
-    table_update_rejection(node);
+    rejection_update(node);
     log_error("node",
               "the data directory is an older copy of this node's data, and the node refuses all "
               "requests; "
@@ -64,7 +64,7 @@ static void store_tombstone(struct node *node, const char *text)
     disk_want_sync(node);
 }
 
-void table_removes_self(struct node *node, const char *detail)
+void rejection_set_removed(struct node *node, const char *detail)
 {
     if (!node->membership->is_removed) {
         set_removed(node, detail);
@@ -72,19 +72,18 @@ void table_removes_self(struct node *node, const char *detail)
     }
 }
 
-/* Records whether the peer refuses this blank node because it knows the node's name with another data directory.
- * This happens when a member has lost its data. */
-static void set_rejected(struct node *node, struct peer *peer, bool is_rejected)
+/* Records that the peer refuses this node because it knows the node's name with another data directory. This happens
+ * when a member has lost its data, so only a blank node believes it. */
+static void note_new_directory(struct node *node, struct peer *peer)
 {
     struct peer_notes *notes = notes_of(node, peer);
-    if (is_rejected)
-        (void)snprintf(node->membership->rejected_for, NODE_NOTICE_MAX_BYTES, "%s", peer->refusal);
-    if (notes->rejects_directory == is_rejected || (is_rejected && !members_is_blank(node)))
+    (void)snprintf(node->membership->rejected_for, NODE_NOTICE_MAX_BYTES, "%s", peer->refusal);
+    if (notes->rejects_directory || !members_is_blank(node))
         return;
-    notes->rejects_directory = is_rejected;
+    notes->rejects_directory = true;
     bool was_rejected = node_rejection(node) != OK && node_rejection(node) != ERR_STARTING;
-    table_update_rejection(node);
-    if (is_rejected && !was_rejected) {
+    rejection_update(node);
+    if (!was_rejected) {
         log_warn("node",
                  "the cluster knows this node with another data directory: the node refuses all requests until it is "
                  "replaced",
@@ -92,7 +91,7 @@ static void set_rejected(struct node *node, struct peer *peer, bool is_rejected)
     }
 }
 
-void table_set_outdated(struct node *node, const char *detail)
+void rejection_set_outdated(struct node *node, const char *detail)
 {
     if (!node->membership->has_old_directory && !node->membership->is_removed) {
         set_old_directory(node, detail);
@@ -106,11 +105,11 @@ void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer,
     if (!is_by_peer)
         notes_of(node, peer)->has_new_directory |= err == ERR_NEW_DIRECTORY;
     else if (err == ERR_REMOVED)
-        table_removes_self(node, text);
+        rejection_set_removed(node, text);
     else if (err == ERR_NEW_DIRECTORY)
-        set_rejected(node, peer, true);
+        note_new_directory(node, peer);
     else if (err == ERR_OLD_DIRECTORY)
-        table_set_outdated(node, text);
+        rejection_set_outdated(node, text);
     else if (err == ERR_REPLACED)
         restored_found_successor(node, peer->member.address);
 }
@@ -120,7 +119,10 @@ void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
     struct peer_notes *notes = notes_of(node, peer);
     notes->is_blank = is_blank;
     notes->was_refused = notes->has_new_directory = false;
-    set_rejected(node, peer, false);
+    if (notes->rejects_directory) {
+        notes->rejects_directory = false;
+        rejection_update(node);
+    }
     announce_peer_up(node, peer);
 }
 
@@ -154,17 +156,25 @@ enum err node_admits(const struct node *node, node_id peer, uint64_t incarnation
 {
     const struct members *table = &node->membership->table;
     const struct members_row *row = members_find(table, peer);
+
+    /* A node with the identity of this cluster may have been added after this table. */
     if (row == NULL && has_identity)
         return OK;
     if (row == NULL)
         return why_set(why, ERR_WRONG_IDENTITY, "node %u is not a member: add it first", (unsigned)peer);
+
+    /* A removed node may have deleted messages, and no purge has waited for it. */
     if (row->state == MEMBERS_REMOVED) {
         return why_set(why, ERR_REMOVED,
                        "node %u was removed from the cluster permanently: start it with an empty data directory",
                        (unsigned)peer);
     }
+
+    /* Another data directory lacks the votes and the entries that the member has acknowledged. */
     if (row->incarnation != 0 && row->incarnation != incarnation)
         return why_set(why, ERR_NEW_DIRECTORY, "the cluster knows node %u with another data directory", (unsigned)peer);
+
+    /* An older build could not apply all commands. */
     if (feature_level < table->feature_level) {
         return why_set(why, ERR_WRONG_FORMAT,
                        "node %u supports feature level %u, and the cluster uses level %u: start it "
@@ -184,22 +194,30 @@ static bool votes_in_slot_0(const struct node *node, node_id id)
 
 /* Whether this node accepts Raft packets from the peer. A new node may connect as soon as it is in the table, so
  * that any node can send it the table. But until the table records its incarnation, two partitioned nodes could
- * accept different data directories under its id. So until then only the leader of slot 0, which records the
- * incarnation, accepts its packets. Voters of slot 0 are exempt, because they are needed to elect that leader. */
+ * accept different data directories under its id. */
 static bool accepts_peer(const struct node *node, node_id peer)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *row = members_find(table, peer);
-    return row == NULL || row->incarnation != 0 || table->revision == 0 || node->groups[0].role == RAFT_LEADER ||
-           votes_in_slot_0(node, peer);
+    bool is_unrecorded = table->revision != 0 && row != NULL && row->incarnation == 0;
+    if (!is_unrecorded)
+        return true;
+
+    /* The leader of slot 0 is the node that records the incarnation. */
+    if (node->groups[0].role == RAFT_LEADER)
+        return true;
+
+    /* The voters of slot 0 are needed to elect that leader. */
+    return votes_in_slot_0(node, peer);
 }
 
 bool members_accept(const struct group *group, const struct raft_packet *packet)
 {
     const struct node *node = group->node;
     bool is_in_cluster = !members_is_blank(node);
-    return is_in_cluster && node_rejection(node) == OK && accepts_peer(node, packet->from) &&
-           removal_accepts_packets(group);
+    if (!is_in_cluster || node_rejection(node) != OK)
+        return false;
+    return accepts_peer(node, packet->from) && removal_accepts_packets(group);
 }
 
 bool members_may_tick(const struct group *group)

@@ -27,7 +27,7 @@ enum { GONE_MS = 6000, LOG_EVERY_MS = 30000 };
 static void stop_serving(struct node *node, const char *address)
 {
     node->membership->restored.is_replaced = true;
-    table_update_rejection(node);
+    rejection_update(node);
     alarm_hold(node, NODE_ALARM_CLUSTER_REPLACED,
                "a restored cluster at %.60s has replaced this one: start this node with an empty data directory. To "
                "keep the old cluster instead, stop the restored one, and clear this alarm",
@@ -59,7 +59,7 @@ static void follow_operator(struct node *node)
     restored->is_replaced = false;
     store_put_slot_value(disk_batch(node), 0, STORE_SLOT_SUCCESSOR, BYTES_NONE);
     disk_want_sync(node);
-    table_update_rejection(node);
+    rejection_update(node);
     log_warn("node", "an operator has chosen this cluster over the restored one, serving again", "identity=%s",
              LOG_QUOTED(cluster_identity_text(node_identity(node)).text));
 }

@@ -183,6 +183,8 @@ bool options_have_name(const struct node *node, const char *name);
 const struct members_row *table_find_successor(const struct members *table, const struct members_row *row);
 uint32_t table_count_live(const struct members *table);
 bool table_may_lead(const struct node *node, node_id id);
+/* Whether the member should be a learner of all slots. row may be NULL. */
+bool table_is_learner(const struct members_row *row);
 
 /* ---- holders.c ------------------------------------------------------------------------------- */
 /* Whether the slot's Raft configuration matches the member table. This node must lead the slot. */
@@ -192,11 +194,11 @@ bool table_is_settled(const struct group *group);
 /* Reads whether an earlier run has found that this node must refuse all requests. */
 enum err rejection_boot(struct node *node);
 /* Records that this node was removed. It then refuses all requests, also after a restart. */
-void table_removes_self(struct node *node, const char *detail);
+void rejection_set_removed(struct node *node, const char *detail);
 /* Recomputes the error with which this node refuses all requests (node_rejection). */
-void table_update_rejection(struct node *node);
+void rejection_update(struct node *node);
 /* Records that the data directory is an old copy. The node then refuses all requests, also after a restart. */
-void table_set_outdated(struct node *node, const char *detail);
+void rejection_set_outdated(struct node *node, const char *detail);
 /* Sets the reason why this node is not ready, for /readyz; "": it is ready. */
 void members_notice(struct node *node, const char *text);
 
