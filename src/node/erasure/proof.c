@@ -116,22 +116,32 @@ static bool is_news(const struct group *group, const struct node_call *call, str
 {
     const struct msg_unproven *known = &proof_of(group)->known;
     bool is_own = call == &proof_of(group)->call;
-    return newly_covers(proof.applied, known->proven.applied,
-                        is_own ? known->unapplied : call->replicas.delete_index) ||
-           newly_covers(proof.purged, known->proven.purged, is_own ? known->unpurged : call->replicas.delete_index);
+    raft_index to_apply = is_own ? known->unapplied : call->replicas.delete_index;
+    raft_index to_purge = is_own ? known->unpurged : call->replicas.delete_index;
+    return newly_covers(proof.applied, known->proven.applied, to_apply) ||
+           newly_covers(proof.purged, known->proven.purged, to_purge);
+}
+
+/* Whether the slot should record the proof that the answers to the call give. */
+static bool should_record(const struct group *group, const struct node_call *call, struct command_proof proof)
+{
+    /* Another leader may have changed the members while the nodes answered. */
+    if (raft_role(group->raft) != RAFT_LEADER || raft_current_term(group->raft) != call->priv.term)
+        return false;
+
+    /* This replica could not apply the command, or may have the wrong rows. */
+    if (!replica_is_complete(group) || replica_is_halted(group) || group->is_undecided)
+        return false;
+
+    return are_complete(group, call->admin) && is_news(group, call, proof);
 }
 
 void proof_finish_call(struct group *group, struct node_call *call)
 {
     const struct command command = {.kind = COMMAND_PROOF,
                                     .proof = proof_from(group, call->admin, call->replicas.delete_index)};
-    bool has_led_throughout =
-        raft_role(group->raft) == RAFT_LEADER && raft_current_term(group->raft) == call->priv.term;
-    bool may_propose =
-        has_led_throughout && replica_is_complete(group) && !replica_is_halted(group) && !group->is_undecided;
     struct raft_pos pos;
-    if (!may_propose || !are_complete(group, call->admin) || !is_news(group, call, command.proof) ||
-        route_propose_own(group, &command, &pos) != OK) {
+    if (!should_record(group, call, command.proof) || route_propose_own(group, &command, &pos) != OK) {
         waiter_finish(group->node, call, OK, NULL);
         return;
     }
@@ -209,7 +219,9 @@ static void prove_slot(struct group *group, struct slot_proof *proof)
 
 void proofs_second(struct node *node)
 {
-    for (uint32_t i = 0; i < node->groups_count && !node->is_failed && !node->was_drained && !node->is_ending; i++)
+    if (node->was_drained || node->is_ending)
+        return;
+    for (uint32_t i = 0; i < node->groups_count && !node->is_failed; i++)
         prove_slot(&node->groups[i], &node->proofs->slots[i]);
 }
 

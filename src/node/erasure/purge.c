@@ -189,7 +189,8 @@ static void choose_slots(struct node *node)
     purge->parts_count = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct purge_slot *slot = &purge->slots[i];
-        if (has_unpurged_bytes(slot) && can_purge(&node->groups[i]) && (slot->due.is_urgent || takes_all))
+        bool is_wanted = slot->due.is_urgent || takes_all;
+        if (is_wanted && has_unpurged_bytes(slot) && can_purge(&node->groups[i]))
             add_part(purge, &node->groups[i]);
     }
 }
@@ -258,8 +259,8 @@ static void rewrite_done(struct node_background_job *job)
     struct purge *purge = node->purge;
     if (purge->err == ERR_CORRUPT) { /* the table must be repaired first */
         postpone(node, "damaged_table", 0);
-        /* pause ten times as long as the attempt took, so that failed attempts use little of the time */
     } else if (purge->err == ERR_DISK_FULL) {
+        /* Pause ten times as long as the attempt took, so that failed attempts use little of the time. */
         postpone(node, "disk", 10 * MIN(ms_in_state(node), NODE_PURGE_PAUSE_MS));
     } else if (purge->err != OK) { /* if the database itself has failed, store_poll stops the node */
         log_warn("node", "cannot purge deleted messages, trying again later", "detail=%s", LOG_QUOTED(purge->why.text));

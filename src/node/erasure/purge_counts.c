@@ -38,8 +38,9 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
     if (!counts->is_counting)
         *counts =
             (struct purge_counts){.is_counting = true, .counted = slot->position.index, .old_end = group->applied};
-    if (counts->counted >= counts->old_end || *max == 0 ||
-        !reads_pass(&slot->counts_gate, group, read_ahead, counts->counted))
+    if (counts->counted >= counts->old_end || *max == 0)
+        return OK;
+    if (!reads_pass(&slot->counts_gate, group, read_ahead, counts->counted))
         return OK;
     enum err err = msg_sum_deletes(group->node->msg, group->slot, counts->counted, counts->old_end, *max, &sum, NULL);
     if (err == OK) {

@@ -107,9 +107,10 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
         return OK;
     }
     slot->install.blocked_by = NULL;
-    bool needs_marker = !due->is_read || (due->since_ms == 0 && due->read_at != group->applied);
-    if (!needs_marker ||
-        !reads_pass(&slot->due_gate, group, due->is_read ? read_marker_ahead : read_all_ahead, slot->position.index))
+    bool may_have_new_marker = due->since_ms == 0 && due->read_at != group->applied;
+    if (due->is_read && !may_have_new_marker)
+        return OK;
+    if (!reads_pass(&slot->due_gate, group, due->is_read ? read_marker_ahead : read_all_ahead, slot->position.index))
         return OK;
     enum err err = due->is_read ? OK : read_deletes(group, slot);
     return err == OK ? read_marker(group, slot) : err;
@@ -126,9 +127,14 @@ bool purge_is_due(const struct node *node, const struct purge_slot *slot)
         return true;
     if (due->since_ms == 0)
         return false;
+    if (due->is_urgent || space_is_low(node))
+        return true;
+    if (due->since_ms < node_ago_ms(node, age_ms))
+        return true;
     uint64_t known_for_ms = node->now_ms - due->known_ms; /* monotonic, so a wrong clock cannot delay the purge */
-    return due->is_urgent || space_is_low(node) || due->since_ms < node_ago_ms(node, age_ms) ||
-           known_for_ms >= age_ms || (due->is_undated && known_for_ms >= NODE_PURGE_UNDATED_MS);
+    if (known_for_ms >= age_ms)
+        return true;
+    return due->is_undated && known_for_ms >= NODE_PURGE_UNDATED_MS;
 }
 
 void purge_offer_overdue(const struct group *group, struct node_metrics *ret)

@@ -36,19 +36,35 @@ static bool is_marked(struct store *store, const struct purge_part *part, enum s
     return store_get_purge_marker(store, part->slot, kind, &marker) != OK || marker.log_index > part->purged;
 }
 
-/* Adds the key ranges to purge: those of the new delete records and ended jobs, or the whole slot if records may be missing or a
- * row cannot be read (the node loop reports the damage). The floor and the purge marker STORE_SLOT_REPLACED, which a
- * full install writes, tell whether records are missing. They must be read after the records, because the node may
- * remove records while this function runs. */
+/* Adds the key ranges of the part's delete records and ended jobs. Returns false if these may not cover all deleted
+ * bytes, or if a row cannot be read (the node loop reports the damage). */
+static bool add_recorded(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
+                         struct store_purge *files)
+{
+    /* No record names the rows of a dropped replica. */
+    if (part->is_dropped)
+        return false;
+    if (!add_deletes(store, part, max, files))
+        return false;
+    if (store_purge_add_jobs(store, files, part->slot, part->purged) != OK)
+        return false;
+
+    /* Records up to the floor may be gone. The floor and the marker are read after the records, because the node may
+     * remove records while this function runs. */
+    struct msg_slot_state state;
+    if (msg_get_slot_state(msg, part->slot, &state, NULL) != OK)
+        return false;
+    if (state.floor > part->purged)
+        return false;
+
+    /* A full install removes all rows, without a record. */
+    return !is_marked(store, part, STORE_SLOT_REPLACED);
+}
+
 void purge_add_keys(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
                     struct store_purge *files)
 {
-    struct msg_slot_state state;
-    bool is_known = !part->is_dropped && add_deletes(store, part, max, files) &&
-                    store_purge_add_jobs(store, files, part->slot, part->purged) == OK &&
-                    msg_get_slot_state(msg, part->slot, &state, NULL) == OK && state.floor <= part->purged &&
-                    !is_marked(store, part, STORE_SLOT_REPLACED);
-    if (!is_known) {
+    if (!add_recorded(store, msg, part, max, files)) {
         store_purge_add_slot(files, part->slot);
         return;
     }

@@ -115,5 +115,6 @@ const char *purge_find_leftover(struct group *group)
         return "removing a replica";
     /* A crash can leave log entries of a removed replica. */
     bool has_entries = replica_is_removed(group) && group->last.index > group->base.index;
-    return purge_position_load(group)->state == POSITION_DROPPED || has_entries ? "not purged yet" : NULL;
+    bool has_rows = purge_position_load(group)->state == POSITION_DROPPED;
+    return has_rows || has_entries ? "not purged yet" : NULL;
 }

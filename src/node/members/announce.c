@@ -83,7 +83,8 @@ static void note_settled(struct node *node)
             membership->slots[slot].settled = revision;
         for (uint32_t i = 0; i < membership->reports_count; i++) {
             const struct report *report = &membership->reports[i];
-            if (is_fresh(node, report) && report->revision == revision && (report->slots[slot] & REPORT_SETTLED) != 0)
+            bool is_current = is_fresh(node, report) && report->revision == revision;
+            if (is_current && (report->slots[slot] & REPORT_SETTLED) != 0)
                 membership->slots[slot].settled = revision;
         }
     }
@@ -177,12 +178,13 @@ static void announce(struct node *node, struct report *report)
     uint64_t revision = node->membership->table.revision;
     const struct peer *peer = node_find_peer(node, report->node);
     bool is_blank = peer != NULL && notes_of(node, peer)->is_blank;
+    bool may_lack_table = is_blank || report->revision != revision;
     struct announcement *announcement = alloc_zero(sizeof(*announcement));
     announcement->node = node;
     announcement->to = report->node;
     struct node_call *call = &announcement->call;
     call->kind = NODE_CALL_ANNOUNCE;
-    call->command = encode_announcement(node, revision != 0 && (is_blank || report->revision != revision), is_blank);
+    call->command = encode_announcement(node, revision != 0 && may_lack_table, is_blank);
     call->deadline_ms = node->now_ms + TIMEOUT_MS;
     call->priv.started_us = node_now_us(node);
     call->on_done = announcement_done;
@@ -207,15 +209,22 @@ static struct report *report_of(struct node *node, node_id id)
     return report;
 }
 
+static bool is_other_and_up(const struct node *node, node_id id)
+{
+    return id != node->options.id && node_peer_is_up(node, id);
+}
+
 /* Sends each new table once to each peer. Every node does this, because a node that is joining or was down may not
  * know the leader of slot 0, and would refuse its connection. */
 static void send_table(struct node *node)
 {
     uint64_t revision = node->membership->table.revision;
+    if (revision == 0)
+        return;
     for (uint32_t i = 0; i < node->peers_count; i++) {
         node_id id = node->peers[i].member.id;
         struct peer_notes *notes = &node->membership->notes[i];
-        if (!notes->needs_table || revision == 0 || id == node->options.id || !node_peer_is_up(node, id))
+        if (!notes->needs_table || !is_other_and_up(node, id))
             continue;
         struct report *report = report_of(node, id);
         notes->needs_table = false;
@@ -228,10 +237,10 @@ static void send_table(struct node *node)
 static void invite(struct node *node, const struct peer *peer)
 {
     node_id id = peer->member.id;
-    if (notes_of(node, peer)->is_blank && !members_is_blank(node) && id != node->options.id &&
-        node_peer_is_up(node, id)) {
+    if (members_is_blank(node))
+        return;
+    if (notes_of(node, peer)->is_blank && is_other_and_up(node, id))
         announce(node, report_of(node, id));
-    }
 }
 
 void announce_peer_up(struct node *node, const struct peer *peer)
@@ -293,14 +302,20 @@ static bool take_leaders(struct node *node, struct reader *reader, bool is_from_
 }
 
 /* Whether to believe a node that is not a member here. It may have been added while this node was away, and be needed for
- * a majority. But as long as a member leads slot 0, that member sends every new table. And a node that is the only member
- * makes every new table itself. */
+ * a majority. */
 static bool accepts_table(const struct node *node, node_id from, const struct members *table)
 {
+    /* As long as a member leads slot 0, that member sends every new table. */
     const struct group *first = &node->groups[0];
     node_id leader = atomic_load(&first->holds) ? first->leader : first->reported_leader;
-    return (leader == 0 || !node_peer_is_up(node, leader)) && table->revision > node->membership->table.revision &&
-           members_find(table, from) != NULL && node->peers_count > 1;
+    if (leader != 0 && node_peer_is_up(node, leader))
+        return false;
+
+    /* A node that is the only member makes every new table itself. */
+    if (node->peers_count <= 1)
+        return false;
+
+    return table->revision > node->membership->table.revision && members_find(table, from) != NULL;
 }
 
 void member_announcement(struct group *group, struct node_call *call)
@@ -313,11 +328,15 @@ void member_announcement(struct group *group, struct node_call *call)
     bool is_valid = take_leaders(node, &reader, is_from_member);
     struct bytes bytes = reader_block(&reader), cluster = reader_block(&reader);
     struct members table = {0};
-    if (!is_valid || !reader_is_done(&reader) || (bytes.len > 0 && members_decode(bytes, &table, NULL) != OK)) {
+    bool has_table = bytes.len > 0;
+    is_valid &= reader_is_done(&reader);
+    if (is_valid && has_table)
+        is_valid = members_decode(bytes, &table, NULL) == OK;
+    if (!is_valid) {
         waiter_finish(node, call, ERR_BAD_FORMAT, NULL);
         return;
     }
-    table.revision = bytes.len > 0 ? revision : 0;
+    table.revision = has_table ? revision : 0;
     if (members_is_blank(node)) {
         enum err err = offer_take(node, cluster, &table);
         members_done(&table);
@@ -329,7 +348,7 @@ void member_announcement(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_UNREADY, NULL);
         return;
     }
-    if (bytes.len > 0)
+    if (has_table)
         table_adopt(node, &table);
     uint8_t *slots = arena_alloc(&node->scratch, node->groups_count);
     for (slot_id slot = 0; slot < node->groups_count; slot++)

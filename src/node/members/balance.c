@@ -35,7 +35,9 @@ static uint8_t find_candidate(const struct balance_slot *slot, const uint32_t *c
     uint8_t best = BALANCE_NO_NODE;
     for (uint8_t i = 0; i < slot->candidates_count; i++) {
         uint8_t node = slot->candidates[i];
-        if (capacity[node] > 0 && (best == BALANCE_NO_NODE || plan->nodes[node].after < plan->nodes[best].after))
+        if (capacity[node] == 0)
+            continue;
+        if (best == BALANCE_NO_NODE || plan->nodes[node].after < plan->nodes[best].after)
             best = node;
     }
     return best;
@@ -112,8 +114,8 @@ static bool may_retry(const struct node *node, const struct peer_notes *notes)
 static void note_failure(const struct node *node, struct peer_notes *notes)
 {
     if (may_retry(node, notes)) { /* transfers that were started together count as one failure */
-        uint64_t wait_ms = 2 * notes->failed_wait_ms;
-        notes->failed_wait_ms = wait_ms < RETRY_MS ? RETRY_MS : wait_ms > RETRY_MAX_MS ? RETRY_MAX_MS : wait_ms;
+        uint64_t wait_ms = MAX(2 * notes->failed_wait_ms, RETRY_MS);
+        notes->failed_wait_ms = MIN(wait_ms, RETRY_MAX_MS);
     }
     notes->failed_ms = node->now_ms;
 }
@@ -128,8 +130,8 @@ static void check_moves(struct node *node)
         if (slot->handed_to == 0)
             continue;
         raft_status(group->raft, &status);
-        bool is_open =
-            group->role == RAFT_LEADER ? status.transferring : group->leader == 0 && atomic_load(&group->holds);
+        bool awaits_leader = group->leader == 0 && atomic_load(&group->holds);
+        bool is_open = group->role == RAFT_LEADER ? status.transferring : awaits_leader;
         if (is_open)
             continue;
         const struct peer *peer = node_find_peer(node, slot->handed_to);
@@ -142,16 +144,22 @@ static void check_moves(struct node *node)
     }
 }
 
+/* Whether the peer is up, and has been so for UP_MS. */
+static bool is_steadily_up(const struct node *node, const struct peer *peer)
+{
+    if (peer->lost || peer->contact_ms == 0 || peer->up_ms == 0)
+        return false;
+    return node->now_ms - peer->contact_ms < NODE_PEER_SILENT_MS && node->now_ms - peer->up_ms >= UP_MS;
+}
+
 /* Returns how many slots may be transferred to the peer now. */
 static uint32_t capacity_of(const struct node *node, const struct peer *peer)
 {
     const struct peer_notes *notes = notes_of(node, peer);
-    bool is_up = peer->contact_ms != 0 && !peer->lost && peer->up_ms != 0 &&
-                 node->now_ms - peer->contact_ms < NODE_PEER_SILENT_MS && node->now_ms - peer->up_ms >= UP_MS;
-    if (peer->member.id == node->options.id || !is_up || !may_retry(node, notes) ||
-        !table_may_lead(node, peer->member.id)) {
+    if (peer->member.id == node->options.id || !table_may_lead(node, peer->member.id))
         return 0;
-    }
+    if (!is_steadily_up(node, peer) || !may_retry(node, notes))
+        return 0;
     return notes->failed_wait_ms != 0 ? 1 : UINT32_MAX;
 }
 
@@ -163,15 +171,16 @@ static void add_candidates(const struct group *group, const struct node_leader_p
     uint32_t low_mb = space_low_mb(&group->node->options);
     struct raft_status status;
     raft_status(group->raft, &status);
+    bool is_busy = status.transferring || status.config_pending;
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
         uint8_t node = find_node(plan, peer->peer);
         if (node != BALANCE_NO_NODE && peer->has_reported_disk && peer->disk_free_mb < low_mb)
             capacity[node] = 0;
-        if (!status.transferring && !status.config_pending && peer->active && peer->may_lead &&
-            peer->state == RAFT_REPLICATE && peer->match + LAG_MAX >= status.last.index) {
+        bool is_up_to_date =
+            peer->active && peer->state == RAFT_REPLICATE && peer->match + LAG_MAX >= status.last.index;
+        if (!is_busy && is_up_to_date && peer->may_lead)
             add_candidate(slot, node);
-        }
     }
 }
 
@@ -212,10 +221,9 @@ static bool is_uneven(const struct node *node, const struct node_leader_plan *pl
 void balance_second(struct node *node)
 {
     check_moves(node);
-    if (!node->options.balance || disk_is_slow(node) || space_is_low(node) ||
-        atomic_load_explicit(&node->draining, memory_order_relaxed)) {
+    bool has_disk_trouble = disk_is_slow(node) || space_is_low(node);
+    if (!node->options.balance || has_disk_trouble || atomic_load_explicit(&node->draining, memory_order_relaxed))
         return;
-    }
     struct node_leader_move moves[MOVES_MAX];
     struct node_leader_plan plan = {.moves = moves};
     uint32_t capacity[NODE_MEMBERS_MAX];
@@ -229,8 +237,9 @@ void balance_second(struct node *node)
         bool holds = atomic_load(&group->holds);
         /* If this node has just become the leader of slot 0, wait until the other nodes have reported which slots they
          * lead (announce.c). Without these reports it would count too few slots for them, and transfer slot 0 again. */
-        if (!holds && group->reported_leader == 0 && group->handover_ms != 0 &&
-            node->now_ms - group->handover_ms < UP_MS)
+        bool is_unreported = !holds && group->reported_leader == 0;
+        bool is_recent = group->handover_ms != 0 && node->now_ms - group->handover_ms < UP_MS;
+        if (is_unreported && is_recent)
             return;
         set_leader(&slots[i], holds ? group->leader : group->reported_leader, &plan);
     }

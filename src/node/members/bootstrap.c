@@ -175,6 +175,12 @@ static bool is_first(const struct node *node)
     return node->options.members[0].id == node->options.id;
 }
 
+/* The peer must be up. */
+static bool is_peer_blank(const struct node *node, node_id id)
+{
+    return notes_of(node, node_find_peer(node, id))->is_blank;
+}
+
 /* Returns a node of 'cluster.members' that prevents a new cluster from beginning: it is not connected, or it has
  * data (then *ret_has_data is set). Returns 0 if all are connected and blank. A node connects only if its own
  * 'cluster.members' lists this node. */
@@ -184,14 +190,14 @@ static node_id find_missing(const struct node *node, bool *ret_has_data)
     *ret_has_data = false;
     for (uint32_t i = 0; i < node->options.members_count; i++) {
         node_id id = node->options.members[i].id;
-        const struct peer *peer = node_find_peer(node, id);
-        bool is_up = id == node->options.id || (peer != NULL && node_peer_is_up(node, id));
-        if (id != node->options.id && is_up && !notes_of(node, peer)->is_blank) {
+        if (id == node->options.id)
+            continue;
+        if (!node_peer_is_up(node, id)) {
+            missing = id;
+        } else if (!is_peer_blank(node, id)) {
             *ret_has_data = true;
             return id;
         }
-        if (!is_up)
-            missing = id;
     }
     return missing;
 }
@@ -259,7 +265,8 @@ void bootstrap_tick(struct node *node)
     bool has_data = false;
     node_id missing = find_missing(node, &has_data);
     bool was_called = node->membership->growth.caller[0] != 0;
-    if (missing == 0 && is_first(node) && !was_called && node_rejection(node) == OK)
+    bool may_have_cluster = was_called || node_rejection(node) != OK;
+    if (missing == 0 && is_first(node) && !may_have_cluster)
         begin_with_all(node);
     else
         explain(node, missing, has_data);
@@ -274,6 +281,16 @@ void offer_clear(struct offer *offer)
     *offer = (struct offer){0};
 }
 
+/* Whether the member, which has the name of this node, stands for this data directory. */
+static bool is_this_node(const struct node *node, const struct members_row *row)
+{
+    if (row->incarnation == store_identity(node->store)->incarnation)
+        return true;
+
+    /* A member without an incarnation does, unless a peer has refused this node for having a new data directory. */
+    return row->incarnation == 0 && node_rejection(node) == OK;
+}
+
 enum err offer_take(struct node *node, struct bytes cluster, struct members *table)
 {
     struct offer *offer = &node->membership->offer;
@@ -284,9 +301,7 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
     uint64_t incarnation = store_identity(node->store)->incarnation;
     const struct members_row *self =
         members_find_named(table->revision > 0 ? table : &next.first, node->options.name, incarnation);
-    /* Refuse unless the member `self` is this node. That is so if the member has this node's incarnation. It is also so
-     * if the member has no incarnation yet, and no peer has refused this node for having a new data directory. */
-    if (self == NULL || (self->incarnation != incarnation && (self->incarnation != 0 || node_rejection(node) != OK))) {
+    if (self == NULL || !is_this_node(node, self)) {
         members_done(&next.first);
         return ERR_NEW_DIRECTORY;
     }

@@ -171,6 +171,17 @@ static void refuse_writes(struct node *node)
               LOG_QUOTED(node->notice));
 }
 
+/* Notes a node with data of this cluster, if the member table lacks it. A probe counts for more than a call. */
+static void note_relative(struct node *node, node_id id, bool is_probed)
+{
+    struct growth *growth = &node->membership->growth;
+    if (members_find(&node->membership->table, id) == NULL) {
+        if (is_probed || !growth->relative.is_probed)
+            growth->relative = (struct relative){id, is_probed, node->now_ms};
+        rejection_update(node);
+    }
+}
+
 /* Handles another node that has data, and was probed or has called while this node is the only member. The comment at
  * the top of the file lists the cases. */
 static void dispute(struct node *node, node_id id, const char *name, const struct cluster_identity *theirs,
@@ -182,11 +193,7 @@ static void dispute(struct node *node, node_id id, const char *name, const struc
         return;
     bool is_copy = cluster_identity_is_same(theirs, own) && id == node->options.id;
     if (cluster_identity_is_same(theirs, own) && !is_copy) {
-        if (members_find(&node->membership->table, id) == NULL) {
-            if (is_probed || !growth->relative.is_probed)
-                growth->relative = (struct relative){id, is_probed, node->now_ms};
-            rejection_update(node);
-        }
+        note_relative(node, id, is_probed);
         return;
     }
     if (cluster_identity_replaces(own, theirs))
@@ -196,18 +203,23 @@ static void dispute(struct node *node, node_id id, const char *name, const struc
     growth->disputed_ms = node->now_ms;
     if (alarm_is_saved(node, NODE_ALARM_OTHER_CLUSTER))
         return;
+    struct buf text = BUF_INIT;
     if (is_copy) {
-        (is_probed ? alarm_raise : alarm_hold)(node, NODE_ALARM_OTHER_CLUSTER,
-                                               "node %s and this node have copies of one data directory: keep one, and "
-                                               "start the other nodes with empty ones",
-                                               name);
+        buf_printf(&text,
+                   "node %s and this node have copies of one data directory: keep one, and start the other nodes with "
+                   "empty ones",
+                   name);
     } else {
-        (is_probed ? alarm_raise
-                   : alarm_hold)(node, NODE_ALARM_OTHER_CLUSTER,
-                                 "node %s has data of the cluster %s, this node of the cluster %s: start one of them "
-                                 "with its right data directory, or with an empty one",
-                                 name, cluster_identity_text(theirs).text, cluster_identity_text(own).text);
+        buf_printf(&text,
+                   "node %s has data of the cluster %s, this node of the cluster %s: start one of them with its right "
+                   "data directory, or with an empty one",
+                   name, cluster_identity_text(theirs).text, cluster_identity_text(own).text);
     }
+    if (is_probed)
+        alarm_raise(node, NODE_ALARM_OTHER_CLUSTER, "%s", buf_string(&text));
+    else
+        alarm_hold(node, NODE_ALARM_OTHER_CLUSTER, "%s", buf_string(&text));
+    buf_done(&text);
     if (!atomic_load(&node->is_disputed))
         refuse_writes(node);
 }
@@ -237,8 +249,8 @@ static bool began_with_others(const struct node *node)
 static void check_caller(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
-    if (began_with_others(node) && !cluster_identity_is_same(&growth->caller_identity, node_identity(node)) &&
-        !atomic_load(&node->is_disputed)) {
+    bool is_stranger = !cluster_identity_is_same(&growth->caller_identity, node_identity(node));
+    if (began_with_others(node) && is_stranger && !atomic_load(&node->is_disputed)) {
         alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
                     "this cluster began with empty nodes, but node %s has data of the cluster %s, with this node as "
                     "a member: bring the data directories back, or see 'lethed restore'",
@@ -259,7 +271,8 @@ static bool check_probed(struct node *node, const struct node_member *member, co
         restored_found_successor(node, member->address);
         return false;
     }
-    if (found->is_answered && strcmp(found->name, member->name) == 0 && !cluster_identity_is_none(&found->identity)) {
+    bool is_listed_node = found->is_answered && strcmp(found->name, member->name) == 0;
+    if (is_listed_node && !cluster_identity_is_none(&found->identity)) {
         note(node, why.text);
         dispute(node, found->node, member->name, &found->identity, true);
         return false;
@@ -319,7 +332,8 @@ enum err grow_rejection(const struct node *node)
     const struct growth *growth = &node->membership->growth;
     if (growth->is_outdated)
         return ERR_OLD_DIRECTORY;
-    return !growth->may_serve || growth->relative.id != 0 ? ERR_STARTING : OK;
+    bool is_in_doubt = !growth->may_serve || growth->relative.id != 0;
+    return is_in_doubt ? ERR_STARTING : OK;
 }
 
 /* Returns whether the data directory is outdated, because growth->relative, a node with data of this cluster, is still
@@ -329,8 +343,9 @@ static bool check_relative(struct node *node)
     struct relative *relative = &node->membership->growth.relative;
     char text[NODE_NOTICE_MAX_BYTES];
     table_refresh(node);
-    if (members_find(&node->membership->table, relative->id) != NULL || !is_alone(node) ||
-        (!relative->is_probed && node->now_ms - relative->met_ms >= CALL_MS)) {
+    bool is_member = members_find(&node->membership->table, relative->id) != NULL;
+    bool has_stopped_calling = !relative->is_probed && node->now_ms - relative->met_ms >= CALL_MS;
+    if (is_member || has_stopped_calling || !is_alone(node)) {
         *relative = (struct relative){0};
         return false;
     }

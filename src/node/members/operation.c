@@ -19,10 +19,14 @@ static void record_rows(const struct members *from, struct members *next)
     for (uint32_t i = 0; i < next->rows_count; i++) {
         const struct members_row *row = &next->rows[i];
         const struct members_row *old = members_find(from, row->id);
-        if (old == NULL || old->state != row->state || old->learner != row->learner) {
-            operation->rows[operation->rows_count++] = (struct members_was){
-                .id = row->id, .state = old == NULL ? 0 : old->state, .learner = old != NULL && old->learner};
-        }
+        struct members_was *was = &operation->rows[operation->rows_count];
+        if (old == NULL)
+            *was = (struct members_was){.id = row->id};
+        else if (old->state != row->state || old->learner != row->learner)
+            *was = (struct members_was){.id = row->id, .state = old->state, .learner = old->learner};
+        else
+            continue;
+        operation->rows_count++;
     }
 }
 
@@ -113,10 +117,11 @@ void operation_cancel_additions(struct members *next, const char *name, uint64_t
     for (uint32_t i = 0; i <= next->earlier_count; i++) {
         struct members_operation *operation = i < next->earlier_count ? &next->earlier[i] : &next->operation;
         const struct members_row *row = members_find(next, operation->node);
-        if (operation->what == NODE_MEMBER_ADD && row != NULL && row->state == MEMBERS_LEAVING &&
-            strcmp(row->name, name) == 0 && end_one(operation, wall_ms)) {
+        if (operation->what != NODE_MEMBER_ADD || row == NULL)
+            continue;
+        bool is_undone = row->state == MEMBERS_LEAVING && strcmp(row->name, name) == 0;
+        if (is_undone && end_one(operation, wall_ms))
             operation->state = MEMBERS_OPERATION_CANCELLED;
-        }
     }
 }
 
@@ -148,10 +153,15 @@ static void restore_rows(struct members *next)
     for (uint32_t i = 0; i < next->operation.rows_count; i++) {
         const struct members_was *was = &next->operation.rows[i];
         struct members_row *row = members_find(next, was->id);
-        if (row == NULL || row->state == MEMBERS_REMOVED)
+        if (!members_is_live(row))
             continue;
-        row->state = was->state == 0 ? MEMBERS_LEAVING : was->state;
-        row->learner = was->state == 0 ? row->learner : was->learner;
+        bool was_added = was->state == 0;
+        if (was_added) {
+            row->state = MEMBERS_LEAVING;
+        } else {
+            row->state = was->state;
+            row->learner = was->learner;
+        }
     }
 }
 

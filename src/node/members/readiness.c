@@ -19,9 +19,8 @@ enum { ELECTION_TICKS = 60 }; /* time allowed to notice the loss of a leader, el
 static bool is_joining(const struct node *node)
 {
     const struct members *table = &node->membership->table;
-    bool ret = members_is_blank(node) || !members_is_live(members_find(table, node->options.id)) ||
-               operation_is_adding(table, node->options.id);
-    return ret;
+    bool is_member = !members_is_blank(node) && members_is_live(members_find(table, node->options.id));
+    return !is_member || operation_is_adding(table, node->options.id);
 }
 
 /* Returns whether another member with this node's name is replacing this one, and updates the notice for /readyz.
@@ -70,7 +69,8 @@ static bool lacks_leader(struct group *group)
 {
     const struct node *node = group->node;
     struct slot_membership *slot = membership_of(group);
-    if (group->holds ? group->leader != 0 : node_peer_is_up(node, group->reported_leader)) {
+    bool knows_leader = group->holds ? group->leader != 0 : node_peer_is_up(node, group->reported_leader);
+    if (knows_leader) {
         slot->led_ms = node->now_ms;
         return false;
     }
@@ -78,8 +78,10 @@ static bool lacks_leader(struct group *group)
         return true;
     if (node->now_ms - slot->led_ms <= ELECTION_TICKS * node->options.tick_ms)
         return false;
+    if (group->holds)
+        return !has_stopped(group);
     /* Without a replica, a node knows what the leader of slot 0 has announced. */
-    return group->holds ? !has_stopped(group) : group->reported_leader != 0 && !has_stopped(&node->groups[0]);
+    return group->reported_leader != 0 && !has_stopped(&node->groups[0]);
 }
 
 /* Whether the slot keeps this node from being ready. Until the node has been ready once, every slot that it holds or
@@ -96,13 +98,16 @@ static bool is_behind(const struct group *group, uint64_t max_ticks)
     /* A replica that is moving away counts until the leader confirms the move (remove_replica.c). An empty replica does
      * not count, because no such confirmation is ever requested for it. */
     bool is_moving_away = votes && group->last.index > 0 && !replica_is_leaving(group) && !replica_is_removed(group);
-    if (group_is_only_voter(group) || !(group->holds || (!was_up_to_date && (is_placed || is_moving_away))))
+    bool may_be_needed = !was_up_to_date && (is_placed || is_moving_away);
+    bool counts = group->holds || may_be_needed;
+    if (!counts || group_is_only_voter(group))
         return false;
     struct raft_status status;
     raft_status(group->raft, &status);
     if (group->state != REPLICA_NORMAL || status.amnesia || status.installing)
         return true;
-    return status.stale_ticks > max_ticks && !(was_up_to_date && has_stopped(group));
+    bool is_like_others = was_up_to_date && has_stopped(group); /* no replica of a stopped slot is more recent */
+    return status.stale_ticks > max_ticks && !is_like_others;
 }
 
 struct node_readiness members_readiness(struct node *node)

@@ -46,10 +46,13 @@ static bool is_recorded(const struct node *node, node_id id)
 bool peer_is_complete(const struct group *group, const struct raft_status *status,
                       const struct raft_progress_status *peer)
 {
+    if (!peer->active || peer->amnesia || peer->state != RAFT_REPLICATE)
+        return false;
     raft_index before = membership_of(group)->applied[2];
-    return peer->active && !peer->amnesia && peer->state == RAFT_REPLICATE &&
-           peer->match + MOVE_LAG_MAX >= status->last.index &&
-           peer->applied + MOVE_LAG_MAX >= (before == 0 ? status->commit : before);
+    raft_index expected = before == 0 ? status->commit : before;
+    bool has_stored = peer->match + MOVE_LAG_MAX >= status->last.index;
+    bool has_applied = peer->applied + MOVE_LAG_MAX >= expected;
+    return has_stored && has_applied;
 }
 
 static bool is_complete(const struct group *group, const struct raft_status *status, node_id id)
@@ -62,6 +65,11 @@ static bool is_damaged(const struct raft_status *status, node_id id)
 {
     const struct raft_progress_status *peer = group_find_progress(status, id);
     return peer != NULL && peer->damaged;
+}
+
+static bool may_become_voter(const struct group *group, const struct raft_status *status, node_id id)
+{
+    return is_complete(group, status, id) && !is_damaged(status, id) && is_recorded(group->node, id);
 }
 
 static bool is_same(const struct raft_config *config, const struct raft_config *target)
@@ -105,8 +113,9 @@ static bool has_new(const struct raft_config *config, const struct raft_config *
 static bool must_pause(const struct raft_status *status, node_id id)
 {
     const struct raft_config *config = &status->config;
-    return config->voters_count == 2 && wire_ids_have(config->voters, 2, id) &&
-           wire_ids_have(config->voters, 2, status->self) && is_damaged(status, id);
+    if (config->voters_count != 2 || !is_damaged(status, id))
+        return false;
+    return wire_ids_have(config->voters, 2, id) && wire_ids_have(config->voters, 2, status->self);
 }
 
 /* Sets *ret to the configuration that the table asks for. Keeps this node as a voter if no other voter can lead. */
@@ -126,7 +135,7 @@ static void set_final(const struct raft_status *status, const struct members_pla
             add_id(ret->learners, &ret->learners_count, learners[i]);
 }
 
-struct step {
+struct config_step {
     struct raft_config config; /* the configuration to propose */
     bool is_move;              /* a node is being brought up to date */
     bool begins;               /* this step adds a learner */
@@ -134,7 +143,7 @@ struct step {
 
 /* Computes the slot's next configuration change. Returns false if none is possible now; ret->is_move is set even
  * then. */
-static bool next_step(const struct group *group, const struct raft_status *status, struct step *ret)
+static bool next_step(const struct group *group, const struct raft_status *status, struct config_step *ret)
 {
     const struct raft_config *config = &status->config;
     const struct members_place *place = &group->place;
@@ -160,14 +169,14 @@ static bool next_step(const struct group *group, const struct raft_status *statu
             target.voters_count = 1;
         }
         if (!wire_ids_have(target.voters, target.voters_count, id)) {
-            missing += !is_complete(group, status, id) || is_damaged(status, id) || !is_recorded(group->node, id);
+            missing += !may_become_voter(group, status, id);
             if (is_reachable(group, config, id))
                 add_id(target.learners, &target.learners_count, id);
         }
     }
-    *ret = (struct step){.config = target,
-                         .is_move = is_moving(group, status, &target, learners, learners_count),
-                         .begins = has_new(config, &target)};
+    *ret = (struct config_step){.config = target,
+                                .is_move = is_moving(group, status, &target, learners, learners_count),
+                                .begins = has_new(config, &target)};
     if (!is_same(config, &target))
         return true; /* step 1 */
     if (missing > 0 || complete <= place->count / 2u)
@@ -178,13 +187,14 @@ static bool next_step(const struct group *group, const struct raft_status *statu
 
 static bool may_move(const struct group *group, const struct raft_status *status)
 {
-    return status->role == RAFT_LEADER && status->read_ready && !status->transferring && !status->config_pending &&
-           status->config.voters_old_count == 0 && group->place.count > 0;
+    bool is_established = status->role == RAFT_LEADER && status->read_ready && !status->transferring;
+    bool is_changing = status->config_pending || status->config.voters_old_count > 0;
+    return is_established && !is_changing && group->place.count > 0;
 }
 
 static void move_group(struct group *group, const struct raft_status *status, uint32_t *moves)
 {
-    struct step step;
+    struct config_step step;
     bool has_step = next_step(group, status, &step);
     if (step.is_move) {
         if (step.begins && *moves >= MOVES_MAX)
@@ -211,8 +221,11 @@ static void hand_over(struct group *group, const struct raft_status *status)
     raft_index best_match = 0;
     for (uint32_t i = 0; i < status->peers_count; i++) {
         const struct raft_progress_status *peer = &status->peers[i];
-        if (peer->may_lead && is_complete(group, status, peer->peer) && table_may_lead(group->node, peer->peer) &&
-            balance_may_take(group->node, peer->peer) && (best == 0 || peer->match > best_match)) {
+        bool can_lead = peer->may_lead && is_complete(group, status, peer->peer);
+        bool should_lead = table_may_lead(group->node, peer->peer) && balance_may_take(group->node, peer->peer);
+        if (!can_lead || !should_lead)
+            continue;
+        if (best == 0 || peer->match > best_match) {
             best = peer->peer;
             best_match = peer->match;
         }

@@ -40,9 +40,10 @@ static bool is_placed_elsewhere(const struct group *group)
     const struct node *node = group->node;
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
-    bool is_learner = self != NULL && self->learner && self->state == MEMBERS_ACTIVE;
-    return table->revision > 0 && members_is_live(self) && group->place.count > 0 && !is_learner &&
-           !members_has(&group->place, node->options.id);
+    bool is_placed = table->revision > 0 && group->place.count > 0;
+    if (!is_placed || !members_is_live(self))
+        return false;
+    return !table_is_learner(self) && !members_has(&group->place, node->options.id);
 }
 
 static bool is_removable(const struct group *group)
@@ -77,15 +78,24 @@ static bool is_confirmed(const struct group *group, const struct node_call *call
         return false;
     struct reader reader = reader_of(blob_bytes(call->answer));
     uint64_t revision = reader_le64(&reader);
-    raft_index index = reader_le64(&reader);
+    raft_index config_index = reader_le64(&reader);
     ret_commit->term = reader_le64(&reader);
     ret_commit->index = reader_le64(&reader);
+    if (!reader_is_done(&reader) || revision != group->node->membership->table.revision)
+        return false;
+
+    /* The configuration without this node must be committed. */
+    if (ret_commit->index < config_index)
+        return false;
+
+    /* If this replica knows more than the leader did, it may have been added back meanwhile. */
     struct raft_status status;
     raft_status(group->raft, &status);
-    bool is_recent = ret_commit->term == status.last.term ? ret_commit->index >= status.last.index
-                                                          : ret_commit->term > status.last.term;
-    return reader_is_done(&reader) && revision == group->node->membership->table.revision && is_recent &&
-           ret_commit->index >= MAX(index, status.commit);
+    if (ret_commit->index < status.commit)
+        return false;
+    if (ret_commit->term != status.last.term)
+        return ret_commit->term > status.last.term;
+    return ret_commit->index >= status.last.index;
 }
 
 static void take_answer(struct group *group, const struct node_call *call)
@@ -163,8 +173,9 @@ void replica_has_left(struct group *group, struct node_call *call)
     struct raft_status status;
     raft_status(group->raft, &status);
     uint64_t revision = node->membership->table.revision;
-    if (revision == 0 || !status.read_ready || !table_is_settled(group) ||
-        members_has(&group->place, call->gone.node) || has_node(&status.config, call->gone.node)) {
+    bool is_settled = revision != 0 && status.read_ready && table_is_settled(group);
+    bool is_included = members_has(&group->place, call->gone.node) || has_node(&status.config, call->gone.node);
+    if (!is_settled || is_included) {
         waiter_finish(node, call, ERR_CONFLICT, "the slot may still need the replica on that node");
         return;
     }
@@ -197,10 +208,12 @@ static bool is_idle(const struct group *group)
     raft_status(group->raft, &status);
     /* In these states, entries that were not applied yet have been dropped. */
     bool is_stopped = replica_is_halted(group) || group->state == REPLICA_INSTALLING;
-    return status.seq == group->durable_seq && !raft_has_update(group->raft) && group->held_count == 0 &&
-           !raft_log_is_compacting(group) && receiver_is_idle(group) &&
-           (is_stopped || group->applying == group->applied) && list_is_empty(&group->undurable) &&
-           sender_pin(group) == UINT64_MAX;
+    bool is_log_idle = status.seq == group->durable_seq && !raft_has_update(group->raft) && group->held_count == 0 &&
+                       !raft_log_is_compacting(group);
+    bool is_applying = !is_stopped && group->applying != group->applied;
+    bool is_flushed = list_is_empty(&group->undurable);
+    bool has_install = !receiver_is_idle(group) || sender_pin(group) != UINT64_MAX;
+    return is_log_idle && !is_applying && is_flushed && !has_install;
 }
 
 static void on_removed(struct group *group, enum err err, const char *text)
@@ -239,7 +252,8 @@ static void remove_replica(struct group *group)
     struct raftlog_state hard = {status.term, status.vote, status.commit};
     if (commit.index > 0) {
         store_reset_log(batch, group->slot, commit.index, commit.term);
-        hard = commit.term > status.term ? (struct raftlog_state){.term = commit.term} : hard;
+        if (commit.term > status.term) /* it has not voted in that term */
+            hard = (struct raftlog_state){.term = commit.term};
         hard.commit = commit.index;
     }
     store_put_hard_state(batch, group->slot, &hard);
@@ -292,7 +306,8 @@ void removal_second(struct node *node)
             continue;
         }
         bool is_due = slot->asked_ms == 0 || node->now_ms - slot->asked_ms >= ASK_MS;
-        if (slot->removal != REMOVAL_DUE && !slot->is_asking && is_due && node->membership->questions < ASKING_MAX)
+        bool may_ask = !slot->is_asking && node->membership->questions < ASKING_MAX;
+        if (slot->removal != REMOVAL_DUE && is_due && may_ask)
             ask(group);
     }
 }

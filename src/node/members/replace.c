@@ -28,7 +28,9 @@ static const char *replaced_name(const struct members *table, const struct membe
 {
     const struct members_row *old = members_find(table, operation->replaced);
     const struct members_row *new = members_find(table, operation->node);
-    return old != NULL && new != NULL &&strcmp(old->name, new->name) == 0 ? old->name : NULL;
+    if (old == NULL || new == NULL)
+        return NULL;
+    return strcmp(old->name, new->name) == 0 ? old->name : NULL;
 }
 
 static const char *running_name(const struct members *table)
@@ -43,7 +45,8 @@ static uint32_t count_recent(const struct node *node, const char *name)
     for (uint32_t i = 0; i <= table->earlier_count; i++) {
         const struct members_operation *operation = i < table->earlier_count ? &table->earlier[i] : &table->operation;
         const char *replaced = replaced_name(table, operation);
-        ret += replaced != NULL && strcmp(replaced, name) == 0 && operation->started_ms + HOUR_MS > node_time_ms(node);
+        if (replaced != NULL && strcmp(replaced, name) == 0)
+            ret += operation->started_ms + HOUR_MS > node_time_ms(node);
     }
     return ret;
 }
@@ -68,7 +71,9 @@ static bool has_interrupted(const struct node *node)
 static const char *find_other(const struct node *node, const char *name)
 {
     const char *other = running_name(&node->membership->table);
-    return other == NULL || strcmp(other, name) == 0 || has_interrupted(node) ? NULL : other;
+    if (other == NULL || strcmp(other, name) == 0)
+        return NULL;
+    return has_interrupted(node) ? NULL : other;
 }
 
 /* Checks that every slot has a leader that is up. Only a leader shows that the slot's current configuration has a
@@ -137,10 +142,13 @@ bool replace_found(struct node *node, uint64_t number, const struct node_found *
     membership->suspect_probe = 0;
     table_refresh(node);
     const struct members_row *row = members_find(&membership->table, membership->suspect);
-    if (change_must_wait(node) || !members_is_live(row) || found->incarnation == row->incarnation ||
-        probe_check(node, row->name, row->address, found, NULL) != OK) {
-        return true; /* no change is possible now, or the probe did not find the member's blank node */
-    }
+    if (change_must_wait(node) || !members_is_live(row))
+        return true;
+
+    /* The probe must have found a blank node with the member's name, and another data directory. */
+    if (found->incarnation == row->incarnation || probe_check(node, row->name, row->address, found, NULL) != OK)
+        return true;
+
     /* Without an incarnation in the table, the member may simply be starting for the first time. Leave it alone,
      * unless this node has seen its data directory change. */
     if (row->incarnation == 0 && !notes_of(node, node_find_peer(node, row->id))->has_new_directory)
