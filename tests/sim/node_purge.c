@@ -154,7 +154,7 @@ static void check_report(struct machine *machine, slot_id slot, struct purge_rep
 {
     struct group *group = &machine->node->groups[slot];
     const struct history *history = machine->history;
-    if (purge_slot_of(group)->position.state == POSITION_UNREAD) /* to ask would load it */
+    if (purge_slot_of(group)->purged.state == PURGED_UNREAD) /* to ask would load it */
         return;
     raft_index purged = purge_get(group);
     if (history->was_damaged || history->is_rolled_back || history->was_wiped || history->slots[slot].amnesia ||
@@ -176,7 +176,7 @@ void note_reached(struct machine *machine)
         struct group *group = &machine->node->groups[slot];
         struct msg_proven *reached = &machine->history->reached[slot];
         reached->applied = MAX(reached->applied, group->applied);
-        reached->purged = MAX(reached->purged, purge_slot_of(group)->position.index);
+        reached->purged = MAX(reached->purged, purge_slot_of(group)->purged.index);
     }
 }
 

@@ -2,7 +2,7 @@
 /* Erases messages, and proves it:
  *
  *   purge.c          removes the bytes of deleted messages from all files. purge_due.c decides when, purge_keys.c finds
- *                    their keys, purge_position.c stores how far each slot is purged, and purge_counts.c counts the
+ *                    their keys, purged_index.c stores how far each slot is purged, and purge_counts.c counts the
  *                    pending deletes for the metrics
  *   proof.c          records in each slot how far all nodes have applied and purged its deletes
  *   attest.c         signs what the slots have recorded about a purge; attest_codec.c encodes the statement

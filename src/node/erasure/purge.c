@@ -4,7 +4,7 @@
  * No read returns a message after its delete, but its bytes stay in the tables (SST files) of RocksDB and in the Raft
  * log. A *pass* removes them for all slots that are due (purge_due.c), each up to the index that the slot had applied
  * when the pass began. The pass rewrites the tables, shortens the Raft logs, replaces the log's files, and finally
- * stores up to which log index each slot is purged: the slot's *position* (purge_position.c). One pass runs at a time.
+ * stores up to which log index each slot is purged: its *purged index* (purged_index.c). One pass runs at a time.
  * STATE_ROWS lists its transitions. */
 #include <stdlib.h>
 
@@ -28,7 +28,7 @@ enum pass_state {
     PASS_SHORTENED,   /* those entries are left only as bytes in the log's files */
     PASS_RENEWING,    /* the disk thread begins new log files, and deletes the old files */
     PASS_CLEAN,       /* no file has the deleted bytes */
-    PASS_SAVING,      /* the disk thread writes the new positions */
+    PASS_SAVING,      /* the disk thread writes the new purged indexes */
     PASS_STATES
 };
 
@@ -135,7 +135,7 @@ static void scan_slots(struct node *node)
         purge->next_reread = (purge->next_reread + 1) % node->groups_count;
     }
     for (struct group *group = node->groups; group < node->groups + node->groups_count && !node->is_failed; group++) {
-        purge_position_load(group);
+        purged_index_load(group);
         enum err err = purge_due_read(group, purge_slot_of(group));
         if (err == OK && replica_is_complete(group))
             err = purge_counts_read(group, purge_slot_of(group), &max_records);
@@ -150,7 +150,7 @@ static void scan_slots(struct node *node)
 
 static bool has_unpurged_bytes(const struct purge_slot *slot)
 {
-    return slot->due.since_ms != 0 || slot->position.state == POSITION_DROPPED;
+    return slot->due.since_ms != 0 || slot->purged.state == PURGED_DROPPED;
 }
 
 /* Whether a pass can purge the slot now. A log cannot be shortened during an install. And while the rows of a replica
@@ -168,9 +168,9 @@ static void add_part(struct purge *purge, const struct group *group)
     struct purge_part *part = &purge->parts[purge->parts_count++];
     /* No delete of an incomplete replica counts as purged: its install can write messages after the rewrite. */
     *part = (struct purge_part){.slot = group->slot,
-                                .purged = slot->position.index,
+                                .purged = slot->purged.index,
                                 .target = replica_is_complete(group) ? group->applied : 0,
-                                .is_dropped = slot->position.state == POSITION_DROPPED};
+                                .is_dropped = slot->purged.state == PURGED_DROPPED};
     slot->part = part;
     purge_counts_begin_pass(&slot->counts);
 }
@@ -318,22 +318,22 @@ static void check_log_files(struct node *node)
     }
 }
 
-/* ---- CLEAN, SAVING: the positions ------------------------------------------------------------- */
+/* ---- CLEAN, SAVING: the purged indexes -------------------------------------------------------- */
 
-/* Adds the new positions of the pass's slots to the next disk job, with a sync. */
+/* Adds the new purged indexes of the pass's slots to the next disk job, with a sync. */
 static void start_save(struct node *node)
 {
     struct purge *purge = node->purge;
     FAILPOINT("purge.save");
     for (uint32_t i = 0; i < node->groups_count; i++)
         if (purge->slots[i].part != NULL)
-            purge_position_save(&node->groups[i], purge->slots[i].part->target, purge->clean_ms);
+            purged_index_save(&node->groups[i], purge->slots[i].part->target, purge->clean_ms);
     disk_add_task(node, NODE_DISK_WRITE, &purge->save);
     disk_want_sync(node);
     enter(node, PASS_SAVING, NULL);
 }
 
-/* Does nothing: start_save has already added the positions to the disk job. The task exists so that save_done runs
+/* Does nothing: start_save has already added the purged indexes to the disk job. The task exists so that save_done runs
  * when they are on disk. */
 static enum err save_run(struct disk_task *task, struct store_batch *batch, struct why *why)
 {
@@ -341,7 +341,7 @@ static enum err save_run(struct disk_task *task, struct store_batch *batch, stru
     return OK;
 }
 
-/* Called when the positions are durable. The slots now count as purged, and the pass ends. */
+/* Called when the purged indexes are durable. The slots now count as purged, and the pass ends. */
 static void save_done(struct disk_task *task)
 {
     struct purge *purge = CONTAINER_OF(task, struct purge, save);
@@ -351,8 +351,8 @@ static void save_done(struct disk_task *task)
     for (struct purge_slot *slot = purge->slots; slot < purge->slots + node->groups_count; slot++) {
         if (slot->part == NULL)
             continue;
-        slot->position.state = POSITION_CURRENT;
-        slot->position.index = slot->part->target;
+        slot->purged.state = PURGED_CURRENT;
+        slot->purged.index = slot->part->target;
         slot->due = (struct purge_due){0};
         purge_counts_end_pass(&slot->counts, true);
         slots++;

@@ -36,8 +36,7 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
     struct purge_counts *counts = &slot->counts;
     struct msg_deletes_sum sum = {0};
     if (!counts->is_counting)
-        *counts =
-            (struct purge_counts){.is_counting = true, .counted = slot->position.index, .old_end = group->applied};
+        *counts = (struct purge_counts){.is_counting = true, .counted = slot->purged.index, .old_end = group->applied};
     if (counts->counted >= counts->old_end || *max == 0)
         return OK;
     if (!reads_pass(&slot->counts_gate, group, read_ahead, counts->counted))
@@ -79,8 +78,8 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret)
         uint64_t since_s = slot->due.since_ms / 1000;
         add(&sum, slot->counts.taken);
         add(&sum, slot->counts.left);
-        is_loaded &= slot->position.state != POSITION_UNREAD;
-        is_counted &= slot->position.state != POSITION_UNREAD && slot->counts.counted >= slot->counts.old_end;
+        is_loaded &= slot->purged.state != PURGED_UNREAD;
+        is_counted &= slot->purged.state != PURGED_UNREAD && slot->counts.counted >= slot->counts.old_end;
         has_old |= slot->counts.has_old;
         purge_offer_overdue(&node->groups[i], ret);
         if (since_s != 0 && (ret->unpurged_since_s == 0 || since_s < ret->unpurged_since_s))

@@ -32,7 +32,7 @@ void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time
 static enum err read_deletes(struct group *group, struct purge_slot *slot)
 {
     struct node *node = group->node;
-    raft_index purged = slot->position.index;
+    raft_index purged = slot->purged.index;
     struct msg_slot_state state;
     struct msg_deletes_sum first = {0};
     enum err err = msg_get_slot_state(node->msg, group->slot, &state, NULL);
@@ -62,7 +62,7 @@ static enum err read_marker(struct group *group, struct purge_slot *slot)
         return err;
     /* A marker can have a higher index than the applied entries. A purge ends at the applied index, so the marker
      * counts only up to there. */
-    if (MIN(marker.log_index, group->applied) > slot->position.index) {
+    if (MIN(marker.log_index, group->applied) > slot->purged.index) {
         purge_due_add(group->node, &slot->due, marker.time_ms);
         /* A slot stores only its latest marker. At the first read after a start, older unpurged markers may have
          * been overwritten, so their age is unknown. */
@@ -110,7 +110,7 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
     bool may_have_new_marker = due->since_ms == 0 && due->read_at != group->applied;
     if (due->is_read && !may_have_new_marker)
         return OK;
-    if (!reads_pass(&slot->due_gate, group, due->is_read ? read_marker_ahead : read_all_ahead, slot->position.index))
+    if (!reads_pass(&slot->due_gate, group, due->is_read ? read_marker_ahead : read_all_ahead, slot->purged.index))
         return OK;
     enum err err = due->is_read ? OK : read_deletes(group, slot);
     return err == OK ? read_marker(group, slot) : err;
@@ -123,7 +123,7 @@ bool purge_is_due(const struct node *node, const struct purge_slot *slot)
 {
     const struct purge_due *due = &slot->due;
     uint64_t age_ms = node->options.erase_deadline_ms / 2;
-    if (slot->position.state == POSITION_DROPPED && node->now_ms - slot->position.dropped_ms >= NODE_PURGE_DROPPED_MS)
+    if (slot->purged.state == PURGED_DROPPED && node->now_ms - slot->purged.dropped_ms >= NODE_PURGE_DROPPED_MS)
         return true;
     if (due->since_ms == 0)
         return false;
@@ -153,8 +153,8 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret)
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot,
                       (int64_t)(node->now_ms - deadline_ms) - slot->install.since_ms, slot->install.blocked_by);
     }
-    if (slot->position.state == POSITION_DROPPED) {
-        uint64_t due_ms = slot->position.dropped_ms + NODE_PURGE_DROPPED_MS + deadline_ms;
+    if (slot->purged.state == PURGED_DROPPED) {
+        uint64_t due_ms = slot->purged.dropped_ms + NODE_PURGE_DROPPED_MS + deadline_ms;
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, (int64_t)(node->now_ms - due_ms), blocked_by);
     }
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The purge state of one slot, shared by the files purge*.c. erasure.h says what each file does. A *pass* is one run
- * of the purge, over one or more slots. A slot's *position* is the log index up to which it is purged. Thread: loop. */
+ * of the purge, over one or more slots. A slot's *purged index* is the log index up to which it is purged. Thread: loop. */
 #ifndef NODE_PURGE_STATE_H
 #define NODE_PURGE_STATE_H
 
@@ -9,15 +9,15 @@
 #include "node/health/overdue.h"
 #include "node/state/node_state.h"
 
-enum purge_position_state {
-    POSITION_UNREAD,  /* not yet read from the store; purge_position_load ends this state */
-    POSITION_CURRENT, /* the files have no rows other than those of the present replica */
-    POSITION_DROPPED, /* they may have rows of a removed or replaced replica; a pass makes the position CURRENT again */
+enum purged_index_state {
+    PURGED_UNREAD,  /* not yet read from the store; purged_index_load ends this state */
+    PURGED_CURRENT, /* the files have no rows other than those of the present replica */
+    PURGED_DROPPED, /* they may have rows of a removed or replaced replica; a pass makes the state CURRENT again */
 };
 
-/* How far the slot is purged (purge_position.c). */
-struct purge_position {
-    enum purge_position_state state;
+/* How far the slot is purged (purged_index.c). */
+struct purged_index {
+    enum purged_index_state state;
     raft_index index;    /* the deletes up to this log index are purged; DROPPED: 0 */
     uint64_t dropped_ms; /* DROPPED: the monotonic time since which this process knows the state */
 };
@@ -47,7 +47,7 @@ struct purge_counts {
 };
 
 struct purge_slot {
-    struct purge_position position;
+    struct purged_index purged;
 
     struct purge_due due;
     bool has_read_marker; /* the purge marker was read at least once since the process started */
@@ -61,14 +61,14 @@ struct purge_slot {
 };
 
 /* ---- purge.c ---------------------------------------------------------------------------------- */
-struct purge_slot *purge_slot_of(const struct group *group); /* does not load the position */
-bool purge_is_saving(const struct node *node); /* whether the disk thread is writing the positions of a pass */
+struct purge_slot *purge_slot_of(const struct group *group); /* does not load the purged index */
+bool purge_is_saving(const struct node *node); /* whether the disk thread is writing the purged indexes of a pass */
 
-/* ---- purge_position.c ------------------------------------------------------------------------- */
-/* Returns the slot's position, and reads it from the store at the first call. */
-const struct purge_position *purge_position_load(struct group *group);
+/* ---- purged_index.c --------------------------------------------------------------------------- */
+/* Returns the slot's purged index, and reads it from the store at the first call. */
+const struct purged_index *purged_index_load(struct group *group);
 /* Adds to the disk's batch that the slot was purged up to `index` at time_ms. */
-void purge_position_save(struct group *group, raft_index index, uint64_t time_ms);
+void purged_index_save(struct group *group, raft_index index, uint64_t time_ms);
 /* Adds a marker with the current time to the disk's batch; see store_put_purge_marker. */
 void purge_put_marker(struct group *group, enum store_slot_key kind, raft_index index);
 

@@ -1,45 +1,44 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stores and reports how far each slot is purged on this node. Each run of the purge (a *pass*, see purge.c) advances
- * this *position*, which is unrelated to the position of a reader. A position is a log index and a time. It states
- * that, at this time, no file of this node had a message that was deleted up to this index, nor any log entry up to it.
- * Later events cannot make that false. So a position goes back only when the replica loses its rows: when the replica
- * is removed, or replaced by an older copy. */
+/* Stores and reports how far each slot is purged on this node: its *purged index*. Each run of the purge (a *pass*, see
+ * purge.c) raises this log index, and stores it with a time. At that time, no file of this node had a message that was
+ * deleted up to this index, nor any log entry up to it. Later events cannot make that false. So the index goes back only
+ * when the replica loses its rows: when the replica is removed, or replaced by an older copy. */
 #include "node/disk/disk.h"
 #include "node/erasure/purge_state.h"
 #include "node/health/fail.h"
 #include "node/state/clock.h"
 #include "node/upkeep/upkeep.h"
 
-/* The stored value for POSITION_DROPPED, which says that the files may have rows of a removed or replaced replica. No
+/* The stored value for PURGED_DROPPED, which says that the files may have rows of a removed or replaced replica. No
  * pass stores the index 0, and a missing row reads as all zeros. */
 static const struct row_purge_marker DROPPED_ROW = {.log_index = 0, .time_ms = 1};
 
-static struct purge_position dropped_now(const struct node *node)
+static struct purged_index dropped_now(const struct node *node)
 {
-    return (struct purge_position){.state = POSITION_DROPPED, .dropped_ms = node->now_ms};
+    return (struct purged_index){.state = PURGED_DROPPED, .dropped_ms = node->now_ms};
 }
 
-const struct purge_position *purge_position_load(struct group *group)
+const struct purged_index *purged_index_load(struct group *group)
 {
-    struct purge_position *position = &purge_slot_of(group)->position;
+    struct purged_index *purged = &purge_slot_of(group)->purged;
     struct row_purge_marker row = {0};
-    if (position->state != POSITION_UNREAD)
-        return position;
+    if (purged->state != PURGED_UNREAD)
+        return purged;
     enum err err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_PURGED, &row);
     if (row.log_index == DROPPED_ROW.log_index && row.time_ms == DROPPED_ROW.time_ms)
-        *position = dropped_now(group->node);
+        *purged = dropped_now(group->node);
     else
-        *position = (struct purge_position){.state = POSITION_CURRENT, .index = row.log_index};
+        *purged = (struct purged_index){.state = PURGED_CURRENT, .index = row.log_index};
     if (err == ERR_CORRUPT) { /* no other replica has this row, so the whole slot is purged again */
         purge_dropped(group);
         damage_found(group->node, group->slot);
     } else if (err != OK) {
         node_fail(group->node, err, "cannot read which deletes are purged");
     }
-    return position;
+    return purged;
 }
 
-void purge_position_save(struct group *group, raft_index index, uint64_t time_ms)
+void purged_index_save(struct group *group, raft_index index, uint64_t time_ms)
 {
     struct purge_slot *slot = purge_slot_of(group);
     struct store_batch *batch = disk_batch(group->node);
@@ -47,7 +46,7 @@ void purge_position_save(struct group *group, raft_index index, uint64_t time_ms
         store_put_slot_value(batch, group->slot, STORE_SLOT_PURGED, BYTES_NONE);
         return;
     }
-    if (index > slot->position.index)
+    if (index > slot->purged.index)
         store_put_purged(batch, group->slot, (struct row_purge_marker){index, time_ms});
 }
 
@@ -57,7 +56,7 @@ void purge_dropped(struct group *group)
 {
     struct purge_slot *slot = purge_slot_of(group);
     struct store_batch *batch = disk_batch(group->node);
-    slot->position = dropped_now(group->node);
+    slot->purged = dropped_now(group->node);
     slot->part = NULL;
     slot->counts = (struct purge_counts){0};
     store_put_purged(batch, group->slot, DROPPED_ROW);
@@ -86,7 +85,7 @@ static enum store_slot_key mark_of_install(const struct group *group, bool is_fu
 void purge_replaced(struct group *group, raft_index index, bool is_full)
 {
     struct purge_slot *slot = purge_slot_of(group);
-    raft_index purged = purge_position_load(group)->index;
+    raft_index purged = purged_index_load(group)->index;
     /* The slot may already be purged up to the applied index. So if unapplied entries are discarded, the marker needs a
      * higher index, or it would count as purged. */
     raft_index discarded = group->last.index > group->applied ? group->applied + 1 : group->applied;
@@ -106,7 +105,7 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
 
 raft_index purge_get(struct group *group)
 {
-    return purge_position_load(group)->index;
+    return purged_index_load(group)->index;
 }
 
 const char *purge_find_leftover(struct group *group)
@@ -115,6 +114,6 @@ const char *purge_find_leftover(struct group *group)
         return "removing a replica";
     /* A crash can leave log entries of a removed replica. */
     bool has_entries = replica_is_removed(group) && group->last.index > group->base.index;
-    bool has_rows = purge_position_load(group)->state == POSITION_DROPPED;
+    bool has_rows = purged_index_load(group)->state == PURGED_DROPPED;
     return has_rows || has_entries ? "not purged yet" : NULL;
 }
