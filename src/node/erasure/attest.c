@@ -109,6 +109,9 @@ bool attest_has_rows(struct group *group, struct node_call *call, struct bytes i
 
 static struct certificate_slot describe_slot(const struct group *group, const struct recorded *recorded)
 {
+    assert(recorded->proof.is_purged);
+    assert_in_tests(recorded->proof.is_applied);
+    assert(replica_is_complete(group));
     struct raft_status status;
     raft_status(group->raft, &status);
     return (struct certificate_slot){.slot = group->slot,
@@ -133,6 +136,7 @@ static void set_subject(const struct node *node, const struct recorded *recorded
         statement->record = record;
         return;
     }
+    assert(recorded->job.state == DELETE_JOB_DONE);
     struct certificate_job *job = arena_alloc(arena, sizeof(*job));
     *job = (struct certificate_job){.id = recorded->job.job,
                                     .origin = recorded->job.origin,
@@ -175,6 +179,16 @@ static enum err add_slots(struct node *node, struct bytes id, struct arena *aren
     return OK;
 }
 
+static void sign(const struct node *node, struct certificate_part *part)
+{
+    const struct certificate_statement *statement = &part->statement;
+    bool is_about_delete = statement->record != NULL, is_about_job = statement->job != NULL;
+    assert(is_about_delete != is_about_job);
+    if (is_about_delete)
+        assert(statement->slots_count == 1);
+    certificate_sign(node->world.key, statement, part->signature);
+}
+
 enum err attest(struct node *node, struct bytes id, struct buf *out, struct why *why)
 {
     if (node->world.key == NULL)
@@ -191,7 +205,7 @@ enum err attest(struct node *node, struct bytes id, struct buf *out, struct why 
     if (err == OK) {
         certificate_key_public(node->world.key, part.public_key);
         if (part.statement.slots_count > 0)
-            certificate_sign(node->world.key, &part.statement, part.signature);
+            sign(node, &part);
         attested_encode(out, &part);
     }
     arena_done(&arena);

@@ -61,6 +61,7 @@ void proof_reread(struct group *group)
 
 void proof_applied(struct group *group, struct msg_proven proven)
 {
+    assert_in_tests(proven.purged <= proven.applied);
     proof_of(group)->known.proven = proven;
     proof_reread(group);
 }
@@ -136,10 +137,24 @@ static bool should_record(const struct group *group, const struct node_call *cal
     return are_complete(group, call->admin) && is_news(group, call, proof);
 }
 
+/* Asserts that the proof claims no more than each node has answered, whatever the answers are. */
+static void assert_is_proven(struct command_proof proof, const struct node_call *call)
+{
+    assert(proof.purged <= proof.applied);
+    assert(proof.applied <= call->replicas.delete_index);
+    for (uint32_t i = 0; i < call->admin->items_count; i++) {
+        assert(proof.applied <= call->admin->items[i].applied);
+        assert(proof.purged <= call->admin->items[i].purged);
+    }
+}
+
 void proof_finish_call(struct group *group, struct node_call *call)
 {
+    assert(call->kind == NODE_CALL_REPLICAS);
+    assert(!call->priv.is_part); /* a part has the answer of one node only */
     const struct command command = {.kind = COMMAND_PROOF,
                                     .proof = proof_from(group, call->admin, call->replicas.delete_index)};
+    assert_is_proven(command.proof, call);
     struct raft_pos pos;
     if (!should_record(group, call, command.proof) || route_propose_own(group, &command, &pos) != OK) {
         waiter_finish(group->node, call, OK, NULL);
@@ -174,6 +189,7 @@ static bool read_unproven(struct group *group, struct slot_proof *proof)
         node_fail(group->node, err, "cannot read which deletes are proven");
     if (err != OK)
         return false;
+    assert_in_tests(found.proven.purged <= found.proven.applied);
     proof->known = found;
     proof->read_term = group->term;
     return true;
@@ -197,6 +213,8 @@ static bool is_promising(struct group *group, const struct msg_unproven *known)
 static void call_done(struct node_call *call, void *arg)
 {
     struct slot_proof *proof = arg;
+    assert(call == &proof->call);
+    assert(proof->is_calling);
     node_call_free_result(call);
     proof->is_calling = false;
 }

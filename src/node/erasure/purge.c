@@ -165,12 +165,17 @@ static bool can_purge(const struct group *group)
 static void add_part(struct purge *purge, const struct group *group)
 {
     struct purge_slot *slot = purge_slot_of(group);
+    assert(slot->part == NULL);
+    assert(slot->purged.state != PURGED_UNREAD);
+    assert(group->state != REPLICA_REMOVING); /* rewritten tables would still have its rows */
+    assert(purge->parts_count < group->node->groups_count);
     struct purge_part *part = &purge->parts[purge->parts_count++];
     /* No delete of an incomplete replica counts as purged: its install can write messages after the rewrite. */
     *part = (struct purge_part){.slot = group->slot,
                                 .purged = slot->purged.index,
                                 .target = replica_is_complete(group) ? group->applied : 0,
                                 .is_dropped = slot->purged.state == PURGED_DROPPED};
+    assert_in_tests(part->target >= part->purged);
     slot->part = part;
     purge_counts_begin_pass(&slot->counts);
 }
@@ -210,6 +215,7 @@ static void scan_and_plan(struct node *node)
         purge->postponed_by = NULL;
         return;
     }
+    assert(!purge->has_keys); /* rewrite_run would use those of the last pass */
     purge->began_ms = node->now_ms;
     enter(node, PASS_PLANNED, NULL);
 }
@@ -218,6 +224,7 @@ static void scan_and_plan(struct node *node)
 
 static void start_rewrite(struct node *node)
 {
+    assert(node->purge->parts_count > 0);
     enter(node, PASS_REWRITING, node->purge->blocked_by);
     background_submit(node, &node->purge->rewrite);
 }
@@ -257,6 +264,7 @@ static void rewrite_done(struct node_background_job *job)
 {
     struct node *node = job->node;
     struct purge *purge = node->purge;
+    assert(purge->state == PASS_REWRITING);
     if (purge->err == ERR_CORRUPT) { /* the table must be repaired first */
         postpone(node, "damaged_table", 0);
     } else if (purge->err == ERR_DISK_FULL) {
@@ -320,10 +328,26 @@ static void check_log_files(struct node *node)
 
 /* ---- CLEAN, SAVING: the purged indexes -------------------------------------------------------- */
 
+/* Asserts that the pass has left no file with the bytes that it purges. */
+static void assert_files_are_clean(const struct node *node)
+{
+    const struct purge *purge = node->purge;
+    assert(purge->has_keys);
+    assert(purge->err == OK);
+    assert(purge->kept_by == NULL);
+    uint32_t oldest, newest;
+    store_get_log_files(node->store, &oldest, &newest);
+    assert_in_tests(oldest > purge->last_old_log);
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        if (purge->slots[i].part != NULL)
+            assert_in_tests(node->groups[i].base.index >= purge->slots[i].part->target);
+}
+
 /* Adds the new purged indexes of the pass's slots to the next disk job, with a sync. */
 static void start_save(struct node *node)
 {
     struct purge *purge = node->purge;
+    assert_files_are_clean(node);
     FAILPOINT("purge.save");
     for (uint32_t i = 0; i < node->groups_count; i++)
         if (purge->slots[i].part != NULL)
@@ -347,10 +371,14 @@ static void save_done(struct disk_task *task)
     struct purge *purge = CONTAINER_OF(task, struct purge, save);
     struct node *node = purge->rewrite.node;
     uint32_t slots = 0;
+    assert(purge->state == PASS_SAVING);
     FAILPOINT("purge.saved");
     for (struct purge_slot *slot = purge->slots; slot < purge->slots + node->groups_count; slot++) {
         if (slot->part == NULL)
             continue;
+        /* The pass has skipped the deletes up to part->purged. A slot that loses its rows leaves the pass. */
+        assert(slot->purged.index == slot->part->purged);
+        assert((slot->purged.state == PURGED_DROPPED) == slot->part->is_dropped);
         slot->purged.state = PURGED_CURRENT;
         slot->purged.index = slot->part->target;
         slot->due = (struct purge_due){0};

@@ -43,6 +43,7 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
         return OK;
     enum err err = msg_sum_deletes(group->node->msg, group->slot, counts->counted, counts->old_end, *max, &sum, NULL);
     if (err == OK) {
+        assert(sum.count <= *max);
         add(&counts->left, (struct purge_count){sum.count, sum.messages, 0});
         counts->has_old |= sum.messages > 0;
         counts->counted = sum.count == *max ? sum.last_index : counts->old_end;
@@ -53,6 +54,7 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
 
 void purge_counts_begin_pass(struct purge_counts *counts)
 {
+    assert(counts->taken.deletes == 0); /* the last pass has ended */
     counts->taken = counts->left;
     counts->left = (struct purge_count){0};
 }

@@ -31,6 +31,7 @@ void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time
 /* Updates slot->due from the delete log: the time of the oldest unpurged delete, and whether a purge is urgent. */
 static enum err read_deletes(struct group *group, struct purge_slot *slot)
 {
+    assert(replica_is_complete(group)); /* during an install, the delete log has gaps */
     struct node *node = group->node;
     raft_index purged = slot->purged.index;
     struct msg_slot_state state;
@@ -102,6 +103,7 @@ static void wait_for_install(struct group *group, struct purge_slot *slot)
 enum err purge_due_read(struct group *group, struct purge_slot *slot)
 {
     const struct purge_due *due = &slot->due;
+    assert(slot->purged.state != PURGED_UNREAD);
     if (!replica_is_complete(group)) {
         wait_for_install(group, slot);
         return OK;

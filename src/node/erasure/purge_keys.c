@@ -22,6 +22,7 @@ static bool add_deletes(struct store *store, const struct purge_part *part, uint
         uint32_t step = record->ranges_count > RECORD_RANGES_MAX ? record->ranges_count : 1;
         for (uint32_t i = 0; i < record->ranges_count; i += step) {
             struct range seqs = {record->ranges[i].start, record->ranges[i + step - 1].end};
+            assert_in_tests(seqs.start <= seqs.end); /* else the range would purge nothing */
             store_purge_add_messages(files, part->slot, record->channel, seqs);
         }
     }

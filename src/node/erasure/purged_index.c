@@ -42,6 +42,8 @@ void purged_index_save(struct group *group, raft_index index, uint64_t time_ms)
 {
     struct purge_slot *slot = purge_slot_of(group);
     struct store_batch *batch = disk_batch(group->node);
+    assert(slot->purged.state != PURGED_UNREAD);
+    assert_in_tests(index >= slot->purged.index);
     if (index == 0) { /* the pass has purged only the rows of a dropped replica: removes DROPPED_ROW */
         store_put_slot_value(batch, group->slot, STORE_SLOT_PURGED, BYTES_NONE);
         return;
@@ -64,12 +66,14 @@ void purge_dropped(struct group *group)
 
 void purge_put_marker(struct group *group, enum store_slot_key kind, raft_index index)
 {
+    assert(kind != STORE_SLOT_PURGED); /* only a pass may raise the purged index */
     store_put_purge_marker(disk_batch(group->node), group->slot, kind,
                            (struct row_purge_marker){index, node_time_ms(group->node)});
 }
 
 void purge_discarded(struct group *group, raft_index from)
 {
+    assert_in_tests(from > group->applied); /* a lower marker might count as purged */
     purge_put_marker(group, STORE_SLOT_REMAINS, from);
 }
 
@@ -99,13 +103,20 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
     if (!purge_is_saving(group->node))
         slot->part = NULL; /* leave the running pass, so that its other slots do not wait for the install */
     slot->counts = (struct purge_counts){0};
+    /* The new rows may have messages that were deleted above `index`. */
+    assert(slot->purged.index <= index);
+    if (slot->part != NULL)
+        assert(slot->part->target <= index);
 }
 
 /* ---- queries ---------------------------------------------------------------------------------- */
 
 raft_index purge_get(struct group *group)
 {
-    return purged_index_load(group)->index;
+    const struct purged_index *purged = purged_index_load(group);
+    if (purged->state == PURGED_DROPPED)
+        assert(purged->index == 0);
+    return purged->index;
 }
 
 const char *purge_find_leftover(struct group *group)

@@ -221,6 +221,9 @@ static bool end_step(struct sweep *sweep, bool has_more, struct channel next, ui
 /* Moves a job to its next state after an empty sweep. */
 static void advance(struct group *group, struct running_job *job)
 {
+    assert(job->state == JOB_DELETING || job->state == JOB_FORGETTING);
+    assert(job->damage_retry_ms == 0); /* the sweep has skipped no damaged row */
+    assert(job->plan == NULL);
     job->state = job->state == JOB_DELETING && job->wants_forget ? JOB_FORGETTING : JOB_CLEAN;
     if (job->state != JOB_CLEAN)
         return;
@@ -232,6 +235,7 @@ static void advance(struct group *group, struct running_job *job)
 /* Proposes a command of a step. If that fails, pauses the slot and returns false; the next sweep finds the rest. */
 static bool propose(struct group *group, struct command *command)
 {
+    assert(group->role == RAFT_LEADER);
     struct led_slot *slot = led_slot_of(group);
     struct raft_pos pos;
     if (route_propose_own(group, command, &pos) != OK) {
@@ -337,12 +341,15 @@ static void find_messages_done(struct group *group, struct task *task)
 {
     struct running_job *job = task->job;
     const struct msg_selected *found = &task->found;
+    assert(job->state == JOB_DELETING);
+    assert(task->query.below_index == job->log_index); /* later messages are not the job's */
     if (found->has_damage)
         damage_found(group->node, group->slot);
     job->sweep.has_damage |= found->has_damage;
     bool purges_now = task->stored.erases && (job->wants_forget || job->sweep.has_damage);
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
+        assert(!channel->is_held);
         bool is_last = !found->more && i + 1 == found->channels_count;
         struct command command = {.kind = COMMAND_DELETE,
                                   .flags = purges_now && is_last ? COMMAND_ERASE : 0,
@@ -395,6 +402,9 @@ static void find_channels_done(struct group *group, struct task *task)
 {
     struct running_job *job = task->job;
     const struct msg_forgets *forgets = &task->plan->forgets;
+    assert(job->state == JOB_FORGETTING);
+    assert(job->wants_forget);
+    assert(task->plan->end <= forgets->count);
     for (uint32_t i = task->plan->next; i < task->plan->end; i++) {
         bool is_last = !forgets->more && i + 1 == forgets->count;
         struct command command = {.kind = COMMAND_FORGET,
@@ -508,6 +518,7 @@ static void task_done(struct node_background_job *background)
 
 static void start_task(struct group *group, struct task *task, enum task_kind kind)
 {
+    assert(task->kind == TASK_NONE); /* one step at a time */
     task->kind = kind;
     task->slot = group->slot;
     task->term = group->term;
@@ -517,6 +528,8 @@ static void start_task(struct group *group, struct task *task, enum task_kind ki
 
 static void start_step(struct group *group, struct task *task, struct running_job *job)
 {
+    assert(group->applied >= led_slot_of(group)->proposed); /* else it would find the same messages again */
+    assert(task->plan == NULL);
     /* The query has a copy of the id, because the job can end while the task runs. */
     struct channel next = {job->sweep.next.type, arena_copy(&task->arena, job->sweep.next.id)};
     task->query = (struct msg_selection_query){.slot = group->slot,
@@ -571,6 +584,8 @@ static bool are_rows_needed(const struct led_slot *slot, const struct running_jo
 
 static enum err propose_end(struct group *group, const struct running_job *job)
 {
+    assert(job->state == JOB_CLEAN);
+    assert(led_slot_of(group)->listed_term == group->term);
     bool is_held = job->held.messages > 0 || job->held.has_empty_channel;
     struct command command = {.kind = COMMAND_DELETE_JOB,
                               .delete_job = {.step = is_held ? DELETE_JOB_END_HELD : DELETE_JOB_END,
@@ -704,6 +719,7 @@ static bool ends_job(uint8_t step)
 
 void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded)
 {
+    assert(index <= group->applied); /* list_jobs_done relies on that */
     struct delete_jobs_work *work = group->node->delete_jobs;
     struct led_slot *slot = led_slot_of(group);
     struct command command;

@@ -140,11 +140,11 @@ static void announcement_done(struct node_call *call, void *arg)
     const struct peer *peer = node_find_peer(node, announcement->to);
     if (peer != NULL && call->err != OK)
         notes_of(node, peer)->needs_table = true;
-    if (report != NULL) {
-        report->is_pending = false;
-        if (call->err == OK && call->answer != NULL)
-            take_report(node, report, blob_bytes(call->answer));
-    }
+    assert(report != NULL); /* reports are never removed */
+    assert(report->is_pending);
+    report->is_pending = false;
+    if (call->err == OK && call->answer != NULL)
+        take_report(node, report, blob_bytes(call->answer));
     blob_unref(call->answer);
     free(announcement);
 }
@@ -173,6 +173,7 @@ static struct blob *encode_announcement(const struct node *node, bool has_table,
 
 static void announce(struct node *node, struct report *report)
 {
+    assert(report->node != node->options.id);
     if (report->is_pending)
         return;
     uint64_t revision = node->membership->table.revision;

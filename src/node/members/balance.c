@@ -64,6 +64,8 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ca
             return;
         struct node_leader_count *from = &plan->nodes[slots[best].leader];
         struct node_leader_count *to = &plan->nodes[best_to];
+        assert(from->after >= to->after + 2); /* so no later move reverses this one */
+        assert(capacity[best_to] > 0);
         plan->moves[plan->moves_count++] = (struct node_leader_move){.slot = best, .from = from->node, .to = to->node};
         from->after--;
         to->after++;

@@ -61,10 +61,12 @@ static void set_id(struct node *node, node_id id)
 static enum err store_identity_row(struct node *node, const struct cluster_identity *identity,
                                    const struct members *first, const struct members *table, struct why *why)
 {
+    assert(!cluster_identity_is_none(identity));
     struct buf row = BUF_INIT;
     struct store_batch *batch = store_batch_new(node->store);
     if (store_identity(node->store)->node_id != node->options.id)
         store_put_node_id(batch, node->store, node->options.id);
+    assert(store_identity(node->store)->node_id == node->options.id); /* bootstrap_boot takes the id from there */
     cluster_identity_encode_row(&row, identity, first);
     store_put_slot_value(batch, 0, STORE_SLOT_CLUSTER, buf_bytes(&row));
     if (table != NULL && table->revision > 0)
@@ -83,6 +85,8 @@ static enum err store_identity_row(struct node *node, const struct cluster_ident
 static void begin(struct node *node, node_id id, const struct cluster_identity *identity, struct members *first,
                   struct members *table)
 {
+    assert(members_is_blank(node)); /* a data directory never changes its cluster */
+    assert(members_is_live(members_find(table, id)));
     struct membership *membership = node->membership;
     struct why why = {0};
     set_id(node, id);
@@ -161,7 +165,8 @@ enum err bootstrap_boot(struct node *node, struct why *why)
     if (!is_alone)
         return OK;
     table_from_options(node, &membership->first);
-    (void)placement_plan(&membership->first, node->options.slot_count);
+    bool is_placed = placement_plan(&membership->first, node->options.slot_count);
+    assert(is_placed);
     membership->identity = new_identity(node);
     atomic_store(&node->history, cluster_identity_history(&membership->identity));
     return store_identity_row(node, &membership->identity, &membership->first, NULL, why);
@@ -204,12 +209,20 @@ static node_id find_missing(const struct node *node, bool *ret_has_data)
 
 static void begin_with_all(struct node *node)
 {
+    /* Each of these could mean a second cluster. */
+    assert(is_first(node));
+    assert(node->membership->growth.caller[0] == 0);
+    for (uint32_t i = 1; i < node->options.members_count; i++) {
+        assert(node_peer_is_up(node, node->options.members[i].id));
+        assert(is_peer_blank(node, node->options.members[i].id));
+    }
     struct cluster_identity identity = new_identity(node);
     struct members first = {0}, table = {0};
     table_from_options(node, &first);
     for (uint32_t i = 0; i < first.rows_count; i++)
         (void)change_update_row(node, &first.rows[i]);
-    (void)placement_plan(&first, node->options.slot_count);
+    bool is_placed = placement_plan(&first, node->options.slot_count);
+    assert(is_placed);
     members_copy(&first, &table);
     begin(node, node->options.id, &identity, &first, &table);
     members_done(&first);
@@ -293,6 +306,7 @@ static bool is_this_node(const struct node *node, const struct members_row *row)
 
 enum err offer_take(struct node *node, struct bytes cluster, struct members *table)
 {
+    assert(members_is_blank(node));
     struct offer *offer = &node->membership->offer;
     struct offer next = {0};
     enum err err = cluster_identity_decode_row(cluster, &next.identity, &next.first, NULL);

@@ -235,9 +235,14 @@ static enum err edit_row(struct members *table, node_id id, enum err (*edit)(str
 
 /* Gives member `id` the state and the slots of `old`, and its zone if `id` has none. No other replica moves, so the
  * change does not depend on other nodes, which may be lost too. */
-static void inherit_slots(const struct members_row *old, struct members *next, node_id id)
+static void inherit_slots(const struct node *node, const struct members_row *old, struct members *next, node_id id)
 {
+    assert(old->id != id);
+    assert(members_is_live(old));
+    assert(!node_peer_is_up(node, old->id)); /* so no slot loses a replica that is up */
     struct members_row *row = members_find(next, id);
+    assert(members_is_live(row));
+    assert(strcmp(row->name, old->name) == 0);
     row->state = old->state;
     row->learner = old->learner;
     if (row->zone[0] == 0)
@@ -620,7 +625,7 @@ static enum err apply_change(const struct node *node, struct node_member_change 
     if (err != OK)
         return err;
     if (namesake != NULL)
-        inherit_slots(namesake, next, change->id);
+        inherit_slots(node, namesake, next, change->id);
 
     /* Some node must take over from those that are draining or leaving. */
     if (!has_active_voter(next))
@@ -676,8 +681,41 @@ bool change_must_wait(const struct node *node)
     return node->groups[0].role != RAFT_LEADER || is_behind(node);
 }
 
+/* Asserts what no change may do to a member. It holds for every `old` that a valid table can have. */
+static void assert_row_follows(const struct node *node, const struct members_row *old, const struct members_row *row)
+{
+    assert(row != NULL); /* its id must stay taken */
+    assert(strcmp(row->name, old->name) == 0);
+    if (old->incarnation != 0)
+        assert(row->incarnation == old->incarnation);
+    if (old->state == MEMBERS_REMOVED) {
+        assert(row->state == MEMBERS_REMOVED);
+    } else if (row->state == MEMBERS_REMOVED) {
+        assert(old->state == MEMBERS_LEAVING);
+        assert(announce_count_settled(node) == node->groups_count); /* no slot needs it */
+    }
+}
+
+/* Asserts that `next` may follow the current table. */
+static void assert_follows(const struct node *node, const struct members *next)
+{
+    const struct members *table = &node->membership->table;
+    assert(next->revision == table->revision + 1);
+    assert(next->feature_level >= table->feature_level);
+    for (uint32_t i = 0; i < table->rows_count; i++)
+        assert_row_follows(node, &table->rows[i], members_find(next, table->rows[i].id));
+    for (slot_id slot = 0; slot < MIN(table->places_count, next->places_count); slot++) {
+        const struct members_place *place = &next->places[slot];
+        for (uint8_t i = 0; i < place->count; i++)
+            if (!members_has(&table->places[slot], place->ids[i]))
+                assert(is_staying(members_find(next, place->ids[i]))); /* no slot moves to a node that leaves */
+    }
+}
+
 static enum err propose_table(struct node *node, const struct members *next, struct raft_pos *ret_pos)
 {
+    assert(!is_behind(node)); /* one table at a time */
+    assert_follows(node, next);
     struct buf buf = BUF_INIT;
     members_encode(&buf, next);
     struct command command = {.kind = COMMAND_MEMBERS,
@@ -786,8 +824,10 @@ void change_make_return(const struct node *node, const struct members_row *row, 
 {
     const struct members *table = &node->membership->table;
     const struct members_row *successor = table_find_successor(table, row);
+    assert(successor != NULL);
+    assert(node_peer_is_up(node, row->id));
     begin_next(node, next);
-    inherit_slots(successor, next, row->id);
+    inherit_slots(node, successor, next, row->id);
     members_find(next, successor->id)->state = MEMBERS_LEAVING;
     operation_cancel_additions(next, row->name, node_time_ms(node));
 }

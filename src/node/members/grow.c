@@ -80,6 +80,8 @@ static void note(struct node *node, const char *text)
 
 static void add_together(struct node *node)
 {
+    assert(is_alone(node));
+    assert(!atomic_load(&node->is_disputed));
     struct why why = {0};
     if (change_must_wait(node))
         return; /* retried in a second */
@@ -94,6 +96,7 @@ static void add_together(struct node *node)
 static void on_added(struct node_call *call, void *arg)
 {
     struct node *node = arg;
+    assert(node->membership->growth.is_adding);
     node->membership->growth.is_adding = false;
     if (call->err != OK)
         note(node, call->why.text);
@@ -104,6 +107,7 @@ static void on_added(struct node_call *call, void *arg)
 /* Asks the leader of slot 0, which may be another node by now, to add the node. */
 static void add_one(struct node *node, const struct node_member *member)
 {
+    assert(!node->membership->growth.is_adding);
     struct node_member_change change = {.what = NODE_MEMBER_ADD};
     memcpy(change.name, member->name, sizeof(change.name));
     memcpy(change.address, member->address, sizeof(change.address));
@@ -124,6 +128,8 @@ static void add_one(struct node *node, const struct node_member *member)
 static void add_found(struct node *node)
 {
     const struct growth *growth = &node->membership->growth;
+    assert(growth->relative.id == 0); /* this data directory might be an old one */
+    assert(!node->membership->restored.is_replaced);
     uint32_t at = next_missing(node, 0);
     while (at < node->options.members_count && !growth->is_addable[at])
         at = next_missing(node, at + 1);
@@ -137,6 +143,8 @@ static void add_found(struct node *node)
 
 static void ask(struct node *node, uint32_t at)
 {
+    assert(at < node->options.members_count);
+    assert(node->membership->growth.number == 0); /* one probe at a time */
     const struct node_member *member = &node->options.members[at];
     uint64_t number = ++node->membership->probes;
     bool is_asked = node->world.probe(node->world.arg, number, member->address);

@@ -32,6 +32,7 @@ static enum err decode_stored(struct bytes bytes, struct members *ret, struct wh
 /* Reads the table under a key of slot 0 into *ret, which is zeroed. Its revision stays 0 if there is none. */
 static enum err table_load(struct store *store, enum store_slot_key key, struct members *ret, struct why *why)
 {
+    assert(ret->rows_count == 0);
     struct store_value value;
     store_value_init(&value);
     struct bytes bytes;
@@ -67,6 +68,7 @@ static enum err load_newest(struct store *store, struct members *table, struct w
 
 void table_put(struct store_batch *batch, const struct members *table)
 {
+    assert(table->revision > 0); /* load_newest ignores revision 0 */
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, table->revision);
     members_encode(&buf, table);
@@ -106,7 +108,8 @@ static void table_of_one(const struct node *node, struct members *ret)
     struct members_row *row = members_insert(ret, node->options.id);
     *row = *members_find_named(&all, node->options.name, 0);
     row->id = node->options.id;
-    (void)placement_plan(ret, node->options.slot_count);
+    bool is_placed = placement_plan(ret, node->options.slot_count);
+    assert(is_placed);
     members_done(&all);
 }
 
@@ -242,15 +245,17 @@ static void publish(struct node *node, const struct peer *peers, uint32_t count)
 
 void table_update_peers(struct node *node)
 {
+    static_assert((int)NODE_MEMBERS_MAX == (int)MEMBERS_LIVE_MAX, "each member of a valid table has a peer");
     struct membership *membership = node->membership;
     const struct members *table = &membership->table;
     struct peer *peers = alloc_array(NODE_MEMBERS_MAX, sizeof(*peers));
     struct peer_notes notes[NODE_MEMBERS_MAX] = {0};
     uint32_t count = 0;
-    for (uint32_t i = 0; i < table->rows_count && count < NODE_MEMBERS_MAX; i++) {
+    for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
         if (!members_is_live(row))
             continue;
+        assert(count < NODE_MEMBERS_MAX);
         const struct peer *old = node_find_peer(node, row->id);
         if (old != NULL && strcmp(old->member.name, row->name) == 0) { /* the ids of a blank node are provisional */
             peers[count] = *old;
@@ -317,6 +322,7 @@ static enum err check_name(const struct node *node, const struct members *table,
 
 void table_set(struct node *node, struct members *table)
 {
+    assert(table_count_live(table) > 0);
     rename_self(node, table);
     members_done(&node->membership->table);
     node->membership->table = *table;

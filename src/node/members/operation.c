@@ -44,6 +44,7 @@ static void record_moves(const struct members *from, struct members *next)
  * together with the new operation, when all slots are settled. */
 static void keep_earlier(const struct members *from, struct members *next)
 {
+    assert(next->earlier_count <= MEMBERS_EARLIER_MAX);
     if (from->operation.state == MEMBERS_OPERATION_NONE)
         return;
     if (next->earlier_count == MEMBERS_EARLIER_MAX) {
@@ -60,6 +61,8 @@ static void keep_earlier(const struct members *from, struct members *next)
 void operation_start(const struct members *from, struct members *next, const struct node_member_change *change,
                      uint64_t wall_ms)
 {
+    assert(next->revision == from->revision + 1); /* it names the operation */
+    assert(change->what != NODE_MEMBER_CANCEL);
     keep_earlier(from, next);
     members_operation_clear(&next->operation);
     next->operation = (struct members_operation){.state = MEMBERS_OPERATION_RUNNING,
@@ -76,6 +79,7 @@ void operation_start(const struct members *from, struct members *next, const str
 
 static void forget_changes(struct members_operation *operation)
 {
+    assert(operation->state != MEMBERS_OPERATION_RUNNING); /* a cancel would need them */
     free(operation->rows);
     free(operation->moves);
     operation->rows = NULL;
@@ -182,6 +186,7 @@ enum err operation_cancel(struct members *next, uint64_t revision, uint64_t wall
         next->replica_count = operation->replica_count;
     for (uint32_t i = 0; i < operation->moves_count; i++) {
         const struct members_moved *moved = &operation->moves[i];
+        assert(moved->slot < next->places_count); /* members_decode has checked it */
         next->places[moved->slot] = moved->from;
     }
     for (uint32_t i = 0; i < next->places_count; i++) {

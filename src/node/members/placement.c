@@ -70,18 +70,22 @@ static struct holder *find_holder(struct planner *planner, node_id id)
 
 static void take(struct planner *planner, struct members_place *place, node_id id)
 {
+    assert(members_has(place, id));
     uint8_t kept = 0;
     for (uint8_t i = 0; i < place->count; i++)
         if (place->ids[i] != id)
             place->ids[kept++] = place->ids[i];
     place->count = kept;
     struct holder *holder = find_holder(planner, id);
-    if (holder != NULL)
+    if (holder != NULL) {
+        assert(holder->load > 0);
         holder->load--;
+    }
 }
 
 static void insert(struct members_place *place, node_id id)
 {
+    assert(place->count < RAFT_MEMBERS_MAX);
     uint8_t at = place->count++;
     for (; at > 0 && place->ids[at - 1] > id; at--)
         place->ids[at] = place->ids[at - 1];
@@ -280,6 +284,16 @@ void placement_substitute(struct members *table, node_id from, node_id to)
     }
 }
 
+/* Asserts that the slot has the wanted number of replicas, on different nodes that may hold it. */
+static void assert_placed(struct planner *planner, const struct members_place *place)
+{
+    assert(place->count == planner->want);
+    for (uint8_t i = 0; i < place->count; i++)
+        assert(find_holder(planner, place->ids[i]) != NULL);
+    for (uint8_t i = 1; i < place->count; i++)
+        assert(place->ids[i - 1] < place->ids[i]);
+}
+
 bool placement_plan(struct members *table, uint32_t slots)
 {
     return placement_plan_around(table, slots, &(struct placement_down){0});
@@ -313,5 +327,7 @@ bool placement_plan_around(struct members *table, uint32_t slots, const struct p
     /* Each step evens out two nodes, so there are at most as many steps as replicas. */
     for (uint32_t i = 0; i < slots * planner.want && move_to_emptiest(&planner); i++) {
     }
+    for (uint32_t i = 0; i < slots; i++)
+        assert_placed(&planner, &table->places[i]);
     return true;
 }

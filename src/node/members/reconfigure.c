@@ -145,6 +145,8 @@ struct config_step {
  * then. */
 static bool next_step(const struct group *group, const struct raft_status *status, struct config_step *ret)
 {
+    assert(!status->config_pending); /* one change at a time */
+    assert(status->config.voters_old_count == 0);
     const struct raft_config *config = &status->config;
     const struct members_place *place = &group->place;
     struct raft_config target = {0};
@@ -192,6 +194,27 @@ static bool may_move(const struct group *group, const struct raft_status *status
     return is_established && !is_changing && group->place.count > 0;
 }
 
+/* Asserts that the slot keeps a majority and a complete copy with the configuration `next`. */
+static void assert_is_safe(const struct group *group, const struct raft_status *status, const struct raft_config *next)
+{
+    const struct raft_config *config = &status->config;
+    uint32_t complete = 0;
+    bool has_new_voter = false;
+    for (uint8_t i = 0; i < next->voters_count; i++) {
+        node_id id = next->voters[i];
+        complete += is_complete(group, status, id);
+        assert_in_tests(!wire_ids_have(next->learners, next->learners_count, id));
+        if (id == status->self || wire_ids_have(config->voters, config->voters_count, id))
+            continue;
+        has_new_voter = true;
+        assert(members_has(&group->place, id));
+        assert(is_recorded(group->node, id));
+        assert(is_complete(group, status, id));
+    }
+    if (has_new_voter)
+        assert(complete > next->voters_count / 2u);
+}
+
 static void move_group(struct group *group, const struct raft_status *status, uint32_t *moves)
 {
     struct config_step step;
@@ -203,6 +226,7 @@ static void move_group(struct group *group, const struct raft_status *status, ui
     }
     if (!has_step)
         return;
+    assert_is_safe(group, status, &step.config);
     enum err err = raft_change_config(group->raft, &step.config);
     if (err == OK) {
         log_info("node", "changing the members of a slot", "slot=%" PRIu32 " voters=%u learners=%u revision=%" PRIu64,

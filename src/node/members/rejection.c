@@ -33,7 +33,10 @@ static enum err find_rejection(const struct node *node)
 
 void rejection_update(struct node *node)
 {
-    atomic_store(&node->rejection, find_rejection(node));
+    enum err rejection = find_rejection(node);
+    if (node_rejection(node) == ERR_REMOVED)
+        assert(rejection == ERR_REMOVED); /* a removal is final */
+    atomic_store(&node->rejection, rejection);
 }
 
 static void set_removed(struct node *node, const char *detail)
@@ -60,6 +63,8 @@ static void set_old_directory(struct node *node, const char *detail)
 /* Stores why this node must refuse all requests, so that it still knows after a restart without asking a peer. */
 static void store_tombstone(struct node *node, const char *text)
 {
+    assert(text[0] != 0); /* an empty value would remove the row */
+    assert(node_rejection(node) != OK);
     store_put_slot_value(disk_batch(node), 0, STORE_SLOT_TOMBSTONE, bytes_of_string(text));
     disk_want_sync(node);
 }
@@ -116,6 +121,7 @@ void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer,
 
 void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
 {
+    assert(members_is_live(members_find(&node->membership->table, peer->member.id)));
     struct peer_notes *notes = notes_of(node, peer);
     notes->is_blank = is_blank;
     notes->was_refused = notes->has_new_directory = false;

@@ -57,6 +57,8 @@ static bool is_removable(const struct group *group)
 static void set_removal(struct group *group, enum removal removal)
 {
     struct slot_membership *slot = membership_of(group);
+    if (removal == REMOVAL_DUE)
+        assert(slot->removal != REMOVAL_NONE); /* the leader confirms twice */
     if (slot->removal != removal) {
         slot->removal = (uint8_t)removal;
         group_touch(group);
@@ -124,7 +126,8 @@ static void answered(struct node_call *call, void *arg)
 {
     struct question *question = arg;
     struct group *group = question->group;
-    assert(membership_of(group)->is_asking && group->node->membership->questions > 0);
+    assert(membership_of(group)->is_asking);
+    assert(group->node->membership->questions > 0);
     membership_of(group)->is_asking = false;
     group->node->membership->questions--;
     take_answer(group, call);
@@ -229,7 +232,7 @@ static void on_removed(struct group *group, enum err err, const char *text)
         node_fail(node, err, text);
         return;
     }
-    assert(group->state == REPLICA_REMOVED);
+    assert_in_tests(group->state == REPLICA_REMOVED); /* the state was read from the disk */
     members_config_changed(group);
     disk_report(node);
     group_touch(group);
@@ -237,7 +240,10 @@ static void on_removed(struct group *group, enum err err, const char *text)
 
 static void remove_replica(struct group *group)
 {
-    assert(membership_of(group)->removal == REMOVAL_DUE && group->role != RAFT_LEADER);
+    assert(membership_of(group)->removal == REMOVAL_DUE);
+    assert(group->role != RAFT_LEADER);
+    assert(is_placed_elsewhere(group));
+    assert(!atomic_load(&group->holds)); /* it serves no reads */
     struct node *node = group->node;
     struct raft_status status;
     raft_status(group->raft, &status);
@@ -249,6 +255,7 @@ static void remove_replica(struct group *group)
     struct store_batch *batch = disk_batch(node);
     raft_log_remove_applied(group, batch);
     struct raft_pos commit = membership_of(group)->commit;
+    assert_in_tests(commit.index > 0); /* a leader has committed at least its own first entry */
     struct raftlog_state hard = {status.term, status.vote, status.commit};
     if (commit.index > 0) {
         store_reset_log(batch, group->slot, commit.index, commit.term);

@@ -126,7 +126,7 @@ void node_explain_blank(const struct node *node, node_id member, struct why *why
     const struct members_row *row = members_find(&node->membership->table, member);
     struct members next = {0};
     struct why obstacle = {0};
-    assert(row != NULL);
+    assert(row != NULL); /* the links have their members from this table */
     if (plan(node, row, 0, &next, &obstacle) == OK)
         (void)why_set(why, ERR_NEW_DIRECTORY, "node %s has lost its data, and is about to be replaced", row->name);
     else
@@ -161,6 +161,9 @@ bool replace_found(struct node *node, uint64_t number, const struct node_found *
                   "name=%s detail=%s", row->name, LOG_QUOTED(why.text));
     } else {
         struct members_row *new = members_find(&next, id);
+        assert(node->options.auto_replace);
+        assert(members_find(&membership->table, id) == NULL); /* it has never voted under this id */
+        assert(members_find(&next, row->id)->state == MEMBERS_LEAVING);
         /* Record the data directory now, so that a second loss of the disk is noticed even before the new member has
          * joined. */
         new->incarnation = found->incarnation;

@@ -157,6 +157,7 @@ static inline struct slot_membership *membership_of(const struct group *group)
 
 static inline struct peer_notes *notes_of(const struct node *node, const struct peer *peer)
 {
+    assert((size_t)(peer - node->peers) < node->peers_count);
     return &node->membership->notes[peer - node->peers];
 }
 
