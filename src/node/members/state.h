@@ -111,8 +111,7 @@ struct restored {
 
 struct membership {
     struct cluster_identity identity; /* none: the data directory is blank */
-    /* The table with which the cluster began. Has no rows if this node was added later, or its data was restored or
-     * recovered. */
+    /* The table with which the cluster began. Empty if this node was added later, restored or recovered. */
     struct members first;
     struct offer offer;
     struct growth growth;
@@ -127,8 +126,7 @@ struct membership {
     bool has_old_directory;                   /* this node's data directory is an old copy */
     char rejected_for[NODE_NOTICE_MAX_BYTES]; /* text of the last refusal by a peer that has rejects_directory set */
 
-    /* readiness.c: whether this node's replicas were up to date at the last tick (is_), and at any tick since the start
-     * (was_) */
+    /* readiness.c: whether the replicas were up to date at the last tick, and at any tick since the start */
     bool is_up_to_date, was_up_to_date;
     bool is_superseded; /* readiness.c: node->notice says that another member has this node's name */
 
