@@ -208,14 +208,15 @@ static enum err read_file(struct slot_fill *slot, struct file *file, struct why 
         return err;
     bool is_repeated = file->state->slots_done == slot->slot;
     bool has_catalog = is_wanted && (attempt.is_whole || msg_merge_has_catalog(slot->merge));
-    if (is_wanted && (slot->is_decided || (has_catalog && !is_repeated)))
+    bool can_decide = has_catalog && !is_repeated;
+    if (is_wanted && (slot->is_decided || can_decide))
         err = end_attempt(slot, file, &attempt, why);
     if (err != OK)
         return err;
     bool is_intact = attempt.is_whole && !attempt.has_wrong_rows;
     if (!is_intact && !is_repeated)
         warn_of_slot(slot->restore, file->source, "is damaged", file->damage.text);
-    bool has_counted = is_intact || (has_catalog && !is_repeated && !attempt.has_wrong_rows);
+    bool has_counted = is_intact || (can_decide && !attempt.has_wrong_rows);
     if (has_counted) {
         slot->needs_comparison = false;
         note_source(slot, version);
@@ -226,17 +227,24 @@ static enum err read_file(struct slot_fill *slot, struct file *file, struct why 
     return slot->is_decided ? OK : restart_merge(slot, why);
 }
 
-/* Returns the newest file whose frames of the slot are still unread, or NULL. Of equal ones, a full backup. */
+/* The newer file is read first. Of equal ones, that which leaves out less. */
+static bool comes_before(const struct file *a, const struct file *b)
+{
+    if (pos_is_newer(version_of(a).pos, version_of(b).pos))
+        return true;
+    if (pos_is_newer(version_of(b).pos, version_of(a).pos))
+        return false;
+    return a->state->head.since < b->state->head.since;
+}
+
+/* Returns the first of the files whose frames of the slot are still unread, or NULL. */
 static struct file *next_file(const struct slot_fill *slot)
 {
     struct restore *restore = slot->restore;
     struct file *ret = NULL;
     for (struct file *file = restore->files; file < restore->files + restore->files_count; file++) {
-        if (file->state->slots_done != slot->slot)
-            continue;
-        struct raft_pos pos = version_of(file).pos;
-        if (ret == NULL || pos_is_newer(pos, version_of(ret).pos) ||
-            (!pos_is_newer(version_of(ret).pos, pos) && file->state->head.since < ret->state->head.since))
+        bool is_unread = file->state->slots_done == slot->slot;
+        if (is_unread && (ret == NULL || comes_before(file, ret)))
             ret = file;
     }
     return ret;
@@ -278,11 +286,13 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
     }
     slot->unusable.pos = slot->restore->damaged[slot->slot];
     note_skipped_files(slot);
-    for (struct file *file; err == OK && ((file = next_file(slot)) != NULL || slot->replica != NULL);)
-        if (slot->replica != NULL && (file == NULL || pos_is_newer(slot->replica_end, version_of(file).pos)))
+    for (struct file *file; err == OK && (file = next_file(slot)) != NULL;)
+        if (slot->replica != NULL && pos_is_newer(slot->replica_end, version_of(file).pos))
             err = read_replica(slot, why);
         else
             err = blame_unless_disk(file->source, read_file(slot, file, why), why);
+    if (err == OK && slot->replica != NULL)
+        err = read_replica(slot, why);
     return err;
 }
 

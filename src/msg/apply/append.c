@@ -96,6 +96,27 @@ enum err append_look_up_message(struct msg *msg, struct slot *slot, struct head 
     return err == OK && is_named(message) ? dedup_find(msg, slot, head, message, ret_hit, why) : err;
 }
 
+/* As append_look_up_message, for a message of a part that has originals. */
+static enum err look_up_original(struct msg *msg, struct slot *slot, const struct plan_part *part,
+                                 const struct message_body *message, const struct command_original *original,
+                                 struct dedup_hit *ret_hit, struct original_found *ret_found, struct why *why)
+{
+    enum err err = original_look_up(msg, part->head, part->seq_base, message, original, ret_found, why);
+    bool is_decided = ret_found->result.seq != 0;
+    if (err != OK || is_decided)
+        return err;
+    err = append_look_up_message(msg, slot, part->head, message, ret_hit, why);
+    if (err != OK)
+        return err;
+    if (is_named(message) && original->is_withheld)
+        ret_hit->reused = false;
+    bool becomes_hole = command_original_is_import(original) && user_is_blocked(slot, message->from_uid);
+    if (!becomes_hole)
+        return OK;
+    const struct command_original hole = original_hole(part->head, part->seq_base, 0);
+    return original_look_up(msg, part->head, part->seq_base, NULL, &hole, ret_found, why);
+}
+
 static enum err look_up(struct msg *msg, struct slot *slot, const struct command_append *append, struct plan *plan,
                         struct why *why)
 {
@@ -106,18 +127,11 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
         err = append_look_up_channel(msg, slot, part->channel, &planned->head, &planned->seq_base, why);
         for (uint32_t m = 0; err == OK && m < part->messages_count; m++, position++) {
             struct dedup_hit *hit = plan->hits == NULL ? NULL : &plan->hits[position];
-            if (part->originals != NULL)
-                err = original_look_up(msg, planned->head, planned->seq_base, &part->messages[m], &part->originals[m],
-                                       &plan->originals[position], why);
-            if (err == OK && (part->originals == NULL || plan->originals[position].result.seq == 0))
+            if (part->originals == NULL)
                 err = append_look_up_message(msg, slot, planned->head, &part->messages[m], hit, why);
-            if (hit != NULL && original_of(part, m)->is_withheld)
-                hit->reused = false;
-            if (err != OK || !command_original_is_import(original_of(part, m)) ||
-                plan->originals[position].result.seq != 0 || !user_is_blocked(slot, part->messages[m].from_uid))
-                continue;
-            const struct command_original hole = original_hole(planned->head, planned->seq_base, 0);
-            err = original_look_up(msg, planned->head, planned->seq_base, NULL, &hole, &plan->originals[position], why);
+            else
+                err = look_up_original(msg, slot, planned, &part->messages[m], &part->originals[m], hit,
+                                       &plan->originals[position], why);
         }
     }
     return err;
@@ -254,13 +268,13 @@ static enum err check_original(const struct entry *entry, const struct plan *pla
     if (plan->originals == NULL)
         return OK;
     const struct original_found *found = &plan->originals[position];
+    bool may_be_raised = original->seq == 0 && original->import_position.count != 0; /* see timestamp_for */
     if (found->result.err != OK)
         *result = found->result;
     else if (!is_next(part, original, found))
         result->err = ERR_SEQ_MISMATCH;
     else
-        original_check_time(original, original->seq == 0 && original->import_position.count != 0 ? 0 : last_ms,
-                            entry->command->time_ms, result);
+        original_check_time(original, may_be_raised ? 0 : last_ms, entry->command->time_ms, result);
     return result->err;
 }
 
@@ -343,7 +357,8 @@ static void settle(struct msg *msg, struct slot *slot, const struct entry *entry
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
             const struct command_original *original = original_of(part, m);
             settle_message(msg, slot, entry, plan, planned, &part->messages[m], original, position);
-            if (original->import_position.count != 0 && plan->results[position].err == OK && head->exists &&
+            bool is_imported = original->import_position.count != 0 && plan->results[position].err == OK;
+            if (is_imported && head->exists &&
                 import_position_is_after(original->import_position, head->row.import_position)) {
                 head->row.import_position = original->import_position;
                 has_new_position = true;
@@ -382,15 +397,17 @@ static bool check_atomic(const struct entry *entry, const struct plan *plan)
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
             const struct message_body *message = &part->messages[m];
             const struct dedup_hit *hit = is_named(message) ? &plan->hits[position] : NULL;
-            bool known = hit != NULL && hit->found;
-            bool reused = known ? hit->reused : hit != NULL && seen != NULL && is_reused_inside(seen, hit->id, message);
-            enum err err = reused ? ERR_CLIENT_MSG_NO_REUSED : known ? OK : mismatch;
-            plan->results[position].err = err;
-            if (err == OK && !known)
-                err = check_original(entry, plan, &plan->parts[p], original_of(part, m), position, last_ms);
-            if (err == OK && !known)
-                last_ms = timestamp_for(last_ms, original_of(part, m), entry->command->time_ms);
-            is_valid = is_valid && err == OK;
+            const struct command_original *original = original_of(part, m);
+            struct msg_append_result *result = &plan->results[position];
+            if (hit != NULL && hit->found)
+                result->err = hit->reused ? ERR_CLIENT_MSG_NO_REUSED : OK;
+            else if (hit != NULL && seen != NULL && is_reused_inside(seen, hit->id, message))
+                result->err = ERR_CLIENT_MSG_NO_REUSED;
+            else if (mismatch != OK)
+                result->err = mismatch;
+            else if (check_original(entry, plan, &plan->parts[p], original, position, last_ms) == OK)
+                last_ms = timestamp_for(last_ms, original, entry->command->time_ms);
+            is_valid = is_valid && result->err == OK;
         }
     }
     map_free(seen, NULL);

@@ -174,8 +174,12 @@ static enum err read_edges(struct msg *msg, const struct head *head, struct merg
         if (err != ERR_CORRUPT)
             return message_fault(head, range->end, err, why);
     }
-    enum err err = merge->has_before_start ? OK : read_totals(msg, head, range->start - 1, &range->before_start, why);
-    return err != OK || merge->has_at_end ? err : read_totals(msg, head, range->end, &range->at_end, why);
+    enum err err = OK;
+    if (!merge->has_before_start)
+        err = read_totals(msg, head, range->start - 1, &range->before_start, why);
+    if (err == OK && !merge->has_at_end)
+        err = read_totals(msg, head, range->end, &range->at_end, why);
+    return err;
 }
 
 /* Notes that a stored deleted range is to be replaced. */
@@ -221,7 +225,9 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
     while (has_old && stored->at.start <= range->end + 1) {
         const struct row_deleted *old = &stored->at;
         if (old->start > merged_to) { /* otherwise `old` was already merged with an earlier range of the command */
-            if (++removal->steps >= STEPS_MAX && old->end >= range->start && old->end < range->end)
+            bool ends_inside = old->end >= range->start && old->end < range->end;
+            removal->steps++;
+            if (removal->steps >= STEPS_MAX && ends_inside)
                 range->end = merge.row.end = old->end;
             replace_old(msg, head, old, removal);
             absorb(&merge, old);
@@ -285,10 +291,12 @@ static bool is_outdated(const struct slot *slot, const struct head *head, const 
     struct retention now = limits_in_force(slot, head);
     if (planned->last_seq != 0 && head->last_seq > planned->last_seq)
         return true;
-    return head->last_seq - head->row.deleted_count < planned->messages ||
-           head->totals.bytes - head->row.deleted_bytes < planned->bytes || now.max_age_ms != planned->max_age_ms ||
-           now.max_messages != planned->max_messages || now.max_bytes != planned->max_bytes ||
-           now.max_idle_ms != planned->max_idle_ms;
+    bool has_fewer_messages = head->last_seq - head->row.deleted_count < planned->messages;
+    bool has_fewer_bytes = head->totals.bytes - head->row.deleted_bytes < planned->bytes;
+    if (has_fewer_messages || has_fewer_bytes)
+        return true;
+    return now.max_age_ms != planned->max_age_ms || now.max_messages != planned->max_messages ||
+           now.max_bytes != planned->max_bytes || now.max_idle_ms != planned->max_idle_ms;
 }
 
 /* Whether the delete needs a delete record. It does if it removes a message, and in two other cases:

@@ -183,8 +183,10 @@ static enum err remove_channel(struct forget *forget, const struct head *head)
     if (head->last_seq > 0) {
         struct row_deleted all;
         enum err err = store_find_deleted_before(msg->store, msg->snapshot, slot->id, head->channel, 1, &all);
-        if (err != OK || all.end != head->last_seq)
-            return err == OK || err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+        if (err != OK)
+            return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+        if (all.end != head->last_seq)
+            return ERR_CORRUPT;
         slot_sub(slot, row_deleted_hash(slot->id, head->channel, &all));
         store_remove_deleted(msg->batch, slot->id, head->channel, &all.start, 1);
     }
@@ -233,9 +235,12 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     const struct command_forget *command = &entry->command->forget;
     struct head *head;
     enum err err = head_get(msg, slot, command->channel, &head, why);
-    if (err != OK || !head->exists || head->row.log_index > command->planned_at ||
-        head->row.deleted_count != head->last_seq)
+    if (err != OK)
         return err;
+    bool is_outdated = head->row.log_index > command->planned_at;
+    bool has_messages = head->row.deleted_count != head->last_seq;
+    if (!head->exists || is_outdated || has_messages)
+        return OK;
     err = msg_apply_flush(msg, why); /* the rows to read may be in the open batch */
     if (err != OK)
         return err;

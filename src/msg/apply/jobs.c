@@ -298,8 +298,11 @@ static enum err read_concerned(struct job_source source, const struct command_de
         return jobs_find(source, jobs_blocking(ret->unblocked), &ret->jobs, why);
     }
     enum err err = jobs_find_id(source, command->job, &ret->jobs, why);
-    if (err != OK || command->step != DELETE_JOB_CANCEL || ret->jobs.count == 0 || !ret->jobs.rows[0].blocks)
+    if (err != OK || ret->jobs.count == 0)
         return err;
+    bool lifts_block = command->step == DELETE_JOB_CANCEL && ret->jobs.rows[0].blocks;
+    if (!lifts_block)
+        return OK;
     struct bytes user = ret->jobs.rows[0].selection.from_uid;
     struct job_rows blocking;
     err = jobs_find(source, jobs_blocking(user), &blocking, why);
@@ -341,9 +344,11 @@ enum err job_check(struct msg *reader, uint32_t slot, const struct command_delet
 {
     struct concerned concerned;
     enum err err = read_concerned(source_of(reader, slot), command, &concerned, why);
-    if (err != OK || command->step != DELETE_JOB_END || concerned.jobs.count == 0 ||
-        concerned.jobs.rows[0].state != DELETE_JOB_RUNNING)
+    if (err != OK || concerned.jobs.count == 0)
         return err;
+    bool finishes = command->step == DELETE_JOB_END && concerned.jobs.rows[0].state == DELETE_JOB_RUNNING;
+    if (!finishes)
+        return OK;
     struct store_batch *batch = store_batch_new(reader->store); /* this batch is never written */
     err = user_channels_remove(reader->store, batch, slot, &concerned.jobs.rows[0], &(struct hash128){0}, why);
     store_batch_free(batch);

@@ -115,13 +115,13 @@ static enum err compare(struct msg *msg, const struct head *head, const struct m
     struct row_message row;
     struct row_deleted deleted_range = {.end = head->row.first_deleted_end};
     enum err err = ERR_NOT_FOUND;
-    if (original->seq > deleted_range.end) /* try the message first: searching for a deleted range costs much more */
+    if (original->seq > deleted_range.end) { /* try the message first: searching for a deleted range costs much more */
         err = store_get_message(msg->store, msg->snapshot, head->slot, head->channel, original->seq, &msg->value, &row);
-    enum err searched = err == ERR_NOT_FOUND && original->seq > deleted_range.end
-                            ? read_deleted_range(msg, head, original->seq, &deleted_range, why)
-                            : OK;
-    if (searched != OK)
-        return searched;
+        enum err searched =
+            err == ERR_NOT_FOUND ? read_deleted_range(msg, head, original->seq, &deleted_range, why) : OK;
+        if (searched != OK)
+            return searched;
+    }
     if (original->seq <= deleted_range.end) {
         *ret = (struct msg_append_result){.seq = original->seq, .duplicate = true, .deleted = true};
         if (original->timestamp_ms > head->last_timestamp_ms)
@@ -133,11 +133,12 @@ static enum err compare(struct msg *msg, const struct head *head, const struct m
                        original->seq, head->slot);
     bool is_edited = row.body.edits > message->edits;
     bool has_same_payload = original->is_withheld || bytes_is_equal(row.body.payload, message->payload);
-    bool is_same = (original->timestamp_ms == 0 || original->timestamp_ms == row.timestamp_ms) &&
-                   bytes_is_equal(row.body.from_uid, message->from_uid) &&
-                   bytes_is_equal(row.body.client_msg_no, message->client_msg_no) &&
-                   row.body.expire_s == message->expire_s &&
-                   (is_edited || (row.body.edits == message->edits && has_same_payload));
+    bool is_same_version = row.body.edits == message->edits && has_same_payload;
+    bool has_same_time = original->timestamp_ms == 0 || original->timestamp_ms == row.timestamp_ms;
+    bool has_same_fields = bytes_is_equal(row.body.from_uid, message->from_uid) &&
+                           bytes_is_equal(row.body.client_msg_no, message->client_msg_no) &&
+                           row.body.expire_s == message->expire_s;
+    bool is_same = has_same_time && has_same_fields && (is_edited || is_same_version);
     *ret = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = original->seq, .edited = is_edited};
     if (is_same)
         *ret = (struct msg_append_result){.seq = original->seq,
@@ -175,7 +176,10 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
             look_up_time(head, original, &ret->result);
         return OK;
     }
-    if (head->last_seq == 0 ? seq <= seq_base : !is_hole && skipped_in(head->row.skipped, (struct range){seq, seq})) {
+    bool is_skipped = seq <= seq_base;
+    if (head->last_seq != 0)
+        is_skipped = !is_hole && skipped_in(head->row.skipped, (struct range){seq, seq}) > 0;
+    if (is_skipped) {
         ret->result = (struct msg_append_result){.err = ERR_SEQ_SKIPPED, .seq = seq, .deleted = !is_hole};
         return OK;
     }
@@ -183,8 +187,10 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
         return OK;
     bool is_in_batch = is_hole ? head->deleted_batch_no == msg->batch_no : head_is_changed(msg, head);
     enum err err = is_in_batch ? msg_apply_flush(msg, why) : OK;
-    if (err != OK || is_hole)
-        return err == OK ? look_up_hole(msg, head, original, ret, why) : err;
+    if (err != OK)
+        return err;
+    if (is_hole)
+        return look_up_hole(msg, head, original, ret, why);
     return compare(msg, head, message, original, &ret->result, why);
 }
 

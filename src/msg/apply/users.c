@@ -217,11 +217,13 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
     uint64_t last_job = last_job_index(slot, from_uid);
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
     struct known_user *known = find_known(msg, hash);
-    if ((known == NULL && last_job == 0 && filter_has(msg, hash)) ||
-        (known != NULL && known->exists && known->row.log_index >= last_job)) {
-        return;
+    if (known == NULL) {
+        if (last_job == 0 && filter_has(msg, hash))
+            return;
+        known = add_known(msg, hash); /* user_look_up adds no known_user for a new channel */
     }
-    known = known == NULL ? add_known(msg, hash) : known; /* user_look_up adds no known_user for a new channel */
+    if (known->exists && known->row.log_index >= last_job)
+        return;
     if (known->exists)
         slot_sub(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));
     else

@@ -202,14 +202,15 @@ static bool follows(const struct chunk_row *row, struct order *last)
 static bool ends_at(const struct msg_sink *sink, const struct install_cursor *cursor, const uint64_t *counts,
                     struct order last)
 {
-    if (cursor->kind != sink->kind || cursor->base != sink->base || cursor->target != sink->target.index ||
-        memcmp(cursor->counts, counts, sizeof(cursor->counts)) != 0) {
+    if (cursor->kind != sink->kind || cursor->base != sink->base || cursor->target != sink->target.index)
         return false;
-    }
+    if (memcmp(cursor->counts, counts, sizeof(cursor->counts)) != 0)
+        return false;
     if (sink->kind == MSG_INSTALL_DELTA || cursor->step > last.step)
         return true;
-    return cursor->step == last.step &&
-           (last.step == STEP_VALUES || bytes_is_equal(bytes_of(cursor->key, cursor->key_len), last.key));
+    if (cursor->step < last.step)
+        return false;
+    return last.step == STEP_VALUES || bytes_is_equal(bytes_of(cursor->key, cursor->key_len), last.key);
 }
 
 static enum err take_rows(struct msg_sink *sink, const struct chunk_rows *rows, uint64_t *counts, struct order *last,
@@ -223,8 +224,10 @@ static enum err take_rows(struct msg_sink *sink, const struct chunk_rows *rows, 
         enum err err = store_row_decode((enum store_family)raw.family, raw.key, raw.value, &sink->extra, &row);
         if (err == ERR_WRONG_FORMAT)
             return why_set(why, err, "unknown version of a row in an install of slot %u", sink->slot);
-        if (err != OK || row.slot != sink->slot)
-            return bad_chunk(sink, err != OK ? "a damaged row" : "a row of another slot", why);
+        if (err != OK)
+            return bad_chunk(sink, "a damaged row", why);
+        if (row.slot != sink->slot)
+            return bad_chunk(sink, "a row of another slot", why);
         if (sink->kind == MSG_INSTALL_FULL && !follows(&raw, last))
             return bad_chunk(sink, "rows out of order", why);
         err = sink->kind == MSG_INSTALL_FULL ? take(sink, &row, &raw, why) : sink_merge(sink, &row, &raw, why);
@@ -233,9 +236,9 @@ static enum err take_rows(struct msg_sink *sink, const struct chunk_rows *rows, 
         counts[raw.family]++;
         count++;
     }
-    return reader.failed || reader_left(&reader) != 0 || count != rows->count
-               ? bad_chunk(sink, "its rows are cut off", why)
-               : OK;
+    if (!reader_is_done(&reader) || count != rows->count)
+        return bad_chunk(sink, "its rows are cut off", why);
+    return OK;
 }
 
 /* Discards the part of a chunk that was not written. */

@@ -363,8 +363,9 @@ static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range ra
         struct store_row row;
         seen++;
         err = store_row_decode(range.family, store_raw_key(raw), store_raw_value(raw), NULL, &row);
-        if (err != OK ||
-            (is_needed(source, &row) && !source_add(writer, range.family, store_raw_key(raw), store_raw_value(raw))))
+        if (err != OK)
+            break;
+        if (is_needed(source, &row) && !source_add(writer, range.family, store_raw_key(raw), store_raw_value(raw)))
             break;
         cursor_set_key(&writer->at, store_raw_key(raw));
     }
@@ -411,38 +412,51 @@ static void enter_part(struct install_cursor *at, enum install_part part)
     at->key_len = 0;
 }
 
+/* Adds rows of the cursor's part until the chunk is full. If the part ends before that, moves the cursor to the next
+ * one. */
+static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
+{
+    const struct row_channel *row = rows.row;
+    enum install_part next = PART_END;
+    enum err err = OK;
+    switch ((enum install_part)writer->at.part) {
+    case PART_DELETED_RANGES:
+        err = add_deleted_ranges(writer, rows, why);
+        next = PART_MESSAGES;
+        break;
+    case PART_DEDUP_ROW:
+        return add_pending_dedup_row(writer, rows.channel, why);
+    case PART_MESSAGES:
+        if (row->edited_count > 0 && row->log_index > writer->source->base)
+            err = add_edited(writer, rows.channel, why);
+        if (err == OK && !writer->is_full)
+            err = add_messages(writer, rows.channel, why);
+        next = PART_ROW;
+        break;
+    case PART_ROW:
+        (void)source_add_row(
+            writer, &(struct store_row){
+                        .family = STORE_CHANNELS, .slot = rows.slot, .channel = rows.channel, .channel_row = *row});
+        next = PART_DEDUP_SCAN;
+        break;
+    case PART_DEDUP_SCAN:
+        err = scan_dedup_rows(writer, rows.channel, why);
+        break;
+    case PART_END:
+        break;
+    }
+    if (err == OK && !writer->is_full)
+        enter_part(&writer->at, next);
+    return err;
+}
+
 /* Adds rows of the channel at the cursor until the chunk is full. */
 static enum err add_channel(struct chunk_writer *writer, const struct row_channel *row, struct why *why)
 {
     struct channel channel = cursor_channel(&writer->at);
-    struct msg_source *source = writer->source;
-    enum err err = load_changes(source, channel, row, why);
-    if (err == OK && writer->at.part == PART_DELETED_RANGES) {
-        err = add_deleted_ranges(writer, rows_of(source, channel, row), why);
-        if (err == OK && !writer->is_full)
-            enter_part(&writer->at, PART_MESSAGES);
-    }
-    if (err == OK && writer->at.part == PART_DEDUP_ROW && !writer->is_full)
-        err = add_pending_dedup_row(writer, channel, why);
-    if (err == OK && writer->at.part == PART_MESSAGES && !writer->is_full && row->edited_count > 0 &&
-        row->log_index > source->base)
-        err = add_edited(writer, channel, why);
-    if (err == OK && writer->at.part == PART_MESSAGES && !writer->is_full) {
-        err = add_messages(writer, channel, why);
-        if (err == OK && !writer->is_full)
-            enter_part(&writer->at, PART_ROW);
-    }
-    if (err == OK && writer->at.part == PART_ROW && !writer->is_full) {
-        struct store_row encoded = {
-            .family = STORE_CHANNELS, .slot = source->slot, .channel = channel, .channel_row = *row};
-        if (source_add_row(writer, &encoded))
-            enter_part(&writer->at, PART_DEDUP_SCAN);
-    }
-    if (err == OK && writer->at.part == PART_DEDUP_SCAN && !writer->is_full) {
-        err = scan_dedup_rows(writer, channel, why);
-        if (err == OK && !writer->is_full)
-            enter_part(&writer->at, PART_END);
-    }
+    enum err err = load_changes(writer->source, channel, row, why);
+    while (err == OK && !writer->is_full && writer->at.part != PART_END)
+        err = add_part(writer, rows_of(writer->source, channel, row), why);
     return err;
 }
 

@@ -87,8 +87,9 @@ static bool list_channel(struct msg_catalog *catalog, const struct store_row *ro
     const struct snapshot_scope *scope = &catalog->scope;
     if (channel_check(row->channel, NULL) != OK || channel_slot(row->channel, scope->slot_count) != scope->slot)
         return false;
-    if (row->channel_row.last_seq > MSG_SEQ_MAX || row->channel_row.retention.len > MSG_RETENTION_BYTES ||
-        row->channel_row.log_index > scope->index)
+    if (row->channel_row.last_seq > MSG_SEQ_MAX || row->channel_row.retention.len > MSG_RETENTION_BYTES)
+        return false;
+    if (row->channel_row.log_index > scope->index)
         return false;
     (void)catalog_add_channel(catalog, row->channel, &row->channel_row);
     return true;
@@ -100,8 +101,9 @@ static bool list_deleted(struct msg_catalog *catalog, const struct store_row *ro
     if (channel_is_pseudonym(row->channel))
         return true;
     struct listed_channel *channel = catalog_find(catalog, row->channel);
-    if (channel == NULL || range->start <= channel->last_deleted.end || range->start > range->end ||
-        range->end > channel->row.last_seq)
+    if (channel == NULL || range->start > range->end)
+        return false;
+    if (range->start <= channel->last_deleted.end || range->end > channel->row.last_seq)
         return false;
     ranges_add(&channel->deleted, range->start, range->end);
     channel->last_deleted = *range;
@@ -130,9 +132,11 @@ static bool list_message(struct msg_catalog *catalog, struct snapshot_row *row)
 {
     const struct store_row *is = &row->is;
     row->listed = catalog_find(catalog, is->channel);
-    if (row->listed == NULL || !listed_has_message(row->listed, is->number) ||
-        listed_last_edit(row->listed, is->number) != is->message.edit.log_index ||
-        message_id_log_index(is->message.message_id) > catalog->scope.index)
+    if (row->listed == NULL || !listed_has_message(row->listed, is->number))
+        return false;
+    if (listed_last_edit(row->listed, is->number) != is->message.edit.log_index)
+        return false;
+    if (message_id_log_index(is->message.message_id) > catalog->scope.index)
         return false;
     row->hash = row_message_hash(is->slot, is->channel, is->number, &is->message);
     message_sum_add(&row->listed->included, row->hash);

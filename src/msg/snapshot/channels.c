@@ -115,8 +115,11 @@ static enum err allow_retries(struct msg_merge *merge, const struct store_snapsh
         struct hash128 id;
         const struct row_dedup *row = store_iter_dedup_row(iter, &generation_id, &id);
         const struct listed_channel *channel = catalog_find(merge->decider, store_iter_channel(iter));
-        if (channel == NULL || !ranges_has(&channel->merged->missing, row->seq) ||
-            listed_last_edit(channel, row->seq) != 0 || ranges_has(&channel->merged->revoked, row->seq))
+        bool is_lost = channel != NULL && ranges_has(&channel->merged->missing, row->seq);
+        if (!is_lost)
+            continue;
+        bool is_edited = listed_last_edit(channel, row->seq) != 0 || ranges_has(&channel->merged->revoked, row->seq);
+        if (is_edited)
             continue;
         struct generation *generation = merge_find_generation(merge, generation_id);
         struct hash128 hash = row_dedup_hash(slot, generation_id, channel->name, id, row);

@@ -202,8 +202,8 @@ static enum err take_record(struct msg_merge *merge, const struct snapshot_row *
 {
     const struct store_row *is = &row->is;
     struct row_delete_record stored;
-    if (is->number > merge->complete_after || is->number <= merge->state.floor.index ||
-        delete_is_requested(&is->record.origin))
+    bool is_left_out = is->number <= merge->complete_after && !delete_is_requested(&is->record.origin);
+    if (!is_left_out || is->number <= merge->state.floor.index)
         return OK;
     enum err err = store_get_delete_record(merge->options.store, NULL, is->slot, is->number, &merge->value, &stored);
     if (err != ERR_NOT_FOUND)
