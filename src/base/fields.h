@@ -71,8 +71,12 @@ FIELDS_INLINE uint64_t fields_number(struct fields fields, uint32_t i)
         return fields_bytes(fields, i)->len;
     if (fields.table[i].type == FIELD_ARRAY)
         return at[0] != 0 || memcmp(at, at + 1, size - 1) != 0;
-    assert(size == 1 || size == 4 || size == 8);
-    return size == 1 ? *at : size == 4 ? *(const uint32_t *)at : *(const uint64_t *)at;
+    if (size == 1)
+        return *at;
+    if (size == 4)
+        return *(const uint32_t *)at;
+    assert(size == 8);
+    return *(const uint64_t *)at;
 }
 
 /* Bit i is set if field i is not empty or zero. */

@@ -26,7 +26,9 @@ int name_compare(const char *a, const char *b)
 {
     /* name_number returns 0 for a name that is not a number. 0 - 1 wraps around, so such a name sorts last. */
     uint64_t left = name_number(a) - 1, right = name_number(b) - 1;
-    return left != right ? (left < right ? -1 : 1) : strcmp(a, b);
+    if (left == right)
+        return strcmp(a, b);
+    return left < right ? -1 : 1;
 }
 
 enum err name_split_member(const char *text, char ret_name[NAME_SIZE], const char **ret_address, struct why *why)

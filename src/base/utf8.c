@@ -4,19 +4,37 @@
 
 #include <string.h>
 
-/* Length of the first code point, 0 if it is invalid. The bounds of the second byte depend on the first byte
- * (RFC 3629, section 4). */
+/* The bounds of the second byte of a code point depend on the first byte (RFC 3629, section 4). */
+static bool is_valid_second(uint8_t first, uint8_t second)
+{
+    switch (first) {
+    case 0xe0: /* a lower one is an overlong encoding */
+        return second >= 0xa0 && second <= 0xbf;
+    case 0xed: /* a higher one is a surrogate */
+        return second >= 0x80 && second <= 0x9f;
+    case 0xf0: /* a lower one is an overlong encoding */
+        return second >= 0x90 && second <= 0xbf;
+    case 0xf4: /* a higher one is above U+10FFFF */
+        return second >= 0x80 && second <= 0x8f;
+    default:
+        return second >= 0x80 && second <= 0xbf;
+    }
+}
+
+/* Length of the first code point, 0 if it is invalid. */
 static size_t point_len(const uint8_t *at, size_t left)
 {
     uint8_t first = at[0];
     if (first < 0x80)
         return 1;
-    size_t len = first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4;
-    if (first < 0xc2 || first > 0xf4 || left < len)
+    if (first < 0xc2 || first > 0xf4)
         return 0;
-    uint8_t low = first == 0xe0 ? 0xa0 : first == 0xf0 ? 0x90 : 0x80;
-    uint8_t high = first == 0xed ? 0x9f : first == 0xf4 ? 0x8f : 0xbf;
-    if (at[1] < low || at[1] > high)
+    size_t len = 2;
+    if (first >= 0xf0)
+        len = 4;
+    else if (first >= 0xe0)
+        len = 3;
+    if (left < len || !is_valid_second(first, at[1]))
         return 0;
     for (size_t i = 2; i < len; i++)
         if ((at[i] & 0xc0) != 0x80)
@@ -77,11 +95,15 @@ static bool is_unsafe(uint32_t code)
 size_t utf8_next(struct bytes text, uint32_t *ret_unsafe)
 {
     size_t len = point_len(text.data, text.len);
-    uint32_t code = len <= 1 ? text.data[0] : text.data[0] & (0x7fu >> len);
+    if (len == 0) {
+        *ret_unsafe = 0xfffd;
+        return 1;
+    }
+    uint32_t code = len == 1 ? text.data[0] : text.data[0] & (0x7fu >> len);
     for (size_t i = 1; i < len; i++)
         code = code << 6 | (text.data[i] & 0x3fu);
-    *ret_unsafe = len == 0 ? 0xfffd : is_unsafe(code) ? code : UTF8_SAFE;
-    return len == 0 ? 1 : len;
+    *ret_unsafe = is_unsafe(code) ? code : UTF8_SAFE;
+    return len;
 }
 
 void utf8_append_escaped(struct buf *out, struct bytes text)

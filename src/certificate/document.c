@@ -352,16 +352,20 @@ static void put_remains(struct buf *out, const struct certificate *certificate)
     buf_append_string(out, "]}");
 }
 
+static const char *claim_of(const struct certificate_statement *statement)
+{
+    if (statement->job != NULL)
+        return job_claim;
+    return delete_is_edit(&statement->record->origin) ? edit_claim : delete_claim;
+}
+
 void document_append_body(const struct certificate *certificate, struct buf *out)
 {
     assert(certificate->parts_count > 0);
     const struct certificate_statement *first = &certificate->parts[0].statement;
     buf_put_u8(out, '{');
     jwrite_member_text(out, "format", first->job == NULL ? delete_format : job_format);
-    jwrite_member_text(out, "claim",
-                       first->job != NULL                       ? job_claim
-                       : delete_is_edit(&first->record->origin) ? edit_claim
-                                                                : delete_claim);
+    jwrite_member_text(out, "claim", claim_of(first));
     put_subject(out, first);
     if (first->job != NULL)
         put_total(out, certificate);

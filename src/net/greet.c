@@ -70,8 +70,10 @@ static struct net_peer *find_named(const struct net *net, const char *name, uint
 
 static const char *address_of(const struct net *net, const char *name)
 {
+    if (strcmp(name, net->name) == 0)
+        return net->peer_address;
     const struct net_peer *peer = find_named(net, name, 0);
-    return strcmp(name, net->name) == 0 ? net->peer_address : peer == NULL ? "" : peer->address;
+    return peer == NULL ? "" : peer->address;
 }
 
 /* Sets `why` for the case that the node called `found` is at the address of the node called `expected`:
@@ -286,7 +288,11 @@ static enum err check_ids(struct net *net, const struct hello *hello, const stru
                       (unsigned)hello->node);
         return net_greet_refuse(net, NET_REFUSAL_REMOVED, ERR_REMOVED);
     }
-    const char *owner = hello->node == net->self ? net->name : peer != NULL ? peer->name : hello->name;
+    const char *owner = hello->name;
+    if (hello->node == net->self)
+        owner = net->name;
+    else if (peer != NULL)
+        owner = peer->name;
     if (strcmp(owner, hello->name) != 0) {
         (void)why_set(why, ERR_WRONG_IDENTITY, "node %s has the data directory of node %s", hello->name, owner);
         return net_greet_refuse(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);

@@ -32,9 +32,9 @@ struct net_tls {
 /* The text of an OpenSSL error. */
 static const char *reason(unsigned long error)
 {
-    const char *text = ERR_SYSTEM_ERROR(error) ? strerror(ERR_GET_REASON(error))
-                       : error != 0            ? ERR_reason_error_string(error)
-                                               : NULL;
+    if (ERR_SYSTEM_ERROR(error))
+        return strerror(ERR_GET_REASON(error));
+    const char *text = error != 0 ? ERR_reason_error_string(error) : NULL;
     return text != NULL ? text : "no reason given";
 }
 

@@ -26,7 +26,8 @@ static int has_space(const void *arg, node_id voter)
     const struct progress *p = voter == raft->self ? NULL : member_peer(raft, voter);
     if (voter != raft->self && (p == NULL || !p->has_reported_disk))
         return 1; /* a peer has enough space until it reports otherwise */
-    return (p == NULL ? raft->disk_free_mb : p->disk_free_mb) < raft->options.disk_low_mb ? -1 : 1;
+    uint32_t free_mb = p == NULL ? raft->disk_free_mb : p->disk_free_mb;
+    return free_mb < raft->options.disk_low_mb ? -1 : 1;
 }
 
 bool raft_is_disk_low(const struct raft *raft)

@@ -62,8 +62,8 @@ static enum err dir_open(struct log_files *files, uint32_t number, bool creates,
 {
     char *path = path_of(files, number);
     int fd = -1;
-    enum err err = creates ? create_file(files, path, &fd, why)
-                           : file_open(path, files->read_only ? O_RDONLY : O_RDWR, 0, &fd, why);
+    int flags = files->read_only ? O_RDONLY : O_RDWR;
+    enum err err = creates ? create_file(files, path, &fd, why) : file_open(path, flags, 0, &fd, why);
     *ret_bytes = 0;
     if (err == OK && !creates)
         err = file_size(path, ret_bytes, why);

@@ -281,9 +281,11 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
                           struct bytes key, struct buf *ret)
 {
     struct rocks *rocks = rocks_of(engine);
-    rocksdb_readoptions_t *own = rocks_avoids_files(rocks) ? only_cached(read_options_new(snapshot))
-                                 : snapshot != NULL        ? read_options_new(snapshot)
-                                                           : NULL;
+    rocksdb_readoptions_t *own = NULL;
+    if (rocks_avoids_files(rocks))
+        own = only_cached(read_options_new(snapshot));
+    else if (snapshot != NULL)
+        own = read_options_new(snapshot);
     struct rocks_key at;
     char *error = NULL;
     count_nothing();

@@ -90,7 +90,9 @@ enum err store_next_ttl_channel(struct store *store, const struct store_snapshot
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_DELETE_LOG,
                                              key_bytes(&start), key_bytes(&end), false);
     ops->iter_first(iter);
-    enum err err = !iter->valid ? ERR_NOT_FOUND : key_ttl_parse_channel(iter->key, ret) ? OK : ERR_CORRUPT;
+    enum err err = ERR_NOT_FOUND;
+    if (iter->valid)
+        err = key_ttl_parse_channel(iter->key, ret) ? OK : ERR_CORRUPT;
     if (err == OK)
         ret->id = arena_copy(arena, ret->id);
     enum err closed = ops->iter_close(iter);

@@ -162,10 +162,11 @@ static enum err copy_rights(const struct file_output *output, const struct stat 
     if (!has_owner && fchown(output->fd, old->st_uid, old->st_gid) != 0)
         return fail(why, errno, "keep the owner and group of", output->path);
     ssize_t len = getxattr(output->path, ACL_ATTRIBUTE, acl, sizeof(acl));
-    int result = len >= 0 ? fsetxattr(output->fd, ACL_ATTRIBUTE, acl, (size_t)len, 0)
-                 /* the old file has no ACL: drop one inherited from the directory */
-                 : errno == ENODATA ? fremovexattr(output->fd, ACL_ATTRIBUTE)
-                                    : -1;
+    int result = -1;
+    if (len >= 0)
+        result = fsetxattr(output->fd, ACL_ATTRIBUTE, acl, (size_t)len, 0);
+    else if (errno == ENODATA) /* the old file has no ACL: drop one inherited from the directory */
+        result = fremovexattr(output->fd, ACL_ATTRIBUTE);
     if ((result != 0 && errno != ENODATA && errno != ENOTSUP) || fchmod(output->fd, old->st_mode & 07777) != 0)
         return fail(why, errno, "keep the mode of", output->path);
     return OK;

@@ -360,8 +360,12 @@ static void consumer_command_fields(struct codec *codec, struct command_consumer
     consumer_fields(codec, &command->stated);
     CODEC_NUMBERS(codec, &command->since_index);
     codec_bool(codec, &removes);
-    if (codec_is_reading(codec))
-        command->action = removes ? CONSUMER_REMOVE : command->since_index != 0 ? CONSUMER_CONFIRM : CONSUMER_CREATE;
+    if (!codec_is_reading(codec))
+        return;
+    if (removes)
+        command->action = CONSUMER_REMOVE;
+    else
+        command->action = command->since_index != 0 ? CONSUMER_CONFIRM : CONSUMER_CREATE;
 }
 
 static void edit_fields(struct codec *codec, struct command_edit *edit)

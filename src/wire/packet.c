@@ -223,9 +223,11 @@ size_t packet_max_bytes(const struct raft_packet *packet)
     size_t ret = PACKET_BYTES_MAX;
     for (uint32_t i = 0; i < packet->entries_count; i++) {
         const struct raft_entry *entry = &packet->entries[i];
-        ret += ENTRY_HEAD_MAX + (entry->payload != NULL  ? entry->payload->len
-                                 : entry->config != NULL ? WIRE_CONFIG_MAX_BYTES
-                                                         : 0);
+        ret += ENTRY_HEAD_MAX;
+        if (entry->payload != NULL)
+            ret += entry->payload->len;
+        else if (entry->config != NULL)
+            ret += WIRE_CONFIG_MAX_BYTES;
     }
     return ret;
 }

@@ -55,9 +55,8 @@ enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, 
     err = find_row(&view, seq, &row, &deleted_range, why);
     if (err == ERR_NOT_FOUND) { /* either seq is above the last seq, or the row is lost */
         err = view_load_bounds(&view, why);
-        err = err != OK             ? err
-              : seq > view.last_seq ? ERR_SEQ_NOT_FOUND
-                                    : view_fault(&view, ERR_CORRUPT, "a message", seq, why);
+        if (err == OK)
+            err = seq > view.last_seq ? ERR_SEQ_NOT_FOUND : view_fault(&view, ERR_CORRUPT, "a message", seq, why);
     }
     if (err == OK) {
         message_copy(arena, seq, &row, ret);

@@ -97,7 +97,8 @@ static void add_deleted(struct pager *pager, struct range deleted_range)
 /* Moves to the next seq in page direction. */
 static void step_past(struct pager *pager, uint64_t seq)
 {
-    if (seq == (pager->descending ? pager->from : pager->to)) {
+    uint64_t last = pager->descending ? pager->from : pager->to;
+    if (seq == last) {
         pager->ended = true;
         return;
     }
@@ -416,9 +417,7 @@ static void list_damaged_tail(const struct msg_page_query *query, struct arena *
 enum err view_get_page(struct view *view, const struct msg_page_query *query, struct arena *arena, struct msg_page *ret,
                        struct why *why)
 {
-    uint32_t limit = query->limit == 0                      ? 1
-                     : query->limit > MSG_PAGE_MAX_MESSAGES ? MSG_PAGE_MAX_MESSAGES
-                                                            : query->limit;
+    uint32_t limit = query->limit == 0 ? 1 : MIN(query->limit, (uint32_t)MSG_PAGE_MAX_MESSAGES);
     struct pager pager = {
         .view = view,
         .arena = arena,

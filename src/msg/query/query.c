@@ -27,9 +27,13 @@ bool msg_visit_changed(struct msg *msg, uint32_t slot, uint64_t after, uint64_t 
 static enum err ask_found(struct msg *msg, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
                           struct why *why)
 {
-    enum err err = query->kind == MSG_QUERY_PAGE   ? msg_get_page(msg, &query->page, arena, &ret->page, why)
-                   : query->kind == MSG_QUERY_SEQS ? msg_get_seqs(msg, query, arena, &ret->page, why)
-                                                   : msg_find_client_msg_no(msg, query, arena, &ret->page, why);
+    enum err err;
+    if (query->kind == MSG_QUERY_PAGE)
+        err = msg_get_page(msg, &query->page, arena, &ret->page, why);
+    else if (query->kind == MSG_QUERY_SEQS)
+        err = msg_get_seqs(msg, query, arena, &ret->page, why);
+    else
+        err = msg_find_client_msg_no(msg, query, arena, &ret->page, why);
     ret->applied_index = ret->page.applied_index;
     return err;
 }
