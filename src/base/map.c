@@ -15,7 +15,7 @@ enum { KEY_INSIDE = 16, TABLE_MIN = 16 };
 static const uint32_t TABLE_EMPTY = 0, TABLE_REMOVED = UINT32_MAX;
 static const uint64_t MAP_HASH_KEY = 0x6c657468656d6170ull;
 
-struct entry {
+struct map_entry {
     union {
         uint8_t inside[KEY_INSIDE];
         uint8_t *outside; /* owned, when key_len > KEY_INSIDE */
@@ -26,11 +26,11 @@ struct entry {
 };
 
 struct map {
-    struct entry *entries; /* owned */
-    size_t len, capacity;  /* with removed entries; capacity is 3/4 of the table */
-    size_t count;          /* without removed entries */
-    uint32_t *table;       /* owned: TABLE_EMPTY, TABLE_REMOVED or entry number + 1 */
-    size_t mask;           /* size of the table - 1; the size is a power of two */
+    struct map_entry *entries; /* owned */
+    size_t len, capacity;      /* with removed entries; capacity is 3/4 of the table */
+    size_t count;              /* without removed entries */
+    uint32_t *table;           /* owned: TABLE_EMPTY, TABLE_REMOVED or entry number + 1 */
+    size_t mask;               /* size of the table - 1; the size is a power of two */
 };
 
 struct map *map_new(void)
@@ -38,17 +38,17 @@ struct map *map_new(void)
     return alloc_zero(sizeof(struct map));
 }
 
-static struct bytes entry_key(const struct entry *entry)
+static struct bytes entry_key(const struct map_entry *entry)
 {
     bool is_inside = entry->key_len <= KEY_INSIDE;
     return bytes_of(is_inside ? entry->key.inside : entry->key.outside, entry->key_len);
 }
 
-static void entry_done(struct entry *entry)
+static void entry_done(struct map_entry *entry)
 {
     if (entry->key_len > KEY_INSIDE)
         free(entry->key.outside);
-    *entry = (struct entry){.value = NULL};
+    *entry = (struct map_entry){.value = NULL};
 }
 
 void map_free(struct map *map, void (*free_value)(void *value))
@@ -84,7 +84,7 @@ static uint32_t *find_place(const struct map *map, struct bytes key, uint32_t ha
     for (size_t at = hash & map->mask; map->table[at] != TABLE_EMPTY; at = (at + 1) & map->mask) {
         if (map->table[at] == TABLE_REMOVED)
             continue;
-        const struct entry *entry = &map->entries[map->table[at] - 1];
+        const struct map_entry *entry = &map->entries[map->table[at] - 1];
         if (entry->hash == hash && bytes_is_equal(entry_key(entry), key))
             return &map->table[at];
     }
@@ -112,7 +112,7 @@ static void rebuild(struct map *map)
             map->entries[kept++] = map->entries[i];
     map->len = kept;
     map->capacity = size / 4 * 3;
-    map->entries = alloc_resize(map->entries, map->capacity, sizeof(struct entry));
+    map->entries = alloc_resize(map->entries, map->capacity, sizeof(struct map_entry));
     free(map->table);
     map->table = alloc_array(size, sizeof(uint32_t));
     map->mask = size - 1;
@@ -139,8 +139,8 @@ void *map_put(struct map *map, struct bytes key, void *value)
     }
     if (map->len == map->capacity)
         rebuild(map);
-    struct entry *entry = &map->entries[map->len];
-    *entry = (struct entry){.key_len = (uint32_t)key.len, .hash = hash, .value = value};
+    struct map_entry *entry = &map->entries[map->len];
+    *entry = (struct map_entry){.key_len = (uint32_t)key.len, .hash = hash, .value = value};
     if (key.len > KEY_INSIDE)
         entry->key.outside = alloc_copy(key.data, key.len);
     else if (key.len > 0)
@@ -156,7 +156,7 @@ void *map_remove(struct map *map, struct bytes key)
     uint32_t *place = find_place(map, key, hash_of(key));
     if (place == NULL)
         return NULL;
-    struct entry *entry = &map->entries[*place - 1];
+    struct map_entry *entry = &map->entries[*place - 1];
     void *ret = entry->value;
     entry_done(entry);
     *place = TABLE_REMOVED;

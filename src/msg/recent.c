@@ -14,7 +14,7 @@
 
 enum { CAPACITY = 131072, RING_MIN = 4 };
 
-struct ring {
+struct change_ring {
     pthread_mutex_t lock;
     struct recent_change *changes; /* owned, including their channel ids; NULL: none was added yet */
     uint64_t *chains; /* owned; for each hash chain, the number of its newest change, plus 1; 0: the chain is empty */
@@ -25,10 +25,10 @@ struct ring {
 
 struct recent {
     uint32_t slot_count, capacity; /* capacity: the number of changes in one ring */
-    struct ring rings[];
+    struct change_ring rings[];
 };
 
-static struct ring *lock_ring(struct recent *recent, uint32_t slot)
+static struct change_ring *lock_ring(struct recent *recent, uint32_t slot)
 {
     assert(slot < recent->slot_count);
     int error = pthread_mutex_lock(&recent->rings[slot].lock);
@@ -36,13 +36,13 @@ static struct ring *lock_ring(struct recent *recent, uint32_t slot)
     return &recent->rings[slot];
 }
 
-static void unlock_ring(struct ring *ring)
+static void unlock_ring(struct change_ring *ring)
 {
     int error = pthread_mutex_unlock(&ring->lock);
     assert(error == 0);
 }
 
-static struct recent_change *change_at(const struct recent *recent, const struct ring *ring, uint64_t n)
+static struct recent_change *change_at(const struct recent *recent, const struct change_ring *ring, uint64_t n)
 {
     return &ring->changes[n % recent->capacity];
 }
@@ -53,7 +53,7 @@ static void remove_name(struct recent_change *change)
     change->channel.id = BYTES_NONE;
 }
 
-static void remove_oldest(struct recent *recent, struct ring *ring)
+static void remove_oldest(struct recent *recent, struct change_ring *ring)
 {
     struct recent_change *oldest = change_at(recent, ring, ring->first++);
     ring->after = oldest->index;
@@ -62,7 +62,7 @@ static void remove_oldest(struct recent *recent, struct ring *ring)
 
 struct recent *recent_new(uint32_t slot_count, uint32_t capacity)
 {
-    struct recent *recent = alloc_zero(sizeof(*recent) + slot_count * sizeof(struct ring));
+    struct recent *recent = alloc_zero(sizeof(*recent) + slot_count * sizeof(struct change_ring));
     recent->slot_count = slot_count;
     recent->capacity = MAX((capacity != 0 ? capacity : CAPACITY) / slot_count, RING_MIN);
     for (uint32_t i = 0; i < slot_count; i++) {
@@ -85,7 +85,7 @@ void recent_free(struct recent *recent)
 
 void recent_begin(struct recent *recent, uint32_t slot, uint64_t applied_index)
 {
-    struct ring *ring = lock_ring(recent, slot);
+    struct change_ring *ring = lock_ring(recent, slot);
     while (ring->first < ring->end)
         remove_oldest(recent, ring);
     ring->after = applied_index;
@@ -93,7 +93,7 @@ void recent_begin(struct recent *recent, uint32_t slot, uint64_t applied_index)
     unlock_ring(ring);
 }
 
-static void add(struct recent *recent, struct ring *ring, struct recent_change change)
+static void add(struct recent *recent, struct change_ring *ring, struct recent_change change)
 {
     if (ring->changes == NULL) {
         ring->changes = alloc_array(recent->capacity, sizeof(*ring->changes));
@@ -113,7 +113,7 @@ void recent_add_message(struct recent *recent, uint64_t message_id, struct chann
 {
     uint64_t index = message_id_log_index(message_id);
     uint16_t position = (uint16_t)(message_id % ENTRY_MESSAGES_MAX);
-    struct ring *ring = lock_ring(recent, message_id_slot(message_id));
+    struct change_ring *ring = lock_ring(recent, message_id_slot(message_id));
     struct recent_change *last = ring->first < ring->end ? change_at(recent, ring, ring->end - 1) : NULL;
     if (last != NULL && last->index == index && last->position + last->count == position &&
         last->seq + last->count == seq && channel_is_equal(last->channel, channel))
@@ -126,7 +126,7 @@ void recent_add_message(struct recent *recent, uint64_t message_id, struct chann
 
 void recent_add_delete(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel)
 {
-    struct ring *ring = lock_ring(recent, slot);
+    struct change_ring *ring = lock_ring(recent, slot);
     add(recent, ring, (struct recent_change){.index = index, .channel = channel});
     unlock_ring(ring);
 }
@@ -134,7 +134,7 @@ void recent_add_delete(struct recent *recent, uint32_t slot, uint64_t index, str
 void recent_forget(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel)
 {
     uint64_t hash = channel_hash(channel);
-    struct ring *ring = lock_ring(recent, slot);
+    struct change_ring *ring = lock_ring(recent, slot);
     add(recent, ring, (struct recent_change){.index = index, .channel = channel});
     for (uint64_t end = ring->end; end > ring->first;) {
         struct recent_change *change = change_at(recent, ring, end - 1);
@@ -150,7 +150,7 @@ void recent_end_entry(struct recent *recent, uint32_t slot, uint64_t index)
     atomic_store_explicit(&recent->rings[slot].through, index, memory_order_release);
 }
 
-static uint64_t find_first_above(const struct recent *recent, const struct ring *ring, uint64_t index)
+static uint64_t find_first_above(const struct recent *recent, const struct change_ring *ring, uint64_t index)
 {
     uint64_t low = ring->first, high = ring->end;
     while (low < high) {
@@ -168,7 +168,7 @@ bool recent_visit(struct recent *recent, uint32_t slot, uint64_t after, uint64_t
 {
     if (after >= through)
         return true;
-    struct ring *ring = lock_ring(recent, slot);
+    struct change_ring *ring = lock_ring(recent, slot);
     bool is_known = ring->after <= after && through <= atomic_load(&ring->through);
     for (uint64_t n = find_first_above(recent, ring, after); is_known && n < ring->end; n++) {
         const struct recent_change *change = change_at(recent, ring, n);

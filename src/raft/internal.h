@@ -29,7 +29,7 @@ struct read_forward { /* on a follower: a read that was forwarded to the leader 
 };
 
 /* The state of linearizable reads (read.c). A round is one exchange of heartbeats that confirms the leadership. */
-struct reads {
+struct raft_reads {
     uint64_t number;               /* last number used for a round or a forwarded read */
     uint64_t round_number;         /* number of the running round */
     raft_index round_index;        /* commit index at the start of the running round */
@@ -118,7 +118,7 @@ struct raft {
     node_id refused;
     bool leaving; /* step down at the end of the transfer */
 
-    struct reads reads;
+    struct raft_reads reads;
 
     /* Conditions that keep this node from leading or voting. `suspect` means that its log is damaged. */
     enum raft_may_lead may_lead;

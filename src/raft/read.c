@@ -52,7 +52,7 @@ static bool is_confirmed(const struct raft *raft)
 /* Starts a round of heartbeats for the reads that have gathered, and notes the commit index for them. */
 static void start_round(struct raft *raft)
 {
-    struct reads *reads = &raft->reads;
+    struct raft_reads *reads = &raft->reads;
     struct read_wait *empty = reads->running;
     uint32_t capacity = reads->running_capacity;
     reads->running = reads->gathering;
@@ -71,7 +71,7 @@ static void start_round(struct raft *raft)
 
 void read_advance(struct raft *raft)
 {
-    struct reads *reads = &raft->reads;
+    struct raft_reads *reads = &raft->reads;
     if (raft->role != RAFT_LEADER)
         return;
     if (!replicate_has_own_term_commit(raft))
@@ -93,7 +93,7 @@ void read_advance(struct raft *raft)
 /* On the leader, queues a read for the next round. */
 static enum err gather(struct raft *raft, struct read_wait wait)
 {
-    struct reads *reads = &raft->reads;
+    struct raft_reads *reads = &raft->reads;
     if (reads->gathering_count >= RAFT_READS_MAX)
         return ERR_BUSY;
     reads->gathering =
@@ -106,7 +106,7 @@ static enum err gather(struct raft *raft, struct read_wait wait)
 /* On a follower, asks the leader for a read index. */
 static enum err forward(struct raft *raft, uint64_t tag)
 {
-    struct reads *reads = &raft->reads;
+    struct raft_reads *reads = &raft->reads;
     if (reads->forwards_count >= RAFT_READS_MAX)
         return ERR_BUSY;
     reads->forwards =
@@ -159,7 +159,7 @@ enum err recv_read(struct raft *raft, const struct raft_packet *packet)
 
 enum err recv_read_reply(struct raft *raft, const struct raft_packet *packet)
 {
-    struct reads *reads = &raft->reads;
+    struct raft_reads *reads = &raft->reads;
     for (uint32_t i = 0; i < reads->forwards_count; i++) {
         if (reads->forwards[i].number != packet->number)
             continue;
@@ -174,7 +174,7 @@ enum err recv_read_reply(struct raft *raft, const struct raft_packet *packet)
 
 void read_refuse_all(struct raft *raft)
 {
-    struct reads *reads = &raft->reads;
+    struct raft_reads *reads = &raft->reads;
     for (uint32_t i = 0; i < reads->running_count; i++)
         answer(raft, &reads->running[i], 0, ERR_NO_LEADER);
     for (uint32_t i = 0; i < reads->gathering_count; i++)
@@ -184,7 +184,7 @@ void read_refuse_all(struct raft *raft)
 
 void read_refuse_forwards(struct raft *raft)
 {
-    struct reads *reads = &raft->reads;
+    struct raft_reads *reads = &raft->reads;
     for (uint32_t i = 0; i < reads->forwards_count; i++)
         out_read(raft, reads->forwards[i].tag, 0, ERR_NO_LEADER);
     reads->forwards_count = 0;
@@ -193,7 +193,7 @@ void read_refuse_forwards(struct raft *raft)
 /* Fails forwarded reads that are older than an election timeout, because the request or its reply was probably lost. */
 void read_tick(struct raft *raft)
 {
-    struct reads *reads = &raft->reads;
+    struct raft_reads *reads = &raft->reads;
     uint32_t gone = 0;
     while (gone < reads->forwards_count && raft->tick - reads->forwards[gone].tick >= raft->options.election_ticks) {
         out_read(raft, reads->forwards[gone].tag, 0, ERR_NO_LEADER);

@@ -138,14 +138,14 @@ static enum err read_replica(struct slot_fill *slot, struct why *why)
 /* ---- a file ---------------------------------------------------------------------------------------- */
 
 /* How the frames after one BEGIN frame have ended. */
-struct attempt {
+struct slot_attempt {
     bool is_whole; /* with an END frame, which had `counts` */
     struct snapshot_counts counts;
     bool has_wrong_rows; /* the frames were intact, but their rows were not */
 };
 
 static enum err take_rows(struct slot_fill *slot, struct file *file, const struct snapshot_frame *frame,
-                          struct attempt *attempt, struct why *why)
+                          struct slot_attempt *attempt, struct why *why)
 {
     struct bytes rows;
     enum err err = snapshot_rows(file->reader, frame, &rows, why);
@@ -159,7 +159,7 @@ static enum err take_rows(struct slot_fill *slot, struct file *file, const struc
 }
 
 /* Reads the frames up to the next valid BEGIN frame or the end of the file. is_wanted: the merge gets their rows. */
-static enum err read_frames(struct slot_fill *slot, struct file *file, bool is_wanted, struct attempt *attempt,
+static enum err read_frames(struct slot_fill *slot, struct file *file, bool is_wanted, struct slot_attempt *attempt,
                             struct why *why)
 {
     struct snapshot_frame frame;
@@ -180,7 +180,7 @@ static enum err read_frames(struct slot_fill *slot, struct file *file, bool is_w
     return snapshot_skip_damage(file->reader, file->source->fd, why);
 }
 
-static enum err end_attempt(struct slot_fill *slot, struct file *file, struct attempt *attempt, struct why *why)
+static enum err end_attempt(struct slot_fill *slot, struct file *file, struct slot_attempt *attempt, struct why *why)
 {
     bool has_counts = attempt->is_whole && !attempt->has_wrong_rows;
     enum err err = msg_merge_end_source(slot->merge, has_counts ? &attempt->counts : NULL, why);
@@ -195,7 +195,7 @@ static enum err read_file(struct slot_fill *slot, struct file *file, struct why 
 {
     const struct snapshot_head *head = &file->state->head;
     struct version version = version_of(file);
-    struct attempt attempt = {0};
+    struct slot_attempt attempt = {0};
     bool is_wanted =
         msg_merge_needs_source(slot->merge) || slot->needs_comparison || pos_is_newer(version.pos, slot->decided.pos);
     note_highest(slot, version.pos);

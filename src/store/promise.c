@@ -125,12 +125,12 @@ static void encode_head(struct buf *buf, const struct store_identity *identity)
     pad(buf, HEAD_BYTES);
 }
 
-struct head {
+struct promise_head {
     uint32_t slot_count;
     uint64_t incarnation;
 };
 
-static enum err decode_head(struct bytes file, struct head *ret, struct why *why)
+static enum err decode_head(struct bytes file, struct promise_head *ret, struct why *why)
 {
     struct reader reader = reader_of(file);
     struct bytes magic = reader_bytes(&reader, 8);
@@ -151,7 +151,7 @@ static enum err decode_head(struct bytes file, struct head *ret, struct why *why
     return OK;
 }
 
-static enum err check_head(const struct head *head, const struct store_identity *identity, struct why *why)
+static enum err check_head(const struct promise_head *head, const struct store_identity *identity, struct why *why)
 {
     if (head->incarnation == identity->incarnation && head->slot_count == identity->slot_count)
         return OK;
@@ -222,7 +222,7 @@ enum err promise_write_cover(struct promise *promise, struct promise_cover cover
     return err;
 }
 
-static void set_up(struct promise *promise, const struct head *head)
+static void set_up(struct promise *promise, const struct promise_head *head)
 {
     promise->incarnation = head->incarnation;
     promise->slot_count = head->slot_count;
@@ -238,7 +238,7 @@ static enum err load(struct promise *promise, const struct store_identity *ident
     enum { FILE_MAX_BYTES = HEAD_BYTES + SLOTS_MAX / PAGE_SLOTS * PLACES * PLACE_BYTES };
     struct engine *engine = promise->engine;
     struct buf file = BUF_INIT;
-    struct head head;
+    struct promise_head head;
     enum err err = engine->ops->open_promise(engine, FILE_MAX_BYTES, &file, why);
     if (err == OK)
         err = decode_head(buf_bytes(&file), &head, why);

@@ -167,11 +167,11 @@ bool log_gate_pass(struct log_gate *gate, uint64_t every_ms, uint64_t *ret_suppr
 
 /* ---- building a line of limited length ---- */
 
-struct line {
+struct log_line {
     char *at, *end; /* one more byte follows end, for the newline or NUL */
 };
 
-static bool line_put(struct line *line, const char *text, size_t len)
+static bool line_put(struct log_line *line, const char *text, size_t len)
 {
     if ((size_t)(line->end - line->at) < len)
         return false;
@@ -180,7 +180,7 @@ static bool line_put(struct line *line, const char *text, size_t len)
     return true;
 }
 
-static bool line_text(struct line *line, const char *text)
+static bool line_text(struct log_line *line, const char *text)
 {
     return line_put(line, text, strlen(text));
 }
@@ -202,7 +202,7 @@ static size_t escape(unsigned char byte, bool is_utf8, char ret_text[8])
 }
 
 /* Appends text as the inside of a JSON string. If it does not fit, appends "..." and returns false. */
-static bool line_escaped(struct line *line, const char *text, size_t len)
+static bool line_escaped(struct log_line *line, const char *text, size_t len)
 {
     const size_t ellipsis_len = 3;
     bool is_utf8 = utf8_is_valid(bytes_of(text, len));
@@ -242,7 +242,7 @@ const char *log_quote(char ret_text[LOG_QUOTE_SIZE], const char *text)
 {
     struct bytes bytes = bytes_of_string(text == NULL ? "" : text);
     /* Two bytes are reserved for the closing quote and the NUL. */
-    struct line line = {ret_text, ret_text + LOG_QUOTE_SIZE - 2};
+    struct log_line line = {ret_text, ret_text + LOG_QUOTE_SIZE - 2};
     bool quotes = needs_quotes(bytes) || bytes.len > LOG_QUOTE_SIZE - 8;
     if (quotes)
         line_text(&line, "\"");
@@ -294,9 +294,9 @@ static bool is_reserved(const char *key, size_t len)
 }
 
 /* Appends one member, or nothing if it does not fit. */
-static void line_member(struct line *line, const char *key, size_t key_len, const char *value, size_t value_len)
+static void line_member(struct log_line *line, const char *key, size_t key_len, const char *value, size_t value_len)
 {
-    struct line undo = *line;
+    struct log_line undo = *line;
     bool is_plain = value[0] == '"' || is_number(value, value_len) || is_word(value, value_len, "true") ||
                     is_word(value, value_len, "false");
     bool fits = line_text(line, is_reserved(key, key_len) ? ",\"field_" : ",\"") && line_put(line, key, key_len) &&
@@ -310,7 +310,7 @@ static void line_member(struct line *line, const char *key, size_t key_len, cons
 }
 
 /* Converts the fields to members. */
-static void line_members(struct line *line, const char *fields)
+static void line_members(struct log_line *line, const char *fields)
 {
     const char *key_letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.";
     const char *at = fields + strspn(fields, " ");
@@ -328,7 +328,7 @@ static void line_members(struct line *line, const char *fields)
     }
     if (*at != '\0' && line->end - line->at > 16) {
         line_text(line, ",\"text\":\"");
-        struct line inner = {line->at, line->end - 1};
+        struct log_line inner = {line->at, line->end - 1};
         line_escaped(&inner, at, strlen(at));
         line->at = inner.at;
         line_text(line, "\"");
@@ -339,10 +339,10 @@ struct event {
     const char *time, *level, *module, *sentence, *fields;
 };
 
-static void line_json(struct line *line, const struct event *event)
+static void line_json(struct log_line *line, const struct event *event)
 {
     /* One byte is reserved for the closing brace. */
-    struct line inner = {line->at, line->end - 1};
+    struct log_line inner = {line->at, line->end - 1};
     line_text(&inner, "{\"time\":\"");
     line_text(&inner, event->time);
     line_text(&inner, "\",\"level\":\"");
@@ -357,7 +357,7 @@ static void line_json(struct line *line, const struct event *event)
     line_text(line, "}");
 }
 
-static void line_plain(struct line *line, const struct event *event)
+static void line_plain(struct log_line *line, const struct event *event)
 {
     const char *const parts[] = {event->time,   " ",  event->level,    " ",
                                  event->module, ": ", event->sentence, event->fields};
@@ -492,7 +492,7 @@ void log_stop_writer(void)
 static void write_event(const struct event *event)
 {
     char text[LOG_LINE_MAX];
-    struct line line = {text, text + sizeof(text) - 1};
+    struct log_line line = {text, text + sizeof(text) - 1};
     if (atomic_load_explicit(&chosen_format, memory_order_relaxed) == LOG_FORMAT_JSON)
         line_json(&line, event);
     else

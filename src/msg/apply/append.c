@@ -49,7 +49,7 @@ struct plan_part {
     struct msg_append_result refusal;
 };
 
-struct plan {
+struct append_plan {
     struct plan_part *parts;
     struct dedup_hit *hits;           /* one per message; NULL: no message has a client_msg_no */
     struct original_found *originals; /* one per message; NULL: the command imports nothing */
@@ -66,7 +66,7 @@ static bool is_named(const struct message_body *message)
     return message->client_msg_no.len != 0;
 }
 
-static void plan_count(const struct command_append *append, struct arena *arena, struct plan *plan)
+static void plan_count(const struct command_append *append, struct arena *arena, struct append_plan *plan)
 {
     bool has_originals = false;
     for (uint32_t p = 0; p < append->parts_count; p++) {
@@ -117,8 +117,8 @@ static enum err look_up_original(struct msg *msg, struct slot *slot, const struc
     return original_look_up(msg, part->head, part->seq_base, NULL, &hole, ret_found, why);
 }
 
-static enum err look_up(struct msg *msg, struct slot *slot, const struct command_append *append, struct plan *plan,
-                        struct why *why)
+static enum err look_up(struct msg *msg, struct slot *slot, const struct command_append *append,
+                        struct append_plan *plan, struct why *why)
 {
     enum err err = OK;
     for (uint32_t p = 0, position = 0; err == OK && p < append->parts_count; p++) {
@@ -195,7 +195,7 @@ static bool protect_import(const struct slot *slot, struct head *head, const str
 }
 
 static void store_hole(struct msg *msg, struct slot *slot, const struct plan_part *part, const struct entry *entry,
-                       const struct plan *plan, const struct command_original *hole, uint32_t position)
+                       const struct append_plan *plan, const struct command_original *hole, uint32_t position)
 {
     struct head *head = part->head;
     struct row_deleted *tail = &plan->originals[position].tail;
@@ -261,7 +261,7 @@ static bool is_next(const struct plan_part *part, const struct command_original 
 
 /* Checks the original seq and time of a message, and sets its result on an error. last_ms is the timestamp of the
  * previous message. */
-static enum err check_original(const struct entry *entry, const struct plan *plan, const struct plan_part *part,
+static enum err check_original(const struct entry *entry, const struct append_plan *plan, const struct plan_part *part,
                                const struct command_original *original, uint32_t position, uint64_t last_ms)
 {
     struct msg_append_result *result = &plan->results[position];
@@ -278,8 +278,8 @@ static enum err check_original(const struct entry *entry, const struct plan *pla
     return result->err;
 }
 
-static void settle_message(struct msg *msg, struct slot *slot, const struct entry *entry, const struct plan *plan,
-                           struct plan_part *part, const struct message_body *message,
+static void settle_message(struct msg *msg, struct slot *slot, const struct entry *entry,
+                           const struct append_plan *plan, struct plan_part *part, const struct message_body *message,
                            const struct command_original *original, uint32_t position)
 {
     struct msg_append_result *result = &plan->results[position];
@@ -344,7 +344,7 @@ static enum err check_conditions(const struct command_part *part, const struct h
     return is_changed ? ERR_SEQ_MISMATCH : OK;
 }
 
-static void settle(struct msg *msg, struct slot *slot, const struct entry *entry, const struct plan *plan)
+static void settle(struct msg *msg, struct slot *slot, const struct entry *entry, const struct append_plan *plan)
 {
     const struct command_append *append = &entry->command->append;
     uint32_t position = 0;
@@ -383,7 +383,7 @@ static bool is_reused_inside(struct map *seen, struct hash128 id, const struct m
 /*
  * Checks the messages of an atomic append, except for blocked users, and sets their errors. Returns false on any error.
  */
-static bool check_atomic(const struct entry *entry, const struct plan *plan)
+static bool check_atomic(const struct entry *entry, const struct append_plan *plan)
 {
     const struct command_append *append = &entry->command->append;
     bool is_valid = true;
@@ -415,7 +415,7 @@ static bool check_atomic(const struct entry *entry, const struct plan *plan)
 }
 
 /* Sets ERR_USER_BLOCKED for messages of blocked users, and returns false if there is one. Retries are not refused. */
-static bool check_blocks(const struct slot *slot, const struct command_append *append, const struct plan *plan)
+static bool check_blocks(const struct slot *slot, const struct command_append *append, const struct append_plan *plan)
 {
     bool is_valid = true;
     for (uint32_t p = 0, position = 0; p < append->parts_count; p++) {
@@ -430,7 +430,7 @@ static bool check_blocks(const struct slot *slot, const struct command_append *a
     return is_valid;
 }
 
-static void fail_atomic(uint32_t slot, const struct plan *plan)
+static void fail_atomic(uint32_t slot, const struct append_plan *plan)
 {
     for (uint32_t i = 0; i < plan->messages_count; i++) {
         struct msg_append_result *result = &plan->results[i];
@@ -446,7 +446,7 @@ static void fail_atomic(uint32_t slot, const struct plan *plan)
 }
 
 /* Returns whether the payload of a withheld message is needed after all. */
-static bool lacks_payload(const struct slot *slot, const struct command_append *append, const struct plan *plan)
+static bool lacks_payload(const struct slot *slot, const struct command_append *append, const struct append_plan *plan)
 {
     for (uint32_t p = 0, position = 0; plan->originals != NULL && p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
@@ -461,13 +461,13 @@ static bool lacks_payload(const struct slot *slot, const struct command_append *
     return false;
 }
 
-static void fail_all(const struct plan *plan, enum err err)
+static void fail_all(const struct append_plan *plan, enum err err)
 {
     for (uint32_t i = 0; i < plan->messages_count; i++)
         plan->results[i].err = err;
 }
 
-static void set_channel_states(const struct command_append *append, const struct plan *plan)
+static void set_channel_states(const struct command_append *append, const struct append_plan *plan)
 {
     uint32_t position = 0;
     for (uint32_t p = 0; p < append->parts_count; p++)
@@ -480,7 +480,7 @@ static void set_channel_states(const struct command_append *append, const struct
 /* Writes a purge marker if the entry has a payload that was not stored. Such a payload stays in the Raft log, and no
  * delete would ever cause its purge. A duplicate needs no marker while the first message still has this payload:
  * deleting that message will purge both copies. It does need a marker if that message is already deleted or edited. */
-static void purge_unstored(struct msg *msg, uint32_t slot, const struct entry *entry, const struct plan *plan)
+static void purge_unstored(struct msg *msg, uint32_t slot, const struct entry *entry, const struct append_plan *plan)
 {
     bool has_unstored = false;
     for (const struct msg_append_result *one = plan->results; one < plan->results + plan->messages_count; one++)
@@ -493,7 +493,7 @@ static void purge_unstored(struct msg *msg, uint32_t slot, const struct entry *e
 enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     const struct command_append *append = &entry->command->append;
-    struct plan plan = {0};
+    struct append_plan plan = {0};
     plan_count(append, &msg->arena, &plan);
     if (plan.messages_count == 0 || plan.messages_count > ENTRY_MESSAGES_MAX) {
         return why_set(why, ERR_BAD_FORMAT, "%u messages in an append: must be 1 to %d", plan.messages_count,
@@ -528,7 +528,7 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
 
 enum err append_check(struct msg *reader, struct slot *slot, const struct command_append *append, struct why *why)
 {
-    struct plan plan = {0};
+    struct append_plan plan = {0};
     plan_count(append, &reader->arena, &plan);
     plan.parts = arena_zero(&reader->arena, append->parts_count * sizeof(*plan.parts));
     if (plan.named_count > 0)

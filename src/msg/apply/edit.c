@@ -21,7 +21,7 @@
 #include "msg/apply/users.h"
 
 /* The message that an edit changes. */
-struct target {
+struct edit_target {
     struct head *head;
     struct row_message row; /* points into msg->value; zero: the message does not exist */
     struct msg_edit_result result;
@@ -35,10 +35,10 @@ static enum err read_fault(const struct head *head, enum err err, uint64_t seq, 
 }
 
 /* Reads the message, and sets the result if it does not exist or the edit is a duplicate. May write the open batch. */
-static enum err look_up(struct msg *msg, struct slot *slot, const struct command_edit *edit, struct target *ret,
+static enum err look_up(struct msg *msg, struct slot *slot, const struct command_edit *edit, struct edit_target *ret,
                         struct why *why)
 {
-    *ret = (struct target){.result.err = ERR_SEQ_NOT_FOUND};
+    *ret = (struct edit_target){.result.err = ERR_SEQ_NOT_FOUND};
     enum err err = head_get(msg, slot, edit->channel, &ret->head, why);
     const struct head *head = ret->head;
     if (err == OK && head_is_changed(msg, head))
@@ -72,7 +72,7 @@ static void check_conditions(struct msg_edit_result *result, const struct comman
         result->err = ERR_USER_BLOCKED;
 }
 
-static void replace(struct msg *msg, struct slot *slot, const struct entry *entry, struct target *target)
+static void replace(struct msg *msg, struct slot *slot, const struct entry *entry, struct edit_target *target)
 {
     const struct command_edit *edit = &entry->command->edit;
     const struct row_message *old = &target->row;
@@ -124,7 +124,7 @@ static void put_record(struct msg *msg, struct slot *slot, const struct entry *e
 enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     const struct command_edit *edit = &entry->command->edit;
-    struct target target;
+    struct edit_target target;
     enum err err = look_up(msg, slot, edit, &target, why);
     if (err != OK)
         return err;
@@ -151,7 +151,7 @@ enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entr
 enum err edit_check(struct msg *reader, struct slot *slot, const struct command_edit *edit, struct bytes *ret_sender,
                     struct why *why)
 {
-    struct target target;
+    struct edit_target target;
     enum err err = look_up(reader, slot, edit, &target, why);
     check_conditions(&target.result, edit, false);
     bool changes = err == OK && target.result.err == OK && !target.result.duplicate;

@@ -54,7 +54,7 @@ enum err proofs_find(struct store *store, const struct store_snapshot *snapshot,
     return err == OK && ret->log_index == 0 ? ERR_NOT_FOUND : err;
 }
 
-struct removal {
+struct proof_removal {
     struct store_batch *batch;
     uint32_t slot;
     uint64_t floor;
@@ -64,7 +64,7 @@ struct removal {
 
 static bool remove_previous(void *arg, const struct row_proof *row)
 {
-    struct removal *removal = arg;
+    struct proof_removal *removal = arg;
     if (row->log_index > removal->floor)
         return false;
     if (removal->previous.log_index != 0 && removal->batch != NULL) {
@@ -78,7 +78,7 @@ static bool remove_previous(void *arg, const struct row_proof *row)
 enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint32_t slot, uint64_t floor,
                            struct hash128 *ret_gone, struct why *why)
 {
-    struct removal removal = {.batch = batch, .slot = slot, .floor = floor};
+    struct proof_removal removal = {.batch = batch, .slot = slot, .floor = floor};
     enum err err = store_visit_proofs(store, NULL, slot, 0, remove_previous, &removal);
     *ret_gone = removal.gone;
     return err == OK ? OK : why_set(why, err, "cannot read the proofs of slot %u", slot);

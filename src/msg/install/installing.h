@@ -59,7 +59,7 @@ uint8_t step_of_family(enum store_family family);
 /* ---- source ------------------------------------------------------------------------------------- */
 /* What has changed since the base in the channel that a delta is sending. This is only a cache, which is reloaded from
  * the snapshot if necessary. */
-struct changes {
+struct delta_changes {
     bool is_loaded;
     uint8_t channel_type;
     uint32_t id_len;
@@ -86,7 +86,7 @@ struct msg_source {
     uint64_t last_job_change;   /* the highest changed_index of an ended job, if it is above first_base; else 0 */
     enum msg_install_kind kind; /* 0: not started */
     uint64_t base;
-    struct changes changes;
+    struct delta_changes changes;
     struct store_value value; /* owned; the row that was read last */
     struct buf key, row;      /* owned; the row that is being encoded */
 };

@@ -180,27 +180,27 @@ static enum err bad_chunk(const struct msg_sink *sink, const char *what, struct 
 }
 
 /* The position of the last row of a full install. The next row must follow it. */
-struct order {
+struct row_order {
     uint8_t step;
     struct bytes key;
 };
 
-static struct order order_of(const struct install_cursor *at)
+static struct row_order order_of(const struct install_cursor *at)
 {
-    return (struct order){at->step, bytes_of(at->key, at->key_len)};
+    return (struct row_order){at->step, bytes_of(at->key, at->key_len)};
 }
 
-static bool follows(const struct chunk_row *row, struct order *last)
+static bool follows(const struct chunk_row *row, struct row_order *last)
 {
     uint8_t step = step_of_family((enum store_family)row->family);
     bool fits = step > last->step || (step == last->step && bytes_compare(row->key, last->key) > 0);
-    *last = (struct order){step, row->key};
+    *last = (struct row_order){step, row->key};
     return fits;
 }
 
 /* Returns whether the cursor that came with a chunk matches this install, the row counts and the chunk's last row. */
 static bool ends_at(const struct msg_sink *sink, const struct install_cursor *cursor, const uint64_t *counts,
-                    struct order last)
+                    struct row_order last)
 {
     if (cursor->kind != sink->kind || cursor->base != sink->base || cursor->target != sink->target.index)
         return false;
@@ -213,8 +213,8 @@ static bool ends_at(const struct msg_sink *sink, const struct install_cursor *cu
     return last.step == STEP_VALUES || bytes_is_equal(bytes_of(cursor->key, cursor->key_len), last.key);
 }
 
-static enum err take_rows(struct msg_sink *sink, const struct chunk_rows *rows, uint64_t *counts, struct order *last,
-                          struct why *why)
+static enum err take_rows(struct msg_sink *sink, const struct chunk_rows *rows, uint64_t *counts,
+                          struct row_order *last, struct why *why)
 {
     struct reader reader = reader_of(rows->rows);
     struct chunk_row raw;
@@ -263,7 +263,7 @@ static enum err take_chunk(struct msg_sink *sink, const struct chunk_rows *rows,
     }
     uint64_t counts[STORE_FAMILIES];
     memcpy(counts, sink->counts, sizeof(counts));
-    struct order last = order_of(&from);
+    struct row_order last = order_of(&from);
     err = take_rows(sink, rows, counts, &last, why);
     if (err == OK && !ends_at(sink, &to, counts, last))
         err = bad_chunk(sink, "a cursor that does not fit its rows", why);

@@ -109,7 +109,7 @@ enum err source_find_suffix(struct msg_source *source, struct channel_rows rows,
 }
 
 /* Sorts changes->starts, removes duplicates, and keeps only the lowest CHANGES_WINDOW seqs. */
-static void tidy_window(struct changes *changes)
+static void tidy_window(struct delta_changes *changes)
 {
     if (changes->starts_count > 1)
         qsort(changes->starts, changes->starts_count, sizeof(uint64_t), compare_u64s);
@@ -124,7 +124,7 @@ static void tidy_window(struct changes *changes)
     changes->starts_count = kept;
 }
 
-static void add_start(struct changes *changes, uint64_t start)
+static void add_start(struct delta_changes *changes, uint64_t start)
 {
     if (start <= changes->window_after)
         return;
@@ -139,7 +139,7 @@ static void add_start(struct changes *changes, uint64_t start)
  * (changes->below). So this adds the starts of all deleted ranges above that seq to changes->starts. */
 static enum err add_holes(struct msg_source *source, struct channel_rows rows, struct why *why)
 {
-    struct changes *changes = &source->changes;
+    struct delta_changes *changes = &source->changes;
     struct store_iter *iter =
         rows_iter_deleted(rows, MAX(changes->below, changes->window_after) + 1, MSG_SEQ_MAX, false);
     for (uint32_t count = 0; count <= CHANGES_WINDOW && store_iter_next(iter); count++)
@@ -152,7 +152,7 @@ static enum err add_holes(struct msg_source *source, struct channel_rows rows, s
  * CHANGES_WINDOW starts above `after`. */
 static enum err load_window(struct msg_source *source, struct channel_rows rows, uint64_t after, struct why *why)
 {
-    struct changes *changes = &source->changes;
+    struct delta_changes *changes = &source->changes;
     changes->starts_count = 0;
     changes->is_cut = false;
     changes->window_after = after;
@@ -177,7 +177,7 @@ static enum err load_window(struct msg_source *source, struct channel_rows rows,
 static enum err load_changes(struct msg_source *source, struct channel channel, const struct row_channel *row,
                              struct why *why)
 {
-    struct changes *changes = &source->changes;
+    struct delta_changes *changes = &source->changes;
     struct channel loaded = {changes->channel_type, bytes_of(changes->id, changes->id_len)};
     if (changes->is_loaded && channel_is_equal(loaded, channel))
         return OK;
@@ -201,7 +201,7 @@ static enum err load_changes(struct msg_source *source, struct channel channel, 
 }
 
 /* Returns whether a message that was appended after the base may have been deleted. */
-static bool needs_scan(const struct changes *changes)
+static bool needs_scan(const struct delta_changes *changes)
 {
     return changes->max_end > changes->below;
 }
@@ -210,7 +210,7 @@ static bool needs_scan(const struct changes *changes)
 static enum err add_window(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
 {
     struct msg_source *source = writer->source;
-    const struct changes *changes = &source->changes;
+    const struct delta_changes *changes = &source->changes;
     for (uint32_t i = 0; i < changes->starts_count; i++) {
         uint64_t start = changes->starts[i];
         if (start <= writer->at.number)
@@ -231,7 +231,7 @@ static enum err add_window(struct chunk_writer *writer, struct channel_rows rows
 
 static enum err add_deleted_ranges(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
 {
-    struct changes *changes = &writer->source->changes;
+    struct delta_changes *changes = &writer->source->changes;
     for (;;) {
         enum err err = OK;
         if (changes->window_after > writer->at.number) {
@@ -311,7 +311,7 @@ static enum err add_edited(struct chunk_writer *writer, struct channel channel, 
 static enum err add_messages(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     struct msg_source *source = writer->source;
-    const struct changes *changes = &source->changes;
+    const struct delta_changes *changes = &source->changes;
     if (changes->first == 0)
         return OK;
     uint64_t from = writer->at.number >= changes->first ? writer->at.number + 1 : changes->first;

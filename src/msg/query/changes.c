@@ -31,7 +31,7 @@ struct range_list {
     uint32_t count, capacity;
 };
 
-struct lookup {
+struct changes_lookup {
     const struct msg_changes_query *query;
     struct msg *msg;
     struct arena *arena;
@@ -98,7 +98,7 @@ static struct range_list range_list_without(const struct range_list *list, const
     return ret;
 }
 
-static void drop(struct lookup *lookup, uint64_t start, uint64_t end)
+static void drop(struct changes_lookup *lookup, uint64_t start, uint64_t end)
 {
     if (start > end)
         return;
@@ -106,7 +106,7 @@ static void drop(struct lookup *lookup, uint64_t start, uint64_t end)
     lookup->bytes += sizeof(struct range);
 }
 
-static bool is_full(const struct lookup *lookup)
+static bool is_full(const struct changes_lookup *lookup)
 {
     return lookup->bytes >= lookup->max_bytes || lookup->change->edited_count >= MSG_CHANGE_EDITS_MAX ||
            lookup->deleted.count + lookup->recorded.count >= MSG_PAGE_MAX_DELETED;
@@ -139,7 +139,7 @@ static enum err last_stored_by(struct view *view, uint64_t to, uint64_t index, u
     return OK;
 }
 
-static enum err find_seq(struct lookup *lookup, struct why *why)
+static enum err find_seq(struct changes_lookup *lookup, struct why *why)
 {
     struct msg_position *at = &lookup->at;
     struct range deleted_range;
@@ -152,7 +152,7 @@ static enum err find_seq(struct lookup *lookup, struct why *why)
     return err;
 }
 
-static enum err is_unchanged(struct lookup *lookup, bool *ret, struct why *why)
+static enum err is_unchanged(struct changes_lookup *lookup, bool *ret, struct why *why)
 {
     struct view *view = &lookup->view;
     const struct msg_position *at = &lookup->at;
@@ -168,7 +168,7 @@ static enum err is_unchanged(struct lookup *lookup, bool *ret, struct why *why)
 
 /* ---- deletes ------------------------------------------------------------------------------------ */
 
-static enum err need_state(struct lookup *lookup, struct why *why)
+static enum err need_state(struct changes_lookup *lookup, struct why *why)
 {
     const struct view *view = &lookup->view;
     enum err err =
@@ -179,7 +179,7 @@ static enum err need_state(struct lookup *lookup, struct why *why)
 
 /* Handles a channel that has used no seq. A channel with the same name may have been forgotten since the reader's
  * position. The reader must then drop all seqs that the forgotten channel had used. */
-static enum err drop_all(struct lookup *lookup, struct why *why)
+static enum err drop_all(struct changes_lookup *lookup, struct why *why)
 {
     struct msg_position *at = &lookup->at;
     struct view *view = &lookup->view;
@@ -200,7 +200,7 @@ static enum err drop_all(struct lookup *lookup, struct why *why)
  * will reach a later entry that has edited or deleted the message. A seq after the reader's position is left out,
  * because the reader will get that message in `messages`. With `newest` it is added anyway, because `messages` may skip
  * it. */
-static enum err take_edit(struct lookup *lookup, uint64_t seq, uint64_t index)
+static enum err take_edit(struct changes_lookup *lookup, uint64_t seq, uint64_t index)
 {
     struct view *view = &lookup->view;
     struct msg_change *change = lookup->change;
@@ -229,7 +229,7 @@ static enum err take_edit(struct lookup *lookup, uint64_t seq, uint64_t index)
  * here, and sent after the scan, from the delete log. But with through_index it is sent now. The reader may stop before
  * that delete record, and would then also miss any earlier edit of the message, because the scan finds only the last
  * one. */
-static enum err scan_edit(struct lookup *lookup, uint64_t seq, uint64_t index)
+static enum err scan_edit(struct changes_lookup *lookup, uint64_t seq, uint64_t index)
 {
     const struct msg_position *at = &lookup->at;
     bool is_due = index > at->index && (index <= at->scan_index || lookup->query->through_index != 0);
@@ -237,7 +237,7 @@ static enum err scan_edit(struct lookup *lookup, uint64_t seq, uint64_t index)
     return is_due ? take_edit(lookup, seq, index) : OK;
 }
 
-static enum err scan_deleted_ranges(struct lookup *lookup, struct why *why)
+static enum err scan_deleted_ranges(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
     struct msg_position *at = &lookup->at;
@@ -276,7 +276,7 @@ static enum err scan_deleted_ranges(struct lookup *lookup, struct why *why)
     return err == OK ? OK : view_fault(view, err, "deleted ranges and edits", from, why);
 }
 
-static void take_record(struct lookup *lookup, const struct row_delete_record *row, uint32_t *capacity)
+static void take_record(struct changes_lookup *lookup, const struct row_delete_record *row, uint32_t *capacity)
 {
     struct msg_change *change = lookup->change;
     bool is_kept = lookup->query->wants_records;
@@ -294,7 +294,7 @@ static void take_record(struct lookup *lookup, const struct row_delete_record *r
     lookup->bytes += ITEM_BYTES + row->channel.id.len + fields_len(delete_origin_fields(&record->origin));
 }
 
-static enum err read_records(struct lookup *lookup, struct why *why)
+static enum err read_records(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
     uint32_t capacity = 0;
@@ -321,14 +321,14 @@ static enum err read_records(struct lookup *lookup, struct why *why)
     return done == OK ? OK : why_set(why, done, "cannot read the delete log of slot %u", view->slot);
 }
 
-static bool has_deletes(const struct lookup *lookup)
+static bool has_deletes(const struct changes_lookup *lookup)
 {
     const struct row_channel *row = &lookup->view.row;
     return row->deleted_count + row->edited_count > 0 && row->log_index > lookup->at.index;
 }
 
 /* Adds the deletes that the delete log cannot supply: those below its floor, and those of a forgotten channel. */
-static enum err drop_unrecorded(struct lookup *lookup, struct why *why)
+static enum err drop_unrecorded(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
     if (view->last_seq == 0)
@@ -345,7 +345,7 @@ static enum err drop_unrecorded(struct lookup *lookup, struct why *why)
     return OK;
 }
 
-static enum err read_deletes(struct lookup *lookup, struct why *why)
+static enum err read_deletes(struct changes_lookup *lookup, struct why *why)
 {
     struct msg_position *at = &lookup->at;
     if (has_deletes(lookup)) /* each delete and edit writes the channel row, so that row's log index is a bound */
@@ -364,7 +364,7 @@ static enum err read_deletes(struct lookup *lookup, struct why *why)
 /* ---- messages ----------------------------------------------------------------------------------- */
 
 /* Reads a page after the position, up to seq `to`. */
-static enum err read_page(struct lookup *lookup, uint64_t to, struct why *why)
+static enum err read_page(struct changes_lookup *lookup, uint64_t to, struct why *why)
 {
     struct msg_change *change = lookup->change;
     struct msg_position *at = &lookup->at;
@@ -393,7 +393,7 @@ static enum err read_page(struct lookup *lookup, uint64_t to, struct why *why)
 }
 
 /* For `newest`: moves the position past all messages except the newest `limit`, and reports them in `gap`. */
-static enum err leave_gap(struct lookup *lookup, struct why *why)
+static enum err leave_gap(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
     uint64_t limit = lookup->query->limit, seq = 0;
@@ -407,7 +407,7 @@ static enum err leave_gap(struct lookup *lookup, struct why *why)
     return err;
 }
 
-static enum err read_messages(struct lookup *lookup, struct why *why)
+static enum err read_messages(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
     uint64_t to = view->last_seq;
@@ -422,7 +422,7 @@ static enum err read_messages(struct lookup *lookup, struct why *why)
 /* ---- one reader --------------------------------------------------------------------------------- */
 
 /* Removes from `edited` the messages that are also in `messages`. That can happen only with `newest`. */
-static void drop_edits_of_messages(struct lookup *lookup)
+static void drop_edits_of_messages(struct changes_lookup *lookup)
 {
     struct msg_change *change = lookup->change;
     uint32_t kept = 0;
@@ -444,7 +444,7 @@ static void tidy(struct msg_position *position)
         position->seen_index = 0;
 }
 
-static enum err finish(struct lookup *lookup, const struct msg_reader *reader, struct why *why)
+static enum err finish(struct changes_lookup *lookup, const struct msg_reader *reader, struct why *why)
 {
     struct msg_change *change = lookup->change;
     struct msg_position *at = &lookup->at;
@@ -470,7 +470,7 @@ static enum err finish(struct lookup *lookup, const struct msg_reader *reader, s
                             &lookup->bytes, why);
 }
 
-static enum err read_changes(struct lookup *lookup, const struct msg_reader *reader, struct why *why)
+static enum err read_changes(struct changes_lookup *lookup, const struct msg_reader *reader, struct why *why)
 {
     enum err err = view_load_bounds(&lookup->view, why);
     if (err == OK && reader->is_by_index && reader->position.history != 0)
@@ -482,7 +482,7 @@ static enum err read_changes(struct lookup *lookup, const struct msg_reader *rea
     return err == OK ? finish(lookup, reader, why) : err;
 }
 
-static enum err answer_reader(struct lookup *lookup, const struct msg_reader *reader, struct msg_change *ret,
+static enum err answer_reader(struct changes_lookup *lookup, const struct msg_reader *reader, struct msg_change *ret,
                               struct why *why)
 {
     struct view *view = &lookup->view;
@@ -523,10 +523,10 @@ enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query,
     assert(query->readers_count > 0 && query->limit > 0);
     if (query->history == 0)
         return why_set(why, ERR_UNREADY, "this node is not part of a cluster yet");
-    struct lookup lookup = {.query = query,
-                            .msg = msg,
-                            .arena = arena,
-                            .max_bytes = query->max_bytes == 0 ? MSG_PAGE_MAX_BYTES : query->max_bytes};
+    struct changes_lookup lookup = {.query = query,
+                                    .msg = msg,
+                                    .arena = arena,
+                                    .max_bytes = query->max_bytes == 0 ? MSG_PAGE_MAX_BYTES : query->max_bytes};
     enum err err = view_open_slot(msg, query->slot, &lookup.view, why);
     if (err != OK)
         return err;

@@ -26,7 +26,7 @@
 
 enum { CHECK_USERS = 1024 };
 
-struct check {
+struct row_check {
     struct store *store;             /* borrowed */
     struct store_snapshot *snapshot; /* borrowed */
     uint32_t slot;
@@ -44,7 +44,7 @@ struct check {
 enum { PROGRESS_BYTES = 256 * 1024, ROW_OVERHEAD_BYTES = 100 };
 
 /* The state of the check of one channel, which visits its messages and deleted ranges in seq order. */
-struct walk {
+struct channel_check_walk {
     struct channel channel;
     uint8_t id[CHANNEL_ID_MAX_BYTES];
     struct row_channel row;
@@ -63,7 +63,8 @@ struct walk {
     bool has_reached_row; /* the walk has reached last_seq of the channel row */
 };
 
-static void PRINTF_LIKE(3, 4) report_inconsistency(struct check *check, struct channel channel, const char *format, ...)
+static void PRINTF_LIKE(3, 4)
+    report_inconsistency(struct row_check *check, struct channel channel, const char *format, ...)
 {
     check->ret->is_consistent = false;
     if (check->ret->inconsistency[0] != '\0')
@@ -78,13 +79,13 @@ static void PRINTF_LIKE(3, 4) report_inconsistency(struct check *check, struct c
              channel.type, id_len, id_len == 0 ? "" : (const char *)channel.id.data, text);
 }
 
-static void add_hash(struct check *check, struct hash128 hash)
+static void add_hash(struct row_check *check, struct hash128 hash)
 {
     check->ret->recomputed = hash128_add(check->ret->recomputed, hash);
 }
 
 /* Counts a row of about len bytes. Calls on_progress, which may wait or end the check. */
-static enum err count_bytes(struct check *check, size_t len, struct why *why)
+static enum err count_bytes(struct row_check *check, size_t len, struct why *why)
 {
     check->bytes += len + ROW_OVERHEAD_BYTES;
     if (check->on_progress == NULL || check->bytes - check->reported_bytes < PROGRESS_BYTES)
@@ -100,13 +101,13 @@ static bool totals_is_equal(struct totals a, struct totals b)
     return a.bytes == b.bytes && hash128_is_equal(a.digest, b.digest);
 }
 
-static enum err fault(const struct check *check, enum err err, const char *what, struct why *why)
+static enum err fault(const struct row_check *check, enum err err, const char *what, struct why *why)
 {
     return why_set(why, err, "cannot read the %s of slot %u", what, check->slot);
 }
 
 /* If the walk is exactly at last_seq of the channel row, compares its running totals with those in that row. */
-static void check_row_totals(struct check *check, struct walk *walk)
+static void check_row_totals(struct row_check *check, struct channel_check_walk *walk)
 {
     if (walk->next_seq - 1 != walk->row.last_seq)
         return;
@@ -115,16 +116,17 @@ static void check_row_totals(struct check *check, struct walk *walk)
         report_inconsistency(check, walk->channel, "totals of the channel row at %" PRIu64, walk->row.last_seq);
 }
 
-static void load_deleted_range(struct walk *walk)
+static void load_deleted_range(struct channel_check_walk *walk)
 {
     walk->has_deleted_range = walk->deleted_ranges != NULL && store_iter_next(walk->deleted_ranges);
     if (walk->has_deleted_range)
         walk->deleted_range = *store_iter_deleted_row(walk->deleted_ranges);
 }
 
-static enum err begin_walk(struct check *check, struct walk *walk, struct channel channel, struct why *why)
+static enum err begin_walk(struct row_check *check, struct channel_check_walk *walk, struct channel channel,
+                           struct why *why)
 {
-    *walk = (struct walk){.next_seq = 1};
+    *walk = (struct channel_check_walk){.next_seq = 1};
     memcpy(walk->id, channel.id.data, channel.id.len);
     walk->channel = (struct channel){channel.type, bytes_of(walk->id, channel.id.len)};
     enum err err =
@@ -147,7 +149,7 @@ static enum err begin_walk(struct check *check, struct walk *walk, struct channe
     return OK;
 }
 
-static void walk_deleted_range(struct check *check, struct walk *walk)
+static void walk_deleted_range(struct row_check *check, struct channel_check_walk *walk)
 {
     const struct row_deleted *deleted_range = &walk->deleted_range;
     if (deleted_range->start > deleted_range->end || deleted_range->start < walk->next_seq) {
@@ -172,7 +174,8 @@ static void walk_deleted_range(struct check *check, struct walk *walk)
     load_deleted_range(walk);
 }
 
-static void walk_edit(struct check *check, struct walk *walk, uint64_t seq, const struct row_edit *edit)
+static void walk_edit(struct row_check *check, struct channel_check_walk *walk, uint64_t seq,
+                      const struct row_edit *edit)
 {
     if (walk->edits == NULL)
         walk->edits = store_iter_edits(check->store, check->snapshot, check->slot, walk->channel, 1, MSG_SEQ_MAX);
@@ -189,8 +192,8 @@ static void walk_edit(struct check *check, struct walk *walk, uint64_t seq, cons
     check->edited++;
 }
 
-static void walk_message(struct check *check, struct walk *walk, uint64_t seq, const struct row_message *row,
-                         struct hash128 hash)
+static void walk_message(struct row_check *check, struct channel_check_walk *walk, uint64_t seq,
+                         const struct row_message *row, struct hash128 hash)
 {
     while (walk->has_deleted_range && walk->deleted_range.start <= seq)
         walk_deleted_range(check, walk);
@@ -218,7 +221,7 @@ static void walk_message(struct check *check, struct walk *walk, uint64_t seq, c
     check_row_totals(check, walk);
 }
 
-static enum err end_walk(struct check *check, struct walk *walk, struct why *why)
+static enum err end_walk(struct row_check *check, struct channel_check_walk *walk, struct why *why)
 {
     while (walk->has_deleted_range)
         walk_deleted_range(check, walk);
@@ -247,7 +250,7 @@ static enum err end_walk(struct check *check, struct walk *walk, struct why *why
     return err == OK ? OK : fault(check, err, "deleted ranges", why);
 }
 
-static enum err check_user(struct check *check, struct channel channel, uint64_t seq, struct bytes from_uid,
+static enum err check_user(struct row_check *check, struct channel channel, uint64_t seq, struct bytes from_uid,
                            struct why *why)
 {
     if (from_uid.len == 0)
@@ -266,7 +269,7 @@ static enum err check_user(struct check *check, struct channel channel, uint64_t
 }
 
 /* Checks that a message with a ttl has its row in the ttl index. Otherwise it would never expire. */
-static enum err check_ttl(struct check *check, struct channel channel, uint64_t seq, const struct row_message *row,
+static enum err check_ttl(struct row_check *check, struct channel channel, uint64_t seq, const struct row_message *row,
                           struct why *why)
 {
     enum err err = store_find_ttl(check->store, check->snapshot, check->slot, channel, seq, row);
@@ -282,15 +285,15 @@ static bool pass_ttl(void *check, const struct row_ttl *row)
 }
 
 /* Reads the whole ttl index, to also find damage in the rows of messages that are already deleted. */
-static enum err check_ttls(struct check *check, struct why *why)
+static enum err check_ttls(struct row_check *check, struct why *why)
 {
     enum err err = store_visit_ttls(check->store, check->snapshot, check->slot, NULL, 0, pass_ttl, check);
     return err == OK ? OK : fault(check, err, "index of ttls", why);
 }
 
-static enum err check_messages(struct check *check, struct why *why)
+static enum err check_messages(struct row_check *check, struct why *why)
 {
-    struct walk walk = {0};
+    struct channel_check_walk walk = {0};
     bool open = false;
     enum err err = OK;
     struct store_iter *iter = store_iter_slot_messages(check->store, check->snapshot, check->slot);
@@ -326,7 +329,7 @@ static enum err check_messages(struct check *check, struct why *why)
 }
 
 /* Checks a channel without message rows. */
-static enum err check_empty_channel(struct check *check, struct channel channel, struct why *why)
+static enum err check_empty_channel(struct row_check *check, struct channel channel, struct why *why)
 {
     uint64_t seq;
     struct row_message row;
@@ -336,12 +339,12 @@ static enum err check_empty_channel(struct check *check, struct channel channel,
         return OK; /* check_messages has already checked this channel */
     if (err != ERR_NOT_FOUND)
         return fault(check, err, "messages", why);
-    struct walk walk;
+    struct channel_check_walk walk;
     err = begin_walk(check, &walk, channel, why);
     return err == OK ? end_walk(check, &walk, why) : err;
 }
 
-static enum err check_channels(struct check *check, struct why *why)
+static enum err check_channels(struct row_check *check, struct why *why)
 {
     enum err err = OK;
     struct store_iter *iter =
@@ -358,7 +361,7 @@ static enum err check_channels(struct check *check, struct why *why)
     return err != OK || done == OK ? err : fault(check, done, "channels", why);
 }
 
-static enum err check_has_channel(struct check *check, struct channel channel, struct why *why)
+static enum err check_has_channel(struct row_check *check, struct channel channel, struct why *why)
 {
     struct row_channel row;
     enum err err = store_get_channel(check->store, check->snapshot, check->slot, channel, &check->value, &row);
@@ -367,7 +370,7 @@ static enum err check_has_channel(struct check *check, struct channel channel, s
     return err == OK || err == ERR_NOT_FOUND ? OK : fault(check, err, "channels", why);
 }
 
-static enum err check_deleted_ranges(struct check *check, struct why *why)
+static enum err check_deleted_ranges(struct row_check *check, struct why *why)
 {
     enum err err = OK;
     struct store_iter *iter = store_iter_slot_deleted(check->store, check->snapshot, check->slot);
@@ -387,7 +390,7 @@ static enum err check_deleted_ranges(struct check *check, struct why *why)
 
 /* Checks that an index has the expected number of rows, because the digest does not cover indexes. Reading the whole
  * index also finds damaged blocks that contain only removed rows. Closes iter. */
-static enum err check_index(struct check *check, struct store_iter *iter, uint64_t rows, const char *name,
+static enum err check_index(struct row_check *check, struct store_iter *iter, uint64_t rows, const char *name,
                             struct why *why)
 {
     enum err err = OK;
@@ -403,7 +406,7 @@ static enum err check_index(struct check *check, struct store_iter *iter, uint64
     return err != OK || done == OK ? err : fault(check, done, name, why);
 }
 
-static enum err check_delete_log(struct check *check, const struct slot_state *state, struct why *why)
+static enum err check_delete_log(struct row_check *check, const struct slot_state *state, struct why *why)
 {
     uint64_t kept_count = 0;
     enum err err = OK;
@@ -424,7 +427,7 @@ static enum err check_delete_log(struct check *check, const struct slot_state *s
     return err != OK || done == OK ? err : fault(check, done, "delete log", why);
 }
 
-static enum err sum_dedup(struct check *check, const struct slot_state *state,
+static enum err sum_dedup(struct row_check *check, const struct slot_state *state,
                           struct generation found[MSG_GENERATIONS_MAX], struct why *why)
 {
     enum err err = OK;
@@ -452,7 +455,7 @@ static enum err sum_dedup(struct check *check, const struct slot_state *state,
     return err != OK || done == OK ? err : fault(check, done, "dedup rows", why);
 }
 
-static enum err check_dedup(struct check *check, const struct slot_state *state, struct why *why)
+static enum err check_dedup(struct row_check *check, const struct slot_state *state, struct why *why)
 {
     struct generation found[MSG_GENERATIONS_MAX] = {0};
     enum err err = sum_dedup(check, state, found, why);
@@ -475,7 +478,7 @@ static bool count_job_entry(void *count, const struct job_entry *entry)
     return true;
 }
 
-static enum err check_jobs(struct check *check, struct why *why)
+static enum err check_jobs(struct row_check *check, struct why *why)
 {
     uint64_t expected = 0, entries = 0;
     enum err err = OK;
@@ -501,18 +504,18 @@ static enum err check_jobs(struct check *check, struct why *why)
 
 static bool add_proof(void *arg, const struct row_proof *row)
 {
-    struct check *check = arg;
+    struct row_check *check = arg;
     add_hash(check, row_proof_hash(check->slot, row));
     return true;
 }
 
-static enum err check_proofs(struct check *check, struct why *why)
+static enum err check_proofs(struct row_check *check, struct why *why)
 {
     enum err err = store_visit_proofs(check->store, check->snapshot, check->slot, 0, add_proof, check);
     return err == OK ? OK : fault(check, err, "proofs", why);
 }
 
-static enum err check_users(struct check *check, struct why *why)
+static enum err check_users(struct row_check *check, struct why *why)
 {
     enum err err = OK;
     struct store_iter *iter =
@@ -530,7 +533,7 @@ static enum err check_users(struct check *check, struct why *why)
     return err != OK || done == OK ? err : fault(check, done, "users", why);
 }
 
-static enum err check_values(struct check *check, struct slot_state *ret_state, struct why *why)
+static enum err check_values(struct row_check *check, struct slot_state *ret_state, struct why *why)
 {
     enum err err = slot_read_state(check->store, check->snapshot, check->slot, ret_state, why);
     for (size_t i = 0; err == OK && i < ARRAY_LEN(store_replicated_keys); i++) {
@@ -549,7 +552,7 @@ static enum err check_values(struct check *check, struct slot_state *ret_state, 
     return err;
 }
 
-static void check_counts(struct check *check, const struct slot_state *state)
+static void check_counts(struct row_check *check, const struct slot_state *state)
 {
     if (state->channels != check->ret->channels) {
         report_inconsistency(check, (struct channel){0}, "%" PRIu64 " channels, the slot says %" PRIu64,
@@ -561,7 +564,7 @@ static void check_counts(struct check *check, const struct slot_state *state)
     }
 }
 
-static enum err run_check(struct check *check, struct why *why)
+static enum err run_check(struct row_check *check, struct why *why)
 {
     struct slot_state state;
     enum err err = store_get_applied(check->store, check->snapshot, check->slot, &check->applied);
@@ -613,12 +616,12 @@ enum err msg_recompute_paced(struct msg *msg, uint32_t slot, struct store_snapsh
 {
     struct msg_check result = {0};
     struct store_snapshot *own = snapshot == NULL ? store_snapshot_new(msg->store) : NULL;
-    struct check check = {.store = msg->store,
-                          .snapshot = own == NULL ? snapshot : own,
-                          .slot = slot,
-                          .ret = &result,
-                          .on_progress = on_progress,
-                          .arg = arg};
+    struct row_check check = {.store = msg->store,
+                              .snapshot = own == NULL ? snapshot : own,
+                              .slot = slot,
+                              .ret = &result,
+                              .on_progress = on_progress,
+                              .arg = arg};
     store_value_init(&check.value);
     enum err err = run_check(&check, why);
     store_value_done(&check.value);

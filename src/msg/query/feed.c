@@ -21,7 +21,7 @@
 
 enum { EVENT_BYTES = 128, GAPS_PER_ITEM = 4 };
 
-struct walk {
+struct feed_walk {
     struct msg *msg;
     const struct feed_query *query;
     struct arena *arena;
@@ -36,12 +36,12 @@ struct walk {
 
 /* ---- events ------------------------------------------------------------------------------------- */
 
-static bool is_full(const struct walk *walk)
+static bool is_full(const struct feed_walk *walk)
 {
     return walk->bytes >= walk->query->max_bytes || walk->count >= FEED_ITEMS_MAX;
 }
 
-static void add_event(struct walk *walk, struct feed_event event)
+static void add_event(struct feed_walk *walk, struct feed_event event)
 {
     if (walk->count == walk->capacity)
         walk->events = arena_grow(walk->arena, walk->events, walk->count, &walk->capacity, sizeof(event));
@@ -51,12 +51,12 @@ static void add_event(struct walk *walk, struct feed_event event)
         walk->bytes += fields_len(message_fields(&event.message->body));
 }
 
-static struct channel keep_channel(struct walk *walk, struct channel channel)
+static struct channel keep_channel(struct feed_walk *walk, struct channel channel)
 {
     return (struct channel){channel.type, arena_copy(walk->arena, channel.id)};
 }
 
-static const struct range *keep_ranges(struct walk *walk, const struct range *ranges, uint32_t count)
+static const struct range *keep_ranges(struct feed_walk *walk, const struct range *ranges, uint32_t count)
 {
     return (const void *)arena_copy(walk->arena, bytes_of(ranges, count * sizeof(*ranges))).data;
 }
@@ -72,7 +72,7 @@ static bool may_match(struct feed_filter filter, struct channel channel)
     return feed_filter_matches(filter, channel);
 }
 
-static bool has_edit(const struct walk *walk, uint64_t message_id)
+static bool has_edit(const struct feed_walk *walk, uint64_t message_id)
 {
     for (uint32_t i = 0; i < walk->count; i++)
         if (walk->events[i].kind == FEED_EDIT && walk->events[i].message->message_id == message_id)
@@ -83,7 +83,7 @@ static bool has_edit(const struct walk *walk, uint64_t message_id)
 /* Adds the event for the delete record of an edit: the current version of the message, or a delete if the message is
  * gone. It does so even if a later record will report the same. A consumer that confirms a cursor past this edit
  * thereby confirms that it has dropped the old text. */
-static enum err add_edit(struct walk *walk, struct channel channel, uint64_t seq, struct why *why)
+static enum err add_edit(struct feed_walk *walk, struct channel channel, uint64_t seq, struct why *why)
 {
     struct view *view = &walk->view;
     struct row_message row;
@@ -108,7 +108,7 @@ static enum err add_edit(struct walk *walk, struct channel channel, uint64_t seq
 
 /* Adds the event for a delete record. A record without a channel name belongs to a forgotten channel, and becomes
  * FEED_FORGET. Only an empty channel can be forgotten, so the reader can drop all its messages of that channel. */
-static enum err add_record(struct walk *walk, const struct row_delete_record *row, struct why *why)
+static enum err add_record(struct feed_walk *walk, const struct row_delete_record *row, struct why *why)
 {
     if (!may_match(walk->query->filter, row->channel))
         return OK;
@@ -132,13 +132,13 @@ static enum err add_record(struct walk *walk, const struct row_delete_record *ro
 /* ---- following the recent changes --------------------------------------------------------------- */
 
 struct taken {
-    struct walk *walk;
+    struct feed_walk *walk;
     struct recent_change *changes;
     uint32_t count, capacity;
     uint64_t through; /* `changes` has all matching changes up to this log index */
 };
 
-static uint64_t id_in(const struct walk *walk, const struct recent_change *change, uint32_t offset)
+static uint64_t id_in(const struct feed_walk *walk, const struct recent_change *change, uint32_t offset)
 {
     return message_id_of(walk->view.slot, change->index, change->position + offset);
 }
@@ -146,7 +146,7 @@ static uint64_t id_in(const struct walk *walk, const struct recent_change *chang
 static bool take_change(void *arg, const struct recent_change *change)
 {
     struct taken *taken = arg;
-    struct walk *walk = taken->walk;
+    struct feed_walk *walk = taken->walk;
     bool is_done = change->count > 0 &&
                    (change->channel.id.len == 0 || id_in(walk, change, change->count - 1u) <= walk->at.sent_id);
     if (is_done || !may_match(walk->query->filter, change->channel))
@@ -162,7 +162,7 @@ static bool take_change(void *arg, const struct recent_change *change)
     return true;
 }
 
-static enum err follow_delete(struct walk *walk, uint64_t index, struct why *why)
+static enum err follow_delete(struct feed_walk *walk, uint64_t index, struct why *why)
 {
     struct view *view = &walk->view;
     struct row_delete_record row;
@@ -174,7 +174,7 @@ static enum err follow_delete(struct walk *walk, uint64_t index, struct why *why
     return err;
 }
 
-static enum err follow_messages(struct walk *walk, const struct recent_change *change, struct why *why)
+static enum err follow_messages(struct feed_walk *walk, const struct recent_change *change, struct why *why)
 {
     struct view *view = &walk->view;
     enum err err = view_move(view, change->channel, why);
@@ -195,7 +195,7 @@ static enum err follow_messages(struct walk *walk, const struct recent_change *c
     return err;
 }
 
-static enum err follow(struct walk *walk, const struct taken *taken, struct why *why)
+static enum err follow(struct feed_walk *walk, const struct taken *taken, struct why *why)
 {
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < taken->count && !is_full(walk); i++) {
@@ -210,7 +210,7 @@ static enum err follow(struct walk *walk, const struct taken *taken, struct why 
 
 /* ---- scanning ----------------------------------------------------------------------------------- */
 
-static void begin_phase(struct walk *walk, enum feed_phase phase)
+static void begin_phase(struct feed_walk *walk, enum feed_phase phase)
 {
     struct feed_scan *scan = &walk->at.scan;
     *scan = (struct feed_scan){(uint8_t)phase, scan->repairs, walk->view.slot, .target = scan->target};
@@ -219,7 +219,7 @@ static void begin_phase(struct walk *walk, enum feed_phase phase)
         walk->at = (struct feed_position){.index = scan->target};
 }
 
-static enum err scan_records(struct walk *walk, struct why *why)
+static enum err scan_records(struct feed_walk *walk, struct why *why)
 {
     struct view *view = &walk->view;
     struct feed_scan *scan = &walk->at.scan;
@@ -242,13 +242,13 @@ static enum err scan_records(struct walk *walk, struct why *why)
     return err != OK || done == OK ? err : why_set(why, done, "cannot read the delete log of slot %u", view->slot);
 }
 
-static struct store_iter *open_channels(struct walk *walk, struct feed_filter filter, struct channel after)
+static struct store_iter *open_channels(struct feed_walk *walk, struct feed_filter filter, struct channel after)
 {
     return store_iter_channels(walk->view.store, walk->view.snapshot, walk->view.slot, filter.type, filter.prefix,
                                after);
 }
 
-static enum err close_channels(struct walk *walk, struct store_iter *iter, struct why *why)
+static enum err close_channels(struct feed_walk *walk, struct store_iter *iter, struct why *why)
 {
     enum err err = store_iter_done(iter);
     return err == OK ? OK : why_set(why, err, "cannot list the channels of slot %u", walk->view.slot);
@@ -258,7 +258,7 @@ static enum err close_channels(struct walk *walk, struct store_iter *iter, struc
  * Finds the name of the channel scan.number, because a cursor stores only the number. If the channel no longer exists,
  * restarts the CHANNELS phase.
  */
-static enum err find_name(struct walk *walk, struct why *why)
+static enum err find_name(struct feed_walk *walk, struct why *why)
 {
     struct store_iter *iter = open_channels(walk, walk->query->filter, (struct channel){0});
     while (walk->at.at.id.len == 0 && store_iter_next(iter))
@@ -270,13 +270,13 @@ static enum err find_name(struct walk *walk, struct why *why)
 }
 
 /* The next channels of a scan: for each one, the query for its changes and its channel number. */
-struct batch {
+struct channel_batch {
     struct msg_reader *readers;
     uint64_t *numbers;
     uint32_t count;
 };
 
-static enum err list_batch(struct walk *walk, struct batch *ret, struct why *why)
+static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, struct why *why)
 {
     const struct feed_query *query = walk->query;
     const struct feed_position *at = &walk->at;
@@ -297,7 +297,7 @@ static enum err list_batch(struct walk *walk, struct batch *ret, struct why *why
     return close_channels(walk, iter, why);
 }
 
-static void add_change(struct walk *walk, struct channel channel, uint64_t number, const struct msg_change *change)
+static void add_change(struct feed_walk *walk, struct channel channel, uint64_t number, const struct msg_change *change)
 {
     if (walk->at.scan.repairs && change->deleted_count > 0)
         add_event(walk, (struct feed_event){FEED_DELETE, channel, .ranges = change->deleted,
@@ -311,11 +311,11 @@ static void add_change(struct walk *walk, struct channel channel, uint64_t numbe
     walk->at.scan.position = change->more ? change->next : (struct msg_position){0};
 }
 
-static enum err scan_channels(struct walk *walk, struct why *why)
+static enum err scan_channels(struct feed_walk *walk, struct why *why)
 {
     const struct feed_query *query = walk->query;
     struct feed_scan *scan = &walk->at.scan;
-    struct batch batch;
+    struct channel_batch batch;
     enum err err = scan->number != 0 && walk->at.at.id.len == 0 ? find_name(walk, why) : OK;
     if (err == OK)
         err = list_batch(walk, &batch, why);
@@ -349,7 +349,7 @@ static enum err scan_channels(struct walk *walk, struct why *why)
  * Lists the numbers of the existing channels above scan.number in ascending order, followed by a sentinel above all
  * numbers assigned so far. It ignores the filter, because a client may store the channels of several feeds together.
  */
-static enum err list_numbers(struct walk *walk, struct buf *ret, struct why *why)
+static enum err list_numbers(struct feed_walk *walk, struct buf *ret, struct why *why)
 {
     uint64_t end = message_id_of(0, walk->view.applied.index + 1, 0);
     struct store_iter *iter = open_channels(walk, (struct feed_filter){.type = -1}, (struct channel){0});
@@ -361,7 +361,7 @@ static enum err list_numbers(struct walk *walk, struct buf *ret, struct why *why
     return close_channels(walk, iter, why);
 }
 
-static enum err scan_numbers(struct walk *walk, struct why *why)
+static enum err scan_numbers(struct feed_walk *walk, struct why *why)
 {
     struct feed_scan *scan = &walk->at.scan;
     struct buf list = BUF_INIT;
@@ -385,7 +385,7 @@ static enum err scan_numbers(struct walk *walk, struct why *why)
 
 /* ---- the query ---------------------------------------------------------------------------------- */
 
-static enum err follow_or_begin_scan(struct walk *walk, struct why *why)
+static enum err follow_or_begin_scan(struct feed_walk *walk, struct why *why)
 {
     struct taken taken = {.walk = walk, .through = walk->view.applied.index};
     bool has_records = walk->state.floor.index <= walk->at.index;
@@ -400,7 +400,7 @@ static enum err follow_or_begin_scan(struct walk *walk, struct why *why)
     return scan_records(walk, why);
 }
 
-static enum err read_events(struct walk *walk, struct why *why)
+static enum err read_events(struct feed_walk *walk, struct why *why)
 {
     struct view *view = &walk->view;
     const struct feed_scan *scan = &walk->at.scan;
@@ -428,7 +428,7 @@ enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct ar
                       struct why *why)
 {
     assert(query->max_items <= FEED_ITEMS_MAX && query->max_bytes > 0);
-    struct walk walk = {.msg = msg, .query = query, .arena = arena, .at = query->position};
+    struct feed_walk walk = {.msg = msg, .query = query, .arena = arena, .at = query->position};
     walk.at.at = keep_channel(&walk, walk.at.at);
     enum err err = view_open_slot(msg, query->slot, &walk.view, why);
     if (err != OK)

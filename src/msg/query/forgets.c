@@ -6,8 +6,8 @@
 
 enum { PLAN_CHANNELS_MIN = 20000, PLANS_PER_SLOT = 4 };
 
-struct candidate {
-    struct candidate *next;
+struct channel_to_forget {
+    struct channel_to_forget *next;
     struct channel channel;
     struct bytes selected; /* one of the selector's users who has written in the channel; empty: none */
     struct bytes *users;   /* the channel's other users */
@@ -19,10 +19,10 @@ struct planner {
     const struct msg_forgets_query *query;
     struct view view;
     struct arena *arena;
-    uint32_t channels_max;           /* limit of the channels that one plan examines */
-    struct candidate *first, **last; /* in arena */
-    struct holds holds;              /* in arena */
-    struct map *by_name;             /* owned; name_key -> struct candidate */
+    uint32_t channels_max;                   /* limit of the channels that one plan examines */
+    struct channel_to_forget *first, **last; /* in arena */
+    struct holds holds;                      /* in arena */
+    struct map *by_name;                     /* owned; name_key -> struct channel_to_forget */
 };
 
 static struct bytes name_key(struct channel channel, struct buf *space)
@@ -45,8 +45,8 @@ static enum err consider(struct planner *planner, struct channel channel, const 
     if (err != OK || planner->view.last_seq != row->last_seq)
         return err;
     struct buf key = BUF_INIT;
-    struct candidate *candidate = arena_alloc(planner->arena, sizeof(*candidate));
-    *candidate = (struct candidate){.channel = {channel.type, arena_copy(planner->arena, channel.id)}};
+    struct channel_to_forget *candidate = arena_alloc(planner->arena, sizeof(*candidate));
+    *candidate = (struct channel_to_forget){.channel = {channel.type, arena_copy(planner->arena, channel.id)}};
     *planner->last = candidate;
     planner->last = &candidate->next;
     map_put(planner->by_name, name_key(channel, &key), candidate);
@@ -102,7 +102,7 @@ static enum err find_channels_of_users(struct planner *planner, struct msg_forge
     return err;
 }
 
-static void append_user(struct arena *arena, struct candidate *candidate, struct bytes from_uid)
+static void append_user(struct arena *arena, struct channel_to_forget *candidate, struct bytes from_uid)
 {
     if (candidate->count == candidate->capacity) {
         candidate->capacity = MAX(candidate->capacity, 1); /* start small: most channels have two users */
@@ -129,7 +129,7 @@ static enum err find_users(struct planner *planner, struct why *why)
     while (store_iter_next(iter)) {
         struct bytes from_uid;
         (void)store_iter_user_channel_row(iter, &from_uid);
-        struct candidate *candidate = map_find(planner->by_name, name_key(store_iter_channel(iter), &key));
+        struct channel_to_forget *candidate = map_find(planner->by_name, name_key(store_iter_channel(iter), &key));
         if (candidate == NULL)
             continue;
         if (candidate->selected.len == 0 && is_selected(&planner->query->selection, from_uid))
@@ -152,7 +152,7 @@ static void make_commands(const struct planner *planner, struct msg_forgets *ret
 {
     struct command_forget *commands = arena_zero(planner->arena, map_count(planner->by_name) * sizeof(*commands) + 1);
     ret->commands = commands;
-    for (struct candidate *one = planner->first; one != NULL; one = one->next) {
+    for (struct channel_to_forget *one = planner->first; one != NULL; one = one->next) {
         if (planner->query->selection.from_uid.len > 0 && one->selected.len == 0)
             continue;
         if (holds_covering(&planner->holds, one->channel) != NULL) {

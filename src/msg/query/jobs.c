@@ -88,19 +88,19 @@ enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index,
 /* ---- lists of jobs ---------------------------------------------------------------------------- */
 
 /* A job that an index offers for a page. */
-struct candidate {
+struct offered_job {
     struct msg_job_place place;
     uint64_t log_index;
 };
 
-struct listing {
+struct job_page_search {
     struct job_source source;
     const struct msg_jobs_query *query;
     struct msg_proven proven;
     struct msg_delete_jobs *ret;
     struct msg_delete_job *items; /* in the arena; becomes ret->items */
     uint32_t capacity, examined;
-    struct candidate *candidates; /* owned */
+    struct offered_job *candidates; /* owned */
     uint32_t candidates_count, candidates_capacity;
 };
 
@@ -118,7 +118,7 @@ static bool is_confirmed(const struct msg_jobs_query *query, const struct row_de
     return true;
 }
 
-static struct msg_delete_job describe(const struct listing *listing, const struct row_delete_job *row)
+static struct msg_delete_job describe(const struct job_page_search *listing, const struct row_delete_job *row)
 {
     struct msg_delete_job item = item_of(listing->source.slot, row);
     if (row->state != DELETE_JOB_RUNNING) {
@@ -129,7 +129,7 @@ static struct msg_delete_job describe(const struct listing *listing, const struc
     return item;
 }
 
-static struct msg_delete_job *add_item(struct listing *listing, const struct row_delete_job *row)
+static struct msg_delete_job *add_item(struct job_page_search *listing, const struct row_delete_job *row)
 {
     struct msg_delete_jobs *ret = listing->ret;
     if (ret->count == listing->capacity)
@@ -140,7 +140,7 @@ static struct msg_delete_job *add_item(struct listing *listing, const struct row
     return &listing->items[ret->count++];
 }
 
-static enum err list_with_ids(struct listing *listing)
+static enum err list_with_ids(struct job_page_search *listing)
 {
     const struct msg_jobs_query *query = listing->query;
     enum err err = OK;
@@ -159,7 +159,7 @@ static enum err list_with_ids(struct listing *listing)
     return err;
 }
 
-static enum err list_running(struct listing *listing)
+static enum err list_running(struct job_page_search *listing)
 {
     struct job_rows found;
     enum err err = jobs_find(listing->source, jobs_all_of(JOB_INDEX_RUNNING), &found, NULL);
@@ -169,7 +169,7 @@ static enum err list_running(struct listing *listing)
 }
 
 /* Whether a job belongs to a list that comes in pages. */
-static bool is_listed(const struct listing *listing, const struct row_delete_job *row)
+static bool is_listed(const struct job_page_search *listing, const struct row_delete_job *row)
 {
     const struct msg_jobs_query *query = listing->query;
     if (query->operator_name.len > 0 && !bytes_is_equal(query->operator_name, row->origin.operator_name))
@@ -187,13 +187,13 @@ static bool is_listed(const struct listing *listing, const struct row_delete_job
 }
 
 /* Returns whether the page can take another job. If not, notes that the list continues. */
-static bool has_room(struct listing *listing)
+static bool has_room(struct job_page_search *listing)
 {
     listing->ret->more = listing->ret->count == MSG_JOBS_PAGE_MAX || listing->examined == EXAMINED_MAX;
     return !listing->ret->more;
 }
 
-static void examine(struct listing *listing, struct row_delete_job row, struct msg_job_place place)
+static void examine(struct job_page_search *listing, struct row_delete_job row, struct msg_job_place place)
 {
     listing->examined++;
     listing->ret->last = place;
@@ -203,7 +203,7 @@ static void examine(struct listing *listing, struct row_delete_job row, struct m
     }
 }
 
-static enum err list_newest(struct listing *listing)
+static enum err list_newest(struct job_page_search *listing)
 {
     struct job_source source = listing->source;
     struct store_iter *iter =
@@ -217,8 +217,8 @@ static enum err list_newest(struct listing *listing)
 
 static bool add_candidate(void *arg, const struct job_entry *entry)
 {
-    struct listing *listing = arg;
-    const struct candidate candidate = {{entry->began_ms, entry->id_hash}, entry->log_index};
+    struct job_page_search *listing = arg;
+    const struct offered_job candidate = {{entry->began_ms, entry->id_hash}, entry->log_index};
     if (msg_job_place_is_below(candidate.place, listing->query->below)) {
         listing->candidates = alloc_grow(listing->candidates, listing->candidates_count, &listing->candidates_capacity,
                                          sizeof(candidate));
@@ -227,14 +227,14 @@ static bool add_candidate(void *arg, const struct job_entry *entry)
     return true;
 }
 
-static enum err add_candidates(struct listing *listing, struct job_range range)
+static enum err add_candidates(struct job_page_search *listing, struct job_range range)
 {
     struct job_source source = listing->source;
     return store_visit_jobs(source.store, source.snapshot, source.slot, range, add_candidate, listing);
 }
 
 /* Returns a log index such that every job which has ended up to it is missing from the list. */
-static uint64_t settled_index(const struct listing *listing)
+static uint64_t settled_index(const struct job_page_search *listing)
 {
     const struct msg_jobs_query *query = listing->query;
     if (query->list == MSG_JOBS_UNAPPLIED)
@@ -245,7 +245,7 @@ static uint64_t settled_index(const struct listing *listing)
     return ret;
 }
 
-static enum err find_candidates(struct listing *listing)
+static enum err find_candidates(struct job_page_search *listing)
 {
     uint8_t list = listing->query->list;
     enum err err = OK;
@@ -261,12 +261,12 @@ static enum err find_candidates(struct listing *listing)
 
 static int highest_first(const void *a, const void *b)
 {
-    const struct candidate *one = a, *other = b;
+    const struct offered_job *one = a, *other = b;
     return msg_job_place_is_below(one->place, other->place) - msg_job_place_is_below(other->place, one->place);
 }
 
 /* Lists unfinished jobs. The cost grows with their number, not with that of the finished ones. */
-static enum err list_unfinished(struct listing *listing)
+static enum err list_unfinished(struct job_page_search *listing)
 {
     struct job_source source = listing->source;
     struct store_value value;
@@ -275,7 +275,7 @@ static enum err list_unfinished(struct listing *listing)
         qsort(listing->candidates, listing->candidates_count, sizeof(*listing->candidates), highest_first);
     store_value_init(&value);
     for (uint32_t i = 0; err == OK && i < listing->candidates_count; i++) {
-        const struct candidate *candidate = &listing->candidates[i];
+        const struct offered_job *candidate = &listing->candidates[i];
         struct row_delete_job row;
         if (i > 0 && candidate->log_index == candidate[-1].log_index)
             continue; /* two indexes have offered the job */
@@ -290,7 +290,7 @@ static enum err list_unfinished(struct listing *listing)
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
-static enum err list_jobs(struct listing *listing)
+static enum err list_jobs(struct job_page_search *listing)
 {
     switch (listing->query->list) {
     case MSG_JOBS_WITH_IDS:
@@ -310,7 +310,7 @@ enum err msg_list_delete_jobs(struct msg *msg, const struct msg_jobs_query *quer
     struct row_applied applied;
     struct msg_delete_jobs found = {0};
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
-    struct listing listing = {{msg->store, snapshot, query->slot, arena}, query, .ret = &found};
+    struct job_page_search listing = {{msg->store, snapshot, query->slot, arena}, query, .ret = &found};
     enum err err = store_get_applied(msg->store, snapshot, query->slot, &applied);
     if (err == OK)
         err = slot_read_proven(msg->store, snapshot, query->slot, &listing.proven, NULL);
@@ -326,7 +326,7 @@ enum err msg_list_delete_jobs(struct msg *msg, const struct msg_jobs_query *quer
 
 /* ---- blocks ----------------------------------------------------------------------------------- */
 
-struct blocks_page {
+struct blocked_users_page {
     struct arena *arena;
     struct bytes *users; /* in the arena; has room for `limit` */
     uint32_t count, limit;
@@ -335,7 +335,7 @@ struct blocks_page {
 
 static bool add_blocked(void *arg, const struct job_entry *entry)
 {
-    struct blocks_page *page = arg;
+    struct blocked_users_page *page = arg;
     if (page->count > 0 && bytes_is_equal(page->users[page->count - 1], entry->name))
         return true; /* several jobs block this user */
     page->more = page->count == page->limit;
@@ -349,7 +349,7 @@ enum err msg_list_blocks(struct msg *msg, uint32_t slot, struct bytes after, uin
 {
     if (limit == 0 || limit > MSG_BLOCKS_PAGE_MAX || after.len > MESSAGE_FROM_UID_MAX_BYTES)
         return why_set(why, ERR_BAD_PARAMETER, "invalid page of blocked users");
-    struct blocks_page page = {arena, arena_alloc(arena, limit * sizeof(*page.users)), .limit = (uint32_t)limit};
+    struct blocked_users_page page = {arena, arena_alloc(arena, limit * sizeof(*page.users)), .limit = (uint32_t)limit};
     enum err err = store_visit_jobs(msg->store, NULL, slot, jobs_blocking_after(after), add_blocked, &page);
     if (err != OK)
         return why_set(why, err, "cannot read the blocked users of slot %u", slot);

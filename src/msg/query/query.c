@@ -6,14 +6,14 @@
 #include "msg/apply/state.h"
 #include "msg/jobs.h"
 
-struct listener {
+struct change_listener {
     msg_on_changed *on_changed;
     void *arg;
 };
 
 static bool report_change(void *arg, const struct recent_change *change)
 {
-    const struct listener *listener = arg;
+    const struct change_listener *listener = arg;
     listener->on_changed(listener->arg, change->hash, change->index);
     return true;
 }
@@ -21,7 +21,7 @@ static bool report_change(void *arg, const struct recent_change *change)
 bool msg_visit_changed(struct msg *msg, uint32_t slot, uint64_t after, uint64_t through, msg_on_changed *on_changed,
                        void *arg)
 {
-    return recent_visit(msg->recent, slot, after, through, report_change, &(struct listener){on_changed, arg});
+    return recent_visit(msg->recent, slot, after, through, report_change, &(struct change_listener){on_changed, arg});
 }
 
 static enum err ask_found(struct msg *msg, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,

@@ -28,7 +28,7 @@ enum {
 };
 
 /* ---- limits ------------------------------------------------------------------------------------ */
-struct plan {
+struct limits_plan {
     struct view *view; /* first_seq, last_seq and totals must be loaded */
     uint64_t now_ms;
     struct retention limits;
@@ -64,7 +64,7 @@ static bool is_due(uint64_t now_ms, uint64_t timestamp_ms, uint64_t age_ms, uint
 /* Extends the planned delete up to seq `through`. A delete for max_messages or max_bytes (is_by_size) applies only
  * while the channel has at least its current size, because another delete can make it unnecessary. A delete by age
  * needs no such condition. */
-static void plan_delete(struct plan *plan, uint64_t through, const char *reason, bool is_by_size)
+static void plan_delete(struct limits_plan *plan, uint64_t through, const char *reason, bool is_by_size)
 {
     if (through <= plan->through_seq)
         return;
@@ -74,7 +74,7 @@ static void plan_delete(struct plan *plan, uint64_t through, const char *reason,
     plan->planned_for.bytes = is_by_size ? bytes_in(plan->view) : 0;
 }
 
-static enum err by_count(struct plan *plan, struct why *why)
+static enum err by_count(struct limits_plan *plan, struct why *why)
 {
     uint64_t kept;
     if (!retention_is_exceeded(count_of(plan->view), plan->limits.max_messages))
@@ -85,7 +85,7 @@ static enum err by_count(struct plan *plan, struct why *why)
     return err;
 }
 
-static enum err by_age(struct plan *plan, struct why *why)
+static enum err by_age(struct limits_plan *plan, struct why *why)
 {
     struct view *view = plan->view;
     uint64_t age_ms = plan->limits.max_age_ms, end = 0;
@@ -210,7 +210,7 @@ static enum err find_bytes(struct view *view, uint64_t excess, uint64_t *ret_seq
     return find_in_run(view, from, to, base, excess, ret_seq, why);
 }
 
-static enum err by_bytes(struct plan *plan, struct why *why)
+static enum err by_bytes(struct limits_plan *plan, struct why *why)
 {
     uint64_t bytes = bytes_in(plan->view), end = 0;
     if (!retention_is_exceeded(bytes, plan->limits.max_bytes))
@@ -223,14 +223,14 @@ static enum err by_bytes(struct plan *plan, struct why *why)
 /* Returns the time since which the channel counts as idle, for the limit max_idle. That is never before the last
  * restore, which may have lost the channel's last messages. This holds even if the channel got a message after the
  * restore, because a sender can choose an old timestamp. */
-static uint64_t idle_since_ms(const struct plan *plan)
+static uint64_t idle_since_ms(const struct limits_plan *plan)
 {
     const struct view *view = plan->view;
     uint64_t since_ms = view->last_timestamp_ms != 0 ? view->last_timestamp_ms : view->row.created_ms;
     return MAX(since_ms, plan->restored_ms);
 }
 
-static enum err make_plan(struct plan *plan, struct why *why)
+static enum err make_plan(struct limits_plan *plan, struct why *why)
 {
     const struct retention *limits = &plan->limits;
     const struct view *view = plan->view;
@@ -300,11 +300,11 @@ static enum err check_limits(struct checker *checker, struct msg_expired_channel
                              struct why *why)
 {
     struct view *view = &checker->view;
-    struct plan plan = {.view = view,
-                        .now_ms = checker->query->now_ms,
-                        .limits = limits,
-                        .restored_ms = checker->ret->rules.restored_ms,
-                        .protects_imports = true};
+    struct limits_plan plan = {.view = view,
+                               .now_ms = checker->query->now_ms,
+                               .limits = limits,
+                               .restored_ms = checker->ret->rules.restored_ms,
+                               .protects_imports = true};
     enum err err = view_load_bounds(view, why);
     if (err == OK)
         err = make_plan(&plan, why);
@@ -519,7 +519,7 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
 static enum err count_channel(struct view *view, const struct msg_rules_query *query, struct msg_rules *ret,
                               struct why *why)
 {
-    struct plan plan = {
+    struct limits_plan plan = {
         .view = view, .now_ms = query->now_ms, .limits = query->rule.limits, .restored_ms = ret->rules.restored_ms};
     enum err err = make_plan(&plan, why);
     if (err != OK || view->first_seq == 0 || plan.through_seq < view->first_seq)

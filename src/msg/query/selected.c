@@ -14,7 +14,7 @@
 
 enum { ROWS_DEFAULT = 2000 };
 
-struct walk {
+struct selected_search {
     const struct msg_selection_query *query;
     struct store *store;                   /* borrowed */
     const struct store_snapshot *snapshot; /* borrowed */
@@ -31,14 +31,14 @@ struct walk {
     bool wants_names; /* list the selected channels only, without reading messages */
 };
 
-static struct store_iter *begin(const struct walk *walk, struct store_iter *iter)
+static struct store_iter *begin(const struct selected_search *walk, struct store_iter *iter)
 {
     if (walk->query->skips_damaged)
         store_iter_skip_damaged(iter);
     return iter;
 }
 
-static enum err end(const struct walk *walk, struct store_iter *iter)
+static enum err end(const struct selected_search *walk, struct store_iter *iter)
 {
     enum err err = store_iter_done(iter);
     bool is_skipped = err == ERR_CORRUPT && walk->query->skips_damaged;
@@ -46,7 +46,7 @@ static enum err end(const struct walk *walk, struct store_iter *iter)
     return is_skipped ? OK : err;
 }
 
-static bool is_full(const struct walk *walk)
+static bool is_full(const struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;
     return walk->rows >= (query->rows_max == 0 ? ROWS_DEFAULT : query->rows_max) ||
@@ -61,7 +61,7 @@ static bool is_past(const struct msg_selection_query *query, const struct row_me
 }
 
 /* Adds seq to the channel's ranges. Returns false if that would need more ranges than one delete can have. */
-static bool add_range(struct walk *walk, struct msg_selected_channel *channel, uint64_t seq)
+static bool add_range(struct selected_search *walk, struct msg_selected_channel *channel, uint64_t seq)
 {
     struct range *last = channel->ranges_count == 0 ? NULL : &walk->ranges[channel->ranges_count - 1];
     if (last != NULL && last->end + 1 == seq) {
@@ -79,7 +79,8 @@ static bool add_range(struct walk *walk, struct msg_selected_channel *channel, u
     return true;
 }
 
-static bool add(struct walk *walk, struct msg_selected_channel *channel, uint64_t seq, const struct row_message *row)
+static bool add(struct selected_search *walk, struct msg_selected_channel *channel, uint64_t seq,
+                const struct row_message *row)
 {
     bool wants_ranges = walk->query->wants == MSG_SELECTED_RANGES && !channel->is_held;
     if (wants_ranges && !add_range(walk, channel, seq))
@@ -100,7 +101,7 @@ static bool add(struct walk *walk, struct msg_selected_channel *channel, uint64_
     return true;
 }
 
-static void add_channel(struct walk *walk, struct msg_selected_channel channel)
+static void add_channel(struct selected_search *walk, struct msg_selected_channel channel)
 {
     struct msg_selected *ret = walk->ret;
     if (ret->channels_count == walk->capacity) {
@@ -112,7 +113,7 @@ static void add_channel(struct walk *walk, struct msg_selected_channel channel)
 }
 
 /* Opens the deleted ranges of a channel. They only speed up the scan, so damage in them is ignored. */
-static enum err open_deleted_ranges(const struct walk *walk, struct channel name, uint64_t seq,
+static enum err open_deleted_ranges(const struct selected_search *walk, struct channel name, uint64_t seq,
                                     struct deleted_ranges *ret)
 {
     struct store_value value;
@@ -128,7 +129,7 @@ static enum err open_deleted_ranges(const struct walk *walk, struct channel name
 }
 
 /* Reads the messages of a channel from seq on. If it stops early, sets `more`. */
-static enum err walk_messages(struct walk *walk, struct channel name, uint64_t seq)
+static enum err walk_messages(struct selected_search *walk, struct channel name, uint64_t seq)
 {
     struct msg_selected *ret = walk->ret;
     struct msg_selected_channel channel = {.channel = name,
@@ -163,7 +164,7 @@ static enum err walk_messages(struct walk *walk, struct channel name, uint64_t s
 }
 
 /* Counts a selected channel if only a legal hold keeps a job from forgetting it. */
-static enum err count_if_held_and_empty(struct walk *walk, struct channel name)
+static enum err count_if_held_and_empty(struct selected_search *walk, struct channel name)
 {
     const struct msg_selection_query *query = walk->query;
     if (query->wants != MSG_SELECTED_COUNTS || !query->selection.forget_channels ||
@@ -176,7 +177,7 @@ static enum err count_if_held_and_empty(struct walk *walk, struct channel name)
 }
 
 /* Adds a channel to the answer if it is selected, reading its messages from first_seq on. */
-static enum err visit(struct walk *walk, struct channel channel, uint64_t first_seq)
+static enum err visit(struct selected_search *walk, struct channel channel, uint64_t first_seq)
 {
     struct msg_selected *ret = walk->ret;
     walk->rows++; /* count the channel as a row, because visiting it takes time even if it has no messages */
@@ -194,13 +195,13 @@ static enum err visit(struct walk *walk, struct channel channel, uint64_t first_
     return err;
 }
 
-static struct channel keep_channel(const struct walk *walk, const struct store_iter *iter)
+static struct channel keep_channel(const struct selected_search *walk, const struct store_iter *iter)
 {
     struct channel channel = store_iter_channel(iter);
     return (struct channel){channel.type, arena_copy(walk->arena, channel.id)};
 }
 
-static enum err walk_all_channels(struct walk *walk)
+static enum err walk_all_channels(struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;
     const struct selection *selection = &query->selection;
@@ -222,7 +223,7 @@ struct user_rows {
     uint64_t first_seq;
 };
 
-static enum err next_row(const struct walk *walk, struct user_rows *rows)
+static enum err next_row(const struct selected_search *walk, struct user_rows *rows)
 {
     struct bytes from_uid;
     if (store_iter_next(rows->iter)) {
@@ -249,7 +250,7 @@ static const struct user_rows *first_of(const struct user_rows *users, uint32_t 
 }
 
 /* Merges the rows of the users, so that a channel is read once however many of them have written in it. */
-static enum err walk_channels_of_users(struct walk *walk)
+static enum err walk_channels_of_users(struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;
     struct user_rows *users = alloc_array(map_count(walk->users), sizeof(*users));
@@ -281,7 +282,7 @@ static enum err walk_channels_of_users(struct walk *walk)
     return err;
 }
 
-static enum err walk_channels(struct walk *walk)
+static enum err walk_channels(struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;
     enum err err = OK;
@@ -302,12 +303,12 @@ enum err view_list_selected(const struct view *view, const struct msg_selection_
                             struct msg_selected *ret)
 {
     *ret = (struct msg_selected){0};
-    return walk_channels(&(struct walk){.query = query,
-                                        .store = view->store,
-                                        .snapshot = view->snapshot,
-                                        .arena = arena,
-                                        .ret = ret,
-                                        .wants_names = true});
+    return walk_channels(&(struct selected_search){.query = query,
+                                                   .store = view->store,
+                                                   .snapshot = view->snapshot,
+                                                   .arena = arena,
+                                                   .ret = ret,
+                                                   .wants_names = true});
 }
 
 static bool set_blocked(void *selected, const struct job_entry *entry)
@@ -317,7 +318,7 @@ static bool set_blocked(void *selected, const struct job_entry *entry)
     return false;
 }
 
-static enum err read_block(const struct walk *walk)
+static enum err read_block(const struct selected_search *walk)
 {
     const struct selection *selection = &walk->query->selection;
     if (selection_count_users(selection) != 1 || selection->from_uid.len > MESSAGE_FROM_UID_MAX_BYTES)
@@ -332,7 +333,8 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
     struct row_applied applied;
     struct msg_selected found = {0};
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
-    struct walk walk = {.query = query, .store = msg->store, .snapshot = snapshot, .arena = arena, .ret = &found};
+    struct selected_search walk = {
+        .query = query, .store = msg->store, .snapshot = snapshot, .arena = arena, .ret = &found};
     enum err err = store_get_applied(msg->store, walk.snapshot, query->slot, &applied);
     if (err == OK)
         err = rules_read(msg->store, snapshot, query->slot, arena, &walk.rules, NULL);

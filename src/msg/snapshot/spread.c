@@ -20,8 +20,8 @@
  */
 enum { JOB_BEGINS_WITHIN_MS = 60000 };
 
-struct job {
-    struct job *next;
+struct spread_job {
+    struct spread_job *next;
     struct row_delete_job row; /* from one slot; if possible, one that still has the whole selection */
     /* is_cancelled: the job is cancelled in at least one slot. blocks: it still blocks its user in every slot that has
      * it. */
@@ -35,7 +35,7 @@ struct spread {
     struct store_batch *batch; /* owned */
     struct arena arena;        /* owned; the jobs and the rules */
     struct map *by_id;         /* owned; of the jobs */
-    struct job *jobs, **last_job;
+    struct spread_job *jobs, **last_job;
     struct retention_rules rules;
     uint64_t now_ms;
     struct msg_spread_result result;
@@ -52,11 +52,11 @@ static bool has_selection(const struct row_delete_job *row)
 
 static void note_job(struct spread *spread, const struct row_delete_job *row)
 {
-    struct job *job = map_find(spread->by_id, row->job);
+    struct spread_job *job = map_find(spread->by_id, row->job);
     bool is_new = job == NULL;
     if (is_new) {
         job = *spread->last_job = arena_alloc(&spread->arena, sizeof(*job));
-        *job = (struct job){.blocks = true};
+        *job = (struct spread_job){.blocks = true};
         spread->last_job = &job->next;
         map_put(spread->by_id, row->job, job);
     }
@@ -123,7 +123,7 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
 }
 
 /* Applies to this slot's row of a job the changes that other slots have: its cancellation, or the end of its block. */
-static void update_job(struct spread *spread, const struct job *job, const struct row_delete_job *old)
+static void update_job(struct spread *spread, const struct spread_job *job, const struct row_delete_job *old)
 {
     struct row_delete_job row = *old;
     row.blocks = job->blocks;
@@ -137,7 +137,7 @@ static void update_job(struct spread *spread, const struct job *job, const struc
  * Begins a job in a slot that was read before the job reached it. If no slot has the selection any more, the job cannot
  * run. It is then recorded as cancelled, so that it gets no certificate.
  */
-static void begin_job(struct spread *spread, struct job *job)
+static void begin_job(struct spread *spread, struct spread_job *job)
 {
     bool runs = has_selection(&job->row) && !job->is_cancelled;
     struct row_delete_job row = {.state = runs ? DELETE_JOB_RUNNING : DELETE_JOB_CANCELLED,
@@ -197,11 +197,11 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
     if (err != OK)
         return err;
     for (uint32_t i = 0; i < jobs.count; i++) {
-        struct job *job = map_find(spread->by_id, jobs.rows[i].job);
+        struct spread_job *job = map_find(spread->by_id, jobs.rows[i].job);
         job->seen_slot = spread->slot + 1;
         update_job(spread, job, &jobs.rows[i]);
     }
-    for (struct job *job = spread->jobs; job != NULL; job = job->next) {
+    for (struct spread_job *job = spread->jobs; job != NULL; job = job->next) {
         bool is_early = known_ms < job->row.began_ms + JOB_BEGINS_WITHIN_MS;
         if (job->seen_slot != spread->slot + 1 && is_early)
             begin_job(spread, job);
