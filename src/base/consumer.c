@@ -96,8 +96,8 @@ uint64_t consumer_confirmed(const struct consumer *consumer, uint64_t cluster, u
     return is_of_cluster && slot < consumer->slots_count ? consumer->indexes[slot] : 0;
 }
 
-struct consumer_position consumer_position_in(const struct consumer *consumer, uint64_t cluster, uint32_t slot)
+struct consumer_progress consumer_progress_in(const struct consumer *consumer, uint64_t cluster, uint32_t slot)
 {
-    return (struct consumer_position){consumer->channel_type, consumer->channel_prefix,
+    return (struct consumer_progress){consumer->channel_type, consumer->channel_prefix,
                                       consumer_confirmed(consumer, cluster, slot)};
 }

@@ -42,7 +42,7 @@ struct consumers {
 
 /* A consumer's filter, and how far it has confirmed one slot. The slot needs these to find the deletes that the
  * consumer has not confirmed. */
-struct consumer_position {
+struct consumer_progress {
     struct type_filter channel_type;
     struct bytes channel_prefix;
     uint64_t confirmed; /* log index; 0: nothing */
@@ -77,7 +77,7 @@ bool consumer_filter_meets(struct selection filter, const struct selection *sele
  * cluster confirms nothing. So a restore, which gives the cluster a new id, resets all consumers. */
 uint64_t consumer_confirmed(const struct consumer *consumer, uint64_t cluster, uint32_t slot);
 /* Returns the consumer's filter and confirmed log index for one slot. The result borrows from consumer. */
-struct consumer_position consumer_position_in(const struct consumer *consumer, uint64_t cluster, uint32_t slot);
+struct consumer_progress consumer_progress_in(const struct consumer *consumer, uint64_t cluster, uint32_t slot);
 /* Returns the time since which a delete made at deleted_ms has waited for the consumer's confirmation. That is never
  * before the consumer was created. Returns 0 if deleted_ms is 0, which means that no delete is waiting. */
 static inline uint64_t consumer_pending_since(const struct consumer_state *state, uint64_t deleted_ms)

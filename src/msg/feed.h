@@ -18,9 +18,9 @@
 
 enum { FEED_ITEMS_MAX = 1024, FEED_EVENTS_MAX = 4 * FEED_ITEMS_MAX };
 
-/* A reader's position in one slot. `index`: the reader has all changes up to this log index. A cursor stores only
+/* A reader's progress in one slot. `index`: the reader has all changes up to this log index. A cursor stores only
  * `index` and `scan`. The other fields save the next query some work, and may be zero. */
-struct feed_position {
+struct feed_progress {
     uint64_t index;
     struct feed_scan scan;
     uint64_t sent_id;  /* the reader also has the messages of the next entry up to this message id */
@@ -31,9 +31,9 @@ struct feed_query {
     uint32_t slot;
     uint64_t history; /* the cluster's current history; node_ask sets it */
     struct feed_filter filter;
-    struct feed_position position;
+    struct feed_progress progress;
     /* Limit on the changes, delete records or channels that the query examines; at most FEED_ITEMS_MAX. 0: only
-     * validate the position */
+     * validate the progress */
     uint32_t max_items;
     uint64_t max_bytes; /* 1 to MSG_PAGE_MAX_BYTES; the last event may exceed it */
     bool may_scan; /* false: do not begin a scan (struct feed_scan). A cursor can store the scan of only one slot */
@@ -62,16 +62,16 @@ struct feed_event {
 struct feed_batch {
     const struct feed_event *events;
     uint32_t count;
-    struct feed_position next; /* the position after the last event */
+    struct feed_progress next; /* the progress after the last event */
     bool more;
     bool needs_scan; /* the reader can only continue with a scan, and may_scan was false */
     uint64_t applied_index;
 };
 
-/* Returns the reader's position in a slot. The cursor must include that slot. */
-struct feed_position feed_cursor_get(const struct feed_cursor *cursor, uint32_t slot);
-/* Stores in the cursor a position that msg_get_feed has returned. A cursor holds only one scan, so a scan in this
- * position replaces that of any other slot. */
-void feed_cursor_set(struct feed_cursor *cursor, uint32_t slot, const struct feed_position *position);
+/* Returns the reader's progress in a slot. The cursor must include that slot. */
+struct feed_progress feed_cursor_get(const struct feed_cursor *cursor, uint32_t slot);
+/* Stores in the cursor the progress that msg_get_feed has returned. A cursor holds only one scan, so a scan in this
+ * slot replaces that of any other slot. */
+void feed_cursor_set(struct feed_cursor *cursor, uint32_t slot, const struct feed_progress *progress);
 
 #endif

@@ -141,15 +141,15 @@ enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct ar
     return OK;
 }
 
-struct feed_position feed_cursor_get(const struct feed_cursor *cursor, uint32_t slot)
+struct feed_progress feed_cursor_get(const struct feed_cursor *cursor, uint32_t slot)
 {
-    return (struct feed_position){.index = cursor->slots[slot].index,
+    return (struct feed_progress){.index = cursor->slots[slot].index,
                                   .scan = cursor->scan.slot == slot ? cursor->scan : (struct feed_scan){0}};
 }
 
-void feed_cursor_set(struct feed_cursor *cursor, uint32_t slot, const struct feed_position *position)
+void feed_cursor_set(struct feed_cursor *cursor, uint32_t slot, const struct feed_progress *progress)
 {
-    cursor->slots[slot] = (struct feed_slot){position->index, .is_included = true};
-    if (position->scan.phase != FEED_NO_SCAN || cursor->scan.slot == slot)
-        cursor->scan = position->scan;
+    cursor->slots[slot] = (struct feed_slot){progress->index, .is_included = true};
+    if (progress->scan.phase != FEED_NO_SCAN || cursor->scan.slot == slot)
+        cursor->scan = progress->scan;
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The cursor of a change feed: the position of a reader in each slot. Clients see the encoded bytes as base64url. A
+ * The cursor of a change feed: the progress of a reader in each slot. Clients see the encoded bytes as base64url. A
  * cursor contains numbers but no channel names, because consumers store it and a name may have to be erased. Thread:
  * any.
  */

@@ -102,11 +102,11 @@ static void reader_fields(struct codec *codec, struct msg_reader *reader)
     CODEC_NUMBERS(codec, &reader->read_seq);
 }
 
-static void consumer_position_fields(struct codec *codec, struct consumer_position *position)
+static void consumer_progress_fields(struct codec *codec, struct consumer_progress *progress)
 {
-    codec_u32(codec, &position->channel_type.encoded, TYPE_FILTER_ENCODED_MAX);
-    codec_block(codec, &position->channel_prefix, CHANNEL_ID_MAX_BYTES);
-    CODEC_NUMBERS(codec, &position->confirmed);
+    codec_u32(codec, &progress->channel_type.encoded, TYPE_FILTER_ENCODED_MAX);
+    codec_block(codec, &progress->channel_prefix, CHANNEL_ID_MAX_BYTES);
+    CODEC_NUMBERS(codec, &progress->confirmed);
 }
 
 static void changes_query_fields(struct codec *codec, struct msg_changes_query *query)
@@ -121,12 +121,12 @@ static void changes_query_fields(struct codec *codec, struct msg_changes_query *
     CODEC_NUMBERS(codec, &query->through_index);
 }
 
-static void feed_position_fields(struct codec *codec, struct feed_position *position)
+static void feed_progress_fields(struct codec *codec, struct feed_progress *progress)
 {
-    codec_u64(codec, &position->index, ((uint64_t)1 << MESSAGE_ID_INDEX_BITS) - 1);
-    codec_u64(codec, &position->sent_id, UINT64_MAX);
-    feed_scan_fields(codec, &position->scan);
-    codec_channel(codec, &position->at, true);
+    codec_u64(codec, &progress->index, ((uint64_t)1 << MESSAGE_ID_INDEX_BITS) - 1);
+    codec_u64(codec, &progress->sent_id, UINT64_MAX);
+    feed_scan_fields(codec, &progress->scan);
+    codec_channel(codec, &progress->at, true);
 }
 
 static void feed_query_fields(struct codec *codec, struct feed_query *query)
@@ -137,7 +137,7 @@ static void feed_query_fields(struct codec *codec, struct feed_query *query)
         query->filter.type = (int)type - 1;
     codec_block(codec, &query->filter.prefix, CHANNEL_ID_MAX_BYTES);
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
-    feed_position_fields(codec, &query->position);
+    feed_progress_fields(codec, &query->progress);
     codec_u32(codec, &query->max_items, FEED_ITEMS_MAX);
     codec_u64(codec, &query->max_bytes, MSG_PAGE_MAX_BYTES);
     codec_check(codec, query->max_bytes > 0);
@@ -159,7 +159,7 @@ static void jobs_query_fields(struct codec *codec, struct msg_jobs_query *query)
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
     codec_u8(codec, &query->list, MSG_JOBS_LAST);
     CODEC_ARRAY(codec, query->ids, query->ids_count, MSG_JOBS_PAGE_MAX, job_id_field);
-    CODEC_ARRAY(codec, query->consumers, query->consumers_count, CONSUMERS_MAX, consumer_position_fields);
+    CODEC_ARRAY(codec, query->consumers, query->consumers_count, CONSUMERS_MAX, consumer_progress_fields);
     codec_block(codec, &query->operator_name, DELETE_TEXT_MAX_BYTES);
     CODEC_NUMBERS(codec, &query->below.major, &query->below.minor);
 }
@@ -185,7 +185,7 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
         return true;
     case MSG_QUERY_LAGS:
         codec_u32(codec, &query->slot, SLOTS_MAX - 1);
-        CODEC_ARRAY(codec, query->lags.positions, query->lags.count, CONSUMERS_MAX, consumer_position_fields);
+        CODEC_ARRAY(codec, query->lags.progress, query->lags.count, CONSUMERS_MAX, consumer_progress_fields);
         return true;
     case MSG_QUERY_DELETE:
         codec_u32(codec, &query->slot, SLOTS_MAX - 1);
@@ -417,7 +417,7 @@ static void event_fields(struct codec *codec, struct feed_event *event)
 static void feed_batch_fields(struct codec *codec, struct feed_batch *batch)
 {
     CODEC_ARRAY(codec, batch->events, batch->count, FEED_EVENTS_MAX, event_fields);
-    feed_position_fields(codec, &batch->next);
+    feed_progress_fields(codec, &batch->next);
     codec_bool(codec, &batch->more);
     codec_bool(codec, &batch->needs_scan);
     CODEC_NUMBERS(codec, &batch->applied_index);

@@ -107,7 +107,7 @@ struct msg_jobs_query {
     uint8_t list;            /* enum msg_jobs_list */
     const struct bytes *ids; /* WITH_IDS; at most MSG_JOBS_PAGE_MAX, each of at most DELETE_TEXT_MAX_BYTES */
     uint32_t ids_count;
-    const struct consumer_position *consumers; /* for is_confirmed; at most CONSUMERS_MAX */
+    const struct consumer_progress *consumers; /* for is_confirmed; at most CONSUMERS_MAX */
     uint32_t consumers_count;
     /* For lists in pages: */
     struct bytes operator_name; /* only the jobs of this operator; empty: of all */

@@ -228,7 +228,7 @@ struct msg_delete_request {
 };
 
 struct msg_lags_query {
-    const struct consumer_position *positions;
+    const struct consumer_progress *progress;
     uint32_t count; /* at most CONSUMERS_MAX */
 };
 

@@ -446,7 +446,7 @@ static bool follow_feed(struct readers *readers, slot_id slot, struct node *node
             break; /* such as a replica that is behind the cursor */
         take_step(readers, slot, &answer.feed);
         more = answer.feed.more;
-        query.feed.position = answer.feed.next;
+        query.feed.progress = answer.feed.next;
         feed_cursor_set(&cursor, slot, &answer.feed.next);
         struct buf encoded = BUF_INIT;
         feed_cursor_encode(&encoded, &cursor);

@@ -56,7 +56,7 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
     if (!access_is_unlimited(req))
         ret->jobs.operator_name = bytes_of_string(req->caller.name);
     if (listing->source == MSG_JOBS_OPEN) {
-        ret->jobs.consumers = job_parts_positions(req, &listing->consumers, slot);
+        ret->jobs.consumers = job_parts_progress(req, &listing->consumers, slot);
         ret->jobs.consumers_count = listing->consumers.count;
     }
 }

@@ -9,13 +9,13 @@
 
 /* ---- reading ---------------------------------------------------------------------------------- */
 
-const struct consumer_position *job_parts_positions(struct request *req, const struct consumers *consumers,
-                                                    uint32_t slot)
+const struct consumer_progress *job_parts_progress(struct request *req, const struct consumers *consumers,
+                                                   uint32_t slot)
 {
-    struct consumer_position *positions = arena_alloc(&req->arena, consumers->count * sizeof(*positions) + 1);
+    struct consumer_progress *progress = arena_alloc(&req->arena, consumers->count * sizeof(*progress) + 1);
     for (uint32_t i = 0; i < consumers->count; i++)
-        positions[i] = consumer_position_in(&consumers->items[i].stated, node_history(http_node(req->http)), slot);
-    return positions;
+        progress[i] = consumer_progress_in(&consumers->items[i].stated, node_history(http_node(req->http)), slot);
+    return progress;
 }
 
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
@@ -26,7 +26,7 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
         .kind = MSG_QUERY_DELETE_JOBS,
         .jobs = {.slot = slot, .list = MSG_JOBS_WITH_IDS, .ids = reading->ids, .ids_count = reading->count}};
     if (reading->consumers != NULL) {
-        ret->jobs.consumers = job_parts_positions(reading->req, reading->consumers, slot);
+        ret->jobs.consumers = job_parts_progress(reading->req, reading->consumers, slot);
         ret->jobs.consumers_count = reading->consumers->count;
     }
 }

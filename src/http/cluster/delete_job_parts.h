@@ -34,9 +34,9 @@ struct job_reading {
 
 /* Reads the jobs with the ids in the struct job_reading at req->state, and then runs next. */
 void job_parts_read(struct request *req, request_handler *next);
-/* Returns the positions of the consumers in one slot, for a query. They are in the request's arena. */
-const struct consumer_position *job_parts_positions(struct request *req, const struct consumers *consumers,
-                                                    uint32_t slot);
+/* Returns the progress of the consumers in one slot, for a query. They are in the request's arena. */
+const struct consumer_progress *job_parts_progress(struct request *req, const struct consumers *consumers,
+                                                   uint32_t slot);
 
 uint32_t job_sum_slots(const struct job_sum *job);    /* the number of slots that have the job */
 uint32_t job_sum_finished(const struct job_sum *job); /* the number of slots in which it is done or held */

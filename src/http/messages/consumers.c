@@ -28,8 +28,8 @@ struct consumers_request {
     /* For each of `shown`: since when its oldest unconfirmed delete has waited; 0: it has confirmed all deletes. */
     uint64_t pending_since_ms[CONSUMERS_MAX];
     uint32_t count; /* of `shown` */
-    /* In the arena. For each of the slots that are read at the same time, the positions of all `count` consumers. */
-    struct consumer_position *positions;
+    /* In the arena. For each of the slots that are read at the same time, the progress of all `count` consumers. */
+    struct consumer_progress *progress;
     struct command_consumer command; /* PUT, DELETE */
     uint64_t origin;                 /* PUT: where the feed of the cursor in the body began (origin_of) */
 };
@@ -86,11 +86,11 @@ static bool take_consumers(struct request *req, struct consumers_request *state)
 static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     struct consumers_request *state = (struct consumers_request *)scan;
-    struct consumer_position *positions = &state->positions[slot % HTTP_LIST_SLOTS_AT_ONCE * state->count];
+    struct consumer_progress *progress = &state->progress[slot % HTTP_LIST_SLOTS_AT_ONCE * state->count];
     (void)limit;
     for (uint32_t i = 0; i < state->count; i++)
-        positions[i] = consumer_position_in(&state->shown[i]->stated, state->cluster, slot);
-    *ret = (struct msg_query){.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {positions, state->count}};
+        progress[i] = consumer_progress_in(&state->shown[i]->stated, state->cluster, slot);
+    *ret = (struct msg_query){.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {progress, state->count}};
 }
 
 static enum err take_lags(struct request *req, struct slot_scan *scan, struct why *why)
@@ -115,8 +115,7 @@ static enum err take_lags(struct request *req, struct slot_scan *scan, struct wh
  * whose cursor is ahead of a slot's log. */
 static void read_slots(struct request *req, struct consumers_request *state, request_handler *finish)
 {
-    state->positions =
-        arena_alloc(&req->arena, (HTTP_LIST_SLOTS_AT_ONCE * state->count + 1) * sizeof(*state->positions));
+    state->progress = arena_alloc(&req->arena, (HTTP_LIST_SLOTS_AT_ONCE * state->count + 1) * sizeof(*state->progress));
     state->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
                                      .consistency = NODE_LINEARIZABLE,
                                      .left = 1,

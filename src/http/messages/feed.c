@@ -39,7 +39,7 @@ enum {
 
 /* The stream's state for one slot, in addition to the cursor. */
 struct lane {
-    uint64_t sent_id;   /* feed_position.sent_id (msg/feed.h), which the cursor does not store */
+    uint64_t sent_id;   /* feed_progress.sent_id (msg/feed.h), which the cursor does not store */
     uint64_t rested_ms; /* the slot is not read before this time */
     uint64_t due_ms;    /* the slot is read at this time even if it has not changed */
     uint32_t failures;  /* consecutive failed reads */
@@ -168,12 +168,12 @@ static void note_failure(struct feed *feed, uint32_t slot, uint64_t pause_ms)
     lane->rested_ms = clock_mono_ms() + pause_ms;
 }
 
-static void set_position(struct feed *feed, struct feed_query *query)
+static void set_progress(struct feed *feed, struct feed_query *query)
 {
-    query->position = feed_cursor_get(&feed->cursor, query->slot);
-    query->position.sent_id = feed->lanes[query->slot].sent_id;
-    if (query->position.scan.phase != FEED_NO_SCAN)
-        query->position.at = (struct channel){feed->scan_type, bytes_of(feed->scan_id, feed->scan_id_len)};
+    query->progress = feed_cursor_get(&feed->cursor, query->slot);
+    query->progress.sent_id = feed->lanes[query->slot].sent_id;
+    if (query->progress.scan.phase != FEED_NO_SCAN)
+        query->progress.at = (struct channel){feed->scan_type, bytes_of(feed->scan_id, feed->scan_id_len)};
 }
 
 static void add_call(struct request *req, struct feed *feed, uint32_t slot, uint32_t max_items, bool may_scan)
@@ -186,7 +186,7 @@ static void add_call(struct request *req, struct feed *feed, uint32_t slot, uint
                                          .max_items = max_items,
                                          .max_bytes = BATCH_BYTES,
                                          .may_scan = may_scan}};
-    set_position(feed, &query->feed);
+    set_progress(feed, &query->feed);
     request_prepare_read(req, call, slot, NODE_LINEARIZABLE);
     call->read.queries = query;
     call->read.queries_count = 1;
@@ -288,7 +288,7 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
         uint32_t at = feed->turn % feed->asked;
         if (feed->turn >= feed->asked && !can_repeat(feed, &feed->calls[at]))
             continue;
-        set_position(feed, &feed->queries[at].feed);
+        set_progress(feed, &feed->queries[at].feed);
         err = take_call(req, feed, &feed->calls[at], why);
         node_call_free_result(&feed->calls[at]);
     }

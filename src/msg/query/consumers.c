@@ -9,16 +9,16 @@ enum { RECORDS_MAX = 64 };
 /* Sets *ret_ms to the time of the consumer's oldest unconfirmed delete, or to 0 if there is none. Sets
  * MSG_LAG_UNKNOWN_MS if the consumer has confirmed nothing, or has confirmed less than the floor of the delete log. */
 static enum err find_pending(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, uint64_t floor,
-                             const struct consumer_position *position, uint64_t *ret_ms)
+                             const struct consumer_progress *progress, uint64_t *ret_ms)
 {
-    const struct selection filter = {.channel_type = position->channel_type,
-                                     .channel_prefix = position->channel_prefix};
-    bool is_unknown = position->confirmed == 0 || position->confirmed < floor;
+    const struct selection filter = {.channel_type = progress->channel_type,
+                                     .channel_prefix = progress->channel_prefix};
+    bool is_unknown = progress->confirmed == 0 || progress->confirmed < floor;
     *ret_ms = is_unknown ? MSG_LAG_UNKNOWN_MS : 0;
-    if (is_unknown || position->confirmed == UINT64_MAX) /* no index follows UINT64_MAX */
+    if (is_unknown || progress->confirmed == UINT64_MAX) /* no index follows UINT64_MAX */
         return OK;
     struct store_iter *iter =
-        store_iter_delete_log(msg->store, snapshot, slot, NULL, position->confirmed + 1, UINT64_MAX);
+        store_iter_delete_log(msg->store, snapshot, slot, NULL, progress->confirmed + 1, UINT64_MAX);
     for (uint32_t seen = 1; *ret_ms == 0 && store_iter_next(iter); seen++) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         const struct selection channel = selection_of_record(record->channel, record->trace);
@@ -39,7 +39,7 @@ enum err msg_find_lags(struct msg *msg, uint32_t slot, const struct msg_lags_que
     if (err == OK)
         err = slot_read_state(msg->store, snapshot, slot, &state, NULL);
     for (uint32_t i = 0; err == OK && i < query->count; i++)
-        err = find_pending(msg, snapshot, slot, state.floor.index, &query->positions[i], &since_ms[i]);
+        err = find_pending(msg, snapshot, slot, state.floor.index, &query->progress[i], &since_ms[i]);
     store_snapshot_free(msg->store, snapshot);
     if (err != OK)
         return why_set(why, err, "cannot read the delete log of slot %u", slot);

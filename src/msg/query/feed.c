@@ -27,7 +27,7 @@ struct feed_walk {
     struct arena *arena;
     struct view view;
     struct slot_state state;
-    struct feed_position at;
+    struct feed_progress at;
     struct feed_event *events;
     uint32_t count, capacity;
     uint64_t bytes;
@@ -216,7 +216,7 @@ static void begin_phase(struct feed_walk *walk, enum feed_phase phase)
     *scan = (struct feed_scan){(uint8_t)phase, scan->repairs, walk->view.slot, .target = scan->target};
     walk->at.at = (struct channel){0};
     if (phase == FEED_NO_SCAN)
-        walk->at = (struct feed_position){.index = scan->target};
+        walk->at = (struct feed_progress){.index = scan->target};
 }
 
 static enum err scan_records(struct feed_walk *walk, struct why *why)
@@ -279,7 +279,7 @@ struct channel_batch {
 static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, struct why *why)
 {
     const struct feed_query *query = walk->query;
-    const struct feed_position *at = &walk->at;
+    const struct feed_progress *at = &walk->at;
     ret->readers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->readers));
     ret->numbers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->numbers));
     ret->count = 0;
@@ -428,7 +428,7 @@ enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct ar
                       struct why *why)
 {
     assert(query->max_items <= FEED_ITEMS_MAX && query->max_bytes > 0);
-    struct feed_walk walk = {.msg = msg, .query = query, .arena = arena, .at = query->position};
+    struct feed_walk walk = {.msg = msg, .query = query, .arena = arena, .at = query->progress};
     walk.at.at = keep_channel(&walk, walk.at.at);
     enum err err = view_open_slot(msg, query->slot, &walk.view, why);
     if (err != OK)

@@ -108,7 +108,7 @@ struct job_page_search {
 static bool is_confirmed(const struct msg_jobs_query *query, const struct row_delete_job *row)
 {
     for (uint32_t i = 0; i < query->consumers_count; i++) {
-        const struct consumer_position *consumer = &query->consumers[i];
+        const struct consumer_progress *consumer = &query->consumers[i];
         const struct selection filter = {.channel_type = consumer->channel_type,
                                          .channel_prefix = consumer->channel_prefix};
         if (consumer->confirmed < MAX(row->log_index, row->last_index) &&

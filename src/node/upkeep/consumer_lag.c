@@ -29,12 +29,12 @@ struct consumer_lag {
 /* Thread: background */
 static void measure_slot(struct consumer_lag *lag, const struct consumers *consumers, slot_id slot)
 {
-    struct consumer_position positions[CONSUMERS_MAX];
+    struct consumer_progress progress[CONSUMERS_MAX];
     struct msg_answer answer;
     struct arena arena;
     for (uint32_t i = 0; i < consumers->count; i++)
-        positions[i] = consumer_position_in(&consumers->items[i].stated, node_history(lag->node), slot);
-    const struct msg_query query = {.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {positions, consumers->count}};
+        progress[i] = consumer_progress_in(&consumers->items[i].stated, node_history(lag->node), slot);
+    const struct msg_query query = {.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {progress, consumers->count}};
     arena_init(&arena);
     enum err err = node_ask(lag->node, &query, &arena, &answer, NULL); /* node_ask reports damage itself */
     for (uint32_t i = 0; err == OK && i < consumers->count; i++) {

@@ -35,7 +35,7 @@ struct scene {
     struct feed_filter filter;
     struct arena arena;
     struct feed_cursor cursor;
-    struct feed_position position;
+    struct feed_progress progress;
     struct buf saved; /* an older cursor */
 };
 
@@ -227,14 +227,14 @@ static bool take_step(struct scene *scene)
     if (!chance(scene, 4)) /* otherwise the recent changes are ahead of the store */
         rig_flush(&scene->rig);
     struct feed_query query = {.filter = scene->filter,
-                               .position = scene->position,
+                               .progress = scene->progress,
                                .max_items = (uint32_t)rng_between(&scene->rng, 1, 4),
                                .max_bytes = rng_between(&scene->rng, 1, 700),
                                .may_scan = !chance(scene, 5)};
     struct feed_batch step = ask(scene, (struct msg_query){.kind = MSG_QUERY_FEED, .feed = query});
     for (uint32_t i = 0; i < step.count; i++)
         take_event(scene, &step.events[i], step.applied_index);
-    scene->position = step.next;
+    scene->progress = step.next;
     feed_cursor_set(&scene->cursor, 0, &step.next);
     check_copy(scene);
     return step.more;
@@ -250,7 +250,7 @@ static void save_cursor(struct scene *scene)
 static void connect_again(struct scene *scene)
 {
     ck_assert_ok(feed_cursor_decode(buf_bytes(&scene->saved), RIG_SLOTS, &scene->arena, &scene->cursor, why));
-    scene->position = feed_cursor_get(&scene->cursor, 0);
+    scene->progress = feed_cursor_get(&scene->cursor, 0);
 }
 
 static void open_scene(struct scene *scene, uint64_t seed)
@@ -293,7 +293,7 @@ static void run_scene(uint64_t seed)
         if (chance(scene, 15))
             connect_again(scene);
     }
-    for (uint32_t steps = 0; take_step(scene) || scene->position.index < scene->rig.index[0]; steps++)
+    for (uint32_t steps = 0; take_step(scene) || scene->progress.index < scene->rig.index[0]; steps++)
         ck_assert_msg(steps < 10 * ITEMS_MAX, "the reader does not reach the end");
     close_scene(scene);
 }
@@ -318,7 +318,7 @@ START_TEST(cursors_have_any_slots_and_notice_damage)
     for (uint32_t i = 1; i < SLOTS_MAX - 2; i++)
         if (i % 100 != 0)
             cursor.slots[i] = (struct feed_slot){.index = rng_next(&rng) >> 24, .is_included = true};
-    feed_cursor_set(&cursor, 5, &(struct feed_position){.index = 9});
+    feed_cursor_set(&cursor, 5, &(struct feed_progress){.index = 9});
     feed_cursor_encode(&buf, &cursor);
     ck_assert_ok(feed_cursor_decode(buf_bytes(&buf), SLOTS_MAX, &arena, &got, why));
     for (uint32_t i = 0; i < SLOTS_MAX; i++) {

@@ -122,7 +122,7 @@ START_TEST(lists_have_the_unfinished_jobs)
     ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_OPEN}), 120 + 2);
     ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_OPEN, .operator_name = name_of("op", 0)}),
                       60 + 1);
-    const struct consumer_position late = {.confirmed = ended[99]};
+    const struct consumer_progress late = {.confirmed = ended[99]};
     ck_assert_uint_eq(
         count_listed((struct msg_jobs_query){.list = MSG_JOBS_OPEN, .consumers = &late, .consumers_count = 1}),
         150 + 2);
