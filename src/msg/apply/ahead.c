@@ -27,6 +27,7 @@ void absent_add(struct msg *msg, struct hash128 id)
 {
     if (!msg->is_ahead)
         return;
+    assert(msg->touched_count == 0); /* the lookup has not seen the rows of an open batch */
     if (msg->absent == NULL)
         msg->absent = alloc_array(ABSENT_CELLS, sizeof(*msg->absent));
     *cell_of(msg, id) = id;

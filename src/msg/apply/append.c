@@ -199,6 +199,7 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
 {
     struct head *head = part->head;
     struct row_deleted *tail = &plan->originals[position].tail;
+    assert(part->mismatch == OK);
     const struct row_deleted *newer = map_put_u64(plan->tails, (uintptr_t)head, tail);
     if (newer != NULL)
         *tail = *newer;
@@ -215,8 +216,20 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
                           uint32_t position, struct msg_append_result *result)
 {
     struct head *head = part->head;
-    if (head->last_seq == 0)
+    assert(position < ENTRY_MESSAGES_MAX); /* it is a part of the message id */
+    assert(part->mismatch == OK);
+    assert(!original->is_withheld);
+    assert(original->timestamp_ms <= entry->command->time_ms);
+    assert_in_tests(!user_is_blocked(slot, message->from_uid));
+    if (original->seq == 0 && original->import_position.count != 0) { /* an import must not repeat a deleted message */
+        assert(!is_forgotten(slot, part));
+        assert(import_position_is_after(original->import_position, head->row.import_position));
+    }
+    if (head->last_seq == 0) {
         begin_channel(msg, slot, part, entry, &(struct row_deleted){0});
+        assert(head->last_seq == part->seq_base);
+    }
+    assert(head->exists); /* a head is loaded only from a channel that has a row */
     if (protect_import(slot, head, original, entry->command->time_ms))
         head_put_row(msg, slot, head, entry->index);
     struct row_message row = {
@@ -230,6 +243,8 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     if (message->expire_s > 0 && original->timestamp_ms != 0)
         row.body.expire_s -= (uint32_t)MIN((row.timestamp_ms - original->timestamp_ms) / 1000, message->expire_s - 1);
     uint64_t seq = head->last_seq + 1;
+    assert(original->seq == 0 || original->seq == seq);
+    assert_in_tests(row.timestamp_ms >= head->last_timestamp_ms);
     struct hash128 hash = row_message_hash(slot->id, head->channel, seq, &row);
     row.totals.bytes = head->totals.bytes + message->payload.len;
     row.totals.digest = hash128_add(head->totals.digest, hash);
@@ -301,6 +316,7 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
             return;
         }
     }
+    assert(hit == NULL || !hit->found); /* a retry is never stored again */
     if (part->mismatch != OK) {
         result->err = part->mismatch;
         return;
@@ -367,6 +383,7 @@ static void settle(struct msg *msg, struct slot *slot, const struct entry *entry
         if (has_new_position)
             head_put_row(msg, slot, head, entry->index);
     }
+    assert(position == plan->messages_count);
 }
 
 /* Returns whether an earlier message of the command has the same client_msg_no and another payload. Adds the

@@ -38,6 +38,7 @@ enum err msg_list_consumers(struct msg *msg, struct arena *arena, struct consume
  * lowers an index, because confirmations can arrive in any order. */
 static void move_cursor(struct consumer *stored, const struct consumer *stated, struct arena *arena)
 {
+    assert(stored->cluster == stated->cluster); /* log indexes of two histories cannot be compared */
     uint32_t count = MAX(stored->slots_count, stated->slots_count);
     uint64_t *indexes = arena_alloc(arena, count * sizeof(*indexes));
     for (uint32_t slot = 0; slot < count; slot++) {
@@ -51,6 +52,8 @@ static void move_cursor(struct consumer *stored, const struct consumer *stated, 
 /* Adds a consumer with all fields zero at the position `at`, and returns it. */
 static struct consumer_state *insert(struct consumers *consumers, uint32_t at, struct arena *arena)
 {
+    assert(at <= consumers->count);
+    assert(consumers->count < CONSUMERS_MAX); /* a longer list could not be read again */
     struct consumer_state *items = arena_zero(arena, (consumers->count + 1) * sizeof(*items));
     for (uint32_t i = 0; i < consumers->count; i++)
         items[i + (i >= at)] = consumers->items[i];

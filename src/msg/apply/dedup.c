@@ -52,11 +52,15 @@ static void put_row(struct msg *msg, struct slot *slot, struct channel channel, 
     slot_add(slot, hash);
     store_put_dedup(msg->batch, slot->id, newest->id, channel, id, row);
     absent_remove(msg, id);
+    /* Neither cache may hide the row from a retry. */
+    assert_in_tests(!absent_has(msg, id));
+    assert_in_tests(!dedup_ids_lack(msg, slot, slot->state.generations_count - 1, id));
 }
 
 void dedup_put(struct msg *msg, struct slot *slot, struct channel channel, struct hash128 id, struct bytes payload,
                const struct row_dedup *row)
 {
+    assert(row->log_index > slot->applied.index);
     put_row(msg, slot, channel, id, row);
     if (msg->fresh == NULL)
         msg->fresh = map_new();
@@ -106,6 +110,7 @@ static enum err find_forgotten(struct msg *msg, struct slot *slot, struct dedup_
 /* Sets hit->deleted if the message of the dedup row was deleted. */
 static enum err find_deleted(struct msg *msg, struct head *head, struct dedup_hit *hit, struct why *why)
 {
+    assert(hit->found);
     if (head->deleted_batch_no == msg->batch_no) {
         enum err err = msg_apply_flush(msg, why);
         if (err != OK)
@@ -121,6 +126,8 @@ static enum err find_deleted(struct msg *msg, struct head *head, struct dedup_hi
 static enum err compare_payload(struct msg *msg, const struct head *head, struct bytes payload, struct dedup_hit *hit,
                                 struct why *why)
 {
+    assert(hit->found);
+    assert(!hit->deleted);
     struct row_message first;
     enum err err =
         store_get_message(msg->store, msg->snapshot, head->slot, head->channel, hit->row.seq, &msg->value, &first);
@@ -179,6 +186,7 @@ static uint64_t drop_generations(struct msg *msg, struct slot *slot, uint64_t be
             removed += old->rows;
         }
     }
+    assert(drop < slot->state.generations_count); /* the newest one stays */
     dedup_ids_drop(msg, slot, drop);
     slot->state.generations_count -= drop;
     memmove(slot->state.generations, slot->state.generations + drop,
@@ -193,6 +201,7 @@ enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct
     enum err err = msg_apply_flush(msg, why);
     if (err != OK)
         return err;
+    assert(msg->fresh == NULL);
     struct hash128 old_hash =
         slot_value_hash(slot->id, STORE_SLOT_GENERATIONS, slot_encode_generations(&slot->state, &msg->arena));
     uint64_t time_ms = entry->command->time_ms;
@@ -204,9 +213,11 @@ enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_EXPIRED,
                                (struct row_purge_marker){entry->index, time_ms});
     /* At MSG_GENERATIONS_MAX, no generation starts. The newest continues, and its rows outlive the window. */
-    if (slot->state.generations_count < MSG_GENERATIONS_MAX)
+    if (slot->state.generations_count < MSG_GENERATIONS_MAX) {
+        assert(slot->ids[slot->state.generations_count] == NULL); /* the sets have moved with their generations */
         slot->state.generations[slot->state.generations_count++] =
             (struct generation){.id = entry->index, .started_ms = time_ms};
+    }
     /* No generation can have started in the future. Correct start times that came from a clock that was ahead. */
     for (uint32_t i = 0; i < slot->state.generations_count; i++)
         slot->state.generations[i].started_ms = MIN(slot->state.generations[i].started_ms, time_ms);

@@ -68,6 +68,18 @@ static bool ids_lack(struct dedup_ids *ids, uint32_t fingerprint)
     return false;
 }
 
+static bool ids_has_all(struct dedup_ids *ids, const struct dedup_ids *old)
+{
+    for (uint64_t i = 0; i < old->cells_count; i++) {
+        uint32_t cell = old->cells[i];
+        if (old->is_filter && (cell & ~ids->cells[i % ids->cells_count]) != 0)
+            return false;
+        if (!old->is_filter && cell != 0 && ids_lack(ids, cell))
+            return false;
+    }
+    return true;
+}
+
 static uint64_t bytes_for(uint64_t cells_count)
 {
     return sizeof(struct dedup_ids) + cells_count * sizeof(uint32_t);
@@ -84,6 +96,7 @@ static void ids_free(struct msg *msg, struct dedup_ids *ids)
 
 static struct dedup_ids *ids_new(struct msg *msg, uint64_t cells_count, bool is_filter)
 {
+    assert((cells_count & (cells_count - 1)) == 0);
     uint64_t bytes = bytes_for(cells_count);
     struct dedup_ids *ids = alloc_zero(bytes);
     ids->cells_count = cells_count;
@@ -99,13 +112,15 @@ static struct dedup_ids *ids_new(struct msg *msg, uint64_t cells_count, bool is_
  */
 static struct dedup_ids *ids_rebuild(struct msg *msg, struct dedup_ids *old, uint64_t cells_count, bool is_filter)
 {
-    assert(!old->is_filter || (is_filter && cells_count < old->cells_count));
+    assert(!old->is_filter || is_filter);
+    assert(!old->is_filter || cells_count < old->cells_count);
     struct dedup_ids *ids = ids_new(msg, cells_count, is_filter);
     for (uint64_t i = 0; i < old->cells_count; i++)
         if (old->is_filter)
             ids->cells[i & (cells_count - 1)] |= old->cells[i];
         else if (old->cells[i] != 0)
             ids_put(ids, old->cells[i]);
+    assert_in_tests(ids_has_all(ids, old));
     ids_free(msg, old);
     return ids;
 }
@@ -153,6 +168,7 @@ void dedup_ids_add(struct msg *msg, struct slot *slot, struct hash128 id)
 
 bool dedup_ids_lack(const struct msg *msg, const struct slot *slot, uint32_t generation, struct hash128 id)
 {
+    assert(generation < slot->state.generations_count);
     return slot->ids[generation] != NULL && ids_lack(slot->ids[generation], fingerprint_of(msg, id));
 }
 

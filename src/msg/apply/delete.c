@@ -214,6 +214,9 @@ static void absorb(struct merge *merge, const struct row_deleted *neighbour)
 static enum err merge_range(struct msg *msg, const struct head *head, struct range *range,
                             struct deleted_ranges *stored, struct removal *removal, struct why *why)
 {
+    assert(range->start >= 1);
+    assert(range->start <= range->end);
+    assert(range->end <= head->last_seq); /* a later message must not find its seq deleted */
     struct merge merge = {.row = {.start = range->start, .end = range->end}};
     /* The ranges ascend, so of the earlier results only the last can touch this range. */
     uint64_t merged_to = removal->merged_count > 0 ? removal->merged[removal->merged_count - 1].end : 0;
@@ -255,6 +258,8 @@ static bool is_all_deleted(struct deleted_ranges *stored, struct range range)
  * the steps run out. */
 static enum err compute_changes(struct msg *msg, const struct head *head, struct removal *removal, struct why *why)
 {
+    assert(removal->ranges_count > 0);
+    assert(!head_is_changed(msg, head)); /* the reads below do not see the open batch */
     struct range *ranges = removal->ranges;
     struct deleted_ranges stored;
     uint32_t count = removal->ranges_count, done = 0;
@@ -311,17 +316,32 @@ static bool needs_record(const struct command *command, const struct removal *re
 
 /* ---- writing the changes ----------------------------------------------------------------------- */
 
+/* Whether each range whose messages are removed is inside a new deleted range. */
+static bool is_covered(const struct removal *removal)
+{
+    uint32_t covered = 0;
+    for (const struct row_deleted *row = removal->merged; row < removal->merged + removal->merged_count; row++)
+        while (covered < removal->live_count && removal->live[covered].start >= row->start &&
+               removal->live[covered].end <= row->end)
+            covered++;
+    return covered == removal->live_count;
+}
+
 /* Replaces the old deleted ranges with the merged ranges. Updates the digest, head->row and removal->deleted_bytes. */
 static void put_merged(struct msg *msg, struct slot *slot, struct head *head, struct removal *removal)
 {
     struct totals totals = {0};
-    for (uint32_t i = 0, old = 0; i < removal->merged_count; i++) {
+    uint32_t old = 0;
+    for (uint32_t i = 0; i < removal->merged_count; i++) {
+        assert_in_tests(i == 0 || removal->merged[i - 1].end < removal->merged[i].start);
+        assert_in_tests(removal->merged[i].end <= head->last_seq);
         uint32_t first = old;
         while (old < removal->old_count && removal->old_starts[old] <= removal->merged[i].end)
             old++;
         if (old > first)
             store_remove_deleted(msg->batch, slot->id, head->channel, &removal->old_starts[first], old - first);
     }
+    assert_in_tests(old == removal->old_count); /* each range that leaves the digest also leaves the store */
     for (const struct row_deleted *row = removal->merged; row < removal->merged + removal->merged_count; row++) {
         store_put_deleted(msg->batch, slot->id, head->channel, row);
         slot_add(slot, row_deleted_hash(slot->id, head->channel, row));
@@ -341,6 +361,9 @@ static void put_merged(struct msg *msg, struct slot *slot, struct head *head, st
 
 void delete_put_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record)
 {
+    assert(record->log_index > slot->applied.index); /* readers and deltas ask only for later records */
+    assert(record->ranges_count > 0);
+    assert(holds_covering(&slot->rules.holds, record->channel) == NULL);
     store_put_delete_record(msg->batch, slot->id, record);
     recent_add_delete(msg->recent, slot->id, record->log_index, record->channel);
     slot_add(slot, row_delete_record_hash(slot->id, record));
@@ -352,6 +375,9 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
                           struct removal *removal)
 {
     const struct command *command = entry->command;
+    assert(removal->ranges_count > 0);
+    assert(removal->deleted_count == 0 || removal->live_count > 0);
+    assert_in_tests(is_covered(removal));
     put_merged(msg, slot, head, removal);
     removal->deleted_bytes +=
         edits_remove(msg, slot, head, &removal->edits, removal->ranges[removal->ranges_count - 1].end);

@@ -77,11 +77,16 @@ static void replace(struct msg *msg, struct slot *slot, const struct entry *entr
     const struct command_edit *edit = &entry->command->edit;
     const struct row_message *old = &target->row;
     struct head *head = target->head;
+    assert(edit->seq <= head->last_seq);
+    assert(message_version(&old->body) == edit->expected_version); /* or a late edit brings a replaced text back */
+    assert_in_tests(old->edit.log_index < entry->index);
+    assert_in_tests(!user_is_blocked(slot, old->body.from_uid));
     struct row_message row = *old;
     row.body.payload = edit->payload;
     row.body.payload_encoding = edit->payload_encoding;
     memcpy(row.body.salt, edit->salt, sizeof(row.body.salt));
     row.body.edits++;
+    assert(row.body.edits != 0); /* otherwise row.edit is not stored */
     row.body.edited_ms = MAX(entry->command->time_ms, MAX(old->timestamp_ms, old->body.edited_ms));
     row.body.edited_ms = MIN(row.body.edited_ms, (uint64_t)INT64_MAX);
     row.edit.log_index = entry->index;
@@ -199,6 +204,7 @@ enum err edits_find(struct msg *msg, const struct head *head, struct range *rang
             *count = at;
         else
             err = add_edits(msg, head, ranges, count, &at, steps_max, ret);
+    assert(*count > 0); /* a delete always makes progress */
     return err == OK ? OK : why_set(why, err, "cannot read the index of edited messages of slot %u", head->slot);
 }
 
@@ -207,6 +213,7 @@ uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, con
 {
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < edits->count && edits->items[i].seq <= last_seq; i++) {
+        assert_in_tests(head->row.edited_count > 0);
         store_remove_edit(msg->batch, slot->id, head->channel, edits->items[i].seq);
         slot_sub(slot, edits->items[i].excess.digest);
         bytes += edits->items[i].excess.bytes;

@@ -95,6 +95,7 @@ static uint64_t due_ms_for(uint64_t timestamp_ms, uint64_t age_ms)
 void expiry_add_message(struct msg *msg, const struct slot *slot, const struct head *head, uint64_t seq,
                         const struct row_message *row)
 {
+    assert(seq == head->last_seq); /* the counts below include this message */
     if (row->body.expire_s == 0 && slot->rules.count == 0 && head->row.retention.len == 0)
         return;
     struct msg_due due = {head->channel, due_ms_for(row->timestamp_ms, row->body.expire_s * UINT64_C(1000)), MSG_NEVER};
@@ -136,6 +137,7 @@ enum err rules_read(struct store *store, const struct store_snapshot *snapshot, 
 
 static void rules_put(struct msg *msg, struct slot *slot, const struct retention_rules *rules)
 {
+    assert(rules->revision > slot->rules.revision); /* older rules may lack a legal hold */
     struct buf value = BUF_INIT;
     if (slot->rules.revision != 0)
         retention_rules_encode(&slot->rules, &value);

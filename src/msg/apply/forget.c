@@ -79,6 +79,7 @@ enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel,
 
 static void put_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record)
 {
+    assert(record->channel.id.len == 0);
     store_put_delete_record(msg->batch, slot->id, record);
     slot_add(slot, row_delete_record_hash(slot->id, record));
     slot->state.delete_records++;
@@ -95,6 +96,7 @@ static enum err anonymize_records(struct forget *forget)
         uint64_t blocks = store_count_delete_blocks(&record);
         store_remove_delete_record(msg->batch, slot->id, &record);
         slot_sub(slot, row_delete_record_hash(slot->id, &record));
+        assert_in_tests(slot->state.delete_records > 0);
         slot->state.delete_records--;
         record.channel.id = BYTES_NONE;
         record.trace = forget->trace;
@@ -180,6 +182,9 @@ static enum err remove_channel(struct forget *forget, const struct head *head)
 {
     struct msg *msg = forget->msg;
     struct slot *slot = forget->slot;
+    assert(head->exists);
+    assert(head->row.deleted_count == head->last_seq); /* its messages would stay without a channel */
+    assert_in_tests(slot->state.channels > 0);
     if (head->last_seq > 0) {
         struct row_deleted all;
         enum err err = store_find_deleted_before(msg->store, msg->snapshot, slot->id, head->channel, 1, &all);
@@ -201,6 +206,7 @@ static enum err remove_channel(struct forget *forget, const struct head *head)
 static enum err change_rows(struct forget *forget, const struct head *head, const struct command_forget *command,
                             bool *ret_is_gone)
 {
+    assert(forget->msg->touched_count == 0); /* the reads below do not see the open batch */
     struct slot_state *state = &forget->slot->state;
     enum err err = anonymize_records(forget);
     for (uint32_t i = 0; err == OK && i < state->generations_count; i++)
@@ -254,7 +260,7 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
                             .name_key = slot->state.forgotten == 0 ? command->name_key : slot->state.name_key};
     err = change_rows(&forget, head, command, &is_gone);
     if (err != OK) {
-        store_batch_clear(msg->batch); /* the batch has only this entry's changes */
+        entry_discard(msg);
         *slot = before;
         return why_set(why, err, "cannot read the rows of a channel to forget in slot %u", slot->id);
     }

@@ -87,6 +87,7 @@ uint64_t head_first_seq(const struct head *head)
 
 struct channel_rows head_rows(const struct msg *msg, const struct head *head)
 {
+    assert(head->deleted_batch_no != msg->batch_no); /* a search would miss what the open batch has deleted */
     return (struct channel_rows){msg->store, msg->snapshot, head->slot, head->channel, &head->row};
 }
 
@@ -141,7 +142,11 @@ static enum err load_last_message(struct msg *msg, const struct slot *slot, stru
 static enum err head_load(struct msg *msg, const struct slot *slot, struct head *head, struct why *why)
 {
     enum err err = load_row(msg, head, why);
-    return err == OK && head->exists ? load_last_message(msg, slot, head, why) : err;
+    if (err != OK || !head->exists)
+        return err;
+    err = load_last_message(msg, slot, head, why);
+    assert_in_tests(head->last_seq >= head->row.last_seq); /* a lower one would be used twice */
+    return err;
 }
 
 /* One thread writes the counters, so they need no atomic addition. */
@@ -237,6 +242,12 @@ bool head_is_known(const struct msg *msg, const struct slot *slot, struct channe
 
 void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_t index)
 {
+    assert(head->slot == slot->id);
+    assert_in_tests(index >= head->row.log_index); /* a delta keeps the row with the higher log index */
+    assert_in_tests(head->last_seq >= head->row.last_seq);
+    assert_in_tests(head->row.deleted_count <= head->last_seq);
+    assert_in_tests(head->row.first_deleted_end <= head->row.deleted_count);
+    assert_in_tests(head->row.edited_count <= head->last_seq - head->row.deleted_count);
     if (head->exists) {
         slot_sub(slot, head->row_hash);
     } else {
@@ -268,6 +279,12 @@ void head_forget(struct msg *msg, struct head *head)
     head_free(head);
 }
 
+static void evict(struct msg *msg, struct head *head)
+{
+    assert(!head_is_changed(msg, head)); /* the next load would not see the open batch, and use its seqs again */
+    head_forget(msg, head);
+}
+
 enum err heads_trim(struct msg *msg, struct why *why)
 {
     while (atomic_load(&msg->heads_bytes) > msg->heads_max_bytes) {
@@ -277,7 +294,7 @@ enum err heads_trim(struct msg *msg, struct why *why)
             if (err != OK)
                 return err;
         }
-        head_forget(msg, head);
+        evict(msg, head);
     }
     return OK;
 }
@@ -290,6 +307,6 @@ void heads_forget(struct msg *msg, uint32_t slot)
         struct head *head = CONTAINER_OF(at, struct head, lru);
         next = at->next;
         if (head->slot == slot)
-            head_forget(msg, head);
+            evict(msg, head);
     }
 }

@@ -123,6 +123,8 @@ static void add_running(struct slot *slot, const struct row_delete_job *row)
 /* `row` must still have its names. */
 static void remove_running(struct slot *slot, const struct row_delete_job *row)
 {
+    assert_in_tests(slot->running_jobs > 0);
+    assert_in_tests(slot->running_names_bytes >= names_bytes(row));
     slot->running_jobs--;
     slot->running_names_bytes -= names_bytes(row);
     users_end_job(slot, row);
@@ -171,6 +173,7 @@ enum err jobs_check_load(struct msg *reader, uint32_t slot, struct why *why)
 static void put_job(struct msg *msg, struct slot *slot, const struct entry *entry, const struct row_delete_job *old,
                     struct row_delete_job *row)
 {
+    assert(old != NULL || row->log_index == entry->index); /* a job covers the entries before its BEGIN */
     row->changed_index = entry->index;
     row->changed_ms = entry->command->time_ms;
     if (old != NULL)
@@ -237,11 +240,13 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
                     struct why *why)
 {
     const struct command_delete_job *command = &entry->command->delete_job;
+    assert(row->state != DELETE_JOB_RUNNING);
     if (row->state == DELETE_JOB_DONE) {
+        assert(command->step == DELETE_JOB_END); /* after any other end, a later job needs the index of users */
         struct hash128 gone;
         enum err err = user_channels_remove(msg->store, msg->batch, slot->id, row, &gone, why);
         if (err != OK) {
-            store_batch_clear(msg->batch); /* the batch has only this entry's changes */
+            entry_discard(msg);
             return err;
         }
         slot_sub(slot, gone);
@@ -274,11 +279,14 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
     row.is_partial = old->is_partial && step != DELETE_JOB_SPREAD && step != DELETE_JOB_CANCEL;
     if (row.state == old->state && row.blocks == old->blocks && row.is_partial == old->is_partial)
         return OK;
+    assert(row.state == old->state || old->state == DELETE_JOB_RUNNING); /* a job ends once */
     enum err err = row.state == old->state ? OK : end(msg, slot, entry, &row, why);
     if (err != OK)
         return err;
     if (row.state != DELETE_JOB_RUNNING)
         job_withhold(&row);
+    bool may_keep_name = row.state == DELETE_JOB_RUNNING || row.blocks;
+    assert(may_keep_name || row.selection.from_uid.len == 0);
     put_job(msg, slot, entry, old, &row);
     return OK;
 }

@@ -74,10 +74,13 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
 {
     if (msg->touched_count == 0)
         return OK;
+    /* A part of an entry must not reach the store without its applied index. */
+    assert(store_batch_count(msg->batch) == msg->finished_changes);
     struct arena arena;
     arena_init(&arena);
     for (uint32_t i = 0; i < msg->touched_count; i++) {
         struct slot *slot = msg->slots[msg->touched_slots[i]];
+        assert(slot->is_touched);
         store_put_applied(msg->batch, slot->id, &slot->applied);
         if (slot->state_changed)
             store_put_slot_value(msg->batch, slot->id, STORE_SLOT_STATE, slot_encode_counts(&slot->state, &arena));
@@ -90,13 +93,22 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
     dedup_forget_fresh(msg);
     heads_publish(msg);
     enum err err = store_write_applied(msg->store, msg->batch, why);
+    msg->finished_changes = 0;
     expiry_publish(msg);
     return err;
+}
+
+void entry_discard(struct msg *msg)
+{
+    assert(msg->touched_count == 0); /* otherwise the batch has entries whose results may have been sent */
+    store_batch_clear(msg->batch);
 }
 
 /* Sets the applied index, after the changes of the entry are in the open batch. */
 static enum err finish_entry(struct msg *msg, struct slot *slot, uint64_t index, uint64_t term, struct why *why)
 {
+    assert(index > slot->applied.index);
+    msg->finished_changes = store_batch_count(msg->batch);
     slot->applied.index = index;
     slot->applied.term = term;
     recent_end_entry(msg->recent, slot->id, index);
@@ -201,10 +213,14 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
         entry->result->log_index = entry->index;
         entry->result->term = entry->term;
     }
+    const struct hash128 digest = slot->applied.digest;
     enum err err = run_command(msg, slot, entry, why);
     if (err == OK) {
         purge_absent_names(msg, slot, entry);
         err = finish_entry(msg, slot, entry->index, entry->term, why);
+    } else { /* the entry may be applied again, so it must have changed nothing */
+        assert_in_tests(store_batch_count(msg->batch) == msg->finished_changes);
+        assert_in_tests(hash128_is_equal(slot->applied.digest, digest));
     }
     if (err == OK && entry->command->kind == COMMAND_FORGET)
         err = msg_apply_flush(msg, why); /* later entries can see a FORGET only in the store */
@@ -220,6 +236,8 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
 enum err msg_apply(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term, struct bytes command,
                    struct msg_result **ret_result, struct why *why)
 {
+    assert(msg->snapshot == NULL);
+    assert(!msg->is_ahead);
     struct slot *slot;
     enum err err = slot_open(msg, slot_id, &slot, why);
     if (err != OK)
@@ -241,6 +259,5 @@ enum err msg_apply_nothing(struct msg *msg, uint32_t slot_id, uint64_t index, ui
     enum err err = slot_open(msg, slot_id, &slot, why);
     if (err != OK)
         return err;
-    assert(index > slot->applied.index);
     return finish_entry(msg, slot, index, term, why);
 }

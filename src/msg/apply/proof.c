@@ -20,6 +20,7 @@ static void raise_to(struct msg *msg, struct slot *slot, enum store_slot_key key
 
 static void put_row(struct msg *msg, struct slot *slot, const struct entry *entry)
 {
+    assert(entry->command->proof.purged < entry->index);
     const struct command_proof *command = &entry->command->proof;
     const struct row_proof row = {command->purged, entry->index, entry->command->time_ms, command->replicas};
     slot_add(slot, row_proof_hash(slot->id, &row));
@@ -36,6 +37,7 @@ void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
         raise_to(msg, slot, STORE_SLOT_APPLIED_EVERYWHERE, &proven->applied, command->applied);
         raise_to(msg, slot, STORE_SLOT_PURGED_EVERYWHERE, &proven->purged, command->purged);
     }
+    assert_in_tests(proven->purged <= proven->applied);
     if (entry->result != NULL)
         entry->result->proven = *proven;
 }

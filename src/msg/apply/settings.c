@@ -26,6 +26,10 @@ bool floor_decode(struct bytes value, struct floor *ret)
 
 static void put_floor(struct msg *msg, struct slot *slot, struct floor floor)
 {
+    /* A floor that goes back would promise delete records that are gone. */
+    assert(floor.index >= slot->state.floor.index);
+    assert(floor.requested >= slot->state.floor.requested);
+    assert(floor.requested <= floor.index); /* floor_decode requires it */
     struct buf buf = BUF_INIT;
     struct codec codec = codec_writer(&buf);
     if (slot->state.floor.index != 0)
@@ -85,6 +89,9 @@ static enum err remove_records(struct msg *msg, struct slot *slot, struct floor 
                 floor.kept_count++;
                 continue;
             }
+            assert(record->log_index <= floor.index);
+            assert(record->log_index <= floor.requested || !delete_is_requested(&record->origin));
+            assert_in_tests(part != 0 || floor.kept_count > 0);
             gone = hash128_add(gone, row_delete_record_hash(slot->id, record));
             store_remove_delete_record(msg->batch, slot->id, record);
             if (delete_is_requested(&record->origin))
@@ -104,11 +111,12 @@ static enum err remove_records(struct msg *msg, struct slot *slot, struct floor 
     }
     map_free(counted, NULL);
     if (err != OK) {
-        store_batch_clear(msg->batch); /* the batch has only this entry's changes */
+        entry_discard(msg);
         return why_set(why, err, "cannot read the delete log of slot %u", slot->id);
     }
     slot_sub(slot, gone);
     put_floor(msg, slot, floor);
+    assert_in_tests(*ret_removed + floor.kept_count <= slot->state.delete_records);
     slot->state.delete_records -= *ret_removed;
     slot->state_changed = true;
     return OK;

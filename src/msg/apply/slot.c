@@ -52,6 +52,7 @@ void slot_touch(struct msg *msg, struct slot *slot)
 {
     if (slot->is_touched)
         return;
+    assert(msg->touched_count < msg->slot_count);
     slot->is_touched = true;
     msg->touched_slots[msg->touched_count++] = slot->id;
 }
@@ -90,11 +91,15 @@ static struct bytes encode(state_fields *fields, const struct slot_state *state,
 
 struct bytes slot_encode_generations(const struct slot_state *state, struct arena *arena)
 {
+    assert(state->generations_count >= 1);
+    assert(state->generations_count <= MSG_GENERATIONS_MAX);
     return encode(generations_fields, state, arena);
 }
 
 struct bytes slot_encode_counts(const struct slot_state *state, struct arena *arena)
 {
+    assert(state->generations_count >= 1);
+    assert(state->generations_count <= MSG_GENERATIONS_MAX);
     return encode(counts_fields, state, arena);
 }
 
@@ -117,6 +122,7 @@ struct hash128 msg_slot_value_hash(uint32_t slot, enum store_slot_key key, struc
 
 void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key, uint64_t *at, uint64_t index)
 {
+    assert(store_is_replicated_key(key)); /* no other value belongs in the digest */
     struct buf buf = BUF_INIT;
     if (*at != 0) {
         buf_put_le64(&buf, *at);

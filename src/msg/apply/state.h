@@ -121,6 +121,7 @@ struct msg {
     uint32_t touched_count;
     struct store_batch *batch; /* owned */
     uint64_t batch_no;         /* number of the open batch */
+    uint64_t finished_changes; /* store_batch_count of the open batch after the last complete entry */
     struct list heads_lru;
     atomic_uint_fast64_t heads_bytes, head_hits, head_misses; /* statistics of `heads`; any thread may read them */
     struct map *fresh;        /* owned; dedup id -> dedup row in the open batch; NULL: none */
@@ -162,6 +163,11 @@ struct entry {
     const struct command *command;
     struct msg_result *result; /* NULL: the caller does not need it */
 };
+
+/* msg.c */
+/* Takes back the changes of the entry that is being applied. The entry must have written the open batch before its
+ * first change. */
+void entry_discard(struct msg *msg);
 
 /* slot.c */
 MUST_USE enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *why);

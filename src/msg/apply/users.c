@@ -224,11 +224,13 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
     }
     if (known->exists && known->row.log_index >= last_job)
         return;
+    assert_in_tests(known->row.log_index <= index); /* a delta keeps the row with the higher log index */
     if (known->exists)
         slot_sub(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));
     else
         known->row = (struct row_user_channel){.first_seq = seq};
     absent_remove(msg, hash);
+    assert_in_tests(!absent_has(msg, hash));
     known->exists = true;
     known->row.log_index = index;
     slot_add(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));
