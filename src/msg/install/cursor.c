@@ -54,13 +54,6 @@ static void cursor_fields(struct codec *codec, struct install_cursor *cursor)
     }
 }
 
-void cursor_encode(const struct install_cursor *cursor, struct buf *ret)
-{
-    struct codec codec = codec_writer(ret);
-    buf_clear(ret);
-    cursor_fields(&codec, (struct install_cursor *)cursor);
-}
-
 static bool fits(const struct install_cursor *cursor)
 {
     if (cursor->step == STEP_DONE || cursor->step == STEP_VALUES)
@@ -72,6 +65,14 @@ static bool fits(const struct install_cursor *cursor)
     if (cursor->step == STEP_CHANGED_USERS)
         return cursor->kind == MSG_INSTALL_DELTA;
     return cursor->kind == MSG_INSTALL_FULL && cursor->step >= STEP_MESSAGES && cursor->step <= STEP_USERS;
+}
+
+void cursor_encode(const struct install_cursor *cursor, struct buf *ret)
+{
+    assert_in_tests(fits(cursor));
+    struct codec codec = codec_writer(ret);
+    buf_clear(ret);
+    cursor_fields(&codec, (struct install_cursor *)cursor);
 }
 
 enum err cursor_decode(struct bytes bytes, struct install_cursor *ret, struct why *why)

@@ -131,6 +131,8 @@ static enum err take_dedup(struct msg_sink *sink, const struct store_row *row, s
 /* Adds a row of a full install. The slot has no other rows, so nothing is read. */
 static enum err take(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw, struct why *why)
 {
+    assert(sink->kind == MSG_INSTALL_FULL);
+    assert(row->slot == sink->slot);
     enum err err = OK;
     switch (row->family) {
     case STORE_SLOTS:
@@ -252,6 +254,10 @@ static void undo(struct msg_sink *sink)
 
 static enum err take_chunk(struct msg_sink *sink, const struct chunk_rows *rows, struct why *why)
 {
+    assert(rows->number == sink->next_number);
+    /* The previous chunk was either written or taken back. */
+    assert(store_batch_count(sink->batch) == 0);
+    assert(hash128_is_equal(sink->run.digest, sink->saved.digest));
     struct install_cursor from = {.step = 0}, to;
     enum err err = cursor_decode(rows->cursor, &to, why);
     if (err != OK)
@@ -346,6 +352,12 @@ enum err msg_sink_finish(struct msg_sink *sink, const struct chunk_end *end, str
     enum err err = check_end(sink, end, why);
     if (err != OK)
         return err;
+    /* The applied position must describe exactly the rows that are in the store. */
+    assert(store_batch_count(sink->batch) == 0);
+    assert(end->number == sink->next_number);
+    assert(end->target.index == sink->target.index);
+    assert(end->target.term == sink->target.term);
+    assert(hash128_is_equal(end->digest, sink->saved.digest));
     struct row_applied applied = {.index = end->target.index, .term = end->target.term, .digest = end->digest};
     store_put_applied(batch, sink->slot, &applied);
     remove_marker(sink, batch);

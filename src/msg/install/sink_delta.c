@@ -36,6 +36,7 @@ static enum err collect(struct msg_sink *sink, struct floor floor, struct range 
             range.start = record->log_index + 1;
             if (floor_removes(floor, record)) {
                 sink_sub(sink, row_delete_record_hash(sink->slot, record));
+                assert_in_tests(sink->run.state.delete_records > 0);
                 sink->run.state.delete_records--;
                 store_remove_delete_record(sink->batch, sink->slot, record);
             }
@@ -163,6 +164,7 @@ static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, 
         if (own.log_index >= row->dedup.log_index)
             return OK;
         struct hash128 old = row_dedup_hash(sink->slot, row->number, row->channel, row->dedup_id, &own);
+        assert_in_tests(generation->rows > 0);
         generation->rows--;
         generation->digest = hash128_sub(generation->digest, old);
         sink_sub(sink, old);
@@ -250,6 +252,9 @@ static enum err replace_inside(struct msg_sink *sink, struct channel channel, co
     }
     if (err != OK || last == 0)
         return err;
+    /* No message outside the received range is removed. */
+    assert_in_tests(first >= received->start);
+    assert_in_tests(last <= *ret_end);
     store_remove_messages(sink->batch, sink->slot, channel, first, last);
     return drop_edits(sink, channel, first, last, why);
 }
@@ -266,6 +271,8 @@ static enum err merge_deleted_range(struct msg_sink *sink, const struct store_ro
         enum err err = replace_inside(sink, row->channel, received, &done.end, &done.at_end, why);
         if (err != OK)
             return err;
+        assert(done.end >= received->start);
+        assert(done.end <= received->end);
         sink->has_deleted_ranges = true;
         sink_add(sink, row_deleted_hash(sink->slot, row->channel, &done));
         if (done.end == received->end) {
@@ -339,6 +346,8 @@ static enum err load_channel(struct msg_sink *sink, struct channel channel, uint
 static enum err is_deleted(struct msg_sink *sink, uint64_t seq, bool *ret, struct why *why)
 {
     const struct sink_channel *own = &sink->channel;
+    assert(own->is_loaded);
+    assert(!sink->has_deleted_ranges); /* the iterator would miss them, and a deleted message would return */
     while (own->has_deleted_range && own->deleted_range.end < seq) {
         enum err err = next_deleted_range(sink, why);
         if (err != OK)
@@ -465,6 +474,8 @@ static enum err merge_proof(struct msg_sink *sink, const struct store_row *row, 
 
 enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw, struct why *why)
 {
+    assert(sink->kind == MSG_INSTALL_DELTA);
+    assert(row->slot == sink->slot);
     switch (row->family) {
     case STORE_SLOTS:
         return merge_value(sink, row, raw, why);

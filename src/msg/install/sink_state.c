@@ -44,6 +44,9 @@ static void sink_fields(struct codec *codec, struct msg_sink *sink)
 
 void sink_put_state(const struct msg_sink *sink, struct store_batch *batch)
 {
+    /* sink_fields reads nothing else back. */
+    assert(sink->kind == MSG_INSTALL_DELTA || sink->kind == MSG_INSTALL_FULL);
+    assert(sink->run.state.generations_count >= 1);
     struct buf buf = BUF_INIT;
     struct codec codec = codec_writer(&buf);
     sink_fields(&codec, (struct msg_sink *)sink);
@@ -162,6 +165,7 @@ enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options,
         err = begin_delta(sink, options, why);
     } else {
         assert(options->kind == MSG_INSTALL_FULL);
+        assert(options->base == 0);
         begin_full(sink, batch);
     }
     if (err != OK) {

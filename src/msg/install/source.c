@@ -87,7 +87,8 @@ void msg_source_info(const struct msg_source *source, struct msg_source_info *re
 enum err msg_source_start(struct msg_source *source, enum msg_install_kind kind, uint64_t base, struct why *why)
 {
     assert(source->kind == 0);
-    assert(kind == MSG_INSTALL_DELTA || (kind == MSG_INSTALL_FULL && base == 0));
+    assert(kind == MSG_INSTALL_DELTA || kind == MSG_INSTALL_FULL);
+    assert(kind == MSG_INSTALL_DELTA || base == 0);
     if (kind == MSG_INSTALL_DELTA && (base < source->first_base || base > source->applied.index)) {
         return why_set(why, ERR_CONFLICT,
                        "cannot make a delta of slot %u since %" PRIu64 ": deletes are known since %" PRIu64
@@ -102,6 +103,7 @@ enum err msg_source_start(struct msg_source *source, enum msg_install_kind kind,
 /* ---- rows into a chunk --------------------------------------------------------------------------- */
 bool source_add(struct chunk_writer *writer, enum store_family family, struct bytes key, struct bytes value)
 {
+    assert_in_tests(!writer->is_full); /* a smaller row must not overtake one that did not fit */
     const struct chunk_out *chunk = writer->chunk;
     struct chunk_row row = {(uint8_t)family, key, value};
     if (!chunk_out_is_empty(chunk) &&
@@ -156,6 +158,8 @@ static enum err add_rows(struct chunk_writer *writer, enum store_family family)
 
 static enum err add_family(struct chunk_writer *writer, enum store_family family, struct why *why)
 {
+    assert(writer->source->kind == MSG_INSTALL_FULL);
+    assert(writer->at.step == step_of_family(family)); /* the sink expects this order */
     enum err err = add_rows(writer, family);
     return err == OK ? OK : source_fault(writer->source, err, "rows", why);
 }
@@ -249,6 +253,7 @@ static enum err add_step(struct chunk_writer *writer, struct why *why)
 
 static void leave_step(struct install_cursor *at)
 {
+    assert(at->step != STEP_DONE);
     bool is_last = at->step == STEP_USERS || at->step == STEP_CHANGED_USERS;
     if (is_last)
         at->step = STEP_DONE;
@@ -302,6 +307,7 @@ enum err msg_source_next(struct msg_source *source, struct bytes cursor, uint32_
         return err;
     cursor_encode(&writer.at, ret_cursor);
     *ret_done = writer.at.step == STEP_DONE;
+    assert_in_tests(*ret_done || !chunk_out_is_empty(chunk));
     return OK;
 }
 

@@ -32,10 +32,20 @@
 
 enum { CHANGES_WINDOW = 65536, CHANNELS_PER_ITERATOR = 4096, ROWS_PER_ITERATOR = 100000 };
 
+/* A delta tells of deletes only through their records, and cannot tell of a FORGET. */
+static void assert_delta_is_possible(const struct msg_source *source)
+{
+    assert(source->kind == MSG_INSTALL_DELTA);
+    assert(source->base >= source->state.floor.index);
+    assert(source->base >= source->state.forgotten);
+    assert(source->base <= source->applied.index);
+}
+
 enum err source_add_records(struct chunk_writer *writer, struct why *why)
 {
     struct msg_source *source = writer->source;
     uint64_t after = MAX(writer->at.number, source->base);
+    assert_delta_is_possible(source);
     struct store_iter *iter =
         store_iter_delete_log(source->store, source->snapshot, source->slot, NULL, after + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
@@ -66,6 +76,7 @@ static enum err probe(struct msg_source *source, struct channel_rows rows, uint6
     struct found_message found;
     enum err err = rows_find_before(rows, seq, &source->value, &found);
     *ret_seq = err == OK ? found.seq : 0;
+    assert_in_tests(*ret_seq <= seq);
     *ret_above = err == OK && message_id_log_index(found.message_id) > base;
     return err == OK || err == ERR_NOT_FOUND ? OK : source_fault(source, err, "messages", why);
 }
@@ -103,6 +114,7 @@ enum err source_find_suffix(struct msg_source *source, struct channel_rows rows,
             below = seq;
         }
     }
+    assert_in_tests(below < high);
     *ret_first = high;
     *ret_below = below;
     return OK;
@@ -211,6 +223,7 @@ static enum err add_window(struct chunk_writer *writer, struct channel_rows rows
 {
     struct msg_source *source = writer->source;
     const struct delta_changes *changes = &source->changes;
+    assert(changes->window_after <= writer->at.number); /* or the deletes in between would be left out */
     for (uint32_t i = 0; i < changes->starts_count; i++) {
         uint64_t start = changes->starts[i];
         if (start <= writer->at.number)
@@ -221,6 +234,8 @@ static enum err add_window(struct chunk_writer *writer, struct channel_rows rows
             err = ERR_CORRUPT; /* a delete record without its deleted range */
         if (err != OK)
             return source_fault(source, err, "deleted ranges", why);
+        assert_in_tests(row.deleted.start <= start);
+        assert_in_tests(row.deleted.end >= start);
         row.number = row.deleted.start;
         if (!source_add_row(writer, &row))
             return OK;
@@ -324,6 +339,7 @@ static enum err add_messages(struct chunk_writer *writer, struct channel channel
                                 .channel = channel,
                                 .number = store_iter_seq(iter),
                                 .message = *store_iter_message(iter)};
+        assert_in_tests(message_id_log_index(row.message.message_id) > source->base);
         if (!source_add_row(writer, &row))
             break;
         writer->at.number = row.number;
@@ -416,6 +432,7 @@ static void enter_part(struct install_cursor *at, enum install_part part)
  * one. */
 static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
 {
+    assert(writer->source->changes.is_loaded);
     const struct row_channel *row = rows.row;
     enum install_part next = PART_END;
     enum err err = OK;
@@ -521,6 +538,7 @@ static enum err continue_channel(struct chunk_writer *writer, struct why *why)
 
 enum err source_add_changes(struct chunk_writer *writer, struct why *why)
 {
+    assert_delta_is_possible(writer->source);
     enum err err = OK;
     if (writer->at.id_len != 0 && writer->at.part != PART_END)
         err = continue_channel(writer, why);
