@@ -89,6 +89,8 @@ enum err replica_survey(const struct restore_source *source, uint32_t slot, stru
     }
     if (is_quarantined)
         return why_set(why, ERR_CORRUPT, "its node has found wrong rows, and has quarantined it");
+    assert(ret->applied.index <= ret->committed.index);
+    assert(ret->committed.index <= ret->last.index);
     ret->source = is_whole ? source : NULL;
     return OK;
 }
@@ -100,12 +102,13 @@ static struct msg *msg_of(struct store *store)
     return msg_new(&(struct msg_options){.store = store, .slot_count = store_identity(store)->slot_count});
 }
 
-/* Calls `take` with all rows of the slot, in the format of a backup. */
-static enum err pass_rows(struct msg *msg, uint32_t slot, rows_taker *take, void *arg,
+/* Calls `take` with all rows of the slot, in the format of a backup. msg has applied the log up to `through`. */
+static enum err pass_rows(struct msg *msg, uint32_t slot, uint64_t through, rows_taker *take, void *arg,
                           struct snapshot_counts *ret_counts, struct why *why)
 {
     struct msg_snapshot *snapshot = NULL;
     enum err err = msg_snapshot_open(msg, slot, 0, &snapshot, why);
+    assert_in_tests(err != OK || msg_snapshot_info(snapshot)->applied.index == through);
     for (bool is_last = false; err == OK && !is_last;) {
         struct bytes rows;
         err = msg_snapshot_next(snapshot, &rows, &is_last, why);
@@ -197,7 +200,7 @@ static enum err pass_applied(const struct replica *replica, struct msg *own, uin
     if (err == OK)
         err = apply_log(replica, through, msg, why);
     if (err == OK)
-        err = pass_rows(msg, replica->slot, take, arg, ret_counts, why);
+        err = pass_rows(msg, replica->slot, through, take, arg, ret_counts, why);
     msg_free(msg);
     return err;
 }
@@ -205,11 +208,13 @@ static enum err pass_applied(const struct replica *replica, struct msg *own, uin
 enum err replica_read(const struct replica *replica, uint64_t through, const struct restore_stores *scratch,
                       rows_taker *take, void *arg, struct snapshot_counts *ret_counts, struct why *why)
 {
+    assert(through >= replica->applied.index);
+    assert(through <= replica->last.index);
     struct msg *own = msg_of(replica->source->store);
     struct store *store = NULL;
     enum err err;
     if (through == replica->applied.index) {
-        err = pass_rows(own, replica->slot, take, arg, ret_counts, why);
+        err = pass_rows(own, replica->slot, through, take, arg, ret_counts, why);
     } else if ((err = scratch->open(scratch->arg, &store, why)) == OK) {
         err = pass_applied(replica, own, through, store, take, arg, ret_counts, why);
         enum err closed = scratch->close(scratch->arg, store, err == OK ? why : NULL);

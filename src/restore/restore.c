@@ -199,7 +199,8 @@ static void plan_slots(struct restore *restore)
 
 enum err restore_begin(const struct restore_options *options, struct restore **ret, struct why *why)
 {
-    assert(options->sources_count > 0 && options->sources_count <= RESTORE_SOURCES_MAX);
+    assert(options->sources_count > 0);
+    assert(options->sources_count <= RESTORE_SOURCES_MAX);
     struct restore *restore = alloc_zero(sizeof(*restore));
     enum err err = OK;
     restore->options = *options;
@@ -311,6 +312,7 @@ static enum err found_cluster(const struct restore *restore, struct store *store
     for (uint32_t slot = 0; slot < restore->plan.slot_count; slot++) {
         struct row_applied applied;
         store_last_applied(store, slot, &applied);
+        assert(applied.index >= RESTORE_INDEX_GAP); /* fill_slot has written every slot */
         store_reset_log(batch, slot, applied.index, applied.term);
         store_put_hard_state(batch, slot, &(struct raftlog_state){applied.term, 0, applied.index});
         store_put_config(batch, slot, applied.index, applied.term, buf_bytes(&config));
@@ -350,6 +352,8 @@ static enum err check_undo(const struct fill *fill, struct why *why)
 enum err restore_fill(struct restore *restore, const struct restore_stores *stores, const struct restore_target *target,
                       struct restore_report *ret, struct why *why)
 {
+    assert(restore->phase == RESTORE_SURVEYING); /* the files can be read only once */
+    assert(target->seq_margin > 0);
     const struct restore_options *options = &restore->options;
     struct fill fill = {.restore = restore, .stores = stores, .target = target, .report = ret};
     uint64_t *known_ms = alloc_array(restore->plan.slot_count, sizeof(*known_ms));

@@ -43,6 +43,8 @@ static void note_highest(struct slot_fill *slot, struct raft_pos pos)
 /* Notes a source that has been read. */
 static void note_source(struct slot_fill *slot, struct version version)
 {
+    /* The new log must begin above every source. */
+    assert(version.pos.index <= slot->highest.index);
     if (!slot->is_decided)
         slot->decided = version;
     else if (!pos_is_newer(version.pos, slot->decided.pos))
@@ -90,6 +92,7 @@ static void begin_merge(struct slot_fill *slot)
 /* Removes what a source that cannot decide has written, and begins the slot again. */
 static enum err restart_merge(struct slot_fill *slot, struct why *why)
 {
+    assert(!slot->is_decided); /* the source that has decided cannot be read again */
     struct store *store = slot->fill->stores->result;
     struct store_batch *batch = store_batch_new(store);
     store_remove_slot_state(batch, slot->slot);
@@ -121,6 +124,8 @@ static enum err read_replica(struct slot_fill *slot, struct why *why)
     const struct replica *replica = slot->replica;
     struct raft_pos end = slot->replica_end;
     struct snapshot_counts counts;
+    assert(replica->slot == slot->slot);
+    assert(end.index >= replica->committed.index); /* no acknowledged write is left out */
     slot->replica = NULL;
     slot->needs_comparison = !slot->is_decided;
     note_source(slot, (struct version){end, replica->known_ms});
@@ -196,6 +201,7 @@ static enum err read_file(struct slot_fill *slot, struct file *file, struct why 
     const struct snapshot_head *head = &file->state->head;
     struct version version = version_of(file);
     struct slot_attempt attempt = {0};
+    assert(head->slot == slot->slot);
     bool is_wanted =
         msg_merge_needs_source(slot->merge) || slot->needs_comparison || pos_is_newer(version.pos, slot->decided.pos);
     note_highest(slot, version.pos);
@@ -217,6 +223,7 @@ static enum err read_file(struct slot_fill *slot, struct file *file, struct why 
     if (!is_intact && !is_repeated)
         warn_of_slot(slot->restore, file->source, "is damaged", file->damage.text);
     bool has_counted = is_intact || (can_decide && !attempt.has_wrong_rows);
+    assert(is_wanted || slot->is_decided); /* a source decides only with rows that the merge has seen */
     if (has_counted) {
         slot->needs_comparison = false;
         note_source(slot, version);
@@ -298,6 +305,9 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
 
 static void report_slot(const struct slot_fill *slot, const struct msg_merge_result *result)
 {
+    assert(slot->replica == NULL);
+    assert(next_file(slot) == NULL); /* no source of the slot is left unread */
+    assert(slot->is_decided || result->messages == 0);
     struct restore_report *report = slot->fill->report;
     uint64_t known_ms = MAX(slot->decided.known_ms, slot->restore->plan.cluster.began_ms);
     report->messages += result->messages;

@@ -215,6 +215,7 @@ bool snapshot_is_complete(const struct snapshot_reader *reader)
  * them. */
 static uint8_t *extend_input(struct snapshot_reader *reader, size_t len)
 {
+    assert(reader->accepted <= reader->input.len);
     struct buf *input = &reader->input;
     if (reader->accepted > 0) {
         input->len -= reader->accepted;
@@ -274,6 +275,7 @@ static enum err accept_end(struct snapshot_reader *reader, struct bytes body, st
     counts_fields(&codec, ret);
     if (!codec_is_done(&codec))
         return refuse(reader, ERR_BAD_FORMAT, "the end of the slot is invalid", why);
+    assert(reader->state.slots_done == reader->state.head.slot);
     reader->state.messages += ret->messages;
     reader->state.channels += ret->channels;
     reader->state.slots_done++;

@@ -57,7 +57,8 @@ struct listed_channel *catalog_add_channel(struct msg_catalog *catalog, struct c
                                        .existing = {row->last_seq, row->totals_at_last.digest}};
     channel->row.retention = arena_copy(&catalog->arena, row->retention);
     channel->row.skipped = arena_copy(&catalog->arena, row->skipped);
-    map_put(catalog->by_name, name_key_of(name, &space), channel);
+    const void *old = map_put(catalog->by_name, name_key_of(name, &space), channel);
+    assert_in_tests(old == NULL);
     return catalog->channels = channel;
 }
 
@@ -107,6 +108,7 @@ static bool list_deleted(struct msg_catalog *catalog, const struct store_row *ro
         return false;
     ranges_add(&channel->deleted, range->start, range->end);
     channel->last_deleted = *range;
+    assert_in_tests(channel->existing.count > range->end - range->start);
     channel->existing.count -= range->end - range->start + 1;
     channel->existing.hash =
         hash128_sub(channel->existing.hash, hash128_sub(range->at_end.digest, range->before_start.digest));
@@ -130,6 +132,7 @@ static bool list_edit(struct msg_catalog *catalog, const struct store_row *row)
 
 static bool list_message(struct msg_catalog *catalog, struct snapshot_row *row)
 {
+    assert(catalog->is_complete); /* check_channels has found all deletes and edits */
     const struct store_row *is = &row->is;
     row->listed = catalog_find(catalog, is->channel);
     if (row->listed == NULL || !listed_has_message(row->listed, is->number))

@@ -17,6 +17,7 @@ static void put_gap(struct msg_merge *merge, struct listed_channel *channel, uin
     struct row_deleted *last = &channel->last_deleted;
     if (end <= after)
         return;
+    assert_in_tests(last->end <= after); /* deleted ranges do not overlap */
     if (after > 0 && last->end == after)
         merge_sub_hash(merge, row_deleted_hash(slot, channel->name, last));
     else
@@ -53,6 +54,7 @@ static void remove_message(struct msg_merge *merge, struct channel name, uint64_
     store_remove_messages(merge->batch, slot, name, seq, seq);
     if (row->edit.log_index != 0)
         store_remove_edit(merge->batch, slot, name, seq);
+    assert_in_tests(merge->result.messages > 0);
     merge->result.messages--;
     merge->result.needs_purge = true;
 }
@@ -90,6 +92,8 @@ static enum err rebuild(struct msg_merge *merge, const struct store_snapshot *sn
         if (ranges_has(&channel->merged->revoked, seq)) {
             remove_message(merge, channel->name, seq, store_iter_message(iter));
         } else {
+            assert_in_tests(seq <= row->last_seq);
+            assert_in_tests(!ranges_has(&channel->merged->missing, seq)); /* it would be reported as lost */
             put_gap(merge, channel, last_seq, seq - 1);
             count_message(merge, channel, seq, *store_iter_message(iter));
             last_seq = seq;
@@ -123,6 +127,8 @@ static enum err allow_retries(struct msg_merge *merge, const struct store_snapsh
             continue;
         struct generation *generation = merge_find_generation(merge, generation_id);
         struct hash128 hash = row_dedup_hash(slot, generation_id, channel->name, id, row);
+        assert_in_tests(generation != NULL); /* put_row writes no row of another generation */
+        assert_in_tests(generation->rows > 0);
         generation->rows--;
         generation->digest = hash128_sub(generation->digest, hash);
         merge_sub_hash(merge, hash);
@@ -145,6 +151,9 @@ static struct bytes encode_skipped(const struct listed_channel *channel, struct 
     }
     for (size_t i = 0; i < lost->count && skipped.count < SKIPPED_RANGES_MAX; i++)
         ranges_add(&skipped, lost->items[i].start, lost->items[i].end);
+    bool is_full = skipped.count >= SKIPPED_RANGES_MAX;
+    assert_in_tests(is_full ||
+                    ranges_size(&skipped) >= ranges_size(lost)); /* a lost message does not count as deleted */
     if (margin.start <= margin.end)
         ranges_add(&skipped, margin.start, margin.end);
     struct bytes ret = skipped_encode(&skipped);
@@ -165,10 +174,13 @@ static enum err put_channel(struct msg_merge *merge, struct listed_channel *chan
     uint64_t last_seq = known_seq == 0 ? 0 : known_seq + margin;
     if (last_seq > MSG_SEQ_MAX)
         return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
+    assert(known_seq == 0 || last_seq - known_seq >= merge->options.seq_margin);
     put_gap(merge, channel, known_seq, last_seq);
     struct row_channel row = channel->row;
     row.last_seq = last_seq;
     row.skipped = encode_skipped(channel, (struct range){known_seq + 1, last_seq});
+    assert_in_tests(row.deleted_count <= row.last_seq);
+    assert_in_tests(row.edited_count <= row.last_seq - row.deleted_count);
     store_put_channel(merge->batch, slot, channel->name, &row);
     merge_add_hash(merge, row_channel_hash(slot, channel->name, &row));
     free((void *)row.skipped.data);
@@ -181,6 +193,7 @@ static enum err finish_channel(struct msg_merge *merge, const struct store_snaps
                                struct listed_channel *channel, struct why *why)
 {
     struct merged_channel *merged = channel->merged;
+    assert(merged->found.count == 0); /* msg_merge_end_source has taken them out of `missing` */
     bool has_all = merged->missing.count == 0;
     if (has_all && !message_sum_is_equal(merged->written, channel->existing))
         return why_set(why, ERR_CORRUPT,
@@ -192,12 +205,18 @@ static enum err finish_channel(struct msg_merge *merge, const struct store_snaps
     if (merged->missing.count > 0)
         merge->options.on_lost(channel->name, ranges_size(&merged->missing), merge->options.arg);
     bool is_unchanged = has_all && merged->revoked.count == 0 && !merged->has_returned;
-    enum err err = is_unchanged ? OK : rebuild(merge, snapshot, channel, why);
+    if (is_unchanged) { /* its row and its deleted ranges must describe the messages that were written */
+        assert(message_sum_is_equal(merged->written, channel->existing));
+        assert_in_tests(merged->written.count + channel->row.deleted_count == channel->row.last_seq);
+        return put_channel(merge, channel, why);
+    }
+    enum err err = rebuild(merge, snapshot, channel, why);
     return err == OK ? put_channel(merge, channel, why) : err;
 }
 
 enum err channels_finish(struct msg_merge *merge, struct why *why)
 {
+    assert(merge->undo != NULL || merge->result.returned == 0);
     struct store_snapshot *snapshot = store_snapshot_new(merge->options.store);
     bool has_lost = false;
     enum err err = OK;

@@ -74,6 +74,10 @@ static void put_row(struct msg_merge *merge, const struct snapshot_row *row)
 {
     const struct store_row *is = &row->is;
     struct hash128 hash = row_hash(is);
+    assert(is->family != STORE_MESSAGES);
+    assert(is->family != STORE_CHANNELS);
+    /* An older source must not bring back the name of a forgotten channel. */
+    assert(merge->source == merge->decider || catalog_find(merge->decider, is->channel) != NULL);
     if (is->family == STORE_DEDUP) {
         struct generation *generation = merge_find_generation(merge, is->number);
         if (generation == NULL)
@@ -94,6 +98,19 @@ static void put_row(struct msg_merge *merge, const struct snapshot_row *row)
 
 /* ---- messages -------------------------------------------------------------------------------------- */
 
+/* Writes a message that exists according to the deciding source. */
+static void supply_message(struct msg_merge *merge, struct listed_channel *channel, const struct snapshot_row *row)
+{
+    uint64_t seq = row->is.number;
+    assert(listed_has_message(channel, seq));                                 /* it is not deleted */
+    assert(row->is.message.edit.log_index == listed_last_edit(channel, seq)); /* its text is not replaced */
+    assert_in_tests(!ranges_has(&channel->merged->found, seq));
+    assert_in_tests(channel->merged->written.count < channel->existing.count);
+    ranges_add(&channel->merged->found, seq, seq);
+    message_sum_add(&channel->merged->written, row->hash);
+    put_message(merge, row);
+}
+
 static enum err take_message(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
 {
     uint64_t seq = row->is.number;
@@ -101,9 +118,7 @@ static enum err take_message(struct msg_merge *merge, const struct snapshot_row 
     struct merged_channel *merged = channel == NULL ? NULL : merged_of(merge, channel);
     bool is_missing = merged != NULL && ranges_has(&merged->missing, seq);
     if (is_missing && listed_last_edit(channel, seq) == row->is.message.edit.log_index) {
-        ranges_add(&merged->found, seq, seq);
-        message_sum_add(&merged->written, row->hash);
-        put_message(merge, row);
+        supply_message(merge, channel, row);
         return OK;
     }
     if (merge->undo == NULL)
@@ -123,6 +138,7 @@ static enum err take_message(struct msg_merge *merge, const struct snapshot_row 
  */
 static void revoke_messages(struct msg_merge *merge, struct listed_channel *channel)
 {
+    assert(merge->source != merge->decider);
     struct merged_channel *merged = merged_of(merge, channel);
     const struct listed_channel *other = catalog_find(merge->source, channel->name);
     struct ranges gone = {0};
@@ -168,6 +184,7 @@ static enum err take_value(struct msg_merge *merge, const struct snapshot_row *r
 
 static enum err take_decided(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
 {
+    assert(!merge->decider->is_complete); /* what exists does not change once messages are written */
     if (row->is.family == STORE_SLOTS)
         return take_value(merge, row, why);
     bool is_about_nodes = row->is.family == STORE_USERS && row->is.kind == STORE_USERS_PROOF;
@@ -234,7 +251,8 @@ static enum err take_row(void *arg, const struct snapshot_row *row, struct why *
 
 enum err msg_merge_begin_source(struct msg_merge *merge, struct snapshot_scope scope, struct why *why)
 {
-    assert(merge->source == NULL && scope.slot == merge->options.slot);
+    assert(merge->source == NULL);
+    assert(scope.slot == merge->options.slot);
     merge->source = msg_catalog_new(scope);
     if (merge->decider == NULL) {
         merge->decider = merge->source;
@@ -245,6 +263,7 @@ enum err msg_merge_begin_source(struct msg_merge *merge, struct snapshot_scope s
 
 enum err msg_merge_add(struct msg_merge *merge, struct bytes rows, struct why *why)
 {
+    assert(merge->source != NULL);
     return catalog_visit(merge->source, rows, take_row, merge, why);
 }
 
@@ -269,6 +288,7 @@ static enum err end_supplier(struct msg_merge *merge, bool is_whole, struct why 
 
 enum err msg_merge_end_source(struct msg_merge *merge, const struct snapshot_counts *counts, struct why *why)
 {
+    assert(merge->source != NULL);
     bool is_decider = merge->source == merge->decider;
     enum err err = counts == NULL ? OK : msg_catalog_end(merge->source, *counts, why);
     for (struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next) {
@@ -299,6 +319,7 @@ bool msg_merge_needs_source(const struct msg_merge *merge)
 
 struct msg_merge *msg_merge_new(const struct msg_merge_options *options)
 {
+    assert(options->seq_margin <= SEQ_BASE_MAX);
     struct msg_merge *merge = alloc_zero(sizeof(*merge));
     merge->options = *options;
     merge->batch = store_batch_new(options->store);
@@ -310,6 +331,8 @@ struct msg_merge *msg_merge_new(const struct msg_merge_options *options)
 
 enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct msg_merge_result *ret, struct why *why)
 {
+    assert(merge->source == NULL);
+    assert(merge->decider == NULL || applied.index > merge->decider->scope.index); /* message ids are not used again */
     uint32_t slot = merge->options.slot;
     if (merge->state.seq_base > SEQ_BASE_MAX - merge->options.seq_margin)
         return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);

@@ -296,6 +296,8 @@ static enum err add_range(struct msg_snapshot *snapshot, struct channel channel,
                                       .channel = channel,
                                       .number = store_iter_seq(iter),
                                       .message = *store_iter_message(iter)};
+        assert_in_tests(MAX(message_id_log_index(row.message.message_id), row.message.edit.log_index) >
+                        snapshot->since);
         if (!source_add_row(writer, &row))
             break;
         writer->at.number = row.number;
@@ -306,6 +308,7 @@ static enum err add_range(struct msg_snapshot *snapshot, struct channel channel,
 
 static enum err add_changed_messages(struct msg_snapshot *snapshot, struct why *why)
 {
+    assert(snapshot->since != 0);
     for (; snapshot->sending != NULL; snapshot->sending = snapshot->sending->next) {
         struct changed_channel *channel = snapshot->sending;
         if (channel->appended.start != 0)
@@ -343,6 +346,7 @@ static enum err add_row(struct msg_snapshot *snapshot, struct chunk_row raw, str
         else
             note_change(snapshot, &row);
     }
+    assert(is_kept || snapshot->since != 0); /* a full backup has all rows */
     if (is_kept)
         (void)source_add(&snapshot->writer, (enum store_family)raw.family, raw.key, raw.value);
     return OK;
@@ -416,6 +420,7 @@ enum err msg_snapshot_next(struct msg_snapshot *snapshot, struct bytes *ret_rows
         writer->at.number = 0;
         writer->at.key_len = 0;
     }
+    assert(snapshot->ahead == NULL); /* no iterator stays open between two calls */
     enum err err = count_rows(snapshot, why);
     if (err != OK)
         return err;

@@ -29,7 +29,8 @@ void snapshot_row_count(const struct chunk_row *raw, struct snapshot_counts *cou
 
 struct bytes name_key_of(struct channel channel, struct name_key *space)
 {
-    assert(channel.id.len > 0 && channel.id.len <= CHANNEL_ID_MAX_BYTES);
+    assert(channel.id.len > 0);
+    assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);
     space->data[0] = channel.type;
     memcpy(space->data + 1, channel.id.data, channel.id.len);
     return bytes_of(space->data, 1 + channel.id.len);

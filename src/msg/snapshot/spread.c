@@ -106,6 +106,9 @@ static enum err note_slot(struct spread *spread, uint32_t slot, struct arena *sc
 
 static void put_job(struct spread *spread, const struct row_delete_job *old, struct row_delete_job row)
 {
+    /* An ended job does not run again, and a block that was lifted does not return. */
+    assert(old == NULL || old->state == DELETE_JOB_RUNNING || row.state == old->state);
+    assert_in_tests(old == NULL || old->blocks || !row.blocks);
     struct hash128 *digest = &spread->applied.digest;
     row.changed_index = ++spread->applied.index;
     row.changed_ms = spread->now_ms;
@@ -198,6 +201,7 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
         return err;
     for (uint32_t i = 0; i < jobs.count; i++) {
         struct spread_job *job = map_find(spread->by_id, jobs.rows[i].job);
+        assert_in_tests(job != NULL); /* the first pass has read the same rows */
         job->seen_slot = spread->slot + 1;
         update_job(spread, job, &jobs.rows[i]);
     }

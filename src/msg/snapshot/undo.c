@@ -101,6 +101,8 @@ static void remove_record(struct msg_merge *merge, const struct row_delete_recor
     } else {
         ranges_add_all(&channel->deleted, record->ranges, record->ranges_count);
     }
+    assert_in_tests(record->log_index > undo->last_index);
+    assert_in_tests(merge->state.delete_records > 0);
     undo->last_index = record->log_index;
     store_remove_delete_record(merge->batch, slot, record);
     merge_sub_hash(merge, row_delete_record_hash(slot, record));
@@ -172,6 +174,8 @@ static enum err remove_job(struct msg_merge *merge, struct bytes id, struct why 
 
 enum err undo_begin(struct msg_merge *merge, struct why *why)
 {
+    assert(merge->undo == NULL);
+    assert(store_batch_count(merge->batch) == 0); /* the reads below must see all rows of the deciding source */
     const struct msg_undo *wanted = merge->options.undo;
     enum err err = OK;
     if (wanted->job.len > 0)
@@ -192,6 +196,8 @@ bool undo_needs_source(const struct undo *undo)
 
 enum err undo_begin_source(struct msg_merge *merge, struct why *why)
 {
+    assert(merge->source != merge->decider);
+    assert(store_batch_count(merge->batch) == 0); /* the search below must see all delete records */
     struct undo *undo = merge->undo;
     uint64_t index = merge->source->scope.index;
     if (undo->has_read_all || index >= undo->last_index)
@@ -299,6 +305,12 @@ enum err undo_admit(struct msg_merge *merge, const struct snapshot_row *message,
         err = recall_channel(merge, message->listed, undone, &channel, why);
     if (channel == NULL || channel->row.number != number || !ranges_has(&channel->deleted, seq))
         return err; /* the channel was forgotten, and its name was used again */
+    /* The message returns. Every other delete since its source is known. */
+    assert(merge->source->scope.index >= merge->state.floor.index);
+    assert(merge->source->scope.index >= merge->complete_after);
+    assert(ranges_has(&undone->deleted, seq));
+    assert(!sender->is_blocked);
+    assert_in_tests(!ranges_has(&undone->returned, seq));
     sender->channel = channel->name;
     sender->row.first_seq = sender->row.first_seq == 0 ? seq : MIN(sender->row.first_seq, seq);
     sender->row.log_index = MAX(sender->row.log_index, message_id_log_index(message->is.message.message_id));
