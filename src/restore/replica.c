@@ -21,11 +21,11 @@ static enum err has_mark(struct store *store, uint32_t slot, enum store_slot_key
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-/* Reads the log after the applied entry, and sets replica->committed and replica->last. Stops at the first
- * unreadable entry. */
+/* Reads the log after replica->last, and advances replica->committed and replica->last. Stops at the first unreadable
+ * entry. */
 static enum err walk_log(struct store *store, struct replica *replica, uint64_t end, uint64_t commit)
 {
-    struct store_iter *iter = store_iter_entries(store, replica->slot, replica->applied.index + 1, end);
+    struct store_iter *iter = store_iter_entries(store, replica->slot, replica->last.index + 1, end);
     while (store_iter_next(iter) && store_iter_entry(iter)->index == replica->last.index + 1) {
         replica->last = (struct raft_pos){.term = store_iter_entry(iter)->term, .index = replica->last.index + 1};
         if (replica->last.index <= commit)
@@ -35,16 +35,22 @@ static enum err walk_log(struct store *store, struct replica *replica, uint64_t 
     return err == ERR_CORRUPT ? OK : err;
 }
 
-/* Fills in the log positions of *replica. Sets *ret_is_whole if the replica is usable, even if the end of its log is
- * lost. */
-static enum err survey(struct store *store, struct replica *replica, struct store_value *value, bool *ret_is_whole)
+enum replica_condition {
+    REPLICA_ABSENT,     /* the node has none, or an install or a removal did not finish */
+    REPLICA_WHOLE,      /* it is usable, even if the end of its log is lost */
+    REPLICA_LACKS_ROWS, /* its rows end before its log begins */
+};
+
+/* Fills in the log positions of *replica. Leaves *ret unchanged if the replica is absent. */
+static enum err survey(struct store *store, struct replica *replica, struct store_value *value,
+                       enum replica_condition *ret)
 {
     uint32_t slot = replica->slot;
     struct row_applied applied;
     struct row_current current;
     struct raftlog_state hard = {0};
     uint64_t base, base_term, end;
-    bool is_installing = false; /* an install, or the removal of the replica, did not finish */
+    bool is_installing = false;
     enum err err = store_get_hard_state(store, slot, &hard);
     if (err == OK || err == ERR_NOT_FOUND)
         err = store_get_applied(store, NULL, slot, &applied);
@@ -54,13 +60,13 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
         err = store_log_bounds(store, slot, &base, &base_term, &end);
     if (err == OK)
         err = has_mark(store, slot, STORE_SLOT_INSTALLING, value, &is_installing);
-    /* If applied.index is below base, the log no longer has the entries that follow the rows: the replica is
-     * unusable. */
-    if (err != OK || is_installing || applied.index < base)
+    if (err != OK || is_installing)
         return err;
+    bool lacks_rows = applied.index < base;
     replica->applied = (struct raft_pos){.term = applied.term, .index = applied.index};
-    replica->committed = replica->last = replica->applied;
-    if (end > applied.index)
+    replica->last = lacks_rows ? (struct raft_pos){.term = base_term, .index = base} : replica->applied;
+    replica->committed = replica->last;
+    if (end > replica->last.index)
         err = walk_log(store, replica, end, MAX(hard.commit, current.log_index));
     /* The node has recorded that every write acknowledged before current.time_ms has an index up to
      * current.log_index. That time holds for this replica only if its log can be read that far. */
@@ -69,29 +75,35 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
     /* Entries are lost if the readable log ends before the stored one, or before what the promise file records. */
     replica->has_lost_log = replica->last.index < store_log_end(store, slot) ||
                             (store_promise(store) != NULL && store_check_promise(store, slot, NULL) != OK);
-    *ret_is_whole = replica->last.index > 0;
+    if (replica->last.index > 0)
+        *ret = lacks_rows ? REPLICA_LACKS_ROWS : REPLICA_WHOLE;
     return err;
 }
 
 enum err replica_survey(const struct restore_source *source, uint32_t slot, struct replica *ret, struct why *why)
 {
     struct store_value value;
-    bool is_whole = false, is_quarantined = false;
+    enum replica_condition condition = REPLICA_ABSENT;
+    bool is_quarantined = false;
     *ret = (struct replica){.slot = slot};
     store_value_init(&value);
-    enum err err = survey(source->store, ret, &value, &is_whole);
-    if (err == OK && is_whole)
+    enum err err = survey(source->store, ret, &value, &condition);
+    if (err == OK && condition == REPLICA_WHOLE)
         err = has_mark(source->store, slot, STORE_SLOT_QUARANTINE, &value, &is_quarantined);
     store_value_done(&value);
     if (err != OK) {
         ret->last = (struct raft_pos){.term = UINT64_MAX, .index = UINT64_MAX};
         return why_set(why, err, "cannot read the state of slot %u: %s", slot, err_sentence(err));
     }
+    if (condition == REPLICA_LACKS_ROWS)
+        return why_set(why, ERR_CORRUPT,
+                       "its disk has lost the rows between log index %" PRIu64 " and the beginning of its log",
+                       ret->applied.index);
     if (is_quarantined)
         return why_set(why, ERR_CORRUPT, "its node has found wrong rows, and has quarantined it");
     assert(ret->applied.index <= ret->committed.index);
     assert(ret->committed.index <= ret->last.index);
-    ret->source = is_whole ? source : NULL;
+    ret->source = condition == REPLICA_WHOLE ? source : NULL;
     return OK;
 }
 

@@ -253,6 +253,37 @@ START_TEST(a_replica_with_an_unknown_position_is_a_loss)
 }
 END_TEST
 
+/* The disk has lost the rows up to the base of the log. The log still shows whether the backup is older. */
+START_TEST(a_replica_whose_rows_end_before_its_log_is_a_loss)
+{
+    for (uint64_t entries = 0; entries < 2; entries++) {
+        begin();
+        send_some(2);
+        sources[1] = past_backup(past, NULL);
+        send_some((int)entries);
+        delete_one(2, "op");
+        for (uint32_t slot = 0; slot < SLOTS; slot++) {
+            struct raft_pos last = past->logs[slot].last;
+            sources[0].slots[slot] = (struct holding){true, slot == 0 ? 1 : last.index, last.index, .last = last};
+        }
+        past_make_directory(past, &sources[0]);
+        struct raft_pos base = past_pos(past, 0, past->logs[0].last.index - 2 * entries);
+        struct store *store = memrestore_open(sources[0].disk, "test", 1, SLOTS);
+        struct store_batch *batch = store_batch_new(store);
+        store_compact_prefix(batch, 0, base.index, base.term);
+        ck_assert_ok(store_write(store, batch, true, why));
+        store_batch_free(batch);
+        store_close(store);
+        ck_assert(restore(2) == OK && result.report.messages == 2);
+        ck_assert_uint_eq(result.report.outdated_count, 1);
+        ck_assert(has_warning("'source 1': slot 0 is not used: its disk has lost the rows"));
+        sources[2] = past_backup(past, NULL);
+        ck_assert(restore(3) == OK && !restore_has_losses(&result.report));
+        end();
+    }
+}
+END_TEST
+
 /* The node has lost a deleted range without a wrong checksum, and then makes a differential backup. */
 START_TEST(a_differential_backup_must_have_all_deleted_ranges)
 {
@@ -529,11 +560,11 @@ Suite *suite_cases(void)
     return UNIT_SUITE("cases", 60, a_flipped_bit_costs_one_slot_and_every_cut_is_found,
                       an_older_source_supplies_what_a_damaged_one_lacks, frames_in_a_payload_are_not_read,
                       a_missing_frame_is_found, sources_of_two_clusters_are_refused, a_damaged_replica_is_left_out,
-                      a_replica_with_an_unknown_position_is_a_loss, a_differential_backup_must_have_all_deleted_ranges,
-                      a_lost_log_takes_back_the_time, the_time_is_that_of_the_oldest_slot,
-                      a_backup_counts_beside_an_old_copy, other_messages_under_the_same_seqs_are_refused,
-                      an_undo_needs_the_delete_log_since_its_source, an_old_job_does_not_begin_again,
-                      a_forgotten_channel_leaves_no_name, a_forgotten_name_keeps_its_last_seq,
-                      a_repeated_slot_leaves_no_bytes, a_differential_backup_does_not_grow_with_older_messages,
-                      a_large_differential_backup_is_complete);
+                      a_replica_with_an_unknown_position_is_a_loss, a_replica_whose_rows_end_before_its_log_is_a_loss,
+                      a_differential_backup_must_have_all_deleted_ranges, a_lost_log_takes_back_the_time,
+                      the_time_is_that_of_the_oldest_slot, a_backup_counts_beside_an_old_copy,
+                      other_messages_under_the_same_seqs_are_refused, an_undo_needs_the_delete_log_since_its_source,
+                      an_old_job_does_not_begin_again, a_forgotten_channel_leaves_no_name,
+                      a_forgotten_name_keeps_its_last_seq, a_repeated_slot_leaves_no_bytes,
+                      a_differential_backup_does_not_grow_with_older_messages, a_large_differential_backup_is_complete);
 }
