@@ -48,7 +48,7 @@ static enum err decode_record(struct bytes key, struct bytes value, struct buf *
         return ERR_CORRUPT;
     enum err err = record_delete_record_decode(key, value, extra, &ret->record);
     ret->channel = ret->record.channel;
-    return err;
+    return err == OK && ret->record.ranges_count == 0 ? ERR_CORRUPT : err;
 }
 
 static enum err decode_user(struct bytes key, struct bytes value, struct store_row *ret)
@@ -66,6 +66,15 @@ static enum err decode_user(struct bytes key, struct bytes value, struct store_r
     if (!key_user_channel_parse(key, &ret->from_uid, &ret->channel))
         return ERR_CORRUPT;
     return record_user_channel_decode(key, value, &ret->user_channel);
+}
+
+/* The code that makes keys from these names relies on their limits. */
+static bool has_valid_names(const struct store_row *row)
+{
+    bool needs_channel = row->family != STORE_SLOTS && row->family != STORE_USERS && row->family != STORE_DELETE_LOG;
+    if (needs_channel && row->channel.id.len == 0)
+        return false;
+    return row->channel.id.len <= CHANNEL_ID_MAX_BYTES && row->from_uid.len <= MESSAGE_FROM_UID_MAX_BYTES;
 }
 
 enum err store_row_decode(enum store_family family, struct bytes key, struct bytes value, struct buf *extra,
@@ -106,8 +115,7 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
     default:
         return ERR_CORRUPT;
     }
-    bool needs_channel = family != STORE_SLOTS && family != STORE_USERS && family != STORE_DELETE_LOG;
-    if (err == OK && (!parsed || (needs_channel && row.channel.id.len == 0)))
+    if (err == OK && (!parsed || !has_valid_names(&row)))
         err = ERR_CORRUPT;
     if (err == OK)
         *ret = row;
@@ -118,7 +126,7 @@ enum err store_edit_decode(uint32_t slot, struct bytes key, struct bytes value, 
 {
     *ret = (struct store_row){.family = STORE_MESSAGES, .slot = slot};
     ret->message.body.edits = 1; /* must be nonzero, or store_row_encode would omit `edit` */
-    if (!key_edit_parse(key, &ret->channel, &ret->number))
+    if (!key_edit_parse(key, &ret->channel, &ret->number) || !has_valid_names(ret))
         return ERR_CORRUPT;
     return record_edit_decode(key, value, &ret->message.edit);
 }

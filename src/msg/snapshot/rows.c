@@ -15,8 +15,6 @@ enum err snapshot_row_decode(struct snapshot_row *row, uint32_t slot, struct buf
         return why_set(why, err, "cannot decode a row of slot %u: %s", slot, err_sentence(err));
     if (row->is.slot != slot)
         return why_set(why, ERR_CORRUPT, "slot %u has a row of slot %u", slot, row->is.slot);
-    if (row->is.channel.id.len > CHANNEL_ID_MAX_BYTES || row->is.from_uid.len > MESSAGE_FROM_UID_MAX_BYTES)
-        return why_set(why, ERR_CORRUPT, "a name in slot %u is too long", slot);
     return OK;
 }
 

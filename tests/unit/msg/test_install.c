@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/alloc.h"
+#include "store/record.h"
 #include "wire/members.h"
 #include "unit.h"
 
@@ -532,6 +533,63 @@ START_TEST(rows_of_another_slot_are_refused)
 }
 END_TEST
 
+/* Sends one row with a correct checksum, whose key has `id_bytes` more bytes in its channel id. */
+static enum err send_row(struct transfer *transfer, struct store_row row, size_t id_bytes, struct why *why)
+{
+    struct buf key = BUF_INIT, longer = BUF_INIT, value = BUF_INIT;
+    struct chunk_out out = {0};
+    struct chunk chunk;
+    store_row_encode(&row, &key, &value);
+    const uint8_t *id = memmem(key.data, key.len, ROOM, strlen(ROOM));
+    size_t at = id == NULL ? 0 : (size_t)(id - key.data);
+    buf_append(&longer, key.data, at);
+    for (size_t i = 0; i < id_bytes; i++)
+        buf_put_u8(&longer, 'x');
+    buf_append(&longer, key.data + at, key.len - at);
+    value.len -= RECORD_CRC_BYTES;
+    record_seal(&value, row.family, buf_bytes(&longer));
+    ck_assert(chunk_out_add(&out, &(struct chunk_row){(uint8_t)row.family, buf_bytes(&longer), buf_bytes(&value)}));
+    transfer_make(transfer, &chunk);
+    chunk.rows.rows = buf_bytes(&out.rows);
+    chunk.rows.count = 1;
+    enum err err = msg_sink_rows(transfer->sink, &chunk.rows, why);
+    chunk_out_done(&out);
+    buf_done(&key);
+    buf_done(&longer);
+    buf_done(&value);
+    return err;
+}
+
+/* A checksum does not show that a node could have written the row. */
+START_TEST(rows_beyond_the_limits_are_refused)
+{
+    struct pair pair;
+    struct transfer transfer;
+    struct why fault = {0};
+    uint32_t slot = room_slot();
+    const struct channel room = channel_of(ROOM);
+    const struct store_row rows[] = {
+        {STORE_MESSAGES, .slot = slot, .channel = room, .number = 1},
+        {STORE_CHANNELS, .slot = slot, .channel = room},
+        {STORE_DELETED, .slot = slot, .channel = room, .number = 1, .deleted = {.start = 1, .end = 1}},
+        {STORE_DEDUP, .slot = slot, .channel = room},
+        {STORE_USERS, .slot = slot, .channel = room, .kind = STORE_USERS_CHANNEL, .from_uid = bytes_of_string("ann")},
+    };
+    const struct store_row without_ranges = {STORE_DELETE_LOG, .slot = slot, .number = 1, .record.channel = room};
+    pair_open(&pair, 6, false);
+    pair_fill(&pair, ROOM, 3, false);
+    transfer_begin(&transfer, &pair, slot, MSG_INSTALL_DELTA, 0, 0);
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        ck_assert_int_eq(send_row(&transfer, rows[i], CHANNEL_ID_MAX_BYTES + 1 - strlen(ROOM), &fault), ERR_CORRUPT);
+        ck_assert_msg(strstr(fault.text, "a damaged row") != NULL, "row %zu: %s", i, fault.text);
+    }
+    ck_assert_int_eq(send_row(&transfer, without_ranges, 0, &fault), ERR_CORRUPT);
+    ck_assert_msg(strstr(fault.text, "a damaged row") != NULL, "%s", fault.text);
+    transfer_drop(&transfer);
+    pair_close(&pair);
+}
+END_TEST
+
 static enum err try_begin(struct pair *pair, enum msg_install_kind kind, uint64_t base, uint64_t target,
                           struct msg_sink **ret)
 {
@@ -782,16 +840,17 @@ END_TEST
 /* Some tests run with both engines: _i 1 is RocksDB. */
 Suite *suite_install(void)
 {
-    Suite *suite = UNIT_SUITE("install", 300, delta_contains_every_form_of_delete,
-                              sparse_deletes_with_equal_counts_are_told_apart, newest_deleted_and_seqs_go_on,
-                              dedup_rows_of_deleted_messages_come_along, dropped_generations_and_collected_records_go,
-                              the_table_of_nodes_comes_along, a_table_made_from_another_one_is_refused,
-                              delta_below_the_floor_is_refused, full_of_an_empty_slot_empties,
-                              crash_at_every_chunk_of_a_delta, crash_at_every_chunk_of_a_full_install,
-                              end_counts_only_with_target_counts_and_digest, bad_chunks_of_a_delta_change_nothing,
-                              bad_chunks_of_a_full_install_change_nothing, rows_of_another_slot_are_refused,
-                              what_may_begin_over_what, messages_larger_than_a_chunk, many_deleted_ranges_go_in_steps,
-                              failed_reads_are_reported, damaged_rows_are_not_sent, estimates_are_near_what_is_sent);
+    Suite *suite =
+        UNIT_SUITE("install", 300, delta_contains_every_form_of_delete, sparse_deletes_with_equal_counts_are_told_apart,
+                   newest_deleted_and_seqs_go_on, dedup_rows_of_deleted_messages_come_along,
+                   dropped_generations_and_collected_records_go, the_table_of_nodes_comes_along,
+                   a_table_made_from_another_one_is_refused, delta_below_the_floor_is_refused,
+                   full_of_an_empty_slot_empties, crash_at_every_chunk_of_a_delta,
+                   crash_at_every_chunk_of_a_full_install, end_counts_only_with_target_counts_and_digest,
+                   bad_chunks_of_a_delta_change_nothing, rows_beyond_the_limits_are_refused,
+                   bad_chunks_of_a_full_install_change_nothing, rows_of_another_slot_are_refused,
+                   what_may_begin_over_what, messages_larger_than_a_chunk, many_deleted_ranges_go_in_steps,
+                   failed_reads_are_reported, damaged_rows_are_not_sent, estimates_are_near_what_is_sent);
     TCase *both = tcase_create("both engines");
     tcase_set_timeout(both, 300);
     tcase_add_loop_test(both, missed_delete_of_100_to_200_leaves_899, 0, 2);
