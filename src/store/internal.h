@@ -101,5 +101,6 @@ bool promise_is_empty(const struct promise *promise);              /* whether no
 void promise_close(struct promise *promise); /* NULL is allowed */ /* Adds the keys in [start, end) to a purge. */
 void store_purge_add_range(struct store_purge *purge, enum store_family family, const struct store_key *start,
                            const struct store_key *end);
+void store_purge_free_snapshot(struct store_purge *purge); /* if it has one */
 
 #endif

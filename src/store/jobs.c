@@ -162,7 +162,6 @@ static void purge_rows(struct store_purge *purge, uint32_t slot, struct range lo
     key_delete_job(&end, slot, log_indexes.end);
     key_step(&end);
     store_purge_add_range(purge, STORE_USERS, &start, &end);
-    purge->ranges[purge->ranges_count - 1].is_replaced_row = log_indexes.start == log_indexes.end;
 }
 
 /* Adds the keys from `start` to the end of an index. */

@@ -94,8 +94,16 @@ void store_purge_add_slot(struct store_purge *purge, uint32_t slot)
         store_purge_add_family(purge, slot, family);
 }
 
+void store_purge_free_snapshot(struct store_purge *purge)
+{
+    if (purge->snapshot != NULL)
+        purge->engine->ops->snapshot_free(purge->engine, purge->snapshot);
+    purge->snapshot = NULL;
+}
+
 void store_purge_done(struct store_purge *purge)
 {
+    store_purge_free_snapshot(purge);
     for (uint32_t i = 0; i < purge->ranges_count; i++) {
         free((void *)purge->ranges[i].start.data);
         free((void *)purge->ranges[i].end.data);

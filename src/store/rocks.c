@@ -38,7 +38,7 @@ static const char *text(struct bytes bytes)
     return (const char *)bytes.data;
 }
 
-enum { PERF_LEVEL_DISABLE = 1, PERF_LEVEL_COUNT = 2, SAMPLE_EVERY = 61 };
+enum { SAMPLE_EVERY = 61 };
 
 /* Disables RocksDB's performance counters for this thread; there is no global setting. The counters cost an eighth
  * to a fifth of the time of adding a row. */
@@ -46,7 +46,7 @@ static void count_nothing(void)
 {
     static _Thread_local bool is_set;
     if (!is_set) {
-        rocksdb_set_perf_level(PERF_LEVEL_DISABLE);
+        rocksdb_set_perf_level(ROCKS_PERF_DISABLE);
         is_set = true;
     }
 }
@@ -67,7 +67,7 @@ static struct sample sample_begin(bool is_lookup)
     if (sample.is_sampled || sample.is_timed) {
         sample.counters = rocksdb_perfcontext_create();
         rocksdb_perfcontext_reset(sample.counters);
-        rocksdb_set_perf_level(PERF_LEVEL_COUNT);
+        rocksdb_set_perf_level(ROCKS_PERF_COUNT);
     }
     return sample;
 }
@@ -76,7 +76,7 @@ static void sample_end(struct rocks *rocks, struct sample sample)
 {
     if (sample.counters == NULL)
         return;
-    rocksdb_set_perf_level(PERF_LEVEL_DISABLE);
+    rocksdb_set_perf_level(ROCKS_PERF_DISABLE);
     uint64_t misses = rocksdb_perfcontext_metric(sample.counters, rocksdb_block_read_count);
     if (sample.is_timed)
         rocks_end_timed_read(rocks, misses);
@@ -127,7 +127,14 @@ static bool mark_damaged(struct rocks *rocks, const char *error)
     return is_saved;
 }
 
-static enum err read_error(struct rocks *rocks, char *error)
+enum err rocks_found_damage(struct rocks *rocks, const char *error)
+{
+    if (!mark_damaged(rocks, error))
+        atomic_store(&rocks->damage_failed, true);
+    return ERR_CORRUPT;
+}
+
+enum err rocks_read_error(struct rocks *rocks, char *error)
 {
     if (strncmp(error, "Result incomplete", strlen("Result incomplete")) == 0 ||
         /* the read would need a file; see only_cached */
@@ -135,11 +142,9 @@ static enum err read_error(struct rocks *rocks, char *error)
         rocksdb_free(error);
         return engine_would_wait();
     }
-    bool is_corrupt = is_corruption(error);
-    if (is_corrupt && !mark_damaged(rocks, error))
-        atomic_store(&rocks->damage_failed, true);
+    enum err err = is_corruption(error) ? rocks_found_damage(rocks, error) : ERR_DISK_FAILED;
     rocksdb_free(error);
-    return is_corrupt ? ERR_CORRUPT : ERR_DISK_FAILED;
+    return err;
 }
 
 /* Converts and frees the error of a write. After a compaction has met a damaged table, every write fails with that
@@ -259,7 +264,7 @@ static rocksdb_readoptions_t *read_options_new(const struct engine_snapshot *sna
     return options;
 }
 
-static rocksdb_readoptions_t *scan_options_new(const struct engine_snapshot *snapshot)
+rocksdb_readoptions_t *rocks_scan_options_new(const struct engine_snapshot *snapshot)
 {
     rocksdb_readoptions_t *options = read_options_new(snapshot);
     rocksdb_readoptions_set_total_order_seek(options, 1); /* the bloom filters work only for lookups of whole keys */
@@ -300,7 +305,7 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
     if (own != NULL)
         rocksdb_readoptions_destroy(own);
     if (error != NULL)
-        return read_error(rocks, error);
+        return rocks_read_error(rocks, error);
     if (found == NULL)
         return ERR_NOT_FOUND;
     size_t len;
@@ -311,35 +316,6 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
     return OK;
 }
 
-/* Looks for a row without reading its value. Errors: as rocks_get */
-static enum err find_row(struct rocks *rocks, const rocksdb_readoptions_t *options, struct bytes key)
-{
-    char *error = NULL;
-    rocksdb_pinnableslice_t *found = rocksdb_get_pinned(rocks->db, options, text(key), key.len, &error);
-    if (error != NULL)
-        return read_error(rocks, error);
-    if (found == NULL)
-        return ERR_NOT_FOUND;
-    rocksdb_pinnableslice_destroy(found);
-    return OK;
-}
-
-bool rocks_has_row(struct rocks *rocks, struct bytes key)
-{
-    return find_row(rocks, rocks->newest, key) == OK;
-}
-
-bool rocks_is_only_in_memory(struct rocks *rocks, struct bytes key)
-{
-    enum { PERSISTED_TIER = 2 }; /* skips the memtables, if they may have unlogged writes */
-    rocksdb_readoptions_t *tables = read_options_new(NULL);
-    rocksdb_readoptions_set_read_tier(tables, PERSISTED_TIER);
-    /* The second lookup shows that the first has not failed because of a tombstone. */
-    bool ret = find_row(rocks, tables, key) == ERR_NOT_FOUND && rocks_has_row(rocks, key);
-    rocksdb_readoptions_destroy(tables);
-    return ret;
-}
-
 static struct rocks_iter *iter_of(struct engine_iter *iter)
 {
     return CONTAINER_OF(iter, struct rocks_iter, iter);
@@ -348,7 +324,7 @@ static struct rocks_iter *iter_of(struct engine_iter *iter)
 static rocksdb_readoptions_t *iter_options_new(const struct rocks_iter *it, const struct engine_snapshot *snapshot,
                                                bool is_scan)
 {
-    rocksdb_readoptions_t *options = scan_options_new(snapshot);
+    rocksdb_readoptions_t *options = rocks_scan_options_new(snapshot);
     rocksdb_readoptions_set_fill_cache(options, !is_scan);
     rocksdb_readoptions_set_iterate_lower_bound(options, chars(&it->lower), it->lower.len);
     rocksdb_readoptions_set_iterate_upper_bound(options, chars(&it->upper), it->upper.len);
@@ -382,7 +358,7 @@ static enum err iter_error(const struct rocks_iter *it, rocksdb_iterator_t *rows
 {
     char *error = NULL;
     rocksdb_iter_get_error(rows, &error);
-    return error == NULL ? OK : read_error(it->rocks, error);
+    return error == NULL ? OK : rocks_read_error(it->rocks, error);
 }
 
 /* Copies the position of RocksDB's iterator to it->iter. If there is no row, it fetches the status, because an error
@@ -549,6 +525,20 @@ uint64_t rocks_table_number(const char *name)
     return strtoull(name + 1, NULL, 10);
 }
 
+struct bytes rocks_table_first_key(const rocksdb_livefiles_t *files, int i)
+{
+    size_t len;
+    const char *key = rocksdb_livefiles_smallestkey(files, i, &len);
+    return bytes_of(key, len);
+}
+
+struct bytes rocks_table_last_key(const rocksdb_livefiles_t *files, int i)
+{
+    size_t len;
+    const char *key = rocksdb_livefiles_largestkey(files, i, &len);
+    return bytes_of(key, len);
+}
+
 /* Returns the bounds [start, end) of all keys of a family. */
 static void family_keys(enum store_family family, struct rocks_key *ret_start, struct rocks_key *ret_end)
 {
@@ -585,18 +575,6 @@ enum err rocks_check_damage(struct rocks *rocks, struct why *why)
                                             : OK;
 }
 
-uint64_t rocks_newest_table(struct engine *engine)
-{
-    const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks_of(engine)->db);
-    uint64_t newest = 0;
-    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
-        uint64_t number = rocks_table_number(rocksdb_livefiles_name(files, i));
-        newest = MAX(number, newest);
-    }
-    rocksdb_livefiles_destroy(files);
-    return newest;
-}
-
 /* Implements store_compact. The C API does not return the error of a compaction, so this function checks whether the
  * count of background errors has risen. */
 static enum err rocks_compact(struct engine *engine, enum store_family family, struct why *why)
@@ -610,8 +588,7 @@ static enum err rocks_compact(struct engine *engine, enum store_family family, s
     if (err != OK)
         return err;
     family_keys(family, &start, &end);
-    err =
-        rocks_compact_keys(rocks, bytes_of(start.data, start.len), bytes_of(end.data, end.len), ROCKS_REWRITE_OLD, why);
+    err = rocks_compact_keys(rocks, bytes_of(start.data, start.len), bytes_of(end.data, end.len), why);
     if (rocks_background_errors(rocks) > before)
         return why_set(why, ERR_DISK_FAILED, "compaction of '%s' failed", engine_family_names[family]);
     return err;
@@ -619,6 +596,7 @@ static enum err rocks_compact(struct engine *engine, enum store_family family, s
 
 static void rocks_stop_compacting(struct engine *engine)
 {
+    atomic_store(&rocks_of(engine)->is_compacting_over, true);
     rocksdb_disable_manual_compaction(rocks_of(engine)->db);
 }
 

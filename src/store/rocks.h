@@ -39,6 +39,7 @@ struct rocks {
     struct mutex damage_lock;
     bool has_damage_file; /* guarded by damage_lock */
     struct rocks_space space;
+    atomic_bool is_compacting_over;     /* see store_stop_compacting */
     struct rocks_levels levels;         /* the sizes in use; guarded by space.switching */
     _Atomic uint64_t bytes_since_purge; /* the size of the batches written since a purge last began */
     atomic_bool damage_failed;          /* writing the file `damage`, or changing a RocksDB option, has failed */
@@ -62,19 +63,19 @@ void rocks_key(struct rocks_key *ret, enum store_family family, struct bytes key
 
 /* Returns the value of an integer property of RocksDB, or 0 if the property is unavailable. */
 uint64_t rocks_property(struct rocks *rocks, const char *name);
-uint64_t rocks_background_errors(struct rocks *rocks); /* counts failed flushes and compactions */
-uint64_t rocks_table_number(const char *name);         /* returns 123 for "/000123.sst" */
-/* Returns the number of the newest table. Tables written later have higher numbers. */
-uint64_t rocks_newest_table(struct engine *engine);
+uint64_t rocks_background_errors(struct rocks *rocks);                       /* counts failed flushes and compactions */
+uint64_t rocks_table_number(const char *name);                               /* returns 123 for "/000123.sst" */
+struct bytes rocks_table_first_key(const rocksdb_livefiles_t *files, int i); /* borrowed from `files` */
+struct bytes rocks_table_last_key(const rocksdb_livefiles_t *files, int i);
 /* Estimates how many bytes the keys in [start, end) occupy in tables. */
 uint64_t rocks_bytes_between(struct rocks *rocks, struct bytes start, struct bytes end);
 /* Returns ERR_CORRUPT if a table is known to be damaged. Call it before a compaction, which must not run then. */
 MUST_USE enum err rocks_check_damage(struct rocks *rocks, struct why *why);
-/* Returns true if a row exists. In doubt, returns false. The key begins with its family. */
-bool rocks_has_row(struct rocks *rocks, struct bytes key);
-/* Returns true if a row exists, and no table has a version of it. In doubt, returns false. The key begins with its
- * family, and must be one that is never written again after its removal. */
-bool rocks_is_only_in_memory(struct rocks *rocks, struct bytes key);
+/* Records that a table is damaged, and returns ERR_CORRUPT. */
+enum err rocks_found_damage(struct rocks *rocks, const char *error);
+enum err rocks_read_error(struct rocks *rocks, char *error); /* converts and frees RocksDB's error of a read */
+rocksdb_readoptions_t *rocks_scan_options_new(const struct engine_snapshot *snapshot); /* snapshot may be NULL */
+enum { ROCKS_PERF_DISABLE = 1, ROCKS_PERF_COUNT = 2 };                                 /* for rocksdb_set_perf_level */
 MUST_USE enum err rocks_flush(struct engine *engine, bool wait, struct why *why);
 
 /* rocks_space.c. The database is opened without compactions; rocks_space_start switches them on. */
@@ -96,16 +97,29 @@ bool rocks_may_flush(struct rocks *rocks);
 uint64_t rocks_flush_bytes(struct rocks *rocks); /* returns the most bytes that a flush would write now */
 /* Flushes and waits, but only if the reserve stays free. Errors: ERR_DISK_FULL, and as rocks_flush */
 MUST_USE enum err rocks_flush_if_space(struct rocks *rocks, struct why *why);
-/* Which tables of the last level a compaction rewrites at its end. These are values of RocksDB's
- * bottommost_level_compaction. */
-enum rocks_rewrite {
-    ROCKS_REWRITE_ALL = 2,
-    ROCKS_REWRITE_OLD = 3 /* not those that any compaction has created since this one began */
-};
-/* Rewrites all tables with keys in [start, end) into the last level. Thread: one at a time.
+/* Compacts the tables with keys from start to end, both included. It may leave some garbage. Thread: one at a time.
  * Errors: ERR_DISK_FULL  the compaction was aborted, because the free space fell to the reserve */
-MUST_USE enum err rocks_compact_keys(struct rocks *rocks, struct bytes start, struct bytes end,
-                                     enum rocks_rewrite rewrite, struct why *why);
+MUST_USE enum err rocks_compact_keys(struct rocks *rocks, struct bytes start, struct bytes end, struct why *why);
+
+/* rocks_garbage.c. The keys from `first` to `last`, both included. */
+struct rocks_span {
+    struct buf first, last;
+};
+static inline bool rocks_span_is_empty(const struct rocks_span *span)
+{
+    return span->last.len == 0;
+}
+void rocks_span_include(struct rocks_span *span, struct bytes key); /* widens the span. The key is not empty */
+/* Sets *ret to a span around all garbage of a range, or to an empty one. The rows of purge->snapshot must be flushed. After
+ * store_stop_compacting, it ends early and reports garbage. Errors: ERR_CORRUPT, and as file_open */
+MUST_USE enum err rocks_find_garbage(struct rocks *rocks, const struct store_purge *purge,
+                                     const struct store_purge_range *range, struct rocks_span *ret, struct why *why);
+
+/* rocks_table.c. Calls `visit` for each range tombstone [start, end) in the file of a table, whose size is `bytes`.
+ * Errors: ERR_CORRUPT, and as file_open */
+typedef void rocks_tombstone_visitor(void *arg, struct bytes start, struct bytes end, uint64_t sequence);
+MUST_USE enum err rocks_visit_range_tombstones(const char *path, uint64_t bytes, rocks_tombstone_visitor *visit,
+                                               void *arg, struct why *why);
 
 /* rocks_levels.c. Chooses the sizes of levels and tables. */
 void rocks_levels_init(struct rocks *rocks);

@@ -68,7 +68,7 @@ static const char all_options[] =
     "max_write_buffer_number=3;";
 /* clang-format on */
 
-enum { XXH3_CHECKSUM = 4, TABLE_FORMAT = 5, BLOOM_BITS = 16, BLOCK_BYTES = 8192 };
+enum { BLOOM_BITS = 16, BLOCK_BYTES = 8192 };
 
 /* LEVEL0_FILES: number of flushed memtables that are merged into the next level together. Every slot writes to
  * all families, so each merge reads and writes nearly the whole next level. With RocksDB's default of 4 this
@@ -146,8 +146,8 @@ static void set_indexes(rocksdb_block_based_table_options_t *table)
 static void set_table(rocksdb_options_t *options, rocksdb_cache_t *cache)
 {
     rocksdb_block_based_table_options_t *table = rocksdb_block_based_options_create();
-    rocksdb_block_based_options_set_checksum(table, XXH3_CHECKSUM);
-    rocksdb_block_based_options_set_format_version(table, TABLE_FORMAT);
+    rocksdb_block_based_options_set_checksum(table, ROCKS_XXH3_CHECKSUM);
+    rocksdb_block_based_options_set_format_version(table, ROCKS_TABLE_FORMAT);
     rocksdb_block_based_options_set_block_size(table, BLOCK_BYTES);
     rocksdb_block_based_options_set_block_cache(table, cache);
     set_indexes(table);

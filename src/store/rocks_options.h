@@ -7,6 +7,8 @@
 
 #include "store/store.h"
 
+enum { ROCKS_XXH3_CHECKSUM = 4, ROCKS_TABLE_FORMAT = 5 }; /* rocks_table.c depends on both */
+
 /* The sizes of levels and tables. RocksDB can change them while it runs; see rocks_levels.c. */
 struct rocks_levels {
     uint64_t base_bytes;    /* the limit of the level below level 0 */

@@ -129,11 +129,15 @@ static void watch(void *arg)
     mutex_unlock(&space->lock);
 }
 
-static void compact(struct rocks *rocks, struct bytes start, struct bytes end, enum rocks_rewrite rewrite)
+/* A value of RocksDB's bottommost_level_compaction: also rewrite the tables of the last level, except those that were
+ * created since this compaction began. */
+enum { BOTTOMMOST_FORCE_OPTIMIZED = 3 };
+
+static void compact(struct rocks *rocks, struct bytes start, struct bytes end)
 {
     rocksdb_compactoptions_t *options = rocksdb_compactoptions_create();
     rocksdb_compactoptions_set_exclusive_manual_compaction(options, 0);
-    rocksdb_compactoptions_set_bottommost_level_compaction(options, (unsigned char)rewrite);
+    rocksdb_compactoptions_set_bottommost_level_compaction(options, BOTTOMMOST_FORCE_OPTIMIZED);
     rocksdb_compact_range_opt(rocks->db, options, (const char *)start.data, start.len, (const char *)end.data, end.len);
     rocksdb_compactoptions_destroy(options);
 }
@@ -143,8 +147,7 @@ enum err rocks_no_space(struct why *why)
     return why_set(why, ERR_DISK_FULL, "the disk has too little free space: free some");
 }
 
-enum err rocks_compact_keys(struct rocks *rocks, struct bytes start, struct bytes end, enum rocks_rewrite rewrite,
-                            struct why *why)
+enum err rocks_compact_keys(struct rocks *rocks, struct bytes start, struct bytes end, struct why *why)
 {
     struct rocks_space *space = &rocks->space;
     if (!rocks_has_space(rocks, 0))
@@ -153,7 +156,7 @@ enum err rocks_compact_keys(struct rocks *rocks, struct bytes start, struct byte
     space->is_watching = true;
     cond_signal(&space->changed);
     mutex_unlock(&space->lock);
-    compact(rocks, start, end, rewrite);
+    compact(rocks, start, end);
     mutex_lock(&space->lock);
     bool was_stopped = space->has_stopped;
     if (was_stopped) /* RocksDB counts disables and enables, so this does not undo store_stop_compacting */

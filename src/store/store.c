@@ -591,8 +591,6 @@ enum err store_purge(struct store *store, struct store_purge *purge, const char 
     if (atomic_load(&store->is_compacting_over))
         return OK;
     enum err err = store->engine->ops->purge(store->engine, purge, ret_kept, why);
-    if (atomic_load(&store->is_compacting_over)) /* RocksDB does not report that it has aborted a compaction */
-        *ret_kept = "compaction";
     if (err == ERR_DISK_FAILED) {
         enum err cause = store_poll(store, why);
         err = cause != OK ? cause : err;

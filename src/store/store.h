@@ -452,15 +452,16 @@ MUST_USE enum err store_compact(struct store *store, enum store_family family, b
 /* A range of keys to purge. */
 struct store_purge_range {
     struct bytes start, end; /* owned; [start, end). The first byte is the family */
-    bool is_replaced_row;    /* the range is one row that was replaced. Once removed, it is never written again */
-    uint64_t table;          /* set by store_purge: the number of the newest table before it rewrote this range */
 };
 /* The keys and the progress of a purge. Zero the struct, add keys in any order, call store_purge, and free it with
- * store_purge_done. */
+ * store_purge_done before the store is closed. */
 struct store_purge {
     struct store_purge_range *ranges; /* owned */
     uint32_t ranges_count, ranges_capacity;
-    bool is_rewritten;
+    bool is_rewritten; /* the tables in use have no old rows with these keys any more */
+    /* The rows at the first call of store_purge. It is open until is_rewritten, and belongs to `engine`. */
+    struct engine_snapshot *snapshot;
+    struct engine *engine;
     /* change: RocksDB's sequence number at the first call of store_purge. log: the number of RocksDB's newest
      * write-ahead log before the tables were rewritten. */
     uint64_t change, log;

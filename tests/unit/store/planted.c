@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "store/internal.h"
+#include "store/rocks.h"
 #include "sys/file.h"
 
 void plant(struct fixture *f, struct planted *planted, uint32_t slot)
@@ -70,4 +72,22 @@ void write_noise(struct fixture *f, struct rng *rng, uint32_t kib)
         store_put_message(f->batch, i % 16, channel_of(2, name), 1, &row);
     }
     assert_ok(store_write_applied(f->store, f->batch, &f->why));
+}
+
+void set_option(struct fixture *f, const char *name, const char *value)
+{
+    struct rocks *rocks = rocks_of(f->store->engine);
+    mutex_lock(&rocks->space.switching);
+    ck_assert(rocks_set_options(rocks, 1, &name, &value));
+    mutex_unlock(&rocks->space.switching);
+}
+
+int count_tables(struct fixture *f, int level)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks_of(f->store->engine)->db);
+    int count = 0;
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++)
+        count += rocksdb_livefiles_level(files, i) == level;
+    rocksdb_livefiles_destroy(files);
+    return count;
 }

@@ -21,5 +21,7 @@ int count_some_left(const struct fixture *f, const struct planted *planted, int 
 int count_left(const struct fixture *f, const struct planted *planted);
 /* Writes about so many KiB of random messages, spread over the keys. */
 void write_noise(struct fixture *f, struct rng *rng, uint32_t kib);
+void set_option(struct fixture *f, const char *name, const char *value); /* of RocksDB */
+int count_tables(struct fixture *f, int level);
 
 #endif

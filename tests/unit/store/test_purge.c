@@ -104,7 +104,11 @@ START_TEST(a_snapshot_keeps_removed_messages)
     store_purge_add_slot(&of_slot, 3);
     ck_assert_str_eq(purge(&f, &of_slot), "snapshot");
     store_snapshot_free(f.store, snapshot);
-    snapshot = store_snapshot_new(f.store); /* a newer one does not matter */
+    put_messages(&f, 3, channel_of(2, "b"), 1, MESSAGES);
+    snapshot = store_snapshot_new(f.store); /* a newer one does not matter, nor do the rows that it keeps */
+    store_remove_messages(f.batch, 3, channel_of(2, "b"), 1, 1);
+    store_remove_messages(f.batch, 3, channel_of(2, "b"), 2, MESSAGES);
+    fixture_write(&f, true);
     ck_assert_str_eq(purge(&f, &of_slot), "nothing");
     ck_assert_int_eq(count_left(&f, &gone), 0);
     store_snapshot_free(f.store, snapshot);
@@ -222,6 +226,18 @@ START_TEST(names_in_keys_are_in_no_file)
 }
 END_TEST
 
+static uint64_t newest_table(struct fixture *f)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks_of(f->store->engine)->db);
+    uint64_t newest = 0;
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
+        uint64_t number = rocks_table_number(rocksdb_livefiles_name(files, i));
+        newest = MAX(number, newest);
+    }
+    rocksdb_livefiles_destroy(files);
+    return newest;
+}
+
 /* Returns the size of the tables with a number above `newest`. */
 static uint64_t bytes_of_tables_after(struct fixture *f, uint64_t newest)
 {
@@ -256,7 +272,8 @@ START_TEST(a_replaced_row_is_compacted_only_if_a_table_has_it)
         store_put_delete_job(f.batch, 3, NULL, &running);
     store_put_user_channel(f.batch, 4, TEXT("ann"), channel_of(2, "a"), &(struct row_user_channel){1, 1});
     write_noise(&f, &rng, 1000);
-    assert_ok(store_flush(f.store, &f.why));
+    bool is_cut_short; /* RocksDB 9 would compact a table of level 0 by itself, when any snapshot is released */
+    assert_ok(store_compact(f.store, STORE_MESSAGES, &is_cut_short, &f.why));
     ck_assert_int_eq(count_left(&f, &names), _i != NAME_IN_MEMORY);
 
     store_put_delete_job(f.batch, 3, NULL, &running);
@@ -268,11 +285,67 @@ START_TEST(a_replaced_row_is_compacted_only_if_a_table_has_it)
         assert_ok(store_write_applied(f.store, f.batch, &f.why));
         assert_ok(store_flush(f.store, &f.why));
     }
-    uint64_t newest = rocks_newest_table(f.store->engine);
+    uint64_t newest = newest_table(&f);
     ck_assert_str_eq(purge(&f, &of_job), "nothing");
     ck_assert_int_eq(count_left(&f, &names), 0);
     ck_assert_int_eq(bytes_of_tables_after(&f, newest) < 100000, _i == NAME_IN_MEMORY);
     store_purge_done(&of_job);
+    fixture_done(&f);
+}
+END_TEST
+
+START_TEST(a_purge_rewrites_only_the_tables_with_garbage)
+{
+    enum { STORE_KIB = 12 << 10 };
+    struct fixture f;
+    struct planted gone;
+    struct rng rng = rng_of(1);
+    struct store_purge of_slots = {0};
+    fixture_open(&f, ON_ROCKS);
+    plant(&f, &gone, 3);
+    write_noise(&f, &rng, STORE_KIB);
+    bool is_cut_short;
+    assert_ok(store_compact(f.store, STORE_MESSAGES, &is_cut_short, &f.why));
+    uint64_t newest = newest_table(&f);
+    remove_all(&f, 3);
+    for (uint32_t slot = 0; slot < 16; slot++)
+        store_purge_add_family(&of_slots, slot, STORE_MESSAGES);
+    ck_assert_str_eq(purge(&f, &of_slots), "nothing");
+    ck_assert_int_eq(count_some_left(&f, &gone, 100), 0);
+    ck_assert_uint_lt(bytes_of_tables_after(&f, newest) >> 10, STORE_KIB * 3 / 4);
+    store_purge_done(&of_slots);
+    fixture_done(&f);
+}
+END_TEST
+
+/* _i: the file is cut short, or a bit is wrong in its footer or in the name of the block with the range tombstones. */
+enum { CUT_SHORT, BIT_IN_FOOTER, BIT_IN_NAME, DAMAGES };
+
+START_TEST(a_table_with_unreadable_range_tombstones_is_not_taken_for_clean)
+{
+    struct fixture f;
+    struct buf table = BUF_INIT;
+    struct store_purge of_room = {0};
+    char path[700];
+    const char *kept;
+    fixture_open(&f, ON_ROCKS);
+    store_remove_messages(f.batch, 3, channel_of(2, "a"), 1, MESSAGES);
+    fixture_write(&f, true);
+    assert_ok(store_flush(f.store, &f.why));
+    snprintf(path, sizeof(path), "%s/db/%06u.sst", f.dir, (unsigned)newest_table(&f));
+    assert_ok(file_read(path, 1 << 20, &table, NULL));
+    uint8_t *name = memmem(table.data, table.len, "range_del", strlen("range_del"));
+    ck_assert_ptr_nonnull(name);
+    if (_i == CUT_SHORT)
+        table.len--;
+    else
+        *(_i == BIT_IN_NAME ? name : &table.data[table.len - 1]) ^= 1;
+    assert_ok(file_write_atomic(path, buf_bytes(&table), 0600, NULL));
+    store_purge_add_messages(&of_room, 3, channel_of(2, "a"), (struct range){1, MESSAGES});
+    assert_err(store_purge(f.store, &of_room, &kept, &f.why), ERR_CORRUPT);
+    ck_assert(store_has_damage(f.store));
+    buf_done(&table);
+    store_purge_done(&of_room);
     fixture_done(&f);
 }
 END_TEST
@@ -291,7 +364,7 @@ START_TEST(purges_beside_few_writes_rewrite_little)
     write_noise(&f, &rng, STORE_KIB);
     for (uint32_t i = 0; i < PURGES; i++) {
         struct store_purge of_room = {0};
-        uint64_t newest = rocks_newest_table(f.store->engine);
+        uint64_t newest = newest_table(&f);
         write_noise(&f, &rng, 200);
         remove_all(&f, 3 * i);
         store_purge_add_messages(&of_room, 3 * i, channel_of(2, "a"), (struct range){1, MESSAGES});
@@ -308,24 +381,6 @@ START_TEST(purges_beside_few_writes_rewrite_little)
     fixture_done(&f);
 }
 END_TEST
-
-static void set_option(struct fixture *f, const char *name, const char *value)
-{
-    struct rocks *rocks = rocks_of(f->store->engine);
-    mutex_lock(&rocks->space.switching);
-    ck_assert(rocks_set_options(rocks, 1, &name, &value));
-    mutex_unlock(&rocks->space.switching);
-}
-
-static int count_tables(struct fixture *f, int level)
-{
-    const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks_of(f->store->engine)->db);
-    int count = 0;
-    for (int i = 0; i < rocksdb_livefiles_count(files); i++)
-        count += rocksdb_livefiles_level(files, i) == level;
-    rocksdb_livefiles_destroy(files);
-    return count;
-}
 
 /* Moves the new rows into one table of the level below level 0. The size limit of that level decides which one it is. */
 static void flush_to_level(struct fixture *f, int level, const char *limit_bytes)
@@ -362,7 +417,8 @@ START_TEST(an_automatic_compaction_does_not_carry_rows_away_from_a_purge)
 }
 END_TEST
 
-/* A tombstone has the key of its row. RocksDB keeps it while a table of a lower level has keys on both sides of it. */
+/* A tombstone has the key of its row. RocksDB keeps it while a table of a lower level has keys on both sides of it.
+ * _i is 1: the nearest key of the last level is the end of a range delete, which is not a part of its table. */
 START_TEST(the_key_of_a_removed_row_does_not_stay_in_an_upper_level)
 {
     struct fixture f;
@@ -374,8 +430,12 @@ START_TEST(the_key_of_a_removed_row_does_not_stay_in_an_upper_level)
     for (int i = 0; i < PAYLOAD_BYTES; i++)
         name.payloads[0][i] = (uint8_t)rng_next(&rng);
     write_noise(&f, &rng, 2000);
+    struct store_snapshot *snapshot = store_snapshot_new(f.store); /* keeps the range delete */
+    if (_i == 1)
+        store_remove_messages(f.batch, 15, channel_of(3, "z"), 1, MESSAGES);
+    fixture_write(&f, true);
     flush_to_level(&f, 6, "1000000");
-    store_put_user_channel(f.batch, 2, TEXT("ann"), channel_of(2, "a"), &row);
+    store_snapshot_free(f.store, snapshot);
     store_put_user_channel(f.batch, 4, TEXT("bob"), channel_of(2, "a"), &row);
     write_noise(&f, &rng, 10);
     flush_to_level(&f, 5, "1000000");
@@ -474,9 +534,11 @@ Suite *suite_purge(void)
     tcase_add_test(tests, writes_during_a_purge_do_not_keep_it_open);
     tcase_add_test(tests, names_in_keys_are_in_no_file);
     tcase_add_loop_test(tests, a_replaced_row_is_compacted_only_if_a_table_has_it, 0, NAME_PLACES);
+    tcase_add_test(tests, a_purge_rewrites_only_the_tables_with_garbage);
+    tcase_add_loop_test(tests, a_table_with_unreadable_range_tombstones_is_not_taken_for_clean, 0, DAMAGES);
     tcase_add_test(tests, purges_beside_few_writes_rewrite_little);
     tcase_add_test(tests, an_automatic_compaction_does_not_carry_rows_away_from_a_purge);
-    tcase_add_test(tests, the_key_of_a_removed_row_does_not_stay_in_an_upper_level);
+    tcase_add_loop_test(tests, the_key_of_a_removed_row_does_not_stay_in_an_upper_level, 0, 2);
     tcase_add_test(tests, the_key_of_a_range_delete_is_not_moved_to_the_last_level);
     tcase_add_test(tests, a_running_compaction_does_not_keep_rows_for_a_released_snapshot);
     tcase_set_timeout(tests, 120);

@@ -1,0 +1,153 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Finds out what a purge has yet to remove from the tables, by reading them.
+ *
+ * *Garbage* is what a table has, but no read returns since the purge began: removed rows, old versions of replaced rows,
+ * and tombstones, whose keys have names. Later writes are hidden by the purge's snapshot, so they add no garbage. Keys
+ * that have no garbage therefore stay so, and the steps of a search need not see the same tables. */
+#include <stdlib.h>
+
+#include "base/map.h"
+#include "store/internal.h"
+#include "store/rocks.h"
+
+static void set_key(struct buf *buf, struct bytes key)
+{
+    buf_clear(buf);
+    buf_append_bytes(buf, key);
+}
+
+void rocks_span_include(struct rocks_span *span, struct bytes key)
+{
+    if (rocks_span_is_empty(span) || bytes_compare(key, buf_bytes(&span->last)) > 0)
+        set_key(&span->last, key);
+    if (span->first.len == 0 || bytes_compare(key, buf_bytes(&span->first)) < 0)
+        set_key(&span->first, key);
+}
+
+struct garbage_search {
+    struct rocks *rocks;
+    const struct store_purge *purge;
+    const struct store_purge_range *range;
+    struct rocks_span *found;
+    struct bytes table_first, table_last; /* the keys of the table that is being read */
+};
+
+/* A range tombstone can extend beyond its table, but only a compaction of the table's own keys rewrites the table. */
+static void note_tombstone(void *arg, struct bytes start, struct bytes end, uint64_t sequence)
+{
+    struct garbage_search *search = arg;
+    bool overlaps = bytes_compare(end, search->range->start) > 0 && bytes_compare(start, search->range->end) < 0;
+    if (!overlaps || sequence > search->purge->change)
+        return;
+    rocks_span_include(search->found, bytes_compare(start, search->table_first) > 0 ? start : search->table_first);
+    rocks_span_include(search->found, bytes_compare(end, search->table_last) < 0 ? end : search->table_last);
+}
+
+static enum err search_table(struct garbage_search *search, const rocksdb_livefiles_t *files, int i, struct why *why)
+{
+    search->table_first = rocks_table_first_key(files, i);
+    search->table_last = rocks_table_last_key(files, i);
+    if (bytes_compare(search->table_last, search->range->start) < 0 ||
+        bytes_compare(search->table_first, search->range->end) >= 0)
+        return OK;
+    char *path = store_path_in(search->rocks->path, rocksdb_livefiles_name(files, i) + 1);
+    enum err err = rocks_visit_range_tombstones(path, rocksdb_livefiles_size(files, i), note_tombstone, search, why);
+    free(path);
+    return err == ERR_CORRUPT ? rocks_found_damage(search->rocks, "cannot read the range tombstones of a table") : err;
+}
+
+/* A compaction can replace a table after it was listed. Then the tables are listed again, and the new ones are read. */
+static enum err find_range_tombstones(struct garbage_search *search, struct why *why)
+{
+    struct map *read = map_new();
+    uint64_t missing = 0, missing_before;
+    enum err err;
+    do {
+        const rocksdb_livefiles_t *files = rocksdb_livefiles(search->rocks->db);
+        missing_before = missing;
+        err = OK;
+        for (int i = 0; err == OK && i < rocksdb_livefiles_count(files); i++) {
+            uint64_t number = rocks_table_number(rocksdb_livefiles_name(files, i));
+            if (map_find_u64(read, number) != NULL)
+                continue;
+            err = search_table(search, files, i, why);
+            if (err == OK)
+                map_put_u64(read, number, search);
+            else
+                missing = number;
+        }
+        rocksdb_livefiles_destroy(files);
+    } while (err == ERR_NOT_FOUND && missing != missing_before);
+    map_free(read, NULL);
+    return err;
+}
+
+/* Returns whether the iterator has passed a tombstone or a hidden version of a row since the counters were reset. RocksDB
+ * counts both (see its perf_context.h). It also counts each step from a row to the next one. */
+static bool has_passed_garbage(rocksdb_perfcontext_t *counters, uint64_t steps)
+{
+    return rocksdb_perfcontext_metric(counters, rocksdb_internal_delete_skipped_count) > 0 ||
+           rocksdb_perfcontext_metric(counters, rocksdb_internal_key_skipped_count) != steps;
+}
+
+/* Garbage that the iterator passes lies between the rows at which it stops. */
+static void scan_rows(struct garbage_search *search, rocksdb_iterator_t *rows, rocksdb_perfcontext_t *counters)
+{
+    struct buf before = BUF_INIT;
+    set_key(&before, search->range->start);
+    rocksdb_perfcontext_reset(counters);
+    rocksdb_iter_seek_to_first(rows);
+    for (uint64_t steps = 0;; steps++) {
+        bool is_given_up = atomic_load(&search->rocks->is_compacting_over);
+        bool has_row = !is_given_up && rocksdb_iter_valid(rows);
+        struct bytes key = search->range->end;
+        if (has_row)
+            key.data = (const uint8_t *)rocksdb_iter_key(rows, &key.len);
+        if (is_given_up || has_passed_garbage(counters, steps)) {
+            rocks_span_include(search->found, buf_bytes(&before));
+            rocks_span_include(search->found, key);
+            rocksdb_perfcontext_reset(counters);
+            steps = 0;
+        }
+        if (!has_row)
+            break;
+        set_key(&before, key);
+        rocksdb_iter_next(rows);
+    }
+    buf_done(&before);
+}
+
+static enum err find_hidden_rows(struct garbage_search *search, struct why *why)
+{
+    const struct store_purge_range *range = search->range;
+    char *error = NULL;
+    rocksdb_readoptions_t *options = rocks_scan_options_new(search->purge->snapshot);
+    rocksdb_readoptions_set_fill_cache(options, 0);
+    rocksdb_readoptions_set_ignore_range_deletions(options, 1); /* or it would pass keys without counting them */
+    rocksdb_readoptions_set_iterate_lower_bound(options, (const char *)range->start.data, range->start.len);
+    rocksdb_readoptions_set_iterate_upper_bound(options, (const char *)range->end.data, range->end.len);
+    rocksdb_iterator_t *rows = rocksdb_create_iterator(search->rocks->db, options);
+    rocksdb_perfcontext_t *counters = rocksdb_perfcontext_create();
+    rocksdb_set_perf_level(ROCKS_PERF_COUNT);
+    scan_rows(search, rows, counters);
+    rocksdb_set_perf_level(ROCKS_PERF_DISABLE);
+    rocksdb_iter_get_error(rows, &error);
+    rocksdb_perfcontext_destroy(counters);
+    rocksdb_iter_destroy(rows);
+    rocksdb_readoptions_destroy(options);
+    if (error == NULL)
+        return OK;
+    (void)why_set(why, ERR_DISK_FAILED, "%s", error);
+    return rocks_read_error(search->rocks, error);
+}
+
+/* The rows under a range tombstone are not searched for: RocksDB drops the tombstone only after them. */
+enum err rocks_find_garbage(struct rocks *rocks, const struct store_purge *purge, const struct store_purge_range *range,
+                            struct rocks_span *ret, struct why *why)
+{
+    struct garbage_search search = {.rocks = rocks, .purge = purge, .range = range, .found = ret};
+    buf_clear(&ret->first);
+    buf_clear(&ret->last);
+    enum err err = find_range_tombstones(&search, why);
+    return err == OK ? find_hidden_rows(&search, why) : err;
+}
