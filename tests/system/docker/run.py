@@ -28,6 +28,7 @@ from .load import NODES, PATIENCE, Load, check_replaced, check_waiting, id_of, w
 
 COMPOSE_FILE = os.path.join(ROOT, "conf", "compose", "docker-compose.yaml")
 SLOTS = 64
+STALENESS_MAX_S = 5  # of a local read; see docs/reference/api.md
 IMAGE_MAX_BYTES = 280 * 1000 * 1000
 CHANNELS = [f"room/{n}" for n in range(12)]
 
@@ -398,6 +399,7 @@ def survives_a_partition(one):
     """disconnected from the others, a node refuses writes and reads; then it catches up"""
     network, container = one.peers_network(), one.container(1)
     docker("network", "disconnect", network, container)
+    too_stale_at = time.monotonic() + STALENESS_MAX_S + 1
     one.send_round((2, 3), 42, 8)
     one.delete(2, CHANNELS[2], 30, 45)
 
@@ -409,6 +411,7 @@ def survives_a_partition(one):
     check(status == 503, f"a minority accepted a message: {status} {reply}")
     status, reply = one.call(1, "GET", one.path(CHANNELS[2], "/messages"))
     check(status == 503, f"a minority served a linearizable read: {status} {reply}")
+    time.sleep(max(0, too_stale_at - time.monotonic()))
     status, reply = one.call(1, "GET", one.path(CHANNELS[2], "/messages?consistency=local"))
     check(status == 503, f"a node that has missed a delete served a local read: {status} {reply}")
     check(one.health(1) == "healthy", "/livez must not depend on a majority")
