@@ -10,7 +10,7 @@ import subprocess
 
 from .checks import Failure, check
 
-ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
+ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
 BUILD = os.path.join(ROOT, os.environ.get("BUILD", "build"))
 BIN = os.path.join(BUILD, "bin")
 LETHED = os.path.abspath(os.environ.get("LETHED", os.path.join(BIN, "lethed")))
