@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The commands `log compact`, `log collect` and `full-sync`, which maintain the Raft logs, the delete log and
  * replicas. */
+#include "base/map.h"
+#include "ctl/common/plain.h"
 #include "ctl/common/show.h"
 
 #include <stdio.h>
@@ -10,40 +12,48 @@
 static int print_failed(const json_t *root)
 {
     const json_t *failed = json_object_get(root, "failed");
-    JTREE_EACH (item, failed) {
-        struct buf text = BUF_INIT;
-        ctl_print_value(item, &text);
-        ctl_fail(CTL_REFUSED, "failed: %s", buf_string(&text));
-        buf_done(&text);
-    }
+    JTREE_EACH (item, failed)
+        ctl_fail(CTL_REFUSED, "slot %llu has failed: %s", (unsigned long long)jtree_get_u64(item, "slot", 0),
+                 jtree_get_text(item, "detail", jtree_get_text(item, "code", "?")));
     return json_array_size(failed) > 0 ? CTL_REFUSED : CTL_OK;
+}
+
+/* Returns the number of entries that a compaction has removed from the log of one replica. */
+static uint64_t count_removed(const json_t *item)
+{
+    uint64_t before = jtree_get_u64(item, "first_index_before", 0), after = jtree_get_u64(item, "first_index_after", 0);
+    return after > before ? after - before : 0;
 }
 
 /* Prints the totals of a log compaction in one line. */
 static int show_compacted_totals(const json_t *items)
 {
-    uint64_t entries = 0, compacted = 0, skipped = 0;
+    struct map *nodes = map_new(); /* the keys are the nodes that have removed entries */
+    struct buf skipped = BUF_INIT, out = BUF_INIT;
+    uint64_t entries = 0;
     JTREE_EACH (item, items) {
+        uint64_t node = jtree_get_u64(item, "node", 0);
         const char *reason = jtree_get_text(item, "skipped_reason", NULL);
-        if (reason == NULL) {
-            entries += jtree_get_u64(item, "first_index_after", 0) - jtree_get_u64(item, "first_index_before", 0);
-            compacted++;
-        } else if (strcmp(reason, "nothing_to_do") != 0) {
-            skipped++;
-        }
+        entries += count_removed(item);
+        if (count_removed(item) > 0)
+            map_put_u64(nodes, node, nodes);
+        if (reason != NULL && strcmp(reason, "nothing_to_do") != 0)
+            ctl_list_node_reason(node, reason, &skipped);
     }
-    struct buf out = BUF_INIT;
-    buf_printf(&out, "truncated the logs of %s by %s", client_plural(compacted, "replica").text,
-               client_plural(entries, "entry").text);
-    if (skipped > 0)
-        buf_printf(&out, "; skipped %s (see --wide)", client_plural(skipped, "replica").text);
-    buf_printf(&out, "\n");
+    buf_printf(&out, "removed %s from the Raft logs", client_plural(entries, "entry").text);
+    if (entries > 0)
+        buf_printf(&out, " of %s", client_plural(map_count(nodes), "node").text);
+    if (skipped.len > 0)
+        buf_printf(&out, "; skipped logs of %s", buf_string(&skipped));
+    buf_append_string(&out, "\n");
+    map_free(nodes, NULL);
+    buf_done(&skipped);
     return ctl_write_take(&out);
 }
 
 static int show_compacted(struct ctl *ctl, const json_t *root)
 {
-    static const char *const heads[] = {">SLOT", ">NODE", ">FIRST BEFORE", ">AFTER", ">APPLIED", "SKIPPED"};
+    static const char *const heads[] = {">SLOT", ">NODE", ">REMOVED", ">FIRST KEPT", ">APPLIED", "SKIPPED"};
     const json_t *items = json_object_get(root, "items");
     if (!ctl->flags.is_wide && !ctl->flags.has_slot)
         return show_compacted_totals(items);
@@ -51,10 +61,10 @@ static int show_compacted(struct ctl *ctl, const json_t *root)
     JTREE_EACH (item, items) {
         ctl_add_u64(table, item, "slot");
         ctl_add_u64(table, item, "node");
-        ctl_add_u64(table, item, "first_index_before");
+        ctl_add_number(table, count_removed(item));
         ctl_add_u64(table, item, "first_index_after");
         ctl_add_u64(table, item, "applied_index");
-        ctl_add_text(table, item, "skipped_reason");
+        client_table_addf(table, "%s", ctl_plain_reason(jtree_get_text(item, "skipped_reason", "-")));
     }
     struct buf out = BUF_INIT;
     client_table_print(table, &out);
@@ -93,8 +103,7 @@ int ctl_run_log_compact(struct ctl *ctl)
     if (code == CTL_OK)
         code = ctl_confirm(ctl,
                            "This deletes Raft log entries that the configured retention would keep. "
-                           "A replica that is down\nand misses them needs a delta or a full copy "
-                           "when it returns.",
+                           "A node that is down\nand misses them needs a copy of the data when it returns.",
                            "Delete them?");
     if (code == CTL_OK) {
         json_t *body =
@@ -107,26 +116,26 @@ int ctl_run_log_compact(struct ctl *ctl)
 
 static int show_collected(struct ctl *ctl, const json_t *root)
 {
-    static const char *const heads[] = {">SLOT", ">FLOOR BEFORE", ">AFTER", ">REMOVED", "HELD BY"};
+    static const char *const heads[] = {">SLOT", ">REMOVED", ">UP TO INDEX", "KEPT FOR NODES"};
     const json_t *items = json_object_get(root, "items");
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    bool shows_all = ctl->flags.is_wide || ctl->flags.has_slot;
     size_t idle = 0, held = 0;
     JTREE_EACH (item, items) {
         const json_t *held_by = json_object_get(item, "held_by");
-        bool is_idle = jtree_get_u64(item, "floor_before", 0) == jtree_get_u64(item, "floor_after", 0);
-        held += json_array_size(held_by) > 0;
-        if (is_idle && json_array_size(held_by) == 0 && !ctl->flags.is_wide && !ctl->flags.has_slot) {
-            idle++;
+        bool is_held = json_array_size(held_by) > 0;
+        bool is_idle = !is_held && jtree_get_u64(item, "floor_before", 0) == jtree_get_u64(item, "floor_after", 0);
+        held += is_held;
+        idle += is_idle;
+        if (is_idle && !shows_all)
             continue;
-        }
         ctl_add_u64(table, item, "slot");
-        ctl_add_u64(table, item, "floor_before");
-        ctl_add_u64(table, item, "floor_after");
         ctl_add_u64(table, item, "removed");
+        ctl_add_u64(table, item, "floor_after");
         ctl_add_value(table, held_by);
     }
     struct buf out = BUF_INIT;
-    if (idle < json_array_size(items))
+    if (shows_all || idle < json_array_size(items))
         client_table_print(table, &out);
     buf_printf(&out, "%s: %zu unchanged, %zu held back by a node\n", client_plural(json_array_size(items), "slot").text,
                idle, held);

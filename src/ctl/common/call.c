@@ -4,6 +4,7 @@
 #include "base/utf8.h"
 #include "client/json.h"
 #include "client/url.h"
+#include "ctl/common/plain.h"
 #include "ctl/common/command.h"
 
 #include <stdarg.h>
@@ -80,9 +81,11 @@ int ctl_call(struct ctl *ctl, const struct client_request *request, struct clien
     if (err != OK || reply->status == 503) {
         print_faults(reply, &why);
     } else if (code != CTL_OK) {
-        struct buf text = BUF_INIT;
-        client_print_problem(reply->status, buf_bytes(&reply->body), &text);
+        struct buf problem = BUF_INIT, text = BUF_INIT;
+        client_print_problem(reply->status, buf_bytes(&reply->body), &problem);
+        ctl_print_explained(buf_string(&problem), &text);
         ctl_fail(code, "%s", buf_string(&text));
+        buf_done(&problem);
         buf_done(&text);
     }
     if (err == ERR_OUTCOME_UNKNOWN)

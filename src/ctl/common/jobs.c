@@ -3,6 +3,7 @@
 #include "ctl/common/jobs.h"
 
 #include "client/url.h"
+#include "ctl/common/plain.h"
 #include "ctl/common/show.h"
 #include "sys/clock.h"
 
@@ -16,77 +17,45 @@ static bool is_over(const json_t *job)
     return strcmp(state, "queued") != 0 && strcmp(state, "running") != 0;
 }
 
-/* The reasons for which a node has not finished a delete or a purge (`blocked_by` in the API), in plain words. */
-static const struct {
-    const char *reason, *words;
-} waits[] = {
-    {"(node_down)", "(it is down)"},
-    {"(no_answer)", "(it does not answer)"},
-    {"(running)", "(it is still deleting)"},
-    {"(installing)", "(it is receiving a copy of a slot)"},
-    {"(transfer)", "(it is sending a copy of a slot to another node)"},
-    {"(replica_behind)", "(it waits for another node to catch up)"},
-    {"(snapshot)", "(a backup, export or check still reads its old files)"},
-    {"(iterator)", "(a read still uses its old files)"},
-    {"(compaction)", "(it is rewriting its tables)"},
-    {"(manifest)", "(it is rewriting the list of its tables)"},
-    {"(write_ahead_log)", "(it is replacing its write-ahead log)"},
-    {"(not_durably_applied)", "(it is writing recent changes to its disk)"},
-    {"(raft_log)", "(it is rewriting its Raft log)"},
-    {"(disk)", "(its disk is too full for a purge: free some space)"},
-    {"(damaged_table)", "(it has a damaged table: see its alarms)"},
-    {"(error)", "(its purge has failed: see its log)"},
-};
-
-void ctl_explain_waits(const char *text, struct buf *out)
+int ctl_job_percent(const json_t *job)
 {
-    while (*text != '\0') {
-        size_t i = 0;
-        while (i < ARRAY_LEN(waits) && strncmp(text, waits[i].reason, strlen(waits[i].reason)) != 0)
-            i++;
-        if (i < ARRAY_LEN(waits)) {
-            buf_append_string(out, waits[i].words);
-            text += strlen(waits[i].reason);
-        } else {
-            buf_put_u8(out, (uint8_t)*text++);
-        }
-    }
+    bool is_running = strcmp(jtree_get_text(job, "state", "?"), "running") == 0;
+    double progress = jtree_get_real(job, "progress", 0);
+    if (!is_running || progress <= 0)
+        return 0;
+    return (int)(MIN(progress, 1) * 100);
 }
 
 /* Appends the nodes that a delete job is waiting for, with their reasons: "; waits for node 3 (it is down)". Nodes
  * that report no reason are still applying the deletes, and are left out. */
 static void print_blockers(const json_t *job, struct buf *out)
 {
-    struct buf seen = BUF_INIT;
+    struct buf blockers = BUF_INIT;
     JTREE_EACH (item, json_object_get(job, "items")) {
         JTREE_EACH (node, json_object_get(item, "nodes")) {
             const char *reason = jtree_get_text(node, "reason", NULL);
-            struct buf text = BUF_INIT;
-            if (reason == NULL || strcmp(jtree_get_text(node, "result", ""), "pending") != 0)
-                continue;
-            buf_printf(&text, "node %llu (%s)", (unsigned long long)jtree_get_u64(node, "node", 0), reason);
-            if (seen.len == 0 || memmem(seen.data, seen.len, text.data, text.len) == NULL) {
-                buf_append_string(&seen, seen.len == 0 ? "; waits for " : ", ");
-                buf_append_bytes(&seen, buf_bytes(&text));
-            }
-            buf_done(&text);
+            if (reason != NULL && strcmp(jtree_get_text(node, "result", ""), "pending") == 0)
+                ctl_list_node_reason(jtree_get_u64(node, "node", 0), reason, &blockers);
         }
     }
-    ctl_explain_waits(buf_string(&seen), out);
-    buf_done(&seen);
+    if (blockers.len > 0)
+        buf_printf(out, "; waits for %s", buf_string(&blockers));
+    buf_done(&blockers);
 }
 
 static void print_job(const json_t *job, bool has_bar, struct buf *out)
 {
     uint64_t eta_ms = jtree_get_u64(job, "eta_ms", 0);
-    double progress = jtree_get_real(job, "progress", 0);
-    buf_printf(out, "%s %s: %s ", jtree_get_text(job, "kind", "job"), jtree_get_text(job, "id", "?"),
-               jtree_get_text(job, "state", "?"));
-    if (has_bar)
-        client_print_bar(progress, out);
-    else
-        buf_printf(out, "%d %%", (int)(progress * 100));
-    if (json_object_get(job, "messages") != NULL) /* progress stays at 0 while a node is down */
+    int percent = ctl_job_percent(job);
+    ctl_print_spaced(jtree_get_text(job, "kind", "job"), out);
+    buf_printf(out, " %s: %s", jtree_get_text(job, "id", "?"), jtree_get_text(job, "state", "?"));
+    if (percent > 0 && has_bar) {
+        buf_append_string(out, " ");
+        client_print_bar(jtree_get_real(job, "progress", 0), out);
+    } else if (percent > 0) {
+        buf_printf(out, " %d %%", percent);
+    }
+    if (json_object_get(job, "messages") != NULL)
         buf_printf(out, ", %s deleted", client_plural(jtree_get_u64(job, "messages", 0), "message").text);
     if (jtree_get_u64(job, "held_messages", 0) > 0)
         buf_printf(out, ", %llu kept by a legal hold", (unsigned long long)jtree_get_u64(job, "held_messages", 0));
@@ -98,7 +67,7 @@ static void print_job(const json_t *job, bool has_bar, struct buf *out)
     const char *detail = jtree_get_text(job, "detail", "");
     if (detail[0] != '\0' && !is_over(job)) {
         buf_append_string(out, "; ");
-        ctl_explain_waits(detail, out);
+        ctl_print_explained(detail, out);
     }
     print_blockers(job, out);
 }
@@ -180,83 +149,118 @@ int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, js
     return code;
 }
 
-/* ---- check ------------------------------------------------------------------------------------- */
+/* ---- the items of a job ------------------------------------------------------------------------ */
 
-struct verdicts {
-    size_t ok, diverged, unchecked;
-};
-
-static void count_verdict(const char *result, struct verdicts *to)
-{
-    if (strcmp(result, "ok") == 0)
-        to->ok++;
-    else if (strcmp(result, "diverged") == 0)
-        to->diverged++;
-    else
-        to->unchecked++;
-}
+/* A longer list of slots shows only those that are not ok, unless --wide is given. */
+enum { SHORT_LIST_SLOTS = 16 };
 
 static const char *result_of(const json_t *item)
 {
     return jtree_get_text(item, "result", "unchecked");
 }
 
-/* Appends the nodes whose result is not ok: "3 diverged, 2 unchecked (node_down)". */
+/* Appends the nodes that have not done their part: "node 3 diverged, node 2 unchecked (it is down)". */
 static void print_nodes(const json_t *nodes, struct buf *out)
 {
     size_t start = out->len;
     JTREE_EACH (node, nodes) {
         const char *reason = jtree_get_text(node, "reason", NULL);
-        if (strcmp(result_of(node), "ok") == 0)
+        if (strcmp(result_of(node), "ok") == 0 || strcmp(result_of(node), "applied") == 0)
             continue;
-        buf_printf(out, "%s%llu %s", out->len > start ? ", " : "", (unsigned long long)jtree_get_u64(node, "node", 0),
-                   result_of(node));
+        buf_printf(out, "%snode %llu %s", out->len > start ? ", " : "",
+                   (unsigned long long)jtree_get_u64(node, "node", 0), result_of(node));
         if (reason != NULL)
-            buf_printf(out, " (%s)", reason);
+            buf_printf(out, " (%s)", ctl_plain_reason(reason));
     }
     if (out->len == start)
         buf_append_string(out, "-");
 }
 
-static void add_verdict(struct client_table *table, const json_t *item)
+static void add_slot(struct client_table *table, const json_t *item)
 {
-    struct buf nodes = BUF_INIT;
+    struct buf nodes = BUF_INIT, reason = BUF_INIT;
     print_nodes(json_object_get(item, "nodes"), &nodes);
+    ctl_print_spaced(ctl_plain_reason(jtree_get_text(item, "reason", "-")), &reason);
     ctl_add_u64(table, item, "slot");
     client_table_addf(table, "%s", result_of(item));
     client_table_add(table, buf_bytes(&nodes));
-    ctl_add_value(table, json_object_get(item, "reason"));
+    client_table_add(table, buf_bytes(&reason));
     buf_done(&nodes);
+    buf_done(&reason);
+}
+
+/* Appends a table of the items of a check or a delete job, if there are any to show. */
+static void print_slots(const json_t *items, bool is_wide, struct buf *out)
+{
+    static const char *const heads[] = {">SLOT", "RESULT", "NODES", "REASON"};
+    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    bool shows_all = is_wide || json_array_size(items) <= SHORT_LIST_SLOTS;
+    bool has_rows = false;
+    JTREE_EACH (item, items) {
+        if (shows_all || strcmp(result_of(item), "ok") != 0) {
+            add_slot(table, item);
+            has_rows = true;
+        }
+    }
+    if (has_rows)
+        client_table_print(table, out);
+    client_table_free(table);
+}
+
+/* Appends a table of the items of a compaction. */
+static void print_families(const json_t *items, struct buf *out)
+{
+    static const char *const heads[] = {"DATA", ">SIZE BEFORE", ">AFTER", "RESULT"};
+    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    char size[CLIENT_COUNT_SIZE];
+    JTREE_EACH (item, items) {
+        ctl_add_text(table, item, "family");
+        client_table_addf(table, "%s", client_size_text(jtree_get_u64(item, "bytes_before", 0), size));
+        client_table_addf(table, "%s", client_size_text(jtree_get_u64(item, "bytes_after", 0), size));
+        client_table_addf(table, "%s", jtree_get_text(item, "reason", jtree_get_text(item, "result", "-")));
+    }
+    client_table_print(table, out);
+    client_table_free(table);
+}
+
+/* ---- check ------------------------------------------------------------------------------------- */
+
+struct verdicts {
+    size_t ok, diverged, unchecked;
+};
+
+static struct verdicts count_verdicts(const json_t *items)
+{
+    struct verdicts ret = {0};
+    JTREE_EACH (item, items) {
+        if (strcmp(result_of(item), "ok") == 0)
+            ret.ok++;
+        else if (strcmp(result_of(item), "diverged") == 0)
+            ret.diverged++;
+        else
+            ret.unchecked++;
+    }
+    return ret;
+}
+
+static void print_check(const json_t *items, bool is_wide, struct buf *out)
+{
+    struct verdicts seen = count_verdicts(items);
+    print_slots(items, is_wide, out);
+    buf_printf(out, "%s: %zu equal on all replicas, %zu diverged, %zu not compared\n",
+               client_plural(json_array_size(items), "slot").text, seen.ok, seen.diverged, seen.unchecked);
 }
 
 static int show_check(struct ctl *ctl, const json_t *job)
 {
-    static const char *const heads[] = {">SLOT", "RESULT", "NODES", "REASON"};
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     const json_t *items = json_object_get(job, "items");
-    struct verdicts seen = {0};
+    struct verdicts seen = count_verdicts(items);
     struct buf out = BUF_INIT;
-    size_t shown = 0;
-    JTREE_EACH (item, items) {
-        bool is_ok = strcmp(result_of(item), "ok") == 0;
-        count_verdict(result_of(item), &seen);
-        if (is_ok && json_array_size(items) > 16 && !ctl->flags.is_wide)
-            continue;
-        add_verdict(table, item);
-        shown++;
-    }
-    int code = CTL_OK;
-    if (ctl->is_json) {
-        code = ctl_write_tree(ctl, job, NULL);
-    } else {
-        if (shown > 0)
-            client_table_print(table, &out);
-        buf_printf(&out, "%s: %zu equal on all replicas, %zu diverged, %zu not compared\n",
-                   client_plural(json_array_size(items), "slot").text, seen.ok, seen.diverged, seen.unchecked);
-        code = ctl_write(buf_bytes(&out));
-    }
-    client_table_free(table);
-    buf_done(&out);
+    if (ctl->is_json)
+        ctl_append_tree(ctl, job, NULL, &out);
+    else
+        print_check(items, ctl->flags.is_wide, &out);
+    int code = ctl_write_take(&out);
     if (code != CTL_OK)
         return code;
     if (seen.diverged > 0)
@@ -297,28 +301,39 @@ static int show_job(struct ctl *ctl, const json_t *job)
     print_job(job, false, &out);
     buf_append_string(&out, "\n");
     ctl_print_consumers(job, &out);
-    JTREE_EACH (item, json_object_get(job, "items")) {
-        buf_append_string(&out, "  ");
-        jtree_append(&out, item);
-        buf_append_string(&out, "\n");
-    }
+    const json_t *items = json_object_get(job, "items");
+    const char *kind = jtree_get_text(job, "kind", "");
+    if (json_array_size(items) == 0)
+        return ctl_write_take(&out);
+    if (strcmp(kind, "check") == 0)
+        print_check(items, false, &out);
+    else if (strcmp(kind, "compaction") == 0)
+        print_families(items, &out);
+    else
+        print_slots(items, false, &out);
     return ctl_write_take(&out);
 }
 
 static void add_job(struct client_table *table, const json_t *job)
 {
-    struct buf left = BUF_INIT, started = BUF_INIT;
+    struct buf kind = BUF_INIT, left = BUF_INIT, started = BUF_INIT;
+    int percent = ctl_job_percent(job);
+    ctl_print_spaced(jtree_get_text(job, "kind", "-"), &kind);
     if (jtree_get_u64(job, "eta_ms", 0) > 0 && !is_over(job))
         ctl_print_duration(jtree_get_u64(job, "eta_ms", 0), &left);
     else
         buf_append_string(&left, "-");
     ctl_print_time(jtree_get_u64(job, "started_at", 0), &started);
     ctl_add_text(table, job, "id");
-    ctl_add_text(table, job, "kind");
+    client_table_add(table, buf_bytes(&kind));
     ctl_add_text(table, job, "state");
-    client_table_addf(table, "%d %%", (int)(jtree_get_real(job, "progress", 0) * 100));
+    if (percent > 0)
+        client_table_addf(table, "%d %%", percent);
+    else
+        client_table_addf(table, "-");
     client_table_add(table, buf_bytes(&left));
     client_table_add(table, buf_bytes(&started));
+    buf_done(&kind);
     buf_done(&left);
     buf_done(&started);
 }

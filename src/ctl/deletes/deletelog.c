@@ -4,6 +4,7 @@
  * newest records. With -o ndjson or csv, it writes the server's list unsorted. */
 #include "base/alloc.h"
 #include "client/url.h"
+#include "ctl/common/plain.h"
 #include "ctl/common/show.h"
 #include "sys/clock.h"
 
@@ -204,12 +205,13 @@ static const char *describe(const struct ctl *ctl, const json_t *root, char *tex
 
 static int show_one_delete(const struct ctl *ctl, const json_t *root)
 {
-    static const char *const heads[] = {">NODE", "STATE", "REASON"};
+    static const char *const heads[] = {">NODE", "STATE", "NOT PURGED BECAUSE"};
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     JTREE_EACH (replica, json_object_get(root, "replicas")) {
         ctl_add_u64(table, replica, "node");
         ctl_add_text(table, replica, "state");
-        ctl_add_value(table, json_object_get(replica, "blocked_by"));
+        const char *reason = json_string_value(json_array_get(json_object_get(replica, "blocked_by"), 0));
+        client_table_addf(table, "%s", reason != NULL ? ctl_plain_reason(reason) : "-");
     }
     struct buf out = BUF_INIT;
     char text[80];

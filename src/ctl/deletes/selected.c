@@ -7,6 +7,7 @@
 
 #include "client/url.h"
 #include "ctl/common/jobs.h"
+#include "ctl/common/plain.h"
 #include "ctl/common/show.h"
 #include "ctl/deletes/summary.h"
 #include "sys/clock.h"
@@ -253,7 +254,7 @@ static int wait_for_certificate(struct ctl *ctl, const char *path, uint64_t unti
         json_t *problem = NULL;
         struct buf text = BUF_INIT;
         if (jtree_parse(buf_bytes(&reply->body), &problem, NULL) == OK) {
-            ctl_explain_waits(jtree_get_text(problem, "detail", "waiting"), &text);
+            ctl_print_explained(jtree_get_text(problem, "detail", "waiting"), &text);
             client_line_set(&line, "waiting", buf_string(&text));
         }
         buf_done(&text);

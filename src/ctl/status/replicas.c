@@ -3,6 +3,7 @@
  * for replicas that replicas.h declares. */
 #include <string.h>
 
+#include "ctl/common/plain.h"
 #include "ctl/common/show.h"
 #include "ctl/status/replicas.h"
 
@@ -10,7 +11,7 @@ struct rows {
     const struct ctl_flags *flags;
     struct client_table *table;
     json_t *json; /* the list, with -o json */
-    size_t count, total;
+    size_t count;
 };
 
 static struct ctl_replica replica_of(const json_t *slot, const json_t *replica)
@@ -102,7 +103,6 @@ static void on_replica(const struct ctl_replica *replica, void *arg)
     struct rows *rows = arg;
     const struct ctl_flags *flags = rows->flags;
     bool is_current = ctl_replica_is_current(replica, flags->min_lag - 1);
-    rows->total++;
     if ((flags->is_lagging && is_current) || (flags->has_slot && replica->slot != flags->slot))
         return;
     if (rows->json != NULL) {
@@ -112,7 +112,7 @@ static void on_replica(const struct ctl_replica *replica, void *arg)
         ctl_add_number(rows->table, replica->slot);
         ctl_add_node(rows->table, replica->node);
         client_table_addf(rows->table, "%s", replica->role);
-        client_table_addf(rows->table, "%s", replica->state);
+        client_table_addf(rows->table, "%s", ctl_plain_replica_state(replica->state));
         ctl_add_known(rows->table, replica->is_known, replica->match_index);
         ctl_add_known(rows->table, replica->is_known, replica->applied_index);
         ctl_add_known(rows->table, replica->is_known, replica->lag);
@@ -126,7 +126,7 @@ static void on_replica(const struct ctl_replica *replica, void *arg)
 
 int ctl_run_replicas(struct ctl *ctl)
 {
-    static const char *const heads[] = {">SLOT",    ">NODE", "ROLE",    "STATE",   ">MATCH",
+    static const char *const heads[] = {">SLOT",    ">NODE", "ROLE",    "STATE",   ">STORED",
                                         ">APPLIED", ">LAG",  "CHECKED", "TRANSFER"};
     json_t *slots = NULL;
     int code = ctl_get(ctl, "/v1/slots", &slots);
@@ -147,7 +147,7 @@ int ctl_run_replicas(struct ctl *ctl)
     if (ctl->is_json)
         ctl_append_tree(ctl, root, "replicas", &out);
     else if (rows.count == 0 && ctl->flags.is_lagging)
-        buf_printf(&out, "none of %s is lagging\n", client_plural(rows.total, "replica").text);
+        buf_append_string(&out, "no replica is lagging\n");
     else
         client_table_print(rows.table, &out);
     code = ctl_write(buf_bytes(&out));

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The command `status`: shows the state of the whole cluster, once or repeatedly. */
 #include "base/alloc.h"
+#include "ctl/common/jobs.h"
+#include "ctl/common/plain.h"
 #include "ctl/common/show.h"
 #include "ctl/status/replicas.h"
 #include "sys/clock.h"
@@ -21,6 +23,7 @@ enum { LAGGING_ROWS = 10, LIST_TIMEOUT_MS = 3000 };
 struct totals {
     struct ctl_replica *lagging; /* owned; the replicas that are not up to date, the worst first */
     size_t replicas, up_to_date, lagging_count, leaderless, unseen;
+    size_t lagging_slots; /* the slots that are known to have a replica that is not up to date */
     uint64_t max_lag, max_lag_slot, max_lag_node;
 };
 
@@ -39,9 +42,10 @@ struct overview {
 static void on_replica(const struct ctl_replica *replica, void *arg)
 {
     struct totals *totals = arg;
+    bool is_leaderless = strcmp(replica->state, "leaderless") == 0, is_unseen = strcmp(replica->state, "unseen") == 0;
     totals->replicas++;
-    totals->leaderless += strcmp(replica->state, "leaderless") == 0;
-    totals->unseen += strcmp(replica->state, "unseen") == 0;
+    totals->leaderless += is_leaderless;
+    totals->unseen += is_unseen;
     if (replica->lag > totals->max_lag) {
         totals->max_lag = replica->lag;
         totals->max_lag_slot = replica->slot;
@@ -51,6 +55,10 @@ static void on_replica(const struct ctl_replica *replica, void *arg)
         totals->up_to_date++;
         return;
     }
+    /* The replicas arrive slot by slot. */
+    bool is_new_slot = totals->lagging_count == 0 || totals->lagging[totals->lagging_count - 1].slot != replica->slot;
+    if (is_new_slot && !is_leaderless && !is_unseen)
+        totals->lagging_slots++;
     totals->lagging = alloc_resize(totals->lagging, totals->lagging_count + 1, sizeof(*replica));
     totals->lagging[totals->lagging_count++] = *replica;
 }
@@ -125,25 +133,28 @@ static void print_sums(const json_t *root, struct buf *out)
                client_plural(deletes, "delete record").text, client_plural(channels, "channel").text);
 }
 
-static void print_replicas(const struct totals *totals, struct buf *out)
-{
-    buf_printf(out, "replicas  %zu: %zu up to date", totals->replicas - totals->leaderless - totals->unseen,
-               totals->up_to_date);
-    if (totals->leaderless > 0)
-        buf_printf(out, ", unknown in %s without a leader", client_plural(totals->leaderless, "slot").text);
-    if (totals->unseen > 0)
-        buf_printf(out, ", unknown in %s whose leader did not answer", client_plural(totals->unseen, "slot").text);
-    if (totals->max_lag > 0)
-        buf_printf(out, ", largest lag %s (slot %llu, node %llu)", client_plural(totals->max_lag, "entry").text,
-                   (unsigned long long)totals->max_lag_slot, (unsigned long long)totals->max_lag_node);
-    buf_append_string(out, "\n");
-}
-
-static void print_copies(const json_t *cluster, struct buf *out)
+static void print_replicas(const json_t *cluster, struct buf *out)
 {
     const json_t *copies = json_object_get(cluster, "copies");
     unsigned long long up = jtree_get_u64(copies, "up", 0), wanted = jtree_get_u64(copies, "wanted", 0);
-    buf_printf(out, "copies    %llu of %llu up in %s\n", up, wanted, up < wanted ? "the weakest slot" : "every slot");
+    buf_printf(out, "replicas  %llu of %llu up in %s\n", up, wanted, up < wanted ? "the weakest slot" : "every slot");
+}
+
+static void print_lag(const struct totals *totals, struct buf *out)
+{
+    buf_append_string(out, "lag       ");
+    if (totals->lagging_slots > 0)
+        buf_printf(out, "in %s", client_plural(totals->lagging_slots, "slot").text);
+    else
+        buf_append_string(out, totals->leaderless + totals->unseen == 0 ? "none" : "none seen");
+    if (totals->max_lag > 0)
+        buf_printf(out, ", up to %s (slot %llu, node %llu)", client_plural(totals->max_lag, "entry").text,
+                   (unsigned long long)totals->max_lag_slot, (unsigned long long)totals->max_lag_node);
+    if (totals->leaderless > 0)
+        buf_printf(out, "; unknown in %s without a leader", client_plural(totals->leaderless, "slot").text);
+    if (totals->unseen > 0)
+        buf_printf(out, "; unknown in %s whose leader did not answer", client_plural(totals->unseen, "slot").text);
+    buf_append_string(out, "\n");
 }
 
 static void print_backup(const json_t *cluster, struct buf *out)
@@ -175,15 +186,17 @@ static void print_list(const char *name, int status, const json_t *root, const c
     JTREE_EACH (item, list) {
         if (state != NULL && strcmp(jtree_get_text(item, "state", ""), state) != 0)
             continue;
-        buf_printf(out, "%s%s %s", is_first ? "" : "\n          ", jtree_get_text(item, "kind", ""),
-                   jtree_get_text(item, "id", ""));
+        buf_append_string(out, is_first ? "" : "\n          ");
+        ctl_print_spaced(jtree_get_text(item, "kind", ""), out);
+        buf_printf(out, " %s", jtree_get_text(item, "id", ""));
         uint64_t node = jtree_get_u64(item, "node", jtree_get_u64(item, "member", 0));
         if (node != 0) /* a job of the whole cluster has no node */
             buf_printf(out, ", node %llu", (unsigned long long)node);
-        if (state != NULL)
-            buf_printf(out, ", %d %%", (int)(jtree_get_real(item, "progress", 0) * 100));
+        if (ctl_job_percent(item) > 0)
+            buf_printf(out, ", %d %%", ctl_job_percent(item));
         const char *detail = jtree_get_text(item, "detail", "");
-        buf_printf(out, "%s%s", detail[0] != '\0' ? ": " : "", detail);
+        buf_append_string(out, detail[0] != '\0' ? ": " : "");
+        ctl_print_explained(detail, out);
         is_first = false;
     }
     buf_append_string(out, is_first ? "none" : "");
@@ -192,7 +205,8 @@ static void print_list(const char *name, int status, const json_t *root, const c
     buf_append_string(out, "\n");
 }
 
-/* One line for each kind of background work that is late on a node. */
+/* One line for each kind of background work that is late on a node. It also has the code of the reason, which the
+ * advice in docs/reference/alerts.md refers to. */
 static void print_overdue(const struct overview *overview, struct buf *out)
 {
     const json_t *list = json_object_get(overview->alarms, "overdue");
@@ -209,7 +223,8 @@ static void print_overdue(const struct overview *overview, struct buf *out)
             buf_printf(out, ", slot %llu", (unsigned long long)slot);
         buf_append_string(out, ": ");
         ctl_print_duration(jtree_get_u64(item, "overdue_ms", 0), out);
-        buf_printf(out, " late, blocked by %s\n", jtree_get_text(item, "blocked_by", ""));
+        const char *reason = jtree_get_text(item, "blocked_by", "");
+        buf_printf(out, " late; %s (blocked by %s)\n", ctl_plain_reason(reason), reason);
         head = "          ";
     }
 }
@@ -283,7 +298,7 @@ static void print_lagging(const struct overview *overview, struct buf *out)
         ctl_add_number(table, replica->slot);
         ctl_add_node(table, replica->node);
         client_table_addf(table, "%s", replica->role);
-        client_table_addf(table, "%s", replica->state);
+        client_table_addf(table, "%s", ctl_plain_replica_state(replica->state));
         ctl_add_known(table, replica->is_known, replica->lag);
         client_table_add(table, buf_bytes(&transfer));
         buf_done(&transfer);
@@ -305,8 +320,8 @@ static void print_overview(const struct overview *overview, struct buf *out)
     buf_printf(out, "nodes     %zu: %zu ready\n", json_array_size(overview->nodes), overview->ready);
     buf_printf(out, "slots     %llu: %llu with a leader, %llu degraded\n", (unsigned long long)overview->slots_total,
                (unsigned long long)overview->led, (unsigned long long)overview->degraded);
-    print_replicas(&overview->totals, out);
-    print_copies(overview->cluster, out);
+    print_replicas(overview->cluster, out);
+    print_lag(&overview->totals, out);
     print_backup(overview->cluster, out);
     print_sums(overview->slots, out);
     print_list("alarms", overview->alarms_status, overview->alarms, NULL, out);

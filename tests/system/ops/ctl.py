@@ -35,7 +35,7 @@ def test_replicas(cluster):
         replicas = json.loads(good(cluster, "replicas", "-o", "json"))["replicas"]
         check(len(replicas) == 192, f"{len(replicas)} replicas")
         check(sum(r["role"] == "leader" for r in replicas) == 64, "leaders")
-        return good(cluster, "replicas", "--lagging") == "none of 192 replicas is lagging\n"
+        return good(cluster, "replicas", "--lagging") == "no replica is lagging\n"
 
     retry(level, 60, "all replicas are up to date")
     # With one server given, the other nodes are found.
@@ -171,7 +171,7 @@ def test_status(cluster):
             "healthy",
             "nodes     3: 3 ready",
             "slots     64: 64 with a leader, 0 degraded",
-            "replicas  192: ",
+            "replicas  3 of 3 up in every slot",
         ):
             check(line in out, out)
         shown = json.loads(good(cluster, "status", "-o", "json"))

@@ -66,6 +66,7 @@ def use_messages(ctl, name):
         "consumer remove c --yes",
     ):
         ctl(line)
+    ctl("delete-log show " + ctl.json(f"delete-log list {room}")["deletes"][0]["delete_id"])
 
 
 def use_proof(ctl, cluster, name):

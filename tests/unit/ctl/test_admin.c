@@ -100,7 +100,7 @@ START_TEST(test_node_job)
                  {"GET /v1/jobs/members-5", JOB("running", "0.25"), 200, 1},
                  {"GET /v1/jobs/members-5", JOB("done", "1")}}};
     ck_assert_int_eq(PROBE(&probe, "node", "drain", "3", "--yes"), CTL_OK);
-    ck_assert_msg(probe_told(&probe, "drain_node members-5: running 25 %, 1 m 1 s left"), "%s", probe.err);
+    ck_assert_msg(probe_told(&probe, "drain node members-5: running 25 %, 1 m 1 s left"), "%s", probe.err);
     ck_assert_str_eq(probe.out, "done: 1 slot moved in 12 s\n");
     struct probe cancelled = {
         .rows = {{"POST /v1/admin/nodes", PLACEMENT("false", "3"), 202, 0, "Location: /v1/jobs/members-5\r\n"},

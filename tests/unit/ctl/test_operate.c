@@ -32,10 +32,10 @@ START_TEST(test_replicas)
 {
     struct probe probe = {.rows = {CLUSTER, SLOTS}};
     ck_assert_int_eq(PROBE(&probe, "replicas"), CTL_OK);
-    ck_assert(probe_said(&probe, "   0     1  leader    replicate     90       90    0"));
-    ck_assert(probe_said(&probe, "   0     3  follower  down           -        -    -"));
+    ck_assert(probe_said(&probe, "   0     1  leader    replicating          90       90    0"));
+    ck_assert(probe_said(&probe, "   0     3  follower  down                  -        -    -"));
     ck_assert(probe_said(&probe, "25 % of 2.0 KiB (512 B), 12 s left"));
-    ck_assert(probe_said(&probe, "   1     2  leader    unseen"));
+    ck_assert(probe_said(&probe, "   1     2  leader    no answer"));
     struct probe lagging = {.rows = {CLUSTER, SLOTS}};
     ck_assert_int_eq(PROBE(&lagging, "replicas", "--lagging", "-o", "json"), CTL_OK);
     ck_assert(has(lagging.out, "\"node\": 2,") && !has(lagging.out, "\"node\": 1,"));
@@ -99,7 +99,7 @@ START_TEST(test_waits_for_a_delete)
     struct probe late = {.rows = {{"GET /v1/deletes/3-7", pending}}};
     ck_assert_int_eq(PROBE(&late, "delete-log", "show", "3-7", "--wait=150ms"), CTL_NOT_YET);
     ck_assert(probe_said(&late, "delete 3-7: applied on 1 of 2 replicas\n"));
-    ck_assert(probe_said(&late, "   2  pending  node_down"));
+    ck_assert(probe_said(&late, "   2  pending  it is down"));
     struct probe now = {.rows = {{"GET /v1/deletes/3-7", pending}}};
     ck_assert_int_eq(PROBE(&now, "delete-log", "show", "3-7"), CTL_OK);
     ck_assert_int_eq(PROBE(&now, "delete-log", "show", "--wait"), CTL_USAGE);
@@ -154,7 +154,7 @@ START_TEST(test_check)
         struct probe probe = {.rows = {STARTED, RUNNING, {"GET /v1/jobs/j-1", rows[i].job}}};
         ck_assert_msg(PROBE(&probe, "check") == rows[i].code, "%zu", i);
         ck_assert(probe_told(&probe, "check j-1: running 50 %, 3 s left"));
-        ck_assert_msg(i != 1 || probe_said(&probe, "   1  unchecked  3 unchecked  node_down"), "%s", probe.out);
+        ck_assert_msg(i != 1 || probe_said(&probe, "   1  unchecked  node 3 unchecked  it is down"), "%s", probe.out);
     }
     struct probe only = {.rows = {STARTED}};
     ck_assert_int_eq(PROBE(&only, "check", "--no-wait", "--slot", "4"), CTL_OK);
@@ -176,7 +176,7 @@ START_TEST(test_jobs)
                                    {"GET /v1/jobs/1-2-3", "{\"id\":\"1-2-3\",\"state\":\"done\",\"progress\":1}"}}};
     ck_assert_int_eq(PROBE(&probe, "job", "list"), CTL_UNREACHABLE); /* of node 2 */
     ck_assert(probe_told(&probe, "node 2 is left out: no answer"));
-    ck_assert(probe_said(&probe, "1-2-3  check  done      100 %"));
+    ck_assert(probe_said(&probe, "1-2-3  check  done          -"));
     ck_assert_int_eq(PROBE(&probe, "job", "show", "1-2-3"), CTL_OK);
     ck_assert_int_eq(PROBE(&probe, "job", "wait", "1-2-3"), CTL_OK);
     ck_assert_int_eq(PROBE(&probe, "job", "show", "no"), CTL_REFUSED);
@@ -184,6 +184,39 @@ START_TEST(test_jobs)
     ck_assert_int_eq(PROBE(&probe, "job", "cancel", "1-2-3"), CTL_NOT_CONFIRMED);
     ck_assert(!probe_sent(&probe, "POST"));
     ck_assert_int_eq(PROBE(&probe, "job", "cancel", "1-2-3", "--yes"), CTL_OK);
+}
+END_TEST
+
+START_TEST(test_plain_words)
+{
+    struct probe probe = {
+        .rows = {{"GET /v1/jobs/d ",
+                  "{\"id\":\"d\",\"kind\":\"delete_messages\",\"state\":\"running\",\"progress\":0,\"messages\":4,"
+                  "\"items\":[{\"slot\":7,\"result\":\"running\",\"nodes\":[{\"node\":1,\"result\":\"applied\"},"
+                  "{\"node\":3,\"result\":\"pending\",\"reason\":\"node_down\"}]}]}"},
+                 {"GET /v1/jobs/c ",
+                  "{\"id\":\"c\",\"kind\":\"compaction\",\"state\":\"done\",\"progress\":1,\"items\":"
+                  "[{\"family\":\"users\",\"bytes_before\":2048,\"bytes_after\":512,\"result\":\"ok\"}]}"},
+                 {"GET /v1/deletes/3-7/certificate",
+                  "{\"code\":\"conflict\",\"detail\":\"node 1 (not_durably_applied), node 2 (new_code) (disk\"}", 409},
+                 {"POST /v1/admin/log:compact",
+                  "{\"items\":[{\"slot\":0,\"node\":1,\"first_index_before\":1,\"first_index_after\":9},"
+                  "{\"slot\":1,\"node\":1,\"first_index_before\":1,\"first_index_after\":3},"
+                  "{\"slot\":0,\"node\":3,\"skipped_reason\":\"node_down\"},"
+                  "{\"slot\":1,\"node\":3,\"skipped_reason\":\"node_down\"}]}"}}};
+    ck_assert_int_eq(PROBE(&probe, "job", "show", "d"), CTL_OK);
+    ck_assert_str_eq(probe.out, "delete messages d: running, 4 messages deleted; waits for node 3 (it is down)\n"
+                                "SLOT  RESULT   NODES                        REASON\n"
+                                "   7  running  node 3 pending (it is down)  -\n");
+    ck_assert_int_eq(PROBE(&probe, "job", "show", "c"), CTL_OK);
+    ck_assert_str_eq(probe.out, "compaction c: done\n"
+                                "DATA   SIZE BEFORE  AFTER  RESULT\n"
+                                "users      2.0 KiB  512 B  ok\n");
+    ck_assert_int_eq(PROBE(&probe, "certificate", "get", "3-7"), CTL_REFUSED);
+    ck_assert(probe_told(&probe, "node 1 (it is writing recent changes to its disk), node 2 (new_code) (disk\n"));
+    ck_assert_int_eq(PROBE(&probe, "log", "compact", "--all", "--yes"), CTL_OK);
+    ck_assert_str_eq(probe.out,
+                     "removed 10 entries from the Raft logs of 1 node; skipped logs of node 3 (it is down)\n");
 }
 END_TEST
 
@@ -208,15 +241,15 @@ START_TEST(test_log)
     ck_assert_int_eq(PROBE(&probe, "log", "compact", "--slot", "3", "--keep", "7", "--through-index", "8", "--yes"),
                      CTL_OK);
     ck_assert(probe_sent(&probe, "{\"slot\":3,\"keep\":7,\"through_index\":8}"));
-    ck_assert(probe_said(&probe, "   3     1             1      9        8  -"));
+    ck_assert(probe_said(&probe, "   3     1        8           9        8  -"));
     probe.rows[0].body = "{\"items\":[{\"slot\":0,\"node\":1,\"skipped_reason\":\"nothing_to_do\"}],"
                          "\"failed\":[{\"slot\":1,\"code\":\"no_leader\"}]}";
     ck_assert_int_eq(PROBE(&probe, "log", "compact", "--all", "--yes"), CTL_REFUSED);
-    ck_assert(probe_said(&probe, "truncated the logs of 0 replicas by 0 entries"));
-    ck_assert(probe_told(&probe, "no_leader"));
+    ck_assert(probe_said(&probe, "removed 0 entries from the Raft logs\n"));
+    ck_assert(probe_told(&probe, "slot 1 has failed: no_leader\n"));
     ck_assert_int_eq(PROBE(&probe, "log", "collect", "--all"), CTL_OK);
     ck_assert(probe_sent(&probe, "{\"force_floor\":false}"));
-    ck_assert(probe_said(&probe, "        0  2, 3\n"));
+    ck_assert(probe_said(&probe, "   0        0            1  2, 3\n"));
     ck_assert_int_eq(PROBE(&probe, "full-sync", "3", "2", "--yes"), CTL_OK);
     ck_assert(probe_sent(&probe, "{\"node\":2}"));
 }
@@ -225,5 +258,5 @@ END_TEST
 Suite *suite_operate(void)
 {
     return UNIT_SUITE("operate", 60, test_replicas, test_deletes_of_several_pages, test_lines_of_several_pages,
-                      test_waits_for_a_delete, test_newest_deletes, test_check, test_jobs, test_log);
+                      test_waits_for_a_delete, test_newest_deletes, test_check, test_jobs, test_plain_words, test_log);
 }

@@ -38,7 +38,7 @@ START_TEST(test_delete_waits_for_nodes)
                  {"GET /v1/jobs/" JOB " ", "{\"id\":\"" JOB "\",\"state\":\"done\",\"messages\":12}"}}};
     ck_assert_int_eq(PROBE(&probe, "messages", "delete", "--from-uid", "a/b", "--yes"), CTL_OK);
     ck_assert(!probe_sent(&probe, "dry_run"));
-    ck_assert_msg(probe_told(&probe, "delete_messages " JOB
+    ck_assert_msg(probe_told(&probe, "delete messages " JOB
                                      ": running 50 %, 12 messages deleted; waits for node 3 (it is down)\n"),
                   "%s", probe.err);
     ck_assert(probe_said(&probe, "deleted 12 messages of a/b on all nodes\n"));

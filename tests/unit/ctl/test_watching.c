@@ -32,8 +32,8 @@ START_TEST(test_status)
     ck_assert(probe_said(&well, "c, version 9, ") &&
               probe_said(&well, ": healthy\nnodes     1: 1 ready\n"
                                 "slots     1: 1 with a leader, 0 degraded\n"
-                                "replicas  1: 1 up to date\n"
-                                "copies    1 of 1 up in every slot\n"
+                                "replicas  1 of 1 up in every slot\n"
+                                "lag       none\n"
                                 "backup    2 h 1 m ago, at 1970-01-02T00:00:00.000Z\n"
                                 "logs      1,234 entries in 2.0 KiB; 5 delete records; 3 channels\n"
                                 "alarms    none\n"));
@@ -44,6 +44,7 @@ START_TEST(test_status)
     struct probe behind = {.rows = {CLUSTER("1", "0"), DEGRADED}};
     ck_assert_int_eq(PROBE(&behind, "status"), CTL_REFUSED);
     ck_assert(probe_said(&behind, "1 with a leader, 1 degraded\n"));
+    ck_assert(probe_said(&behind, "lag       in 1 slot\n"));
     struct probe leaderless = {.rows = {CLUSTER("0", "0"), SLOTS}};
     ck_assert_int_eq(PROBE(&leaderless, "status", "-o", "json"), CTL_REFUSED);
     ck_assert(probe_said(&leaderless, "\"healthy\": false,"));
@@ -53,7 +54,8 @@ START_TEST(test_status)
                                                         "\"replicas\":[{\"node\":1,\"lag\":0}]}]}"}}};
     ck_assert_int_eq(PROBE(&unknown, "status"), CTL_REFUSED);
     ck_assert(probe_said(&unknown, "   1  -     yes    up         1        1    -  9.8"));
-    ck_assert(probe_said(&unknown, "   0     -  -     leaderless    -  -"));
+    ck_assert(probe_said(&unknown, "   0     -  -     no leader    -  -"));
+    ck_assert(probe_said(&unknown, "lag       none seen; unknown in 1 slot without a leader\n"));
     struct probe alarmed = {
         .rows = {CLUSTER("1", "0"),
                  SLOTS,
@@ -70,7 +72,7 @@ START_TEST(test_status)
     struct probe late = {.rows = {CLUSTER("1", "0"), SLOTS, {"GET /v1/alarms", overdue}}};
     ck_assert_int_eq(PROBE(&late, "status"), CTL_OK);
     ck_assert(probe_said(&late, "overdue   purge, node 1, slot 3: 5"));
-    ck_assert(probe_said(&late, " late, blocked by snapshot\n"));
+    ck_assert(probe_said(&late, " late; a backup, export or check still reads its old files (blocked by snapshot)\n"));
     /* A problem is shown whole: what to do is at its end. */
     struct probe unready = {
         .rows = {{"GET /v1/cluster", "{\"nodes\":[{\"id\":1,\"report\":{\"ready\":false,\"detail\":\"node 2 is a "

@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Private to the module: plain words for the codes of the API. They are for tables and messages; JSON keeps the codes.
+ * A code that this version does not know is shown as it is. Thread: any. */
+#ifndef CTL_PLAIN_H
+#define CTL_PLAIN_H
+
+#include "base/buf.h"
+
+/* Returns why a node has not done something, such as "it is down" for "node_down". The codes are those of
+ * `blocked_by`, `skipped_reason` and `reason` in the API. */
+const char *ctl_plain_reason(const char *code);
+/* Returns what a replica is doing, such as "copying everything" for the state "full". */
+const char *ctl_plain_replica_state(const char *code);
+/* Appends a code that is plain enough with spaces for its underscores, such as the kind of job "drain_node". */
+void ctl_print_spaced(const char *code, struct buf *out);
+/* Appends a server's text, with plain words in place of each reason in parentheses, like "(raft_log)". */
+void ctl_print_explained(const char *text, struct buf *out);
+/* Adds "node 3 (it is down)" to a list with commas, unless the list has this item. */
+void ctl_list_node_reason(uint64_t node, const char *code, struct buf *list);
+
+#endif
