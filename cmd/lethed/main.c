@@ -211,7 +211,9 @@ static int run(int argc, char **argv, struct config *config)
     if (err == OK)
         log_info("lethed", "stopped");
     log_stop_writer();
-    return err == OK ? LETHED_OK : err == ERR_BAD_CONFIG ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
+    if (err == OK)
+        return LETHED_OK;
+    return err == ERR_BAD_CONFIG ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
 }
 
 int main(int argc, char **argv)

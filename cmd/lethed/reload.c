@@ -95,12 +95,19 @@ static uint64_t stamp_of(const struct config *config, enum file_set set)
     return stamp;
 }
 
+static enum err load_set(struct running *running, enum file_set set, struct why *why)
+{
+    if (set == FILES_TOKENS)
+        return http_reload_tokens(running->http, why);
+    if (set == FILES_HTTP_TLS)
+        return http_reload_certificate(running->http, why);
+    return node_reload(running->node, why);
+}
+
 static enum err take_set(struct running *running, enum file_set set, struct why *why)
 {
     uint64_t stamp = stamp_of(running->config, set);
-    enum err err = set == FILES_TOKENS     ? http_reload_tokens(running->http, why)
-                   : set == FILES_HTTP_TLS ? http_reload_certificate(running->http, why)
-                                           : node_reload(running->node, why);
+    enum err err = load_set(running, set, why);
     if (err == OK)
         running->watches[set] = (struct watch){.in_use = stamp, .seen = stamp, .reported = stamp};
     return err;

@@ -94,5 +94,7 @@ int lethed_token(int argc, char **argv)
     if (err == OK && fflush(stdout) != 0)
         err = ERR_IO;
     buf_done(&line);
-    return err == OK ? LETHED_OK : err_kind(err) == ERR_KIND_INPUT ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
+    if (err == OK)
+        return LETHED_OK;
+    return err_kind(err) == ERR_KIND_INPUT ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
 }

@@ -45,7 +45,8 @@ void client_line_end(struct client_line *line)
 
 void client_print_bar(double progress, struct buf *out)
 {
-    double part = progress < 0 ? 0 : progress > 1 ? 1 : progress;
+    double part = MAX(progress, 0);
+    part = MIN(part, 1);
     buf_append_string(out, "[");
     for (int i = 0; i < BAR_WIDTH; i++)
         buf_append_string(out, i < (int)(part * BAR_WIDTH) ? "#" : ".");

@@ -44,17 +44,34 @@ static bool is_in(const struct span *spans, size_t count, uint32_t code)
     return false;
 }
 
+/* Returns how many bytes follow the first byte of a character in UTF-8. */
+static unsigned bytes_after(uint8_t first)
+{
+    if (first >= 0xf0)
+        return 3;
+    if (first >= 0xe0)
+        return 2;
+    return first >= 0xc0 ? 1 : 0;
+}
+
+static size_t width_of_character(uint32_t code)
+{
+    if (is_in(narrow, ARRAY_LEN(narrow), code))
+        return 0;
+    return is_in(wide, ARRAY_LEN(wide), code) ? 2 : 1;
+}
+
 /* Width of text on a terminal. An invalid byte counts as one column. */
 static size_t width_of(const char *text)
 {
     size_t ret = 0;
     while (*text != '\0') {
         uint8_t c = (uint8_t)*text++;
-        unsigned more = c >= 0xf0 ? 3 : c >= 0xe0 ? 2 : c >= 0xc0 ? 1 : 0;
+        unsigned more = bytes_after(c);
         uint32_t code = more == 0 ? c : c & (0x3fu >> more);
         for (; more > 0 && ((uint8_t)*text & 0xc0) == 0x80; more--)
             code = code << 6 | ((uint8_t)*text++ & 0x3fu);
-        ret += is_in(narrow, ARRAY_LEN(narrow), code) ? 0 : is_in(wide, ARRAY_LEN(wide), code) ? 2 : 1;
+        ret += width_of_character(code);
     }
     return ret;
 }

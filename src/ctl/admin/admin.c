@@ -37,7 +37,9 @@ int ctl_run_alarm_list(struct ctl *ctl)
     if (code == CTL_OK || has_alarms || ctl->is_json) /* "no alarms" is only true if all nodes have answered */
         written = ctl->is_json ? ctl_write_tree(ctl, root, "alarms") : show_alarms(alarms);
     json_decref(root);
-    return written != CTL_OK ? written : has_alarms ? CTL_REFUSED : code;
+    if (written != CTL_OK)
+        return written;
+    return has_alarms ? CTL_REFUSED : code;
 }
 
 int ctl_run_alarm_clear(struct ctl *ctl)

@@ -361,12 +361,12 @@ static int show_balance(struct ctl *ctl, const json_t *root)
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     JTREE_EACH (move, moves) {
         bool is_done = jtree_get_bool(move, "done", true);
-        const char *why = jtree_get_text(move, "detail", "failed");
+        const char *result = is_done ? "done" : jtree_get_text(move, "detail", "failed");
         failed += !is_done;
         ctl_add_u64(table, move, "slot");
         ctl_add_u64(table, move, "from");
         ctl_add_u64(table, move, "to");
-        client_table_addf(table, "%s", is_plan ? "planned" : is_done ? "done" : why);
+        client_table_addf(table, "%s", is_plan ? "planned" : result);
     }
     struct buf out = BUF_INIT;
     if (json_array_size(moves) > 0)

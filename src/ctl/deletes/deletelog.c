@@ -31,7 +31,9 @@ struct newest {
 static int compare_records(const void *a, const void *b)
 {
     const struct record *one = a, *two = b;
-    return one->at_ms < two->at_ms ? 1 : one->at_ms > two->at_ms ? -1 : strcmp(one->json, two->json);
+    if (one->at_ms != two->at_ms)
+        return one->at_ms > two->at_ms ? -1 : 1;
+    return strcmp(one->json, two->json);
 }
 
 static void drop_old(struct newest *newest)
@@ -178,7 +180,9 @@ static size_t count_done(const struct ctl *ctl, const json_t *replicas)
 
 static const char *awaited(const struct ctl *ctl)
 {
-    return ctl->flags.is_confirmed ? "confirmed" : ctl->flags.is_purged ? "purged" : "applied";
+    if (ctl->flags.is_confirmed)
+        return "confirmed";
+    return ctl->flags.is_purged ? "purged" : "applied";
 }
 
 static bool is_done(const struct ctl *ctl, const json_t *root)

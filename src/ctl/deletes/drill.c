@@ -218,7 +218,9 @@ static int search_all(struct drill *drill, bool is_deleted)
     }
     int written = drill->ctl->is_json ? CTL_OK : ctl_write(buf_bytes(&out));
     buf_done(&out);
-    return code != CTL_OK ? code : written != CTL_OK ? written : result;
+    if (code != CTL_OK)
+        return code;
+    return written != CTL_OK ? written : result;
 }
 
 /* ---- deleting ----------------------------------------------------------------------------------- */

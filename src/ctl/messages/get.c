@@ -198,7 +198,8 @@ static void add_pages(const struct pages *pages, struct window window, bool more
 
 static int get_range(struct ctl *ctl, const struct ctl_channel *channel, uint64_t start, uint64_t end, struct got *got)
 {
-    uint64_t limit = ctl->flags.has_limit ? ctl->flags.limit : start != 0 ? GET_MAX : 0;
+    uint64_t default_limit = start != 0 ? GET_MAX : 0;
+    uint64_t limit = ctl->flags.has_limit ? ctl->flags.limit : default_limit;
     struct pages pages = {NULL, 0};
     bool more = false;
     if (limit != 0 && got->count >= limit) {

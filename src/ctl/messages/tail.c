@@ -96,16 +96,14 @@ static int show_newest(struct tail *tail)
     const struct ctl_flags *flags = &tail->ctl->flags;
     struct jvalue *root = NULL;
     struct buf path = BUF_INIT;
+    uint64_t default_limit = flags->has_after_seq ? PAGE : NEWEST;
     bool more = true;
     int code = CTL_OK;
     tail->seq = flags->has_after_seq ? flags->after_seq : 0;
     while (code == CTL_OK && tail->code == CTL_OK && more) {
         buf_clear(&path);
         ctl_channel_path(&tail->channel, "/messages", &path);
-        client_url_append_query_u64(&path, "limit",
-                                    flags->has_limit       ? flags->limit
-                                    : flags->has_after_seq ? PAGE
-                                                           : NEWEST);
+        client_url_append_query_u64(&path, "limit", flags->has_limit ? flags->limit : default_limit);
         if (flags->has_after_seq)
             client_url_append_query_u64(&path, "after_seq", tail->seq);
         add_consistency(tail, &path);

@@ -138,9 +138,11 @@ static int wait_until_healthy(struct ctl *ctl)
     }
     client_line_end(&line);
     const char *text = is_well ? "{\"healthy\":true}" : "{\"healthy\":false}";
-    int code = ctl->is_json ? ctl_write_json(ctl, bytes_of_string(text), NULL)
-               : is_well    ? ctl_write(bytes_of_string("healthy\n"))
-                            : CTL_OK;
+    int code = CTL_OK;
+    if (ctl->is_json)
+        code = ctl_write_json(ctl, bytes_of_string(text), NULL);
+    else if (is_well)
+        code = ctl_write(bytes_of_string("healthy\n"));
     if (code == CTL_OK && !is_well)
         code = ctl_fail(CTL_NOT_YET, "timed out, not healthy: %s", buf_string(&why));
     buf_done(&why);

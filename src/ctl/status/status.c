@@ -404,7 +404,8 @@ int ctl_run_status(struct ctl *ctl)
     if (code != CTL_OK)
         return code;
     bool is_terminal = isatty(STDOUT_FILENO) == 1 && !ctl->is_json;
-    uint64_t left = ctl->flags.has_count ? ctl->flags.count : ctl->flags.has_watch ? UINT64_MAX : 1;
+    uint64_t default_count = ctl->flags.has_watch ? UINT64_MAX : 1;
+    uint64_t left = ctl->flags.has_count ? ctl->flags.count : default_count;
     for (bool is_first = true; left > 0; is_first = false) {
         uint64_t begun_ms = clock_mono_ms();
         struct buf out = BUF_INIT;

@@ -114,6 +114,13 @@ static json_t *transfer_json(const struct node_replica *replica)
                         {"eta_ms", jtree_nonzero(replica->transfer_eta_ms)});
 }
 
+static const char *role_of(const struct node_replica *replica)
+{
+    if (replica->leader)
+        return "leader";
+    return replica->learner ? "learner" : "follower";
+}
+
 static json_t *replica_json(const struct node_replica *replica)
 {
     static const char *const states[] = {[NODE_PROBE] = "probe",
@@ -124,10 +131,9 @@ static json_t *replica_json(const struct node_replica *replica)
     static const char *const checked[] = {
         [NODE_UNCHECKED] = "unchecked", [NODE_CHECKED_OK] = "ok", [NODE_DIVERGED] = "diverged"};
     assert(replica->state < ARRAY_LEN(states) && replica->checked < ARRAY_LEN(checked));
-    const char *role = replica->leader ? "leader" : replica->learner ? "learner" : "follower";
     bool has_transfer = replica->state == NODE_DELTA || replica->state == NODE_FULL;
     return JTREE_OBJECT(
-        {"node", jtree_u64(replica->node)}, {"role", jtree_text(role)},
+        {"node", jtree_u64(replica->node)}, {"role", jtree_text(role_of(replica))},
         {"match_index", jtree_known(!replica->unheard, replica->match_index)},
         {"applied_index", jtree_known(!replica->unheard, replica->applied_index)},
         {"state", jtree_text(states[replica->state])}, {"lag", jtree_known(!replica->unheard, replica->lag)},

@@ -104,13 +104,18 @@ static json_t *checks_json(const struct check *checks)
     return list;
 }
 
+static const char *describe_check(const struct check *check)
+{
+    if (check->is_excluded)
+        return "excluded: ok";
+    return check->result.err == OK ? "ok" : check->result.text;
+}
+
 static void write_checks_text(struct buf *out, const struct check *checks)
 {
     for (size_t i = 0; i < NODE_READY_CHECKS; i++)
         buf_printf(out, "[%s]%s %s\n", checks[i].result.err == OK ? "+" : "-", check_names[i],
-                   checks[i].is_excluded        ? "excluded: ok"
-                   : checks[i].result.err == OK ? "ok"
-                                                : checks[i].result.text);
+                   describe_check(&checks[i]));
 }
 
 static void write_ready(struct request *req, const struct node_cluster *cluster, const struct check *checks,

@@ -81,7 +81,9 @@ static enum stream_next stream_more(struct request *req)
         return STREAM_ENDS;
     if (!access_has_role_everywhere(req, ROLE_READ)) /* a reload of the tokens has withdrawn the role */
         return STREAM_BREAKS;
-    switch (http_is_stopping(req->http) ? STAGE_FAILED : stream->stage) {
+    if (http_is_stopping(req->http))
+        return STREAM_BREAKS;
+    switch (stream->stage) {
     case STAGE_ASK:
         ask(req, stream, NULL);
         return STREAM_WAITS;

@@ -136,9 +136,11 @@ static enum err read_before(struct request *req, const struct jvalue *value, str
                             struct why *why)
 {
     state->request.form = MSG_DELETE_BEFORE;
-    struct bytes text = value->kind == JVALUE_STRING   ? value->string
-                        : value->kind == JVALUE_NUMBER ? value->raw
-                                                       : BYTES_NONE;
+    struct bytes text = BYTES_NONE;
+    if (value->kind == JVALUE_STRING)
+        text = value->string;
+    else if (value->kind == JVALUE_NUMBER)
+        text = value->raw;
     return deletes_read_before(req, text, &state->request.before_ms, why);
 }
 

@@ -79,8 +79,10 @@ static enum err read_bounds(struct request *req, struct page_state *state, struc
         return err;
     bool has_after = query_has(&req->query, "after_seq");
     bool has_before = query_has(&req->query, "before_seq");
-    uint64_t from = has_after ? after + 1 : query->from_seq == 0 ? 1 : query->from_seq;
-    uint64_t to = has_before ? before - 1 : query->to_seq == 0 ? HTTP_MAX_INTEGER : query->to_seq;
+    uint64_t start_seq = query->from_seq != 0 ? query->from_seq : 1;
+    uint64_t end_seq = query->to_seq != 0 ? query->to_seq : HTTP_MAX_INTEGER;
+    uint64_t from = has_after ? after + 1 : start_seq;
+    uint64_t to = has_before ? before - 1 : end_seq;
     if (from > to) {
         /* Exclusive bounds next to each other select nothing. Any other reversed range is an error. */
         if ((!has_after && !has_before) || from != to + 1)
@@ -313,11 +315,16 @@ static void write_json(struct request *req, const struct page_state *state, cons
     reply_send(req, 200, MEDIA_JSON);
 }
 
+static enum msg_query_kind query_kind_of(const struct page_state *state)
+{
+    if (state->seqs != NULL)
+        return MSG_QUERY_SEQS;
+    return state->has_client_msg_no ? MSG_QUERY_CLIENT_MSG_NO : MSG_QUERY_PAGE;
+}
+
 static void ask_page(struct request *req, const struct page_state *state)
 {
-    struct msg_query *query = request_ask(req, state->seqs != NULL        ? MSG_QUERY_SEQS
-                                               : state->has_client_msg_no ? MSG_QUERY_CLIENT_MSG_NO
-                                                                          : MSG_QUERY_PAGE);
+    struct msg_query *query = request_ask(req, query_kind_of(state));
     query->seqs = state->seqs;
     query->seqs_count = state->seqs_count;
     query->names = &state->client_msg_no;

@@ -143,7 +143,9 @@ static enum stream_next export_more(struct request *req)
     enum err err = read_part(req, export, &waits, &why);
     if (err != OK)
         return export_breaks(req, err, why.text);
-    return waits ? STREAM_WAITS : req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
+    if (waits)
+        return STREAM_WAITS;
+    return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
 }
 
 /* Begins the stream after the first slots were confirmed, so that their errors can still get an HTTP status. */

@@ -332,7 +332,9 @@ void access_log(const struct request *req, const char *remote, uint64_t now_us)
     if (!HTTP_TUNED(req->http, log_access) || !log_is_on(LOG_LEVEL_INFO, "access") ||
         !may_write_line(req->http->access, now_us, &left_out))
         return;
-    const char *method = req->route == NULL ? "-" : exchange_of(req)->is_head ? "HEAD" : req->route->method;
+    const char *method = "-";
+    if (req->route != NULL)
+        method = exchange_of(req)->is_head ? "HEAD" : req->route->method;
     log_write(LOG_LEVEL_INFO, "access", left_out, "request",
               " token=%s method=%s path=%s status=%d code=%s bytes=%llu us=%llu " ORIGIN_FIELDS " client=%s",
               req->caller.name == NULL ? "-" : req->caller.name, method, LOG_QUOTED(path_of(req, path)), req->status,

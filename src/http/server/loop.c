@@ -66,7 +66,8 @@ static void take_mail(struct loop *loop)
 static void poll_sources(struct loop *loop, bool has_more, uint64_t next_ms)
 {
     struct epoll_event events[EVENTS_MAX];
-    int timeout_ms = next_ms == 0 ? -1 : next_ms <= loop->now_ms ? 0 : (int)(next_ms - loop->now_ms);
+    uint64_t left_ms = next_ms > loop->now_ms ? next_ms - loop->now_ms : 0;
+    int timeout_ms = next_ms == 0 ? -1 : (int)left_ms;
     if (has_more || !mailbox_fall_asleep(&loop->mailbox))
         timeout_ms = 0;
     int count = epoll_wait(loop->poll_fd, events, EVENTS_MAX, timeout_ms);

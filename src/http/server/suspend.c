@@ -101,7 +101,8 @@ void suspend_for_worker(struct exchange *ex)
 {
     struct connection *connection = connection_with(ex);
     uint64_t now_ms = connection->loop->now_ms, deadline_ms = connection->deadline_ms;
-    connection->left_ms = deadline_ms == 0 ? 0 : deadline_ms > now_ms ? deadline_ms - now_ms : 1;
+    uint64_t left_ms = deadline_ms > now_ms ? deadline_ms - now_ms : 1; /* not 0, which means no deadline */
+    connection->left_ms = deadline_ms == 0 ? 0 : left_ms;
     connection->deadline_ms = 0;
     MHD_suspend_connection(connection_with(ex)->handle);
     atomic_fetch_add(&ex->mailbox->waiting, 1);

@@ -39,20 +39,25 @@ static enum err read_header(const struct jvalue *object, struct message_body *me
     return OK;
 }
 
+static enum err refuse_audience(const char *name, struct why *why)
+{
+    return why_set(why, ERR_BAD_PARAMETER,
+                   "'%s' is not supported: every message is stored for all readers of its channel", name);
+}
+
 /* Refuses no_persist, sync_once and subscribers. WuKongIM keeps such messages out of the channel's history, whereas
  * Lethe would store them and show them to every member. */
 static enum err check_audience(const struct jvalue *object, const struct message_body *message, struct why *why)
 {
     const struct jvalue *list = jvalue_find(object, "subscribers");
     bool has_list = list != NULL && list->kind != JVALUE_NULL && (list->kind != JVALUE_ARRAY || list->count > 0);
-    const char *name = message->header[0] != 0   ? "no_persist"
-                       : message->header[2] != 0 ? "sync_once"
-                       : has_list                ? "subscribers"
-                                                 : NULL;
-    if (name == NULL)
-        return OK;
-    return why_set(why, ERR_BAD_PARAMETER,
-                   "'%s' is not supported: every message is stored for all readers of its channel", name);
+    if (message->header[0] != 0)
+        return refuse_audience("no_persist", why);
+    if (message->header[2] != 0)
+        return refuse_audience("sync_once", why);
+    if (has_list)
+        return refuse_audience("subscribers", why);
+    return OK;
 }
 
 static enum err read_payload(struct request *req, const struct jvalue *object, struct message_body *message,
@@ -227,9 +232,9 @@ void wukong_sync_run(struct request *req)
     }
     state->is_up = mode == 1;
     state->query.channel = req->channel;
-    state->query.limit = limit == 0                 ? WUKONG_DEFAULT_LIMIT
-                         : limit > WUKONG_MAX_LIMIT ? WUKONG_MAX_LIMIT
-                                                    : (uint32_t)limit;
+    if (limit == 0)
+        limit = WUKONG_DEFAULT_LIMIT;
+    state->query.limit = (uint32_t)MIN(limit, WUKONG_MAX_LIMIT);
     set_window(state);
     if (!state->is_empty)
         request_ask(req, MSG_QUERY_PAGE)->page = state->query;

@@ -126,6 +126,13 @@ static void put_seqs(struct buf *out, uint32_t first, uint32_t count, uint32_t s
         buf_printf(out, "%s%u", i == 0 ? "" : ",", first + i * step);
 }
 
+static const char *path_end_of(enum greedy_kind kind)
+{
+    if (kind == GREEDY_DELETES)
+        return "/deletes";
+    return kind == GREEDY_EXPORTS ? "/messages:export" : "/messages";
+}
+
 static void put_request(const struct load *load, enum greedy_kind kind, const char *host, struct buf *out)
 {
     struct buf body = BUF_INIT;
@@ -134,9 +141,7 @@ static void put_request(const struct load *load, enum greedy_kind kind, const ch
     bool is_post = kind == GREEDY_UNSENT || kind == GREEDY_DELETES || kind == GREEDY_BODIES;
     buf_append_string(out, is_post ? "POST " : "GET ");
     put_path(out, load->head, kind == GREEDY_DELETES ? "small" : "large");
-    buf_append_string(out, kind == GREEDY_DELETES   ? "/deletes"
-                           : kind == GREEDY_EXPORTS ? "/messages:export"
-                                                    : "/messages");
+    buf_append_string(out, path_end_of(kind));
     if (kind == GREEDY_SLOW)
         buf_append_string(out, "?start_seq=1&limit=10000");
     if (kind == GREEDY_SEQS) {

@@ -117,6 +117,23 @@ static enum err add_targets(struct bench_options *options, struct raw_flags *raw
     return err;
 }
 
+/* Returns the member of mix for a kind of request, or NULL if there is no such kind. */
+static uint32_t *find_share(struct bench_mix *mix, const char *kind)
+{
+    const struct {
+        const char *kind;
+        uint32_t *share;
+    } shares[] = {{"append", &mix->append},
+                  {"page", &mix->page},
+                  {"recent", &mix->recent},
+                  {"point", &mix->point},
+                  {"delete", &mix->delete}};
+    for (size_t i = 0; i < ARRAY_LEN(shares); i++)
+        if (strcmp(kind, shares[i].kind) == 0)
+            return shares[i].share;
+    return NULL;
+}
+
 enum err bench_mix_parse(const char *text, struct bench_mix *ret_mix, struct why *why)
 {
     struct flag_list parts = {.count = 0};
@@ -130,12 +147,7 @@ enum err bench_mix_parse(const char *text, struct bench_mix *ret_mix, struct why
             break;
         }
         *value = '\0';
-        uint32_t *part = strcmp(parts.items[i], "append") == 0   ? &mix.append
-                         : strcmp(parts.items[i], "page") == 0   ? &mix.page
-                         : strcmp(parts.items[i], "recent") == 0 ? &mix.recent
-                         : strcmp(parts.items[i], "point") == 0  ? &mix.point
-                         : strcmp(parts.items[i], "delete") == 0 ? &mix.delete
-                                                                 : NULL;
+        uint32_t *part = find_share(&mix, parts.items[i]);
         if (part == NULL)
             err = why_set(why, ERR_BAD_PARAMETER,
                           "--mix: unknown kind '%.40s'; use append, page, recent, point and delete", parts.items[i]);

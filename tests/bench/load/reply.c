@@ -71,17 +71,25 @@ static enum reply_state parse_head(struct bytes in, struct head *head)
     return REPLY_COMPLETE;
 }
 
+/* Returns the value of a hex digit, or -1 if c is none. */
+static int hex_value(uint8_t c)
+{
+    if (c >= '0' && c <= '9')
+        return c - '0';
+    if (c >= 'a' && c <= 'f')
+        return c - 'a' + 10;
+    if (c >= 'A' && c <= 'F')
+        return c - 'A' + 10;
+    return -1;
+}
+
 /* Decodes a chunked body, which starts at offset `at`. Trailers are not supported: the server sends none. */
 static enum reply_state parse_chunks(struct bytes in, size_t at, struct buf *body, size_t *ret_used)
 {
     for (;;) {
         size_t len = 0, digits = 0;
         while (at < in.len && digits < 8) {
-            uint8_t c = in.data[at];
-            int digit = c >= '0' && c <= '9'   ? c - '0'
-                        : c >= 'a' && c <= 'f' ? c - 'a' + 10
-                        : c >= 'A' && c <= 'F' ? c - 'A' + 10
-                                               : -1;
+            int digit = hex_value(in.data[at]);
             if (digit < 0)
                 break;
             len = len * 16 + (size_t)digit;

@@ -421,13 +421,20 @@ static void note_message(struct load *load, const struct connection *connection,
     journal_print(lines, &event);
 }
 
+/* Returns the kind of journal line for a message: acknowledged, unknown or refused. */
+static char letter_of(enum load_outcome outcome)
+{
+    if (outcome == LOAD_GOOD)
+        return 'A';
+    return outcome == LOAD_UNKNOWN ? 'U' : 'R';
+}
+
 /* Records in the journal that the request's messages from number `from` on were refused, or have an unknown outcome. */
 static void note_rest(struct load *load, const struct connection *connection, uint32_t from, enum load_outcome outcome,
                       struct buf *lines)
 {
-    char kind = outcome == LOAD_UNKNOWN ? 'U' : 'R';
     for (uint32_t i = from; i < connection->request.messages; i++)
-        note_message(load, connection, kind, i, 0, lines);
+        note_message(load, connection, letter_of(outcome), i, 0, lines);
 }
 
 static enum load_outcome take_append(struct load *load, struct connection *connection, int status, struct bytes body,
@@ -451,7 +458,7 @@ static enum load_outcome take_append(struct load *load, struct connection *conne
         enum load_outcome here = is_many ? outcome_of_status(item.status) : LOAD_GOOD;
         if (here == LOAD_GOOD && item.seq == 0)
             here = LOAD_UNKNOWN;
-        note_message(load, connection, here == LOAD_GOOD ? 'A' : here == LOAD_UNKNOWN ? 'U' : 'R', i, item.seq, lines);
+        note_message(load, connection, letter_of(here), i, item.seq, lines);
         *ret_messages += here == LOAD_GOOD;
         *ret_duplicates += item.is_duplicate;
         if (here > outcome)
