@@ -109,7 +109,7 @@ static enum err take_set(struct running *running, enum file_set set, struct why 
     uint64_t stamp = stamp_of(running->config, set);
     enum err err = load_set(running, set, why);
     if (err == OK)
-        running->watches[set] = (struct watch){.in_use = stamp, .seen = stamp, .reported = stamp};
+        running->watches[set] = (struct file_watch){.in_use = stamp, .seen = stamp, .reported = stamp};
     return err;
 }
 
@@ -117,7 +117,7 @@ void reload_watch_files(struct running *running)
 {
     for (enum file_set set = 0; set < FILE_SETS; set++) {
         uint64_t stamp = stamp_of(running->config, set);
-        running->watches[set] = (struct watch){.in_use = stamp, .seen = stamp, .reported = stamp};
+        running->watches[set] = (struct file_watch){.in_use = stamp, .seen = stamp, .reported = stamp};
     }
 }
 
@@ -125,7 +125,7 @@ void reload_watch_files(struct running *running)
 static enum err follow_set(struct running *running, enum file_set set, struct why *why)
 {
     enum { CHANGES_MAX = 5 };
-    struct watch *watch = &running->watches[set];
+    struct file_watch *watch = &running->watches[set];
     uint64_t stamp = stamp_of(running->config, set);
     watch->changes = stamp == watch->seen ? 0 : watch->changes + 1;
     watch->seen = stamp;
@@ -143,7 +143,7 @@ void reload_changed_files(struct running *running)
     static const char *const options[FILE_SETS] = {"auth.tokens_file", "http.tls", "cluster.tls"};
     struct buf detail = BUF_INIT;
     for (enum file_set set = 0; set < FILE_SETS; set++) {
-        struct watch *watch = &running->watches[set];
+        struct file_watch *watch = &running->watches[set];
         struct why why = {0};
         if (follow_set(running, set, &why) == OK)
             continue;

@@ -19,7 +19,7 @@ struct config_view {
 enum file_set { FILES_TOKENS, FILES_HTTP_TLS, FILES_CLUSTER_TLS, FILE_SETS };
 
 /* Tracks changes of one set of files by its stamp, which is a hash of their inodes, sizes and change times. */
-struct watch {
+struct file_watch {
     /* in_use: the stamp of the files that are loaded. seen: the stamp at the last poll. reported: the stamp of the
      * last files whose failure was logged, or else the same as in_use. */
     uint64_t in_use, seen, reported;
@@ -33,7 +33,7 @@ struct running {
     struct node *node;               /* borrowed */
     struct http *http;               /* borrowed */
     struct config_view *config_view; /* owned */
-    struct watch watches[FILE_SETS];
+    struct file_watch watches[FILE_SETS];
 };
 
 /* Builds the values for GET /v1/admin/config. `next` is the configuration that a restart would apply, or NULL if it

@@ -33,7 +33,7 @@ struct client {
 };
 
 /* The state of sending one request to one server. */
-struct attempt {
+struct server_attempt {
     const struct client_request *request; /* borrowed */
     struct client_reply *reply;           /* borrowed */
     CURL *curl;                           /* borrowed */
@@ -146,7 +146,7 @@ void client_print_problem(int status, struct bytes body, struct buf *out)
 
 static size_t on_body(char *data, size_t size, size_t count, void *arg)
 {
-    struct attempt *attempt = arg;
+    struct server_attempt *attempt = arg;
     const struct client_request *request = attempt->request;
     long status = 0;
     if (request->on_data != NULL)
@@ -167,7 +167,7 @@ static size_t on_body(char *data, size_t size, size_t count, void *arg)
 
 static size_t on_send(char *data, size_t size, size_t count, void *arg)
 {
-    struct attempt *attempt = arg;
+    struct server_attempt *attempt = arg;
     struct bytes body = attempt->request->body;
     size_t len = body.len - attempt->sent;
     if (len > size * count)
@@ -180,7 +180,7 @@ static size_t on_send(char *data, size_t size, size_t count, void *arg)
 
 static int on_rewind(void *arg, curl_off_t offset, int origin)
 {
-    struct attempt *attempt = arg;
+    struct server_attempt *attempt = arg;
     if (!attempt->request->may_repeat || origin != SEEK_SET || offset != 0)
         return CURL_SEEKFUNC_FAIL;
     attempt->sent = 0;
@@ -199,7 +199,7 @@ static void add_header(struct curl_slist **list, const char *name, const char *v
     buf_done(&line);
 }
 
-static void set_method(CURL *curl, struct attempt *attempt)
+static void set_method(CURL *curl, struct server_attempt *attempt)
 {
     const struct client_request *request = attempt->request;
     static const char *const names[] = {"GET", "POST", "PUT", "DELETE"};
@@ -232,7 +232,8 @@ static bool is_connect_timeout(CURL *curl, CURLcode code)
            curl_easy_getinfo(curl, CURLINFO_CONNECT_TIME_T, &connected_us) == CURLE_OK && connected_us == 0;
 }
 
-static CURLcode try_server(struct client *client, const char *server, struct attempt *attempt, bool *ret_not_sent)
+static CURLcode try_server(struct client *client, const char *server, struct server_attempt *attempt,
+                           bool *ret_not_sent)
 {
     CURL *curl = client->curl;
     const struct client_request *request = attempt->request;
@@ -282,7 +283,8 @@ static CURLcode try_server(struct client *client, const char *server, struct att
 
 /* Like try_server, for a server that may be a proxy. Only a proxy replies with 502: its node has not answered, and may
  * have applied the request. That counts as no reply. The proxy gives a repeated request to another node. */
-static CURLcode try_gateway(struct client *client, const char *server, struct attempt *attempt, bool *ret_not_sent)
+static CURLcode try_gateway(struct client *client, const char *server, struct server_attempt *attempt,
+                            bool *ret_not_sent)
 {
     for (int retries = attempt->request->may_repeat ? GATEWAY_RETRIES : 0; retries >= 0; retries--) {
         reply_clear(attempt->reply);
@@ -329,7 +331,7 @@ static enum err try_servers(struct client *client, const struct client_request *
     assert(first < client->servers_count);
     for (size_t i = 0; i < tries; i++) {
         size_t index = (first + i) % client->servers_count;
-        struct attempt attempt = {.request = request, .reply = reply, .curl = client->curl};
+        struct server_attempt attempt = {.request = request, .reply = reply, .curl = client->curl};
         struct why here = {0};
         bool not_sent = false;
         CURLcode code = try_gateway(client, client->servers[index], &attempt, &not_sent);

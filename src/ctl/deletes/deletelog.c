@@ -16,21 +16,21 @@ enum { SHOWN_DEFAULT = 100, SHOWN_MAX = 1000000, WAIT_STEP_MS = 9000 };
 
 /* ---- the list ----------------------------------------------------------------------------------- */
 
-struct record {
+struct listed_delete {
     uint64_t at_ms;
     char *json; /* owned; the record as JSON text, which takes much less memory than a tree */
 };
 
 /* The newest records so far. */
 struct newest {
-    struct record *records; /* owned; has space for 2 * kept records */
+    struct listed_delete *records; /* owned; has space for 2 * kept records */
     size_t count, kept;
     bool is_cut;
 };
 
 static int compare_records(const void *a, const void *b)
 {
-    const struct record *one = a, *two = b;
+    const struct listed_delete *one = a, *two = b;
     if (one->at_ms != two->at_ms)
         return one->at_ms > two->at_ms ? -1 : 1;
     return strcmp(one->json, two->json);
@@ -51,7 +51,7 @@ static int add_record(const json_t *record, void *arg)
     struct buf json = BUF_INIT;
     jtree_append(&json, record);
     newest->records[newest->count++] =
-        (struct record){jtree_get_u64(record, "deleted_at", 0), alloc_string(buf_string(&json))};
+        (struct listed_delete){jtree_get_u64(record, "deleted_at", 0), alloc_string(buf_string(&json))};
     buf_done(&json);
     if (newest->count == 2 * newest->kept)
         drop_old(newest);
@@ -116,7 +116,8 @@ static int list_newest(struct ctl *ctl, const char *path)
     uint64_t kept = ctl->flags.has_limit ? ctl->flags.limit : SHOWN_DEFAULT;
     if (kept > SHOWN_MAX)
         return ctl_fail(CTL_USAGE, "--limit is at most %d; use -o ndjson for more", SHOWN_MAX);
-    struct newest newest = {.kept = (size_t)kept, .records = alloc_zero(2 * (size_t)kept * sizeof(struct record))};
+    struct newest newest = {.kept = (size_t)kept,
+                            .records = alloc_zero(2 * (size_t)kept * sizeof(struct listed_delete))};
     int code = ctl_each(ctl, path, "deletes", UINT64_MAX, add_record, &newest, NULL);
     drop_old(&newest);
     if (code == CTL_OK)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The file search of `erase-drill`. Payloads are cut into pieces of 8 bytes, and every position of every file is
+/* The file search of `erase-drill`. Payloads are cut into pieces of 8 bytes, and every offset of every file is
  * compared with these pieces. So a payload is found even if a file contains only a part of it. A random piece
- * matches by chance once in 2^64 positions. */
+ * matches by chance once in 2^64 offsets. */
 #include "ctl/deletes/search.h"
 
 #include "base/alloc.h"

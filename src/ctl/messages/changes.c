@@ -11,7 +11,7 @@
 
 enum { RETRY_MS = 1000, LEAVE_EVERY_MS = 5000 };
 
-struct changes {
+struct feed_printer {
     struct ctl *ctl;
     struct buf cursor;  /* the last cursor received; empty: none yet */
     struct buf line;    /* incomplete line of the stream */
@@ -46,7 +46,7 @@ static void print_event(const struct ctl *ctl, const char *kind, const struct jv
     ctl_print_payload(data, ctl->flags.is_wide, out);
 }
 
-static int show_event(const struct changes *changes, const char *kind, const struct jvalue *data)
+static int show_event(const struct feed_printer *changes, const char *kind, const struct jvalue *data)
 {
     struct buf out = BUF_INIT, text = BUF_INIT;
     if (changes->ctl->is_ndjson) {
@@ -60,7 +60,7 @@ static int show_event(const struct changes *changes, const char *kind, const str
     return ctl_write_take(&out);
 }
 
-static void take_event(struct changes *changes)
+static void take_event(struct feed_printer *changes)
 {
     struct jvalue *event = NULL;
     struct why why = {0};
@@ -83,14 +83,14 @@ static void take_event(struct changes *changes)
     client_json_free(event);
 }
 
-static bool reads_on(const struct changes *changes)
+static bool reads_on(const struct feed_printer *changes)
 {
     return changes->code == CTL_OK && !changes->is_over && changes->unavailable == 0;
 }
 
 static bool on_data(struct bytes data, void *arg)
 {
-    struct changes *changes = arg;
+    struct feed_printer *changes = arg;
     for (size_t i = 0; i < data.len && reads_on(changes); i++) {
         if (data.data[i] != '\n') {
             buf_put_u8(&changes->line, data.data[i]);
@@ -102,7 +102,7 @@ static bool on_data(struct bytes data, void *arg)
     return reads_on(changes);
 }
 
-static void make_path(struct changes *changes, struct buf *path)
+static void make_path(struct feed_printer *changes, struct buf *path)
 {
     const struct ctl_flags *flags = &changes->ctl->flags;
     buf_append_string(path, "/v1/changes");
@@ -118,7 +118,7 @@ static void make_path(struct changes *changes, struct buf *path)
         client_url_append_query(path, "from", "start");
 }
 
-static void leave_server(struct changes *changes, const char *server)
+static void leave_server(struct feed_printer *changes, const char *server)
 {
     (void)ctl_fail(CTL_OK, "%s cannot read %zu of the slots; connecting again", server, changes->unavailable);
     client_skip_server(changes->ctl->client);
@@ -127,7 +127,7 @@ static void leave_server(struct changes *changes, const char *server)
 }
 
 /* Reads the stream until it ends. Sets changes->code after an error that a retry would not fix. */
-static void read_stream(struct changes *changes)
+static void read_stream(struct feed_printer *changes)
 {
     struct client_reply reply;
     struct buf path = BUF_INIT, text = BUF_INIT;
@@ -159,7 +159,7 @@ static void read_stream(struct changes *changes)
 
 int ctl_run_changes(struct ctl *ctl)
 {
-    struct changes changes = {.ctl = ctl, .cursor = BUF_INIT, .line = BUF_INIT};
+    struct feed_printer changes = {.ctl = ctl, .cursor = BUF_INIT, .line = BUF_INIT};
     if (ctl->is_json && !ctl->is_ndjson)
         return ctl_fail(CTL_USAGE, "changes writes events as they come: use -o ndjson");
     if (ctl->flags.cursor != NULL && (ctl->flags.is_from_start || ctl->flags.cursor[0] == '\0'))

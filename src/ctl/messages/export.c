@@ -77,13 +77,14 @@ static int add_end(struct export *export, bool is_hole)
     if (export->ctl->flags.consistency != NULL)
         client_url_append_query(&export->path, "consistency", export->ctl->flags.consistency);
     int code = is_listed ? CTL_OK : ctl_get(export->ctl, buf_string(&export->path), &reply);
-    const json_t *channel = is_listed ? export->listed : reply, *position = json_object_get(channel, "import_position");
+    const json_t *channel = is_listed ? export->listed : reply;
+    const json_t *import_position = json_object_get(channel, "import_position");
     uint64_t time_ms = jtree_get_u64(channel, "last_timestamp", 0);
     if (is_hole && time_ms != 0 && jtree_get_u64(channel, "last_seq", 0) == export->to_seq)
         jwrite_member_u64(&export->line, "timestamp", time_ms);
-    if (position != NULL) {
+    if (import_position != NULL) {
         jwrite_key(&export->line, "import_position");
-        jtree_append(&export->line, position);
+        jtree_append(&export->line, import_position);
     }
     json_decref(reply);
     return code;
@@ -255,7 +256,7 @@ int ctl_run_export(struct ctl *ctl)
 
 /* The state of an export that the server streams: one message per line, and the totals at the end. If the connection
  * breaks, the export resumes after the last complete line, at any server. */
-struct selected_export {
+struct export_download {
     struct export export;
     struct buf rest, cursor; /* rest: an incomplete line. cursor: where to resume, from the last message written */
     struct buf selector;     /* the selector as JSON */
@@ -265,7 +266,7 @@ struct selected_export {
 };
 
 /* Writes a message of the stream, without the member `cursor`, which is only for resuming. */
-static int write_streamed(struct selected_export *stream, const struct jvalue *message)
+static int write_streamed(struct export_download *stream, const struct jvalue *message)
 {
     struct buf *line = &stream->export.line;
     buf_clear(line);
@@ -282,7 +283,7 @@ static int write_streamed(struct selected_export *stream, const struct jvalue *m
     return write_line(&stream->export);
 }
 
-static int take_line(struct selected_export *stream, struct bytes line)
+static int take_line(struct export_download *stream, struct bytes line)
 {
     struct jvalue *root = NULL;
     struct why why = {0};
@@ -306,7 +307,7 @@ static int take_line(struct selected_export *stream, struct bytes line)
 
 static bool on_data(struct bytes data, void *arg)
 {
-    struct selected_export *stream = arg;
+    struct export_download *stream = arg;
     stream->is_begun = true;
     while (data.len > 0 && stream->code == CTL_OK) {
         const uint8_t *end = memchr(data.data, '\n', data.len);
@@ -325,7 +326,7 @@ static bool on_data(struct bytes data, void *arg)
 
 /* Reads the stream until it ends or breaks, and puts the reason into *problem. Returns false, and sets stream->code,
  * if the export cannot be resumed. */
-static bool read_stream(struct selected_export *stream, struct buf *problem)
+static bool read_stream(struct export_download *stream, struct buf *problem)
 {
     struct export *export = &stream->export;
     struct client_reply reply;
@@ -359,7 +360,7 @@ static bool read_stream(struct selected_export *stream, struct buf *problem)
 }
 
 /* Runs the export, and resumes it whenever the stream breaks. Gives up if no new message has arrived for --timeout. */
-static int run_stream(struct selected_export *stream)
+static int run_stream(struct export_download *stream)
 {
     struct export *export = &stream->export;
     struct buf problem = BUF_INIT;
@@ -387,7 +388,7 @@ static int run_stream(struct selected_export *stream)
 /* Exports the messages that match selector, and frees it. */
 static int export_selected(struct ctl *ctl, json_t *selector)
 {
-    struct selected_export stream = {.code = CTL_OK};
+    struct export_download stream = {.code = CTL_OK};
     jtree_append_take(&stream.selector, selector);
     int code = open_out(&stream.export, ctl);
     if (code == CTL_OK)

@@ -11,7 +11,7 @@
 
 enum { NEWEST = 10, PAGE = 1000, RETRY_MS = 1000 };
 
-struct tail {
+struct tail_printer {
     struct ctl *ctl;
     struct ctl_channel channel;
     uint64_t seq;       /* the last seq that was shown */
@@ -20,7 +20,7 @@ struct tail {
     int code;
 };
 
-static void write_message(struct tail *tail, const struct jvalue *message)
+static void write_message(struct tail_printer *tail, const struct jvalue *message)
 {
     uint64_t seq = client_json_u64(message, "message_seq", 0);
     struct buf out = BUF_INIT;
@@ -40,7 +40,7 @@ static void write_message(struct tail *tail, const struct jvalue *message)
     tail->code = ctl_write_take(&out);
 }
 
-static void show_message(struct tail *tail, const struct jvalue *message)
+static void show_message(struct tail_printer *tail, const struct jvalue *message)
 {
     uint64_t seq = client_json_u64(message, "message_seq", 0);
     if (seq <= tail->seq)
@@ -49,7 +49,7 @@ static void show_message(struct tail *tail, const struct jvalue *message)
     write_message(tail, message);
 }
 
-static void show_gap(struct tail *tail, const struct ctl_item *gap)
+static void show_gap(struct tail_printer *tail, const struct ctl_item *gap)
 {
     struct buf out = BUF_INIT, seqs = BUF_INIT;
     if (tail->ctl->is_json && gap->json != NULL) {
@@ -65,7 +65,7 @@ static void show_gap(struct tail *tail, const struct ctl_item *gap)
 
 static void show_item(const struct ctl_item *item, void *arg)
 {
-    struct tail *tail = arg;
+    struct tail_printer *tail = arg;
     if (tail->code != CTL_OK || item->end <= tail->seq)
         return;
     if (item->gap == NULL)
@@ -74,7 +74,7 @@ static void show_item(const struct ctl_item *item, void *arg)
         show_gap(tail, item);
 }
 
-static void show_page(struct tail *tail, const struct jvalue *root)
+static void show_page(struct tail_printer *tail, const struct jvalue *root)
 {
     ctl_each_seq(root, 0, show_item, tail);
     snprintf(tail->event_id, sizeof(tail->event_id), "%s", client_json_text(root, "position", ""));
@@ -84,14 +84,14 @@ static void show_page(struct tail *tail, const struct jvalue *root)
         tail->seq = last;
 }
 
-static void add_consistency(const struct tail *tail, struct buf *path)
+static void add_consistency(const struct tail_printer *tail, struct buf *path)
 {
     if (tail->ctl->flags.consistency != NULL)
         client_url_append_query(path, "consistency", tail->ctl->flags.consistency);
 }
 
 /* Shows the messages after --after-seq, or the newest ones. */
-static int show_newest(struct tail *tail)
+static int show_newest(struct tail_printer *tail)
 {
     const struct ctl_flags *flags = &tail->ctl->flags;
     struct jvalue *root = NULL;
@@ -125,7 +125,7 @@ static int show_newest(struct tail *tail)
 /* ---- the stream ----------------------------------------------------------------------------------- */
 
 /* Shows a delete event: as one line per range in a table, or as one line of JSON. */
-static void show_delete(struct tail *tail, const struct jvalue *data)
+static void show_delete(struct tail_printer *tail, const struct jvalue *data)
 {
     JSON_EACH (range, client_json_find(data, "ranges")) {
         show_gap(tail, &(struct ctl_item){client_json_u64(range, "start_seq", 0), client_json_u64(range, "end_seq", 0),
@@ -137,7 +137,7 @@ static void show_delete(struct tail *tail, const struct jvalue *data)
 
 /* Handles one line of the stream: {"event":"message|edit|delete|head","id":"...","data":{...}}. Saves the id, after
  * which a broken stream resumes. */
-static void take_event(struct tail *tail)
+static void take_event(struct tail_printer *tail)
 {
     struct jvalue *event = NULL;
     struct why why = {0};
@@ -159,7 +159,7 @@ static void take_event(struct tail *tail)
 
 static bool on_data(struct bytes data, void *arg)
 {
-    struct tail *tail = arg;
+    struct tail_printer *tail = arg;
     for (size_t i = 0; i < data.len && tail->code == CTL_OK; i++) {
         if (data.data[i] != '\n') {
             buf_put_u8(&tail->line, data.data[i]);
@@ -172,7 +172,7 @@ static bool on_data(struct bytes data, void *arg)
 }
 
 /* Reads the stream until it breaks off, or sets tail->code when the server refuses it. */
-static void follow(struct tail *tail)
+static void follow(struct tail_printer *tail)
 {
     struct client_reply reply;
     struct buf path = BUF_INIT;
@@ -204,7 +204,7 @@ static void follow(struct tail *tail)
 
 int ctl_run_tail(struct ctl *ctl)
 {
-    struct tail tail = {.ctl = ctl, .line = BUF_INIT};
+    struct tail_printer tail = {.ctl = ctl, .line = BUF_INIT};
     struct why why = {0};
     if (ctl_parse_channel(ctl->words[0], &tail.channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);

@@ -20,7 +20,7 @@
 enum { LAGGING_ROWS = 10, LIST_TIMEOUT_MS = 3000 };
 
 /* Counts over all replicas. */
-struct totals {
+struct replica_totals {
     struct ctl_replica *lagging; /* owned; the replicas that are not up to date, the worst first */
     size_t replicas, up_to_date, lagging_count, leaderless, unseen;
     size_t lagging_slots; /* the slots that are known to have a replica that is not up to date */
@@ -33,7 +33,7 @@ struct overview {
     json_t *nodes;           /* borrowed from cluster */
     json_t *alarms, *jobs;   /* owned: the replies to /v1/alarms and /v1/jobs; NULL: unknown */
     int alarms_status, jobs_status;
-    struct totals totals;
+    struct replica_totals totals;
     size_t ready, alarms_count;
     uint64_t slots_total, led, degraded;
     bool is_healthy;
@@ -41,7 +41,7 @@ struct overview {
 
 static void on_replica(const struct ctl_replica *replica, void *arg)
 {
-    struct totals *totals = arg;
+    struct replica_totals *totals = arg;
     bool is_leaderless = strcmp(replica->state, "leaderless") == 0, is_unseen = strcmp(replica->state, "unseen") == 0;
     totals->replicas++;
     totals->leaderless += is_leaderless;
@@ -140,7 +140,7 @@ static void print_replicas(const json_t *cluster, struct buf *out)
     buf_printf(out, "replicas  %llu of %llu up in %s\n", up, wanted, up < wanted ? "the weakest slot" : "every slot");
 }
 
-static void print_lag(const struct totals *totals, struct buf *out)
+static void print_lag(const struct replica_totals *totals, struct buf *out)
 {
     buf_append_string(out, "lag       ");
     if (totals->lagging_slots > 0)
@@ -231,7 +231,7 @@ static void print_overdue(const struct overview *overview, struct buf *out)
 
 /* Adds a cell with the total lag of a node's replicas. Only leaders know the lag, so it is unknown if any slot has
  * no leader that answered. */
-static void add_lag(struct client_table *table, const struct totals *totals, uint64_t node)
+static void add_lag(struct client_table *table, const struct replica_totals *totals, uint64_t node)
 {
     bool is_known = totals->leaderless + totals->unseen == 0;
     uint64_t lag = 0;
@@ -286,7 +286,7 @@ static void print_nodes(const struct overview *overview, struct buf *out)
 static void print_lagging(const struct overview *overview, struct buf *out)
 {
     static const char *const heads[] = {">SLOT", ">NODE", "ROLE", "STATE", ">LAG", "TRANSFER"};
-    const struct totals *totals = &overview->totals;
+    const struct replica_totals *totals = &overview->totals;
     size_t most = overview->ctl->flags.is_wide ? SIZE_MAX : LAGGING_ROWS;
     if (totals->lagging_count == 0)
         return;
@@ -341,7 +341,7 @@ static json_t *member_or_null(const json_t *root, const char *name)
 
 static json_t *overview_json(const struct overview *overview)
 {
-    const struct totals *totals = &overview->totals;
+    const struct replica_totals *totals = &overview->totals;
     size_t unknown = totals->leaderless + totals->unseen;
     json_t *nodes = json_array(), *lagging = json_array();
     JTREE_EACH (node, overview->nodes) {

@@ -15,12 +15,12 @@
 /* A page ends early after this many rounds, or after this many candidates. */
 enum { ROUNDS_MAX = 200, EXAMINED_MAX = 1000 };
 
-struct candidate {
+struct job_candidate {
     struct msg_job_place place;
     struct bytes id; /* in the arena */
 };
 
-struct listing {
+struct delete_job_listing {
     struct job_reading reading; /* must be the first member. Step 1 uses its `scan` too */
     struct job_list *list;
     uint8_t source; /* enum msg_jobs_list */
@@ -29,7 +29,7 @@ struct listing {
     uint32_t rounds, examined, listed;
 
     /* The current round. The candidates descend, and are complete from list->below down to `horizon`. */
-    struct candidate candidates[2 * MSG_JOBS_PAGE_MAX];
+    struct job_candidate candidates[2 * MSG_JOBS_PAGE_MAX];
     uint32_t count;
     bool has_horizon; /* false: they are complete to the end of the list */
     struct msg_job_place horizon;
@@ -38,7 +38,7 @@ struct listing {
 
 static void begin_round(struct request *req);
 
-static void note_unknown(struct request *req, struct listing *listing, const char *why)
+static void note_unknown(struct request *req, struct delete_job_listing *listing, const char *why)
 {
     if (listing->list->unknown == NULL)
         listing->list->unknown = arena_string(&req->arena, bytes_of_string(why));
@@ -48,7 +48,7 @@ static void note_unknown(struct request *req, struct listing *listing, const cha
 
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
-    const struct listing *listing = (const struct listing *)scan;
+    const struct delete_job_listing *listing = (const struct delete_job_listing *)scan;
     struct request *req = listing->reading.req;
     (void)limit;
     *ret = (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
@@ -61,7 +61,7 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
     }
 }
 
-static void raise_horizon(struct listing *listing, struct msg_job_place place)
+static void raise_horizon(struct delete_job_listing *listing, struct msg_job_place place)
 {
     if (!listing->has_horizon || msg_job_place_is_below(listing->horizon, place))
         listing->horizon = place;
@@ -70,16 +70,16 @@ static void raise_horizon(struct listing *listing, struct msg_job_place place)
 
 static int highest_first(const void *a, const void *b)
 {
-    const struct candidate *one = a, *other = b;
+    const struct job_candidate *one = a, *other = b;
     return msg_job_place_is_below(one->place, other->place) - msg_job_place_is_below(other->place, one->place);
 }
 
 /* Merges one slot's page into the candidates, and keeps the highest. */
-static void add_candidates(struct request *req, struct listing *listing, const struct msg_delete_jobs *page)
+static void add_candidates(struct request *req, struct delete_job_listing *listing, const struct msg_delete_jobs *page)
 {
     uint32_t sorted = listing->count;
     for (uint32_t i = 0; i < MIN(page->count, (uint32_t)MSG_JOBS_PAGE_MAX); i++) {
-        struct candidate candidate = {.place = msg_job_place_of(listing->source, &page->items[i])};
+        struct job_candidate candidate = {.place = msg_job_place_of(listing->source, &page->items[i])};
         if (bsearch(&candidate, listing->candidates, sorted, sizeof(candidate), highest_first) != NULL)
             continue;
         candidate.id = arena_copy(&req->arena, page->items[i].job);
@@ -98,7 +98,7 @@ static void add_candidates(struct request *req, struct listing *listing, const s
 
 static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct listing *listing = (struct listing *)scan;
+    struct delete_job_listing *listing = (struct delete_job_listing *)scan;
     const struct node_call *call = slot_scan_call(scan);
     if (call->err != OK) {
         note_unknown(req, listing, call->why.text);
@@ -116,13 +116,13 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
 
 /* ---- step 2: the jobs ------------------------------------------------------------------------- */
 
-static bool is_confirmed(const struct listing *listing, const struct job_sum *job)
+static bool is_confirmed(const struct delete_job_listing *listing, const struct job_sum *job)
 {
     return job_sum_finished(job) == listing->reading.scan.end && job->unconfirmed == 0;
 }
 
 /* Adds a job to the page if the filter selects it. */
-static void offer(struct request *req, struct listing *listing, const struct job_sum *job)
+static void offer(struct request *req, struct delete_job_listing *listing, const struct job_sum *job)
 {
     const struct job_reading *reading = &listing->reading;
     if (!job_sum_exists(reading, job) || job_sum_is_unknown(reading, job))
@@ -136,7 +136,7 @@ static void offer(struct request *req, struct listing *listing, const struct job
 }
 
 /* Ends a round that has examined this many of its candidates. */
-static void end_round(struct request *req, struct listing *listing, uint32_t examined)
+static void end_round(struct request *req, struct delete_job_listing *listing, uint32_t examined)
 {
     struct job_list *list = listing->list;
     listing->examined += examined;
@@ -151,7 +151,7 @@ static void end_round(struct request *req, struct listing *listing, uint32_t exa
 
 static void jobs_read(struct request *req)
 {
-    struct listing *listing = req->state;
+    struct delete_job_listing *listing = req->state;
     uint32_t examined = 0;
     if (listing->reading.unread > 0)
         note_unknown(req, listing, listing->reading.fault.why.text);
@@ -162,7 +162,7 @@ static void jobs_read(struct request *req)
 
 static void candidates_found(struct request *req)
 {
-    struct listing *listing = req->state;
+    struct delete_job_listing *listing = req->state;
     if (listing->count == 0) {
         end_round(req, listing, 0);
         return;
@@ -178,7 +178,7 @@ static void candidates_found(struct request *req)
 
 static void begin_round(struct request *req)
 {
-    struct listing *listing = req->state;
+    struct delete_job_listing *listing = req->state;
     bool needs_all_slots = listing->source == MSG_JOBS_OPEN || listing->source == MSG_JOBS_UNAPPLIED;
     listing->count = 0;
     listing->has_horizon = false;
@@ -198,7 +198,7 @@ static void begin_round(struct request *req)
 
 static void consumers_read(struct request *req)
 {
-    struct listing *listing = req->state;
+    struct delete_job_listing *listing = req->state;
     struct why why = req->call.why;
     struct msg_answer answer;
     listing->has_consumers = req->call.err == OK && request_answer(req, &req->call, 0, &answer, &why) == OK;
@@ -227,7 +227,7 @@ void delete_jobs_list(struct request *req, struct job_list *list)
         job_list_continue(req, list);
         return;
     }
-    struct listing *listing = req->state = arena_zero(&req->arena, sizeof(*listing));
+    struct delete_job_listing *listing = req->state = arena_zero(&req->arena, sizeof(*listing));
     listing->reading.req = req;
     listing->list = list;
     listing->source = source_for(list);

@@ -130,7 +130,7 @@ static void note_part(struct job_reading *reading, const struct msg_delete_job *
 {
     struct one_job *job = (struct one_job *)reading;
     /* Consumers must also confirm the entry that began the job, even if the job deleted nothing in this slot. That
-     * covers messages of the user that other requests deleted shortly before the job. */
+     * covers selected messages that other requests deleted shortly before the job. */
     uint64_t last_index = MAX(part->log_index, part->last_index);
     job->indexes[reading->scan.at] = last_index;
     bool is_done = delete_job_is_finished(part->state);

@@ -21,12 +21,12 @@ void livez_run(struct request *req)
 /* ---- readyz --------------------------------------------------------------------------------------- */
 static const char *const check_names[NODE_READY_CHECKS] = {"store", "cluster", "leaders", "replicas", "draining"};
 
-struct check {
+struct ready_check {
     bool is_excluded;
     struct node_ready_result result;
 };
 
-static enum err read_excluded(struct request *req, struct check *checks, struct why *why)
+static enum err read_excluded(struct request *req, struct ready_check *checks, struct why *why)
 {
     struct bytes text;
     if (!query_find(&req->query, "exclude", &text))
@@ -47,7 +47,7 @@ static enum err read_excluded(struct request *req, struct check *checks, struct 
     return OK;
 }
 
-static void fill_checks(struct request *req, struct node_cluster *cluster, struct check *checks)
+static void fill_checks(struct request *req, struct node_cluster *cluster, struct ready_check *checks)
 {
     struct node_ready_result results[NODE_READY_CHECKS];
     cluster->draining |= http_is_stopping(req->http);
@@ -84,7 +84,7 @@ static json_t *warnings_json(const struct node_cluster *cluster)
     return warnings;
 }
 
-static const struct check *first_failed(const struct check *checks)
+static const struct ready_check *first_failed(const struct ready_check *checks)
 {
     for (size_t i = 0; i < NODE_READY_CHECKS; i++)
         if (checks[i].result.err != OK && !checks[i].is_excluded)
@@ -92,7 +92,7 @@ static const struct check *first_failed(const struct check *checks)
     return NULL;
 }
 
-static json_t *checks_json(const struct check *checks)
+static json_t *checks_json(const struct ready_check *checks)
 {
     json_t *list = json_array();
     for (size_t i = 0; i < NODE_READY_CHECKS; i++) {
@@ -104,21 +104,21 @@ static json_t *checks_json(const struct check *checks)
     return list;
 }
 
-static const char *describe_check(const struct check *check)
+static const char *describe_check(const struct ready_check *check)
 {
     if (check->is_excluded)
         return "excluded: ok";
     return check->result.err == OK ? "ok" : check->result.text;
 }
 
-static void write_checks_text(struct buf *out, const struct check *checks)
+static void write_checks_text(struct buf *out, const struct ready_check *checks)
 {
     for (size_t i = 0; i < NODE_READY_CHECKS; i++)
         buf_printf(out, "[%s]%s %s\n", checks[i].result.err == OK ? "+" : "-", check_names[i],
                    describe_check(&checks[i]));
 }
 
-static void write_ready(struct request *req, const struct node_cluster *cluster, const struct check *checks,
+static void write_ready(struct request *req, const struct node_cluster *cluster, const struct ready_check *checks,
                         bool is_verbose)
 {
     json_t *warnings = warnings_json(cluster);
@@ -138,7 +138,7 @@ static void write_ready(struct request *req, const struct node_cluster *cluster,
     reply_send(req, 200, req->accepts);
 }
 
-static void write_unready(struct request *req, const struct check *failed, const struct check *checks)
+static void write_unready(struct request *req, const struct ready_check *failed, const struct ready_check *checks)
 {
     struct why why;
     why_set(&why, failed->result.err, "%s", failed->result.text);
@@ -153,7 +153,7 @@ static void readyz_when_safe(struct request *req);
 static void readyz_answer(struct request *req, bool is_safe)
 {
     struct why why = {.err = OK};
-    struct check checks[NODE_READY_CHECKS] = {{.is_excluded = false}};
+    struct ready_check checks[NODE_READY_CHECKS] = {{.is_excluded = false}};
     bool is_verbose = false, maintenance = false;
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     enum err err = query_bool(&req->query, "verbose", &is_verbose, &why);
@@ -169,7 +169,7 @@ static void readyz_answer(struct request *req, bool is_safe)
     fill_checks(req, cluster, checks);
     /* `maintenance` asks whether this node can be stopped, and a node that is behind can */
     checks[NODE_READY_REPLICAS].is_excluded |= maintenance;
-    const struct check *failed = first_failed(checks);
+    const struct ready_check *failed = first_failed(checks);
     if (failed != NULL)
         write_unready(req, failed, checks);
     else if (maintenance && !is_safe)

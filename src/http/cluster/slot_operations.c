@@ -15,7 +15,7 @@ struct fault {
     struct why why;
 };
 
-struct order {
+struct slot_operation {
     enum node_call_kind kind;
     void (*write)(struct buf *out, uint32_t slot, const struct node_admin *admin);
     uint64_t through_index, keep; /* for COMPACT */
@@ -49,7 +49,7 @@ static void write_collected(struct buf *out, uint32_t slot, const struct node_ad
 
 static void finish(struct request *req)
 {
-    const struct order *order = req->state;
+    const struct slot_operation *order = req->state;
     struct buf *out = &req->out;
     buf_append_string(out, "],\"failed\":[");
     for (uint32_t i = 0; i < order->faults_count; i++) {
@@ -65,7 +65,7 @@ static void order_some(struct request *req);
 
 static void some_done(struct request *req)
 {
-    struct order *order = req->state;
+    struct slot_operation *order = req->state;
     if (order->is_one_slot && reply_calls_error(req))
         return;
     for (uint32_t i = 0; i < req->calls_count; i++) {
@@ -87,7 +87,7 @@ static void some_done(struct request *req)
 
 static void order_some(struct request *req)
 {
-    struct order *order = req->state;
+    struct slot_operation *order = req->state;
     uint32_t count = order->end - order->at;
     if (count > HTTP_OPERATION_SLOTS_AT_ONCE)
         count = HTTP_OPERATION_SLOTS_AT_ONCE;
@@ -106,7 +106,7 @@ static void order_some(struct request *req)
 }
 
 /* Starts the operation in all slots, or with is_one_slot only in slot order->at. */
-static void start(struct request *req, struct order *order)
+static void start(struct request *req, struct slot_operation *order)
 {
     uint32_t slots = node_slot_count(http_node(req->http));
     order->end = order->is_one_slot ? order->at + 1 : slots;
@@ -120,7 +120,7 @@ void compact_log_run(struct request *req)
 {
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
-    struct order *order = arena_zero(&req->arena, sizeof(*order));
+    struct slot_operation *order = arena_zero(&req->arena, sizeof(*order));
     order->kind = NODE_CALL_COMPACT;
     order->write = write_compacted;
     uint64_t slot = 0, slots = node_slot_count(http_node(req->http));
@@ -145,7 +145,7 @@ void collect_delete_log_run(struct request *req)
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
     uint32_t slots = node_slot_count(http_node(req->http));
-    struct order *order = arena_zero(&req->arena, sizeof(*order));
+    struct slot_operation *order = arena_zero(&req->arena, sizeof(*order));
     order->kind = NODE_CALL_COLLECT;
     order->write = write_collected;
     uint64_t slot = 0;

@@ -26,7 +26,7 @@ struct part {
     uint32_t messages_count, filled;
     struct message_body *messages;
     struct command_original *originals; /* imported timestamps and seqs, one for each message; NULL: none */
-    uint32_t first_position;            /* position of its first message in its command */
+    uint32_t first_index;               /* index of its first message in its command */
 };
 
 struct slot_group {
@@ -35,7 +35,7 @@ struct slot_group {
     const struct node_call *call; /* borrowed */
 };
 
-struct batch {
+struct batch_request {
     bool with_channel, is_atomic, is_dry_run;
     struct etag if_match; /* allowed only for an atomic batch, which has a single part */
     struct message_input *items;
@@ -53,7 +53,7 @@ static enum err too_many(struct why *why)
     return why_set(why, ERR_TOO_LARGE, "the batch must have at most %d messages", HTTP_BATCH_MAX_MESSAGES);
 }
 
-static void reserve(struct request *req, struct batch *batch, uint32_t capacity)
+static void reserve(struct request *req, struct batch_request *batch, uint32_t capacity)
 {
     struct message_input *items = arena_alloc(&req->arena, capacity * sizeof(*items));
     if (batch->items_count > 0)
@@ -62,23 +62,23 @@ static void reserve(struct request *req, struct batch *batch, uint32_t capacity)
     batch->items_capacity = capacity;
 }
 
-static struct batch *batch_new(struct request *req, bool with_channel, uint32_t capacity)
+static struct batch_request *batch_new(struct request *req, bool with_channel, uint32_t capacity)
 {
-    struct batch *batch = arena_alloc(&req->arena, sizeof(*batch));
-    memset(batch, 0, offsetof(struct batch, part_table));
+    struct batch_request *batch = arena_alloc(&req->arena, sizeof(*batch));
+    memset(batch, 0, offsetof(struct batch_request, part_table));
     batch->with_channel = with_channel;
     reserve(req, batch, capacity);
     return batch;
 }
 
-static struct message_input *batch_add(struct request *req, struct batch *batch)
+static struct message_input *batch_add(struct request *req, struct batch_request *batch)
 {
     if (batch->items_count == batch->items_capacity)
         reserve(req, batch, 2 * batch->items_capacity);
     return &batch->items[batch->items_count++];
 }
 
-static enum err read_json(struct request *req, bool with_channel, struct batch **ret_batch, struct why *why)
+static enum err read_json(struct request *req, bool with_channel, struct batch_request **ret_batch, struct why *why)
 {
     const struct jvalue *body;
     enum err err = json_fields_parse(req, &body, why);
@@ -89,7 +89,7 @@ static enum err read_json(struct request *req, bool with_channel, struct batch *
         return why_set(why, ERR_BAD_JSON, "the body must be an object with an array 'messages'");
     if (messages->count > HTTP_BATCH_MAX_MESSAGES)
         return too_many(why);
-    struct batch *batch = *ret_batch = batch_new(req, with_channel, messages->count);
+    struct batch_request *batch = *ret_batch = batch_new(req, with_channel, messages->count);
     for (const struct jvalue *value = messages->first; value != NULL; value = value->next)
         (void)message_input_read_json(req, value, with_channel, batch_add(req, batch));
     return OK;
@@ -119,11 +119,11 @@ static bool batch_take_line(struct bytes *lines, struct bytes *ret_line, uint32_
     return false;
 }
 
-static enum err read_ndjson(struct request *req, bool with_channel, struct batch **ret_batch, struct why *why)
+static enum err read_ndjson(struct request *req, bool with_channel, struct batch_request **ret_batch, struct why *why)
 {
     uint32_t number = 0;
     struct bytes rest = req->body, line;
-    struct batch *batch = *ret_batch = batch_new(req, with_channel, BATCH_FIRST_CAPACITY);
+    struct batch_request *batch = *ret_batch = batch_new(req, with_channel, BATCH_FIRST_CAPACITY);
     while (batch_take_line(&rest, &line, &number)) {
         const struct jvalue *value;
         if (batch->items_count == HTTP_BATCH_MAX_MESSAGES)
@@ -137,7 +137,7 @@ static enum err read_ndjson(struct request *req, bool with_channel, struct batch
 
 /* ---- grouping -------------------------------------------------------------------------------- */
 /* Returns the table index of the channel's newest part, or the free index where a new one goes. */
-static uint32_t table_index(const struct batch *batch, struct channel channel)
+static uint32_t table_index(const struct batch_request *batch, struct channel channel)
 {
     uint32_t place = (uint32_t)hash64_of(channel.id, channel.type) % PART_TABLE_SIZE;
     while (batch->part_table[place] != NO_PART &&
@@ -146,7 +146,7 @@ static uint32_t table_index(const struct batch *batch, struct channel channel)
     return place;
 }
 
-static uint32_t group_of(struct batch *batch, uint16_t *groups_by_slot, uint32_t slot)
+static uint32_t group_of(struct batch_request *batch, uint16_t *groups_by_slot, uint32_t slot)
 {
     if (groups_by_slot[slot] == NO_PART) {
         groups_by_slot[slot] = (uint16_t)batch->groups_count;
@@ -155,7 +155,7 @@ static uint32_t group_of(struct batch *batch, uint16_t *groups_by_slot, uint32_t
     return groups_by_slot[slot];
 }
 
-static void add_item(struct batch *batch, struct message_input *item, uint16_t *groups_by_slot)
+static void add_item(struct batch_request *batch, struct message_input *item, uint16_t *groups_by_slot)
 {
     uint32_t place = table_index(batch, item->channel);
     uint16_t index = batch->part_table[place];
@@ -180,8 +180,8 @@ static void add_item(struct batch *batch, struct message_input *item, uint16_t *
         group->bytes += item->channel.id.len + HTTP_MESSAGE_OVERHEAD_BYTES;
 }
 
-/* Assigns each valid message to a part, and each part its position in the command. */
-static void sort_items(struct request *req, struct batch *batch)
+/* Assigns each valid message to a part, and each part its place in the command. */
+static void sort_items(struct request *req, struct batch_request *batch)
 {
     uint32_t slots = node_slot_count(http_node(req->http));
     uint16_t *groups_by_slot = arena_alloc(&req->arena, slots * sizeof(*groups_by_slot));
@@ -192,19 +192,19 @@ static void sort_items(struct request *req, struct batch *batch)
     for (uint32_t i = 0; i < batch->items_count; i++)
         if (batch->items[i].err == OK)
             add_item(batch, &batch->items[i], groups_by_slot);
-    uint32_t *positions = arena_zero(&req->arena, (batch->groups_count + 1) * sizeof(*positions));
+    uint32_t *next_indexes = arena_zero(&req->arena, (batch->groups_count + 1) * sizeof(*next_indexes));
     for (uint32_t i = 0; i < batch->parts_count; i++) {
         struct part *part = &batch->parts[i];
         part->messages = arena_alloc(&req->arena, part->messages_count * sizeof(*part->messages));
-        part->first_position = positions[part->slot_group];
-        positions[part->slot_group] += part->messages_count;
+        part->first_index = next_indexes[part->slot_group];
+        next_indexes[part->slot_group] += part->messages_count;
     }
     for (uint32_t i = 0; i < batch->items_count; i++) {
         struct message_input *item = &batch->items[i];
         if (item->err != OK)
             continue;
         struct part *part = &batch->parts[item->part];
-        item->position = part->first_position + part->filled;
+        item->index = part->first_index + part->filled;
         if (message_input_has_original(item) && part->originals == NULL)
             part->originals = arena_zero(&req->arena, part->messages_count * sizeof(*part->originals));
         if (part->originals != NULL)
@@ -214,7 +214,7 @@ static void sort_items(struct request *req, struct batch *batch)
 }
 
 /* Writes the parts of a group to parts, an array of group->parts_count items. */
-static void list_parts(const struct batch *batch, const struct slot_group *group, struct command_part *parts)
+static void list_parts(const struct batch_request *batch, const struct slot_group *group, struct command_part *parts)
 {
     for (uint32_t i = 0; i < batch->parts_count; i++) {
         const struct part *part = &batch->parts[i];
@@ -230,7 +230,7 @@ static void list_parts(const struct batch *batch, const struct slot_group *group
     }
 }
 
-static struct blob *encode_group(struct request *req, const struct batch *batch, const struct slot_group *group)
+static struct blob *encode_group(struct request *req, const struct batch_request *batch, const struct slot_group *group)
 {
     struct command_part *parts = arena_alloc(&req->arena, group->parts_count * sizeof(*parts));
     list_parts(batch, group, parts);
@@ -244,7 +244,7 @@ static struct blob *encode_group(struct request *req, const struct batch *batch,
 
 /* ---- replies --------------------------------------------------------------------------------- */
 /* Returns the outcome of one message. Sets *ret_result if its command was applied, and otherwise *ret_why. */
-static enum err outcome_of(const struct batch *batch, const struct message_input *item,
+static enum err outcome_of(const struct batch_request *batch, const struct message_input *item,
                            const struct msg_append_result **ret_result, const struct why **ret_why)
 {
     if (item->err != OK || batch->is_dry_run) {
@@ -257,7 +257,7 @@ static enum err outcome_of(const struct batch *batch, const struct message_input
         *ret_why = &call->why;
         return call->err;
     }
-    uint32_t at = item->position;
+    uint32_t at = item->index;
     assert(at < call->result->appends_count);
     *ret_result = &call->result->appends[at];
     *ret_why = NULL;
@@ -265,7 +265,7 @@ static enum err outcome_of(const struct batch *batch, const struct message_input
 }
 
 /* Writes the result of message `at`. Returns whether it succeeded. */
-static bool batch_write_result(struct request *req, const struct batch *batch, uint32_t at)
+static bool batch_write_result(struct request *req, const struct batch_request *batch, uint32_t at)
 {
     const struct message_input *item = &batch->items[at];
     const struct msg_append_result *result = NULL;
@@ -294,7 +294,7 @@ static bool batch_write_result(struct request *req, const struct batch *batch, u
     return err == OK;
 }
 
-static void write_results(struct request *req, const struct batch *batch)
+static void write_results(struct request *req, const struct batch_request *batch)
 {
     bool lines = req->accepts == MEDIA_NDJSON || (req->body_form == BODY_IS_NDJSON && req->headers.accept == NULL) ||
                  (req->body_form == BODY_IS_NDJSON && strcmp(req->headers.accept, "*/*") == 0);
@@ -326,7 +326,7 @@ static void refuse_whole(struct request *req, enum err err, const struct why *wh
 static void refuse_by_result(struct request *req, const struct msg_append_result *result, uint32_t index)
 {
     struct why why;
-    const struct batch *batch = req->state;
+    const struct batch_request *batch = req->state;
     message_input_explain(&batch->items[index], result, true, &why);
     if (result->err == ERR_SEQ_MISMATCH && batch->if_match.kind == ETAG_EXACT)
         etag_mismatch(result->last_seq, &why);
@@ -339,7 +339,7 @@ static void refuse_by_result(struct request *req, const struct msg_append_result
 
 /* If a message of an atomic batch failed, replies with the first error other than ERR_BATCH_FAILED (which only says
  * that another message failed), and returns true. */
-static bool refuse_atomic(struct request *req, const struct batch *batch)
+static bool refuse_atomic(struct request *req, const struct batch_request *batch)
 {
     for (uint32_t i = 0; i < batch->items_count; i++) {
         const struct msg_append_result *result = NULL;
@@ -375,7 +375,7 @@ static bool refuse_all(struct request *req)
 
 /* Sets the ETag from the result with the highest seq. That need not be the last result, because a message that is a
  * retry keeps its earlier seq. */
-static void set_etag(struct request *req, const struct batch *batch)
+static void set_etag(struct request *req, const struct batch_request *batch)
 {
     const struct msg_result *result = req->calls[0].result;
     const struct msg_append_result *last = result->appends;
@@ -387,7 +387,7 @@ static void set_etag(struct request *req, const struct batch *batch)
 
 static void reply(struct request *req)
 {
-    struct batch *batch = req->state;
+    struct batch_request *batch = req->state;
     if (req->calls_count == 1)
         reply_set_applied(req, req->calls[0].applied_index);
     if (!refuse_all(req) && !(batch->is_atomic && refuse_atomic(req, batch))) {
@@ -400,7 +400,7 @@ static void reply(struct request *req)
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
-static bool check_atomic(struct request *req, const struct batch *batch)
+static bool check_atomic(struct request *req, const struct batch_request *batch)
 {
     for (uint32_t i = 0; i < batch->items_count; i++) {
         const struct message_input *item = &batch->items[i];
@@ -424,7 +424,7 @@ static bool check_atomic(struct request *req, const struct batch *batch)
 /* Fails the messages that have an import position, but no seq, and follow an invalid message. Otherwise the
  * channel's import position would move past the invalid message, which could then not be imported after a
  * correction. This applies to all channels of the batch, because the channel of an invalid message may be unknown. */
-static void refuse_later_positions(struct request *req, struct batch *batch)
+static void refuse_later_imports(struct request *req, struct batch_request *batch)
 {
     struct why *why = NULL;
     for (struct message_input *item = batch->items; item < batch->items + batch->items_count; item++) {
@@ -442,7 +442,7 @@ static void refuse_later_positions(struct request *req, struct batch *batch)
 
 /* For a dry run, fails the messages whose timestamps a real run would refuse in an empty channel: out of order, or
  * in the future. Imports are skipped, because their rules depend on what is stored. */
-static void check_dry_times(struct request *req, struct batch *batch)
+static void check_dry_times(struct request *req, struct batch_request *batch)
 {
     uint64_t now_ms = node_time_ms(http_node(req->http));
     uint64_t *last_by_index = arena_zero(&req->arena, PART_TABLE_SIZE * sizeof(*last_by_index));
@@ -464,7 +464,7 @@ static void check_dry_times(struct request *req, struct batch *batch)
     }
 }
 
-static enum err read_if_match(struct request *req, struct batch *batch, bool is_atomic, struct why *why)
+static enum err read_if_match(struct request *req, struct batch_request *batch, bool is_atomic, struct why *why)
 {
     enum err err = etag_read(req, &batch->if_match, why);
     if (err != OK || batch->if_match.kind == ETAG_NONE)
@@ -478,7 +478,7 @@ static enum err read_if_match(struct request *req, struct batch *batch, bool is_
     return etag_add_condition(&batch->if_match, &first, why);
 }
 
-static bool check_size(struct request *req, const struct batch *batch)
+static bool check_size(struct request *req, const struct batch_request *batch)
 {
     for (uint32_t i = 0; i < batch->groups_count; i++) {
         uint64_t bytes = batch->groups[i].bytes + 4096;
@@ -493,7 +493,7 @@ static bool check_size(struct request *req, const struct batch *batch)
     return true;
 }
 
-static bool start_calls(struct request *req, struct batch *batch)
+static bool start_calls(struct request *req, struct batch_request *batch)
 {
     if (batch->groups_count == 0)
         return false;
@@ -510,7 +510,7 @@ static bool start_calls(struct request *req, struct batch *batch)
 static void start(struct request *req, bool with_channel)
 {
     struct why why = {.err = OK};
-    struct batch *batch = NULL;
+    struct batch_request *batch = NULL;
     bool is_atomic = false, is_dry_run = false;
     enum err err = query_bool(&req->query, "atomic", &is_atomic, &why);
     if (err == OK)
@@ -530,7 +530,7 @@ static void start(struct request *req, bool with_channel)
     if (is_atomic && !check_atomic(req, batch))
         return;
     if (!is_dry_run)
-        refuse_later_positions(req, batch);
+        refuse_later_imports(req, batch);
     sort_items(req, batch);
     if (is_dry_run)
         check_dry_times(req, batch);

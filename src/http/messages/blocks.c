@@ -9,7 +9,7 @@
 #include "text/jwrite.h"
 
 /* A page of the users that any slot blocks. */
-struct blocks_page {
+struct blocked_users {
     struct slot_scan scan; /* must be the first member */
     struct bytes after;    /* the page begins after this name */
     struct bytes *users;   /* in the arena; ascending. Has room for two pages */
@@ -24,7 +24,7 @@ static uint64_t blocks_scope(void)
 
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
-    const struct blocks_page *page = (const struct blocks_page *)scan;
+    const struct blocked_users *page = (const struct blocked_users *)scan;
     (void)limit;
     *ret = (struct msg_query){.kind = MSG_QUERY_BLOCKS, .slot = slot, .from_uid = page->after, .number = page->limit};
 }
@@ -35,7 +35,7 @@ static int compare_names(const void *a, const void *b)
 }
 
 /* Merges the users of one slot into the page. Slots differ only while a block begins or ends, so most add nothing. */
-static void add_users(struct request *req, struct blocks_page *page, const struct msg_blocks *found)
+static void add_users(struct request *req, struct blocked_users *page, const struct msg_blocks *found)
 {
     uint32_t sorted = page->count;
     for (uint32_t i = 0; i < MIN(found->count, page->limit); i++)
@@ -54,14 +54,14 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK)
-        add_users(req, (struct blocks_page *)scan, &answer.blocks);
+        add_users(req, (struct blocked_users *)scan, &answer.blocks);
     arena_done(&arena);
     return err;
 }
 
 static void write_blocks(struct request *req)
 {
-    struct blocks_page *page = req->state;
+    struct blocked_users *page = req->state;
     struct cursor next = {.scope = blocks_scope()};
     buf_append_string(&req->out, "{\"blocks\":[");
     for (uint32_t i = 0; i < page->count; i++) {
@@ -75,7 +75,7 @@ static void write_blocks(struct request *req)
     slot_scan_reply(req, &page->scan, &next);
 }
 
-static enum err read_page(struct request *req, struct blocks_page *page, struct why *why)
+static enum err read_page(struct request *req, struct blocked_users *page, struct why *why)
 {
     struct bytes text;
     struct cursor cursor = {0};
@@ -93,7 +93,7 @@ static enum err read_page(struct request *req, struct blocks_page *page, struct 
 void blocks_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct blocks_page *page = req->state = arena_zero(&req->arena, sizeof(*page));
+    struct blocked_users *page = req->state = arena_zero(&req->arena, sizeof(*page));
     enum err err = read_page(req, page, &why);
     if (err != OK) {
         reply_problem(req, err, &why);

@@ -108,7 +108,7 @@ struct kept_rank {
     uint8_t id[CHANNEL_ID_MAX_BYTES];
 };
 
-struct candidate {
+struct ranked_channel {
     struct rank rank;
     struct bytes json;
 };
@@ -126,9 +126,9 @@ struct channels_state {
     struct kept_rank bound; /* this channel and all later ones do not fit on the page */
     /* In a list by name: a slot was read only as far as this channel, so the page ends here, full or not. */
     struct kept_rank horizon;
-    uint32_t read_count;         /* channels that were read in all slots */
-    uint32_t passed, passed_max; /* empty channels that were left out in slot scan.at, and the limit for one slot */
-    struct candidate *items;     /* in request_scratch, with their strings */
+    uint32_t read_count;          /* channels that were read in all slots */
+    uint32_t passed, passed_max;  /* empty channels that were left out in slot scan.at, and the limit for one slot */
+    struct ranked_channel *items; /* in request_scratch, with their strings */
     uint32_t count, capacity;
     uint64_t bytes;
     /* For include_first_message: */
@@ -150,7 +150,7 @@ static int compare_ranks(const struct rank *a, const struct rank *b)
 
 static int compare_candidates(const void *a, const void *b)
 {
-    return compare_ranks(&((const struct candidate *)a)->rank, &((const struct candidate *)b)->rank);
+    return compare_ranks(&((const struct ranked_channel *)a)->rank, &((const struct ranked_channel *)b)->rank);
 }
 
 static void keep_rank(struct kept_rank *kept, struct rank rank)
@@ -175,7 +175,7 @@ static bool is_beyond(const struct channels_state *state, const struct rank *ran
     return is_past_horizon(state, rank) || (is_set(&state->bound) && compare_ranks(rank, &state->bound.rank) >= 0);
 }
 
-static void add_candidate(struct request *req, struct channels_state *state, struct candidate item)
+static void add_candidate(struct request *req, struct channels_state *state, struct ranked_channel item)
 {
     struct arena *arena = request_scratch(req);
     if (state->count == state->capacity)
@@ -190,7 +190,7 @@ static void add_candidate(struct request *req, struct channels_state *state, str
 static void trim(struct request *req, struct channels_state *state)
 {
     struct arena old = *request_scratch(req);
-    struct candidate *items = state->items;
+    struct ranked_channel *items = state->items;
     uint32_t count = state->count;
     if (count == 0)
         return;
@@ -238,7 +238,7 @@ static void take_piece(struct request *req, struct channels_state *state, const 
             continue;
         buf_clear(&json);
         write_channel(req, &json, channel, slot_scan_call(scan)->leader, true);
-        add_candidate(req, state, (struct candidate){rank, buf_bytes(&json)});
+        add_candidate(req, state, (struct ranked_channel){rank, buf_bytes(&json)});
     }
     buf_done(&json);
     if (state->count > scan->left + scan->left / 4 || state->bytes > HTTP_REPLY_MAX_BYTES + HTTP_REPLY_MAX_BYTES / 4)
@@ -298,7 +298,7 @@ static void send_page(struct request *req, struct channels_state *state)
 }
 
 /* Writes an item with the message that `call` has read. The channel may have become empty since it was listed. */
-static enum err write_with_first_message(struct request *req, const struct candidate *item,
+static enum err write_with_first_message(struct request *req, const struct ranked_channel *item,
                                          const struct node_call *call, struct why *why)
 {
     struct msg_answer answer;
@@ -327,7 +327,7 @@ static void first_messages_read(struct request *req)
     if (reply_calls_error(req))
         return;
     for (uint32_t i = 0; i < req->calls_count; i++) {
-        const struct candidate *item = &state->items[state->written];
+        const struct ranked_channel *item = &state->items[state->written];
         if (req->out.len >= HTTP_REPLY_MAX_BYTES) { /* the next page begins with this item */
             keep_rank(&state->bound, item->rank);
             state->count = state->written;

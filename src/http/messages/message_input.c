@@ -216,16 +216,16 @@ static enum err read_history(struct request *req, struct message_input *item, co
 static enum err read_import_position(struct request *req, const struct jvalue *object, struct import_position *ret,
                                      struct why *why)
 {
-    const struct jvalue *position = jvalue_find(object, "import_position");
+    const struct jvalue *value = jvalue_find(object, "import_position");
     bool has_time = false;
-    if (position == NULL)
+    if (value == NULL)
         return OK;
-    enum err err = jvalue_parse(position->raw, 1, &req->arena, &position, why);
-    if (err == OK && position->kind == JVALUE_OBJECT)
-        err = json_fields_number(position, "timestamp", 0, INT64_MAX, &ret->time_ms, &has_time, why);
-    if (err == OK && position->kind == JVALUE_OBJECT)
-        err = json_fields_number(position, "count", 1, ORIGINAL_SEQ_MAX, &ret->count, NULL, why);
-    if (err == OK && (!has_time || ret->count == 0 || position->count != 2))
+    enum err err = jvalue_parse(value->raw, 1, &req->arena, &value, why);
+    if (err == OK && value->kind == JVALUE_OBJECT)
+        err = json_fields_number(value, "timestamp", 0, INT64_MAX, &ret->time_ms, &has_time, why);
+    if (err == OK && value->kind == JVALUE_OBJECT)
+        err = json_fields_number(value, "count", 1, ORIGINAL_SEQ_MAX, &ret->count, NULL, why);
+    if (err == OK && (!has_time || ret->count == 0 || value->count != 2))
         err = why_set(why, ERR_BAD_PARAMETER, "'import_position' must be an object with 'timestamp' and 'count'");
     return err;
 }

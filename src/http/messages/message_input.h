@@ -16,9 +16,9 @@ struct message_input {
     struct command_original original;
     bool has_expected_last_seq;
     uint64_t expected_last_seq;
-    /* part and position are for batches (batch.c): the index of the message's struct part, and the index of the message
+    /* part and index are for batches (batch.c): the index of the message's struct part, and the index of the message
      * within its slot's command */
-    uint32_t slot, part, position;
+    uint32_t slot, part, index;
 };
 
 static inline bool message_input_has_original(const struct message_input *item)

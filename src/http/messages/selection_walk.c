@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps the position of a count or an export between two queries (selection_walk.h). */
+/* Remembers between two queries how far a count or an export has come (selection_walk.h). */
 #include "http/messages/selection_walk.h"
 
 #include <string.h>

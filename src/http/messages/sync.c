@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* POST /v1/channels:sync: what has changed in many channels since their positions (msg/changes.h).
  *
- * The requested channels of one slot (struct group, not a Raft group) share one linearizable read and one query. A
+ * The requested channels of one slot (struct synced_slot, not a Raft group) share one linearizable read and one query. A
  * channel with a bad position, without access, or in an unavailable slot gets an error; the others get their changes.
  *
  * With `wait`, an empty reply is held back until something changes. The first read has already shown everything that
@@ -30,7 +30,7 @@ enum {
 };
 
 /* One channel of the request. */
-struct entry {
+struct synced_channel {
     struct channel channel;
     /* the channel's item in its group's query; NULL: it failed before it got a group */
     const struct msg_reader *reader;
@@ -39,23 +39,23 @@ struct entry {
 };
 
 /* The channels of one slot. */
-struct group {
+struct synced_slot {
     struct msg_query query;
-    struct entry **entries;       /* in the order of the query's readers */
-    uint64_t applied_index;       /* as of the last pass */
-    bool needs_call;              /* the slot has changed, and this node's store cannot answer */
-    bool has_failed;              /* the slot is not read again */
-    const struct node_call *call; /* the READ of the current pass; NULL: none */
+    struct synced_channel **entries; /* in the order of the query's readers */
+    uint64_t applied_index;          /* as of the last pass */
+    bool needs_call;                 /* the slot has changed, and this node's store cannot answer */
+    bool has_failed;                 /* the slot is not read again */
+    const struct node_call *call;    /* the READ of the current pass; NULL: none */
 };
 
 struct sync {
     /* newest: return only this many of each channel's newest messages; 0: no such limit. wait_end_ms: monotonic time at
      * which the long poll ends; 0: no wait */
     uint64_t newest, wait_end_ms;
-    struct bytes packed;   /* the encoded channels and positions; empty: not packed yet */
-    struct entry *entries; /* NULL: entries, groups and calls were freed for a wait */
+    struct bytes packed;            /* the encoded channels and positions; empty: not packed yet */
+    struct synced_channel *entries; /* NULL: entries, groups and calls were freed for a wait */
     uint32_t entries_count;
-    struct group *groups;
+    struct synced_slot *groups;
     struct node_call *calls; /* one for each group */
     uint32_t groups_count;
     struct request_interest *interests; /* one for each entry; NULL: the request has not waited yet */
@@ -67,7 +67,7 @@ struct sync {
 };
 
 /* ---- the request ----------------------------------------------------------------------------- */
-static void fail(struct request *req, struct entry *entry, const struct why *why)
+static void fail(struct request *req, struct synced_channel *entry, const struct why *why)
 {
     if (entry->why == NULL)
         entry->why = (const void *)arena_copy(&req->arena, bytes_of(why, sizeof(*why))).data;
@@ -75,7 +75,7 @@ static void fail(struct request *req, struct entry *entry, const struct why *why
 
 /* Reads one item of `channels`. Returns an error if the item is malformed. An error of access or of the position is
  * stored in the entry instead, and affects only that channel. */
-static enum err read_entry(struct request *req, const struct jvalue *item, struct entry *entry,
+static enum err read_entry(struct request *req, const struct jvalue *item, struct synced_channel *entry,
                            struct msg_reader *reader, struct why *why)
 {
     uint64_t type = 0;
@@ -118,7 +118,7 @@ static enum err read_wait(struct request *req, struct sync *sync, struct why *wh
 
 static void add_group(struct request *req, struct sync *sync, uint32_t slot, uint32_t count)
 {
-    struct group *group = &sync->groups[sync->groups_count++];
+    struct synced_slot *group = &sync->groups[sync->groups_count++];
     group->entries = arena_alloc(request_scratch(req), count * sizeof(*group->entries));
     group->query.kind = MSG_QUERY_CHANGES;
     group->query.changes =
@@ -139,7 +139,7 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
     sync->groups = arena_zero(request_scratch(req), groups_count * sizeof(*sync->groups));
     sync->calls = arena_alloc(request_scratch(req), groups_count * sizeof(*sync->calls));
     for (uint32_t i = 0; i < sync->entries_count; i++) {
-        struct entry *entry = &sync->entries[i];
+        struct synced_channel *entry = &sync->entries[i];
         uint32_t slot = channel_slot(entry->channel, slot_count);
         if (entry->why != NULL)
             continue;
@@ -148,7 +148,7 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
             add_group(req, sync, slot, counts[slot]);
             counts[slot] = 0;
         }
-        struct group *group = &sync->groups[places[slot]];
+        struct synced_slot *group = &sync->groups[places[slot]];
         uint32_t at = group->query.changes.readers_count++;
         ((struct msg_reader *)group->query.changes.readers)[at] = readers[i];
         group->entries[at] = entry;
@@ -248,7 +248,7 @@ static void write_change(struct buf *out, struct channel channel, const struct m
     }
 }
 
-static bool is_listed(const struct entry *entry)
+static bool is_listed(const struct synced_channel *entry)
 {
     return entry->why != NULL || entry->change != NULL;
 }
@@ -261,7 +261,7 @@ static void write_reply(struct request *req, const struct sync *sync)
     jwrite_member_bool(out, "more", sync->more);
     buf_append_string(out, ",\"channels\":[");
     for (uint32_t i = 0; i < sync->entries_count; i++) {
-        const struct entry *entry = &sync->entries[i];
+        const struct synced_channel *entry = &sync->entries[i];
         if (!is_listed(entry))
             continue;
         buf_append_string(out, start);
@@ -279,7 +279,7 @@ static void write_reply(struct request *req, const struct sync *sync)
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
-static void fail_group(struct request *req, struct group *group, enum err err, struct why why)
+static void fail_group(struct request *req, struct synced_slot *group, enum err err, struct why why)
 {
     why.err = err;
     group->has_failed = true;
@@ -289,7 +289,8 @@ static void fail_group(struct request *req, struct group *group, enum err err, s
         group->entries[i]->why = group->entries[0]->why;
 }
 
-static void take_changes(struct request *req, struct sync *sync, struct group *group, const struct msg_changes *changes)
+static void take_changes(struct request *req, struct sync *sync, struct synced_slot *group,
+                         const struct msg_changes *changes)
 {
     struct why why;
     group->applied_index = changes->applied_index;
@@ -305,7 +306,7 @@ static void take_changes(struct request *req, struct sync *sync, struct group *g
     }
 }
 
-static bool has_changed(struct node *node, const struct group *group)
+static bool has_changed(struct node *node, const struct synced_slot *group)
 {
     const struct msg_changes_query *query = &group->query.changes;
     for (uint32_t i = 0; i < query->readers_count; i++)
@@ -314,7 +315,7 @@ static bool has_changed(struct node *node, const struct group *group)
     return false;
 }
 
-static void read_group(struct request *req, struct sync *sync, struct group *group, struct arena *arena)
+static void read_group(struct request *req, struct sync *sync, struct synced_slot *group, struct arena *arena)
 {
     struct node *node = http_node(req->http);
     const struct node_call *call = group->call;
@@ -354,7 +355,7 @@ static bool has_changes(struct request *req, struct sync *sync)
 {
     bool ret = false;
     for (uint32_t i = 0; i < sync->entries_count; i++) {
-        struct entry *entry = &sync->entries[i];
+        struct synced_channel *entry = &sync->entries[i];
         struct why why;
         if (req->is_reader && access_check_channel(req, entry->channel, &why) != OK)
             fail(req, entry, &why);
@@ -374,7 +375,7 @@ static bool start_calls(struct request *req, struct sync *sync, bool is_first)
     uint32_t count = 0;
     req->timed_from_ms = is_first ? req->timed_from_ms : clock_mono_ms();
     for (uint32_t i = 0; i < sync->groups_count; i++) {
-        struct group *group = &sync->groups[i];
+        struct synced_slot *group = &sync->groups[i];
         if (!is_first && !group->needs_call)
             continue;
         struct node_call *call = &sync->calls[count++];
@@ -408,7 +409,7 @@ static void wait_for_changes(struct request *req, struct sync *sync)
     if (sync->interests == NULL)
         sync->interests = arena_alloc(&req->arena, sync->entries_count * sizeof(*sync->interests));
     for (uint32_t i = 0; i < sync->groups_count; i++) {
-        const struct group *group = &sync->groups[i];
+        const struct synced_slot *group = &sync->groups[i];
         const struct msg_changes_query *query = &group->query.changes;
         for (uint32_t k = 0; k < query->readers_count && !group->has_failed; k++)
             sync->interests[count++] =

@@ -20,7 +20,7 @@
 
 enum { PART_MAX_MESSAGES = 256, PART_MAX_BYTES = 64 * 1024 };
 
-struct tail {
+struct tail_stream {
     struct read_options options; /* of the first read */
     bool has_after;
     uint64_t after_seq;
@@ -63,7 +63,7 @@ static void send_record(struct request *req, const struct msg_delete_record *rec
     event_end(req);
 }
 
-static void send_change(struct request *req, struct tail *tail, const struct msg_change *change)
+static void send_change(struct request *req, struct tail_stream *tail, const struct msg_change *change)
 {
     struct msg_position during = msg_change_during(change, tail->reader.position);
     for (uint32_t i = 0; i < change->edited_count; i++) {
@@ -84,7 +84,7 @@ static void send_change(struct request *req, struct tail *tail, const struct msg
     tail->reader.position = change->next;
 }
 
-static void send_head(struct request *req, const struct tail *tail, const struct msg_channel *channel)
+static void send_head(struct request *req, const struct tail_stream *tail, const struct msg_channel *channel)
 {
     struct buf *out = begin_event(req, "head", tail->reader.position);
     buf_put_u8(out, '{');
@@ -98,7 +98,7 @@ static void send_head(struct request *req, const struct tail *tail, const struct
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
-static struct msg_changes_query query_of(struct request *req, const struct tail *tail, uint32_t limit)
+static struct msg_changes_query query_of(struct request *req, const struct tail_stream *tail, uint32_t limit)
 {
     return (struct msg_changes_query){.slot = req->slot,
                                       .readers = &tail->reader,
@@ -110,7 +110,7 @@ static struct msg_changes_query query_of(struct request *req, const struct tail 
 
 static enum stream_next tail_more(struct request *req)
 {
-    struct tail *tail = req->stream_state;
+    struct tail_stream *tail = req->stream_state;
     struct stream_query *source = &tail->source;
     struct why why = {.err = OK};
     uint64_t now_ms = clock_mono_ms();
@@ -143,7 +143,8 @@ static enum stream_next tail_more(struct request *req)
 
 /* ---- starting -------------------------------------------------------------------------------- */
 /* Checks the client's position. If it gave none, starts at after_seq or at the end of the channel. */
-static enum err take_position(struct request *req, struct tail *tail, const struct msg_answer *answer, struct why *why)
+static enum err take_position(struct request *req, struct tail_stream *tail, const struct msg_answer *answer,
+                              struct why *why)
 {
     if (tail->reader.position.history != 0)
         return position_check(&answer->changes.items[0], why);
@@ -156,7 +157,7 @@ static enum err take_position(struct request *req, struct tail *tail, const stru
 
 static void tail_begin(struct request *req)
 {
-    struct tail *tail = req->state;
+    struct tail_stream *tail = req->state;
     struct msg_answer answer;
     struct why why = {.err = OK};
     if (reply_calls_error(req))
@@ -178,7 +179,7 @@ static void tail_begin(struct request *req)
 }
 
 /* Reads the start position. An EventSource repeats its query when it reconnects, so Last-Event-ID takes precedence. */
-static enum err read_position(struct request *req, struct tail *tail, struct why *why)
+static enum err read_position(struct request *req, struct tail_stream *tail, struct why *why)
 {
     const char *last_id = req->headers.last_event_id;
     struct msg_position *position = &tail->reader.position;
@@ -199,7 +200,7 @@ static enum err read_position(struct request *req, struct tail *tail, struct why
 void tail_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct tail *tail = req->state = arena_zero(&req->arena, sizeof(*tail));
+    struct tail_stream *tail = req->state = arena_zero(&req->arena, sizeof(*tail));
     tail->reader = (struct msg_reader){.channel = req->channel, .read_seq = UINT64_MAX};
     tail->has_after = query_has(&req->query, "after_seq");
     enum err err = read_options_parse(req, &tail->options, &why);

@@ -27,7 +27,7 @@ struct tokens {
 };
 
 /* A line of the file that is being parsed. */
-struct line {
+struct token_line {
     const char *path;
     unsigned number;
     struct bytes rest;
@@ -77,8 +77,8 @@ struct bytes token_of_header(const char *header)
 }
 
 /* ---- reading the file ---------------------------------------------------------------------------- */
-static enum err refuse(const struct line *line, const char *format, ...) PRINTF_LIKE(2, 3);
-static enum err refuse(const struct line *line, const char *format, ...)
+static enum err refuse(const struct token_line *line, const char *format, ...) PRINTF_LIKE(2, 3);
+static enum err refuse(const struct token_line *line, const char *format, ...)
 {
     char text[160];
     va_list args;
@@ -94,7 +94,7 @@ static bool is_space(uint8_t c)
 }
 
 /* Returns the next word of the line; empty at the end of the line or at a comment. */
-static struct bytes take_word(struct line *line)
+static struct bytes take_word(struct token_line *line)
 {
     size_t start = 0;
     while (start < line->rest.len && is_space(line->rest.data[start]))
@@ -144,13 +144,13 @@ static bool decode(struct bytes text, struct arena *arena, struct bytes *ret)
     return true;
 }
 
-static const char *text_of(const struct line *line, struct bytes bytes)
+static const char *text_of(const struct token_line *line, struct bytes bytes)
 {
     return arena_string(line->arena, bytes_of(bytes.data, MIN(bytes.len, 60)));
 }
 
 /* Parses a channel type and a prefix of channel ids, like "2/room-". */
-static enum err parse_prefix(struct line *line, struct bytes text, struct token_grant *grant)
+static enum err parse_prefix(struct token_line *line, struct bytes text, struct token_grant *grant)
 {
     const uint8_t *slash = memchr(text.data, '/', text.len);
     uint64_t type = 0;
@@ -165,7 +165,7 @@ static enum err parse_prefix(struct line *line, struct bytes text, struct token_
     return OK;
 }
 
-static enum err parse_grant(struct line *line, struct bytes text, struct token_grant *grant)
+static enum err parse_grant(struct token_line *line, struct bytes text, struct token_grant *grant)
 {
     const uint8_t *at = text.len > 0 ? memchr(text.data, '@', text.len) : NULL;
     size_t role_len = at == NULL ? text.len : (size_t)(at - text.data);
@@ -185,7 +185,7 @@ static enum err parse_grant(struct line *line, struct bytes text, struct token_g
     return parse_prefix(line, bytes_of(at + 1, text.len - role_len - 1), grant);
 }
 
-static enum err parse_roles(struct line *line, struct bytes text, struct token *token)
+static enum err parse_roles(struct token_line *line, struct bytes text, struct token *token)
 {
     struct token_grant grants[TOKEN_GRANTS_MAX];
     if (text.len == 0)
@@ -209,7 +209,7 @@ static enum err parse_roles(struct line *line, struct bytes text, struct token *
     return OK;
 }
 
-static enum err parse_hash(struct line *line, struct bytes text, struct token *token)
+static enum err parse_hash(struct token_line *line, struct bytes text, struct token *token)
 {
     size_t name_len = strlen(HASH_NAME);
     if (text.len < name_len || memcmp(text.data, HASH_NAME, name_len) != 0)
@@ -231,7 +231,7 @@ static enum err parse_hash(struct line *line, struct bytes text, struct token *t
     return OK;
 }
 
-static enum err add_token(struct tokens *tokens, struct line *line, struct bytes name)
+static enum err add_token(struct tokens *tokens, struct token_line *line, struct bytes name)
 {
     if (tokens->count == TOKENS_MAX)
         return refuse(line, "more than %d tokens", TOKENS_MAX);
@@ -256,7 +256,7 @@ static enum err add_token(struct tokens *tokens, struct line *line, struct bytes
     return OK;
 }
 
-static enum err parse_all(struct tokens *tokens, struct line *line, struct bytes text)
+static enum err parse_all(struct tokens *tokens, struct token_line *line, struct bytes text)
 {
     while (text.len > 0) {
         const uint8_t *end = memchr(text.data, '\n', text.len);
@@ -280,7 +280,7 @@ enum err tokens_parse(const char *path, struct bytes text, struct tokens **ret_t
     struct tokens *tokens = alloc_zero(sizeof(*tokens));
     arena_init(&tokens->arena);
     tokens->items = arena_zero(&tokens->arena, TOKENS_MAX * sizeof(*tokens->items));
-    struct line line = {.path = path, .arena = &tokens->arena, .why = why};
+    struct token_line line = {.path = path, .arena = &tokens->arena, .why = why};
     enum err err = parse_all(tokens, &line, text);
     if (err != OK) {
         tokens_free(tokens);

@@ -27,7 +27,7 @@ void acceptor_release(struct loop *loop, const struct place *place)
 
 static void watch_listener(struct loop *loop, int index, bool watch)
 {
-    struct listener *listener = &loop->http->listeners[index];
+    struct listen_socket *listener = &loop->http->listeners[index];
     struct epoll_event event = {.events = EPOLLIN, .data.u64 = SOURCE_LISTENER + (uint64_t)index};
     if (listener->fd < 0 || listener->is_watched == watch)
         return;
@@ -48,7 +48,7 @@ static void watch_listeners(struct loop *loop, bool watch)
  * function sees the lower count, or places_leave wakes the first loop. */
 static bool can_accept(struct http *http, int index)
 {
-    struct listener *listener = &http->listeners[index];
+    struct listen_socket *listener = &http->listeners[index];
     if (!places_lobby_is_full(http, index))
         return true;
     atomic_store(&listener->is_full, true);

@@ -21,7 +21,7 @@
 
 enum { BLANK = 1, COLON = 1, LINE_END = 2 };
 
-struct head {
+struct head_scan {
     struct exchange *ex;
     size_t usual_size; /* size of the lines so far in the usual form */
     uintptr_t next;    /* expected address of the next line: right after the CR LF of the previous one */
@@ -171,7 +171,7 @@ static const char *trim(struct exchange *ex, const char *name, const char *value
 static enum MHD_Result on_header(void *cls, enum MHD_ValueKind kind, const char *name, size_t name_len,
                                  const char *value, size_t value_len)
 {
-    struct head *head = cls;
+    struct head_scan *head = cls;
     (void)kind;
     if (value == NULL || strlen(name) != name_len || !is_token(name) || hides_framing(name) ||
         has_control(value, value_len)) {
@@ -197,7 +197,7 @@ static bool is_good_target(struct bytes target)
  * smaller than usual, for example without a blank after a colon, is served. A head that is larger, or has a gap
  * between its strings, may only have extra blanks; but a NUL may also have cut off the target or a value. So it is
  * served only for GET and HEAD. In both cases the connection is closed after the reply. */
-static enum err check_size(const struct head *head, const char *method, struct why *why)
+static enum err check_size(const struct head_scan *head, const char *method, struct why *why)
 {
     const union MHD_ConnectionInfo *info =
         MHD_get_connection_info(connection_with(head->ex)->handle, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
@@ -228,7 +228,7 @@ static enum err check_framing(const struct request_headers *headers, bool is_old
 enum err head_read(struct exchange *ex, const char *method, const char *version, struct why *why)
 {
     size_t first_line = strlen(method) + BLANK + ex->req.target.len + BLANK + strlen(version);
-    struct head head = {
+    struct head_scan head = {
         .ex = ex, .usual_size = first_line + LINE_END, .next = (uintptr_t)method + first_line + LINE_END};
     if (!is_good_target(ex->req.target))
         return why_set(why, ERR_BAD_REQUEST, "the request target must not have blanks or control characters");

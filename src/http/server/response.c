@@ -109,11 +109,11 @@ static ssize_t pass_on(struct exchange *ex, char *to, size_t max)
 }
 
 /* Callback that returns the next bytes of a large reply when the client can take some. */
-static ssize_t read_reply(void *cls, uint64_t position, char *to, size_t max)
+static ssize_t read_reply(void *cls, uint64_t offset, char *to, size_t max)
 {
     struct exchange *ex;
     CAST_OBJ(ex, cls, EXCHANGE_MAGIC);
-    assert(position == ex->streamed);
+    assert(offset == ex->streamed);
     return pass_on(ex, to, max);
 }
 
@@ -144,10 +144,10 @@ enum stream_next response_write_part(struct exchange *ex)
 
 /* Callback that returns the next bytes of a stream when the client can take some. At most one part
  * is held in memory. A slow client does not delay others. */
-static ssize_t read_stream(void *cls, uint64_t position, char *to, size_t max)
+static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
 {
     struct exchange *ex;
-    (void)position;
+    (void)offset;
     CAST_OBJ(ex, cls, EXCHANGE_MAGIC);
     if (connection_with(ex)->is_closing)
         return MHD_CONTENT_READER_END_WITH_ERROR;

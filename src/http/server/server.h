@@ -36,7 +36,7 @@ struct accepted {
 };
 
 /* A listening socket. Thread: the first loop's, except for the atomic fields. */
-struct listener {
+struct listen_socket {
     int fd; /* owned; -1: closed */
     bool is_watched;
     atomic_bool is_full;             /* not accepting; whoever leaves its lobby must wake the first loop */
@@ -111,13 +111,13 @@ struct http {
     struct tls *tls; /* owned; NULL: plain HTTP */
     struct loop *loops;
     uint32_t loops_count;
-    struct worker worker;       /* threads for CPU-bound work on large bodies */
-    struct worker read_threads; /* threads for reads that may wait for the disk */
+    struct worker_pool worker;       /* threads for CPU-bound work on large bodies */
+    struct worker_pool read_threads; /* threads for reads that may wait for the disk */
     atomic_bool has_closed_listeners, must_end;
     uint64_t end_ms; /* at shutdown, remaining connections are closed at this time; set before must_end */
     struct address_limits address_limits;
 
-    struct listener listeners[LISTENERS];
+    struct listen_socket listeners[LISTENERS];
     uint64_t accept_again_ms; /* do not accept before this time, after the system ran out of a resource */
 };
 

@@ -33,7 +33,7 @@ struct waiter {
     struct exchange *ex; /* ex->waiters[i] belongs to ex->interests[i] */
 };
 
-struct lookup {
+struct watch_lookup {
     struct watch *watch;
     uint32_t slot;
 };
@@ -92,13 +92,13 @@ static void wake_topic(struct watch *watch, struct topic *topic, uint64_t index)
 
 static void wake_channel(void *arg, uint64_t channel, uint64_t index)
 {
-    struct lookup *lookup = arg;
+    struct watch_lookup *lookup = arg;
     wake_topic(lookup->watch, map_find_u64(lookup->watch->topics, key_of(lookup->slot, channel)), index);
 }
 
 static void wake_slot(struct watch *watch, struct node_notification notification)
 {
-    struct lookup lookup = {watch, notification.slot};
+    struct watch_lookup lookup = {watch, notification.slot};
     if (list_is_empty(&watch->slots[notification.slot]))
         return;
     wake_channel(&lookup, 0, notification.through);

@@ -22,7 +22,7 @@ static uint64_t size_of(const struct exchange *ex)
 }
 
 /* Waits for the next request and removes it from the queue. Returns NULL when the thread must end. */
-static struct exchange *take(struct worker *worker)
+static struct exchange *take(struct worker_pool *worker)
 {
     struct list *first;
     mutex_lock(&worker->lock);
@@ -36,7 +36,7 @@ static struct exchange *take(struct worker *worker)
 
 static void serve(void *arg)
 {
-    struct worker *worker = arg;
+    struct worker_pool *worker = arg;
     struct exchange *ex;
     uint32_t number = atomic_fetch_add(&worker->started, 1);
     thread_lower_priority(NICE);
@@ -44,7 +44,7 @@ static void serve(void *arg)
         worker->run(ex, number);
 }
 
-void worker_init(struct worker *worker, worker_function *run)
+void worker_init(struct worker_pool *worker, worker_function *run)
 {
     mutex_init(&worker->lock);
     cond_init(&worker->changed);
@@ -52,7 +52,7 @@ void worker_init(struct worker *worker, worker_function *run)
     worker->run = run;
 }
 
-enum err worker_start(struct worker *worker, const char *kind, uint32_t count)
+enum err worker_start(struct worker_pool *worker, const char *kind, uint32_t count)
 {
     assert(count <= WORKER_THREADS_MAX);
     enum err err = OK;
@@ -64,7 +64,7 @@ enum err worker_start(struct worker *worker, const char *kind, uint32_t count)
     return err;
 }
 
-void worker_stop(struct worker *worker)
+void worker_stop(struct worker_pool *worker)
 {
     mutex_lock(&worker->lock);
     worker->must_end = true;
@@ -77,7 +77,7 @@ void worker_stop(struct worker *worker)
     mutex_done(&worker->lock);
 }
 
-void worker_push(struct worker *worker, struct exchange *ex)
+void worker_push(struct worker_pool *worker, struct exchange *ex)
 {
     mutex_lock(&worker->lock);
     ex->away_ms = clock_mono_ms();
@@ -90,7 +90,7 @@ void worker_push(struct worker *worker, struct exchange *ex)
     mutex_unlock(&worker->lock);
 }
 
-void worker_take_late(struct worker *worker, uint64_t ms, struct list *ret)
+void worker_take_late(struct worker_pool *worker, uint64_t ms, struct list *ret)
 {
     list_init(ret);
     mutex_lock(&worker->lock);

@@ -15,7 +15,7 @@ enum { WORKER_THREADS_MAX = HTTP_MAX_THREADS / 2 };
 /* Does the work of a request. Called on a thread of the pool, with that thread's number. */
 typedef void worker_function(struct exchange *ex, uint32_t thread);
 
-struct worker {
+struct worker_pool {
     struct mutex lock;   /* protects the next three */
     struct cond changed; /* signalled when requests or must_end change */
     struct list requests;
@@ -25,15 +25,15 @@ struct worker {
     struct thread threads[WORKER_THREADS_MAX];
 };
 
-void worker_init(struct worker *worker, worker_function *run);
+void worker_init(struct worker_pool *worker, worker_function *run);
 /* Starts count threads, named after kind. Errors: ERR_IO  as thread_start; call worker_stop */
-MUST_USE enum err worker_start(struct worker *worker, const char *kind, uint32_t count);
+MUST_USE enum err worker_start(struct worker_pool *worker, const char *kind, uint32_t count);
 /* Waits until the threads have ended. No request may be left. */
-void worker_stop(struct worker *worker);
+void worker_stop(struct worker_pool *worker);
 /* Queues the request for worker->run. The caller must not use ex until it is back in the loop's mailbox. Thread: any */
-void worker_push(struct worker *worker, struct exchange *ex);
+void worker_push(struct worker_pool *worker, struct exchange *ex);
 /* Moves the requests that have been queued for at least ms to *ret, except streams and requests that may have
  * changed data. They are linked by wake_link, and belong to the caller. Thread: any */
-void worker_take_late(struct worker *worker, uint64_t ms, struct list *ret);
+void worker_take_late(struct worker_pool *worker, uint64_t ms, struct list *ret);
 
 #endif

@@ -42,7 +42,7 @@ struct raw_flags {
     FLAG("limit", 0, NUMBER, &(options)->page_limit, "N", "messages per page (default: 100; in chat, 50)", .min = 1, .max = 10000, .is_given = &(raw)->has_limit), \
     FLAG("delete-size", 0, NUMBER, &(options)->delete_size, "N", "messages per delete (default: 10000; in mixed, 1 to 100 at random; in chat, 1)", .min = 1), \
     FLAG("preload", 0, NUMBER, &(options)->preload, "N", "messages stored in each channel before page, point, delete and mixed", .is_given = &(raw)->has_preload), \
-    FLAG("mix", 0, TEXT, &(raw)->mix, "KIND=PERCENT,...", "requests of mixed and chat: append, page (at a random position), recent (the newest page), point, delete (default: append=70,page=18,point=10,delete=2; in chat, append=100)"), \
+    FLAG("mix", 0, TEXT, &(raw)->mix, "KIND=PERCENT,...", "requests of mixed and chat: append, page (at a random seq), recent (the newest page), point, delete (default: append=70,page=18,point=10,delete=2; in chat, append=100)"), \
     FLAG("seed", 0, NUMBER, &(options)->seed, "N", "seed of the messages of chat, and of random choices (default: 1)"), \
     FLAG("stored", 0, NUMBER, &(options)->stored, "N", "chat: continue after N messages that were sent with the same --prefix, --seed and --channels", .max = 100000000000), \
     FLAG("sentences", 0, TEXT, &(options)->sentences, "FILE", "chat: the texts of messages, one on each line (default: from the changelogs of installed Debian packages)"), \
@@ -323,7 +323,7 @@ void bench_options_help(struct buf *out)
                       "  batch    store --batch messages of a channel per request, as JSON\n"
                       "  ndjson   the same, as lines of JSON\n"
                       "  raw      store one message per request, with the payload as the body\n"
-                      "  page     read --limit messages from a random position\n"
+                      "  page     read --limit messages from a random seq\n"
                       "  point    read one message by its seq\n"
                       "  delete   delete ranges of --delete-size messages\n"
                       "  mixed    store, read and delete, in the proportions of --mix\n"

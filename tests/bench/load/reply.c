@@ -140,7 +140,7 @@ enum reply_state reply_parse(struct bytes in, struct buf *scratch, struct reply 
 
 /* ---- results ----------------------------------------------------------------------------------- */
 
-/* Returns the position after the string at text[at]; text.len if it is incomplete. */
+/* Returns the offset after the string at text[at]; text.len if it is incomplete. */
 static size_t skip_string(struct bytes text, size_t at)
 {
     for (at++; at < text.len && text.data[at] != '"'; at++)

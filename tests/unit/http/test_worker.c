@@ -24,7 +24,7 @@ static enum stream_next no_part(struct request *req)
  * pause_ms. The thread starts last. */
 static void run(unsigned pause_ms)
 {
-    struct worker worker = {0};
+    struct worker_pool worker = {0};
     const size_t sizes[REQUESTS] = {0, 1000000, 10, 10};
     taken = 0;
     unit_clock_stop();
