@@ -58,12 +58,12 @@ struct fingerprint {
 };
 
 /* An input line with a message, or with a hole: a range of deleted or skipped seqs. */
-struct item {
+struct import_item {
     uint64_t line;
-    struct target *target;
+    struct import_target *target;
     struct range text; /* offsets in the batch; the end is exclusive */
     struct range seqs; /* start is 0 if the line has no seq */
-    struct import_position position;
+    struct import_position import_position;
     struct fingerprint fingerprint;
     uint64_t time_ms; /* 0: none */
     bool is_hole, is_retimed;
@@ -73,26 +73,26 @@ struct item {
 
 /* A line without a timestamp that comes before the first line of its channel that has one. It is kept back until
  * that line is read, and then gets the same timestamp. */
-struct untimed {
-    struct untimed *next;
-    struct item item;
+struct untimed_line {
+    struct untimed_line *next;
+    struct import_item item;
     size_t len;
     char text[]; /* the JSON object, without its closing brace */
 };
 
 /* A channel of the input. */
-struct target {
+struct import_target {
     struct ctl_channel channel;
-    struct worker *worker;
+    struct import_worker *worker;
     /* Used only by the main thread: */
-    struct target *next;
+    struct import_target *next;
     uint64_t last_seq; /* the last seq so far, assuming that the channel was empty before the import */
-    struct import_position position;
-    struct untimed *untimed, *last_untimed; /* owned */
-    bool has_begun;                         /* `untimed` has been flushed; later lines go straight to the batch */
+    struct import_position import_position;
+    struct untimed_line *untimed, *last_untimed; /* owned */
+    bool has_begun;                              /* `untimed` has been flushed; later lines go straight to the batch */
     /* The number of a failed line whose channel is unknown, and so may be this one. No further lines of this channel
      * are sent. 0: none. */
-    uint64_t held_by;
+    uint64_t stopped_by;
     /* Used only by the worker's thread: */
     uint64_t failed_line; /* the channel's first line that failed; 0: none */
     struct map *stored;   /* owned; the server's messages, to compare lines with (add_stored). NULL: not fetched */
@@ -102,26 +102,26 @@ struct target {
     struct {
         bool is_read;
         uint64_t last_seq, last_ms;
-        struct import_position position;
+        struct import_position import_position;
     } end;
     char id[];
 };
 
-struct batch {
+struct import_batch {
     struct buf text;
-    struct item items[BATCH_MAX_MESSAGES];
+    struct import_item items[BATCH_MAX_MESSAGES];
     size_t count;
 };
 
 /* A line with a setting, kept until the messages are stored. */
-struct deferred {
+struct deferred_setting {
     uint64_t line;
-    struct target *target; /* NULL: the setting is for the whole cluster */
-    json_t *json;          /* owned */
+    struct import_target *target; /* NULL: the setting is for the whole cluster */
+    json_t *json;                 /* owned */
 };
 
-struct deferreds {
-    struct deferred *items;
+struct deferred_settings {
+    struct deferred_setting *items;
     uint32_t count, capacity;
 };
 
@@ -137,17 +137,17 @@ static const char *const notes[OUTCOMES] = {
     [BLOCKED] = "not stored: the sender is blocked",
 };
 
-struct worker {
+struct import_worker {
     struct import *import; /* borrowed */
     struct thread thread;
-    struct client *client;         /* owned */
-    struct batch *filling;         /* owned; the batch that the main thread is filling */
-    struct batch *waiting, *spare; /* owned; under import->mutex */
+    struct client *client;                /* owned */
+    struct import_batch *filling;         /* owned; the batch that the main thread is filling */
+    struct import_batch *waiting, *spare; /* owned; under import->mutex */
     /* The lines with retention limits for this worker's channels. The main thread fills the list; the worker applies
      * it after import->is_closed is set. */
-    struct deferreds limits;
+    struct deferred_settings limits;
     /* Used only by the worker's thread: */
-    struct item *sent[BATCH_MAX_MESSAGES]; /* the items of the current request */
+    struct import_item *sent[BATCH_MAX_MESSAGES]; /* the items of the current request */
     size_t sent_count, sent_max;
     struct buf body, problem;
     struct client_reply reply;
@@ -157,23 +157,23 @@ struct worker {
 struct import {
     struct ctl *ctl;  /* borrowed */
     const char *path; /* the URL path to which batches are sent */
-    struct worker workers[WORKERS_MAX];
+    struct import_worker workers[WORKERS_MAX];
     size_t workers_count;
     struct client_progress progress;
     /* Used only by the main thread: */
     FILE *in;
-    uint64_t line, bytes;            /* read so far */
-    struct map *targets;             /* owned; type and id -> struct target */
-    struct target *last_target;      /* head of the list of all targets */
-    const struct ctl_channel *fixed; /* the channel given by --channel, or NULL */
-    struct map *blocks;              /* owned; in a dry run, the blocked users */
+    uint64_t line, bytes;              /* read so far */
+    struct map *targets;               /* owned; type and id -> struct import_target */
+    struct import_target *last_target; /* head of the list of all targets */
+    const struct ctl_channel *fixed;   /* the channel given by --channel, or NULL */
+    struct map *blocks;                /* owned; in a dry run, the blocked users */
     size_t untimed_bytes;
-    struct deferreds settings;
+    struct deferred_settings settings;
     uint64_t stray_line; /* the last failed line whose channel is unknown; 0: none */
-    /* Consecutive lines that were not sent because the line `held_by` has failed (see target.held_by), and that are
+    /* Consecutive lines that were not sent because the line `stopped_by` has failed (see target.stopped_by), and that are
      * not reported yet. start 0: none. */
-    struct range held;
-    uint64_t held_by;
+    struct range unsent;
+    uint64_t stopped_by;
     struct buf text;
     struct arena arena;
 
@@ -186,7 +186,7 @@ struct import {
 
 /* ---- results --------------------------------------------------------------------------------- */
 
-static void stop_all(struct import *import, int code)
+static void import_stop(struct import *import, int code)
 {
     mutex_lock(&import->mutex);
     import->is_broken = true;
@@ -196,7 +196,7 @@ static void stop_all(struct import *import, int code)
     mutex_unlock(&import->mutex);
 }
 
-static bool is_broken(struct import *import)
+static bool import_is_broken(struct import *import)
 {
     mutex_lock(&import->mutex);
     bool ret = import->is_broken;
@@ -204,7 +204,7 @@ static bool is_broken(struct import *import)
     return ret;
 }
 
-static void count(struct import *import, uint64_t line, enum outcome outcome)
+static void import_count(struct import *import, uint64_t line, enum outcome outcome)
 {
     mutex_lock(&import->mutex);
     import->counts[outcome]++;
@@ -216,7 +216,7 @@ static void count(struct import *import, uint64_t line, enum outcome outcome)
 }
 
 /* Counts the lines from first to last as failed, and prints the reason. */
-static void fail_lines(struct import *import, uint64_t first, uint64_t last, int code, const char *text)
+static void import_fail_lines(struct import *import, uint64_t first, uint64_t last, int code, const char *text)
 {
     mutex_lock(&import->mutex);
     import->counts[FAILED] += last - first + 1;
@@ -230,17 +230,17 @@ static void fail_lines(struct import *import, uint64_t first, uint64_t last, int
 }
 
 /* Sleeps before a retry. After RETRIES_MAX attempts, stops the import instead. */
-static void pause_or_stop(struct import *import, unsigned tries, uint64_t line, const char *problem)
+static void import_pause_or_stop(struct import *import, unsigned tries, uint64_t line, const char *problem)
 {
     if (tries < RETRIES_MAX)
         ctl_sleep_ms(RETRY_MS);
     else
-        stop_all(import, ctl_fail(CTL_UNREACHABLE, "line %llu has no result after %d attempts: %s",
-                                  (unsigned long long)line, RETRIES_MAX, problem));
+        import_stop(import, ctl_fail(CTL_UNREACHABLE, "line %llu has no result after %d attempts: %s",
+                                     (unsigned long long)line, RETRIES_MAX, problem));
 }
 
 /* Whether a request that failed with this HTTP status should be retried. Status 0 means that there was no reply. */
-static bool is_transient(int status)
+static bool import_is_transient(int status)
 {
     return status == 0 || status == 429 || status == 500 || status == 503 || status == 504 || status == 507;
 }
@@ -248,7 +248,7 @@ static bool is_transient(int status)
 /* ---- a channel's state: a worker's thread ---------------------------------------------------- */
 
 /* Computes the fingerprint of an input line, or of a message fetched from the server. */
-static struct fingerprint fingerprint_of(const struct jvalue *message, struct arena *arena)
+static struct fingerprint import_fingerprint(const struct jvalue *message, struct arena *arena)
 {
     const struct jvalue *payload = client_json_find(message, "payload");
     struct bytes no = client_json_text_of(client_json_find(message, "client_msg_no"));
@@ -261,13 +261,13 @@ static struct fingerprint fingerprint_of(const struct jvalue *message, struct ar
 
 /* Sends a GET request, with retries, and frees path. Returns the parsed reply, or NULL if the import has stopped.
  * item supplies the line number for errors. */
-static struct jvalue *get(struct worker *worker, const struct item *item, struct buf *path)
+static struct jvalue *get(struct import_worker *worker, const struct import_item *item, struct buf *path)
 {
     const struct client_request request = {.method = CLIENT_GET, .path = buf_string(path), .may_repeat = true};
     struct jvalue *ret = NULL;
     struct client_reply reply;
     client_reply_init(&reply);
-    for (unsigned tries = 1; ret == NULL && !is_broken(worker->import); tries++) {
+    for (unsigned tries = 1; ret == NULL && !import_is_broken(worker->import); tries++) {
         struct why why = {0};
         int status = client_call(worker->client, &request, &reply, &why) == OK ? reply.status : 0;
         if (status == 200 && client_json_read(buf_bytes(&reply.body), &ret, &why) == OK)
@@ -277,10 +277,10 @@ static struct jvalue *get(struct worker *worker, const struct item *item, struct
             buf_append_string(&worker->problem, why.text);
         else
             client_print_problem(status, buf_bytes(&reply.body), &worker->problem);
-        if (is_transient(status))
-            pause_or_stop(worker->import, tries, item->line, buf_string(&worker->problem));
+        if (import_is_transient(status))
+            import_pause_or_stop(worker->import, tries, item->line, buf_string(&worker->problem));
         else
-            stop_all(worker->import, ctl_fail(CTL_REFUSED, "%s", buf_string(&worker->problem)));
+            import_stop(worker->import, ctl_fail(CTL_REFUSED, "%s", buf_string(&worker->problem)));
     }
     client_reply_done(&reply);
     buf_done(path);
@@ -292,26 +292,26 @@ static struct jvalue *get(struct worker *worker, const struct item *item, struct
  * that sender and payload. */
 static void add_stored(const struct ctl_item *one, void *arg)
 {
-    struct target *target = arg;
+    struct import_target *target = arg;
     if (one->gap != NULL)
         return;
-    struct fingerprint it = fingerprint_of(one->json, &target->worker->arena);
+    struct fingerprint it = import_fingerprint(one->json, &target->worker->arena);
     if (it.name != 0)
         map_put_u64(target->stored, it.name, (void *)(uintptr_t)it.text);
     else
         map_put_u64(target->stored, it.text, (void *)((uintptr_t)map_find_u64(target->stored, it.text) + 1));
 }
 
-static void drop_stored(struct target *target)
+static void import_drop_stored(struct import_target *target)
 {
     map_free(target->stored, NULL);
     target->stored = NULL;
 }
 
 /* Fetches into target->stored the messages that this or a later line could duplicate: those since
- * item->position.time_ms, because no such line can have been stored with an earlier time. Returns false if the
+ * item->import_position.time_ms, because no such line can have been stored with an earlier time. Returns false if the
  * import has stopped. */
-static bool read_stored(struct worker *worker, const struct item *item)
+static bool read_stored(struct import_worker *worker, const struct import_item *item)
 {
     item->target->stored = map_new();
     for (uint64_t from_seq = 1, more = true; more;) {
@@ -319,8 +319,8 @@ static bool read_stored(struct worker *worker, const struct item *item)
         ctl_channel_path(&item->target->channel, "/messages", &path);
         client_url_append_query_u64(&path, "start_seq", from_seq);
         client_url_append_query_u64(&path, "limit", PAGE_MESSAGES);
-        if (item->position.time_ms != 0)
-            client_url_append_query_u64(&path, "since", item->position.time_ms);
+        if (item->import_position.time_ms != 0)
+            client_url_append_query_u64(&path, "since", item->import_position.time_ms);
         struct jvalue *page = get(worker, item, &path);
         if (page == NULL)
             return false;
@@ -334,9 +334,9 @@ static bool read_stored(struct worker *worker, const struct item *item)
 }
 
 /* Reads target->end from the server. Returns false if the import has stopped. */
-static bool read_end(struct worker *worker, const struct item *item)
+static bool import_read_end(struct import_worker *worker, const struct import_item *item)
 {
-    struct target *target = item->target;
+    struct import_target *target = item->target;
     struct buf path = BUF_INIT;
     ctl_channel_path(&target->channel, "", &path);
     struct jvalue *channel = get(worker, item, &path);
@@ -344,26 +344,27 @@ static bool read_end(struct worker *worker, const struct item *item)
     target->end.is_read = channel != NULL;
     target->end.last_seq = client_json_u64(channel, "last_seq", 0);
     target->end.last_ms = client_json_u64(channel, "last_timestamp", 0);
-    target->end.position =
+    target->end.import_position =
         (struct import_position){client_json_u64(position, "timestamp", 0), client_json_u64(position, "count", 0)};
     client_json_free(channel);
     return target->end.is_read;
 }
 
-static void settle(struct worker *worker, struct item *item, enum outcome outcome)
+static void import_settle(struct import_worker *worker, struct import_item *item, enum outcome outcome)
 {
     item->is_settled = true;
-    count(worker->import, item->line, outcome);
+    import_count(worker->import, item->line, outcome);
 }
 
 /* Decides the outcome of a line that the server has skipped because of its import position. The outcome is KNOWN or
  * DIFFERENT if a stored message matches. Otherwise it is DELETED: a deleted message leaves nothing to compare with. */
-static void settle_old(struct worker *worker, struct item *item)
+static void import_settle_old(struct import_worker *worker, struct import_item *item)
 {
-    struct target *target = item->target;
-    if (!worker->import->ctl->flags.is_dry_run && import_position_is_after(item->position, target->end.position)) {
-        drop_stored(target); /* it may be stale: a request whose reply was lost may have stored this line */
-        if (!read_end(worker, item))
+    struct import_target *target = item->target;
+    if (!worker->import->ctl->flags.is_dry_run &&
+        import_position_is_after(item->import_position, target->end.import_position)) {
+        import_drop_stored(target); /* it may be stale: a request whose reply was lost may have stored this line */
+        if (!import_read_end(worker, item))
             return;
     }
     if (target->stored == NULL && !read_stored(worker, item))
@@ -375,33 +376,34 @@ static void settle_old(struct worker *worker, struct item *item)
         map_put_u64(stored, it.text, (void *)(found - 1));
     else if (it.name == 0)
         map_remove_u64(stored, it.text);
-    settle(worker, item, found == 0 ? DELETED : it.name == 0 || found == (uintptr_t)it.text ? KNOWN : DIFFERENT);
+    import_settle(worker, item, found == 0 ? DELETED : it.name == 0 || found == (uintptr_t)it.text ? KNOWN : DIFFERENT);
 }
 
-static void settle_new(struct worker *worker, struct item *item, bool is_blocked, uint64_t stored_ms)
+static void import_settle_new(struct import_worker *worker, struct import_item *item, bool is_blocked,
+                              uint64_t stored_ms)
 {
-    drop_stored(item->target);
-    settle(worker, item,
-           item->is_hole                                    ? OTHER_STORED
-           : is_blocked                                     ? BLOCKED
-           : item->is_retimed || stored_ms != item->time_ms ? RETIMED
-                                                            : STORED);
+    import_drop_stored(item->target);
+    import_settle(worker, item,
+                  item->is_hole                                    ? OTHER_STORED
+                  : is_blocked                                     ? BLOCKED
+                  : item->is_retimed || stored_ms != item->time_ms ? RETIMED
+                                                                   : STORED);
 }
 
 /* In a dry run, predicts and counts the outcome of a line whose form the server has accepted. */
-static void predict(struct worker *worker, struct item *item)
+static void import_predict(struct import_worker *worker, struct import_item *item)
 {
-    struct target *target = item->target;
+    struct import_target *target = item->target;
     const char *problem = NULL;
-    if (!target->end.is_read && !read_end(worker, item))
+    if (!target->end.is_read && !import_read_end(worker, item))
         return;
     bool has_seq = item->seqs.start != 0;
     if (has_seq ? item->seqs.end <= target->end.last_seq
-                : !import_position_is_after(item->position, target->end.position)) {
+                : !import_position_is_after(item->import_position, target->end.import_position)) {
         if (item->is_hole)
-            settle(worker, item, KNOWN);
+            import_settle(worker, item, KNOWN);
         else
-            settle_old(worker, item);
+            import_settle_old(worker, item);
         return;
     }
     if (item->seqs.start > target->end.last_seq + 1)
@@ -413,37 +415,37 @@ static void predict(struct worker *worker, struct item *item)
     target->end.last_seq = has_seq ? item->seqs.end : target->end.last_seq + 1;
     item->is_settled = true;
     if (problem != NULL)
-        fail_lines(worker->import, item->line, item->line, CTL_REFUSED, problem);
+        import_fail_lines(worker->import, item->line, item->line, CTL_REFUSED, problem);
     else
-        settle_new(worker, item, item->is_blocked, MAX(item->time_ms, target->end.last_ms));
+        import_settle_new(worker, item, item->is_blocked, MAX(item->time_ms, target->end.last_ms));
 }
 
 /* ---- requests: a worker's thread ------------------------------------------------------------- */
 
 /* Reports a line that the server has refused, and stops its channel. A dry run instead continues as if the line had
  * been corrected. */
-static void fail_item(struct worker *worker, struct item *item, int status, struct bytes problem)
+static void fail_item(struct import_worker *worker, struct import_item *item, int status, struct bytes problem)
 {
-    struct target *target = item->target;
+    struct import_target *target = item->target;
     buf_clear(&worker->problem);
     client_print_problem(status, problem, &worker->problem);
-    fail_lines(worker->import, item->line, item->line, CTL_REFUSED, buf_string(&worker->problem));
+    import_fail_lines(worker->import, item->line, item->line, CTL_REFUSED, buf_string(&worker->problem));
     item->is_settled = true;
     if (!worker->import->ctl->flags.is_dry_run)
         target->failed_line = item->line;
-    else if (item->seqs.start != 0 && (target->end.is_read || read_end(worker, item)))
+    else if (item->seqs.start != 0 && (target->end.is_read || import_read_end(worker, item)))
         target->end.last_seq = MAX(target->end.last_seq, item->seqs.end);
 }
 
-static bool is_stopped(const struct item *item)
+static bool is_stopped(const struct import_item *item)
 {
     return !item->is_settled && item->target->failed_line != 0;
 }
 
 /* Fails the remaining lines of each channel in which a line has failed. */
-static void fail_stopped(struct worker *worker, struct batch *batch)
+static void fail_stopped(struct import_worker *worker, struct import_batch *batch)
 {
-    for (struct item *item = batch->items, *end = item + batch->count; item < end; item++) {
+    for (struct import_item *item = batch->items, *end = item + batch->count; item < end; item++) {
         uint64_t first = item->line;
         if (!is_stopped(item))
             continue;
@@ -455,7 +457,7 @@ static void fail_stopped(struct worker *worker, struct batch *batch)
         buf_clear(&worker->problem);
         buf_printf(&worker->problem, "not stored, because line %llu of the same channel has failed",
                    (unsigned long long)item->target->failed_line);
-        fail_lines(worker->import, first, item->line, CTL_REFUSED, buf_string(&worker->problem));
+        import_fail_lines(worker->import, first, item->line, CTL_REFUSED, buf_string(&worker->problem));
     }
 }
 
@@ -469,25 +471,25 @@ static struct bytes next_line(struct bytes *rest)
     return ret;
 }
 
-static void take_result(struct worker *worker, struct item *item, const struct jvalue *result)
+static void take_result(struct import_worker *worker, struct import_item *item, const struct jvalue *result)
 {
     bool is_deleted = client_json_bool(result, "deleted", false);
     if (worker->import->ctl->flags.is_dry_run)
-        predict(worker, item);
+        import_predict(worker, item);
     else if (!client_json_bool(result, "duplicate", false))
-        settle_new(worker, item, is_deleted, client_json_u64(result, "timestamp", 0));
+        import_settle_new(worker, item, is_deleted, client_json_u64(result, "timestamp", 0));
     else if (client_json_u64(result, "message_seq", 0) == 0)
-        settle_old(worker, item);
+        import_settle_old(worker, item);
     else
-        settle(worker, item, is_deleted ? DELETED : KNOWN);
+        import_settle(worker, item, is_deleted ? DELETED : KNOWN);
 }
 
 /* Processes the reply to a batch, which has one result per line. Lines without a final result will be sent again. */
-static void take_results(struct worker *worker)
+static void take_results(struct import_worker *worker)
 {
     struct bytes rest = buf_bytes(&worker->reply.body);
-    for (size_t i = 0; i < worker->sent_count && !is_broken(worker->import); i++) {
-        struct item *item = worker->sent[i];
+    for (size_t i = 0; i < worker->sent_count && !import_is_broken(worker->import); i++) {
+        struct import_item *item = worker->sent[i];
         struct bytes line = next_line(&rest);
         const struct jvalue *result = NULL;
         arena_clear(&worker->arena);
@@ -495,7 +497,7 @@ static void take_results(struct worker *worker)
             jvalue_parse(line, 1, &worker->arena, &result, NULL) == OK ? (int)client_json_u64(result, "status", 0) : 0;
         if (status == 200 || status == 201) {
             take_result(worker, item, result);
-        } else if (is_transient(status)) {
+        } else if (import_is_transient(status)) {
             buf_clear(&worker->problem);
             client_print_problem(status, line, &worker->problem);
         } else if (!is_stopped(item) && !words_has("batch_failed", client_json_text_of(jvalue_find(result, "code")))) {
@@ -504,7 +506,7 @@ static void take_results(struct worker *worker)
     }
 }
 
-static void send_items(struct worker *worker)
+static void send_items(struct import_worker *worker)
 {
     struct import *import = worker->import;
     struct client_reply *reply = &worker->reply;
@@ -525,10 +527,10 @@ static void send_items(struct worker *worker)
     if (status == 200) {
         take_results(worker);
         worker->sent_max = MIN(2 * worker->sent_max, (size_t)BATCH_MAX_MESSAGES);
-    } else if (is_transient(status)) {
+    } else if (import_is_transient(status)) {
         return;
     } else if (status != 400 && status != 413) {
-        stop_all(import, ctl_fail(CTL_REFUSED, "%s", buf_string(&worker->problem)));
+        import_stop(import, ctl_fail(CTL_REFUSED, "%s", buf_string(&worker->problem)));
     } else if (worker->sent_count == 1) {
         fail_item(worker, worker->sent[0], status, buf_bytes(&reply->body));
     } else {
@@ -539,12 +541,12 @@ static void send_items(struct worker *worker)
 }
 
 /* Builds the next request from the batch's lines that have no result yet. Returns false if there are none. */
-static bool select_items(struct worker *worker, struct batch *batch)
+static bool select_items(struct import_worker *worker, struct import_batch *batch)
 {
     fail_stopped(worker, batch);
     buf_clear(&worker->body);
     worker->sent_count = 0;
-    for (struct item *item = batch->items; item < batch->items + batch->count; item++) {
+    for (struct import_item *item = batch->items; item < batch->items + batch->count; item++) {
         if (item->is_settled || worker->sent_count == worker->sent_max)
             continue;
         worker->sent[worker->sent_count++] = item;
@@ -553,37 +555,39 @@ static bool select_items(struct worker *worker, struct batch *batch)
     return worker->sent_count > 0;
 }
 
-static void send_batch(struct worker *worker, struct batch *batch)
+static void send_batch(struct import_worker *worker, struct import_batch *batch)
 {
-    for (unsigned tries = 0; !is_broken(worker->import) && select_items(worker, batch);) {
+    for (unsigned tries = 0; !import_is_broken(worker->import) && select_items(worker, batch);) {
         send_items(worker);
         if (worker->sent_count == 0 || worker->sent[0]->is_settled)
             tries = 0;
-        else if (!is_broken(worker->import))
-            pause_or_stop(worker->import, ++tries, worker->sent[0]->line, buf_string(&worker->problem));
+        else if (!import_is_broken(worker->import))
+            import_pause_or_stop(worker->import, ++tries, worker->sent[0]->line, buf_string(&worker->problem));
     }
 }
 
-static void apply_settings(struct import *import, struct client *client, const struct deferreds *list, bool must_wait)
+static void import_apply_settings(struct import *import, struct client *client, const struct deferred_settings *list,
+                                  bool must_wait)
 {
     struct ctl_setting setting = {
         .client = client, .may_delete = import->ctl->flags.is_yes, .is_dry_run = import->ctl->flags.is_dry_run};
     unsigned tries = 0;
-    for (size_t i = 0; i < list->count && !is_broken(import);) {
-        const struct deferred *one = &list->items[i];
+    for (size_t i = 0; i < list->count && !import_is_broken(import);) {
+        const struct deferred_setting *one = &list->items[i];
         setting.line = one->json;
         setting.channel = one->target == NULL ? NULL : &one->target->channel;
         setting.last_seq = one->target == NULL ? 0 : one->target->last_seq;
-        setting.must_wait = must_wait || (one->target != NULL && one->target->failed_line + one->target->held_by != 0);
+        setting.must_wait =
+            must_wait || (one->target != NULL && one->target->failed_line + one->target->stopped_by != 0);
         int code = ctl_import_setting(&setting);
         if (code == CTL_UNREACHABLE) {
-            pause_or_stop(import, ++tries, one->line, buf_string(&setting.problem));
+            import_pause_or_stop(import, ++tries, one->line, buf_string(&setting.problem));
             continue;
         }
         if (code == CTL_OK)
-            count(import, one->line, setting.is_known ? KNOWN : OTHER_STORED);
+            import_count(import, one->line, setting.is_known ? KNOWN : OTHER_STORED);
         else
-            fail_lines(import, one->line, one->line, code, buf_string(&setting.problem));
+            import_fail_lines(import, one->line, one->line, code, buf_string(&setting.problem));
         tries = 0;
         i++;
     }
@@ -591,9 +595,9 @@ static void apply_settings(struct import *import, struct client *client, const s
     buf_done(&setting.problem);
 }
 
-static void run_worker(void *arg)
+static void import_run_worker(void *arg)
 {
-    struct worker *worker = arg;
+    struct import_worker *worker = arg;
     struct import *import = worker->import;
     mutex_lock(&import->mutex);
     while (!import->is_broken && (worker->waiting != NULL || !import->is_closed)) {
@@ -601,7 +605,7 @@ static void run_worker(void *arg)
             cond_wait(&import->changed, &import->mutex);
             continue;
         }
-        struct batch *batch = worker->waiting;
+        struct import_batch *batch = worker->waiting;
         mutex_unlock(&import->mutex);
         send_batch(worker, batch);
         mutex_lock(&import->mutex);
@@ -616,7 +620,7 @@ static void run_worker(void *arg)
     bool is_done = !import->is_broken;
     mutex_unlock(&import->mutex);
     if (is_done)
-        apply_settings(import, worker->client, &worker->limits, false);
+        import_apply_settings(import, worker->client, &worker->limits, false);
 }
 
 /* ---- the main thread ------------------------------------------------------------------------- */
@@ -628,7 +632,7 @@ static uint64_t progress_of(const struct import *import)
 
 /* Passes the collected batch to the worker's thread, after waiting until that thread has finished the previous
  * batch. Returns false if the import has stopped. */
-static bool hand_over(struct import *import, struct worker *worker)
+static bool hand_over(struct import *import, struct import_worker *worker)
 {
     mutex_lock(&import->mutex);
     while (worker->filling->count > 0 && worker->waiting != NULL && !import->is_broken)
@@ -647,7 +651,7 @@ static bool hand_over(struct import *import, struct worker *worker)
 
 /* Returns the target for the line's channel, and creates it on first use. Returns NULL if the line names no valid
  * channel. */
-static struct target *target_of(struct import *import, const struct jvalue *line, struct why *why)
+static struct import_target *target_of(struct import *import, const struct jvalue *line, struct why *why)
 {
     const struct ctl_channel *fixed = import->fixed;
     const struct jvalue *id = jvalue_find(line, "channel_id");
@@ -661,7 +665,7 @@ static struct target *target_of(struct import *import, const struct jvalue *line
         return NULL;
     uint8_t key[1 + CHANNEL_ID_MAX_BYTES] = {channel.type};
     memcpy(key + 1, channel.id.data, channel.id.len);
-    struct target *target = map_find(import->targets, bytes_of(key, 1 + channel.id.len));
+    struct import_target *target = map_find(import->targets, bytes_of(key, 1 + channel.id.len));
     if (target == NULL) {
         target = alloc_zero(sizeof(*target) + channel.id.len + 1);
         memcpy(target->id, channel.id.data, channel.id.len);
@@ -677,7 +681,8 @@ static struct target *target_of(struct import *import, const struct jvalue *line
 /* Writes the line's JSON object for the request, without the closing brace, and adds its import position. Omits the
  * members that an export has but a request may not (message_id and an empty client_msg_no), and those for which the
  * import supplies its own value. */
-static void write_members(struct import *import, const struct jvalue *line, const struct item *item, struct buf *out)
+static void write_members(struct import *import, const struct jvalue *line, const struct import_item *item,
+                          struct buf *out)
 {
     buf_append_string(out, "{");
     JSON_EACH (member, line) {
@@ -697,38 +702,38 @@ static void write_members(struct import *import, const struct jvalue *line, cons
     }
     if (item->seqs.start == 0 && !item->is_hole)
         buf_printf(out, "%s\"import_position\":{\"timestamp\":%llu,\"count\":%llu}", out->len > 1 ? "," : "",
-                   (unsigned long long)item->position.time_ms, (unsigned long long)item->position.count);
+                   (unsigned long long)item->import_position.time_ms, (unsigned long long)item->import_position.count);
 }
 
-static void report_held(struct import *import)
+static void report_unsent(struct import *import)
 {
     char text[128];
-    if (import->held.start == 0)
+    if (import->unsent.start == 0)
         return;
     snprintf(text, sizeof(text), "not stored, because line %llu has failed, and may be of the same channel",
-             (unsigned long long)import->held_by);
-    fail_lines(import, import->held.start, import->held.end, CTL_REFUSED, text);
-    import->held.start = 0;
+             (unsigned long long)import->stopped_by);
+    import_fail_lines(import, import->unsent.start, import->unsent.end, CTL_REFUSED, text);
+    import->unsent.start = 0;
 }
 
-static void hold(struct import *import, const struct target *target)
+static void leave_unsent(struct import *import, const struct import_target *target)
 {
-    if (import->held.end + 1 != import->line || import->held_by != target->held_by)
-        report_held(import);
-    import->held = (struct range){import->held.start != 0 ? import->held.start : import->line, import->line};
-    import->held_by = target->held_by;
+    if (import->unsent.end + 1 != import->line || import->stopped_by != target->stopped_by)
+        report_unsent(import);
+    import->unsent = (struct range){import->unsent.start != 0 ? import->unsent.start : import->line, import->line};
+    import->stopped_by = target->stopped_by;
 }
 
 /* Adds a line to its worker's batch. text is the JSON object without its closing brace. Returns false if the import
  * has stopped. */
-static bool add_item(struct import *import, struct item item, struct bytes text)
+static bool add_item(struct import *import, struct import_item item, struct bytes text)
 {
-    struct worker *worker = item.target->worker;
+    struct import_worker *worker = item.target->worker;
     bool is_full =
         worker->filling->count == import->ctl->flags.batch || worker->filling->text.len + text.len > BATCH_MAX_BYTES;
     if (is_full && !hand_over(import, worker))
         return false;
-    struct batch *batch = worker->filling;
+    struct import_batch *batch = worker->filling;
     item.text.start = batch->text.len;
     buf_append_bytes(&batch->text, text);
     if (item.is_retimed && item.time_ms != 0)
@@ -741,13 +746,13 @@ static bool add_item(struct import *import, struct item item, struct bytes text)
 
 /* Adds the lines that wait in target->untimed to the batch. They get the channel's first timestamp, if it has one.
  * Returns false if the import has stopped. */
-static bool add_untimed(struct import *import, struct target *target)
+static bool add_untimed(struct import *import, struct import_target *target)
 {
     bool ret = true;
     target->has_begun = true;
     while (target->untimed != NULL) {
-        struct untimed *one = target->untimed;
-        one->item.time_ms = one->item.is_retimed ? target->position.time_ms : 0;
+        struct untimed_line *one = target->untimed;
+        one->item.time_ms = one->item.is_retimed ? target->import_position.time_ms : 0;
         ret = ret && add_item(import, one->item, bytes_of(one->text, one->len));
         import->untimed_bytes -= sizeof(*one) + one->len;
         target->untimed = one->next;
@@ -756,10 +761,10 @@ static bool add_untimed(struct import *import, struct target *target)
     return ret;
 }
 
-static void keep_untimed(struct import *import, const struct item *item, struct bytes text)
+static void keep_untimed(struct import *import, const struct import_item *item, struct bytes text)
 {
-    struct target *target = item->target;
-    struct untimed *one = alloc_zero(sizeof(*one) + text.len);
+    struct import_target *target = item->target;
+    struct untimed_line *one = alloc_zero(sizeof(*one) + text.len);
     one->item = *item;
     one->len = text.len;
     memcpy(one->text, text.data, text.len);
@@ -769,9 +774,9 @@ static void keep_untimed(struct import *import, const struct item *item, struct 
 }
 
 /* Sets the item's time and import position. An invalid timestamp stays in the line, so that the server reports it. */
-static void set_position(const struct import *import, const struct jvalue *line, struct item *item)
+static void set_import_position(const struct import *import, const struct jvalue *line, struct import_item *item)
 {
-    struct import_position *position = &item->target->position;
+    struct import_position *position = &item->target->import_position;
     const struct jvalue *time = jvalue_find(line, "timestamp");
     bool is_missing = time == NULL || time->kind == JVALUE_NULL;
     if (!is_missing && !(time->is_integer && times_parse(time->raw, 0, &item->time_ms)))
@@ -779,44 +784,44 @@ static void set_position(const struct import *import, const struct jvalue *line,
     if (item->time_ms > position->time_ms && !(import->ctl->flags.is_dry_run && item->time_ms > clock_wall_ms()))
         *position = (struct import_position){item->time_ms, 0};
     position->count += !item->is_hole;
-    item->position = *position;
+    item->import_position = *position;
     item->is_retimed = is_missing ? !item->is_hole : item->time_ms != 0 && item->time_ms < position->time_ms;
     if (item->is_retimed)
         item->time_ms = position->time_ms;
 }
 
 /* Queues a line with a message or a hole. Returns false if the import has stopped. */
-static bool take_message(struct import *import, const struct jvalue *line, struct target *target)
+static bool take_message(struct import *import, const struct jvalue *line, struct import_target *target)
 {
     const struct jvalue *hole = jvalue_find(line, "deleted");
     hole = hole != NULL ? hole : jvalue_find(line, "skipped");
     uint64_t seq = client_json_u64(line, "message_seq", 0);
-    struct item item = {.line = import->line, .target = target, .seqs = {seq, seq}, .is_hole = hole != NULL};
+    struct import_item item = {.line = import->line, .target = target, .seqs = {seq, seq}, .is_hole = hole != NULL};
     if (item.is_hole && jvalue_parse(hole->raw, 1, &import->arena, &hole, NULL) == OK)
         item.seqs = (struct range){client_json_u64(hole, "start_seq", 0), client_json_u64(hole, "end_seq", 0)};
     target->last_seq = item.seqs.end != 0 ? item.seqs.end : target->last_seq + 1;
-    if (target->held_by == 0 && item.seqs.start == 0 && !import->ctl->flags.is_dry_run)
-        target->held_by = import->stray_line;
-    if (target->held_by != 0) {
-        hold(import, target);
+    if (target->stopped_by == 0 && item.seqs.start == 0 && !import->ctl->flags.is_dry_run)
+        target->stopped_by = import->stray_line;
+    if (target->stopped_by != 0) {
+        leave_unsent(import, target);
         return true;
     }
-    set_position(import, line, &item);
-    item.fingerprint = fingerprint_of(line, &import->arena);
+    set_import_position(import, line, &item);
+    item.fingerprint = import_fingerprint(line, &import->arena);
     item.is_blocked =
         import->blocks != NULL && map_find(import->blocks, client_json_text_of(jvalue_find(line, "from_uid"))) != NULL;
     buf_clear(&import->text);
     write_members(import, line, &item, &import->text);
-    if (target->position.time_ms != 0 || target->has_begun || import->untimed_bytes > UNTIMED_MAX_BYTES)
+    if (target->import_position.time_ms != 0 || target->has_begun || import->untimed_bytes > UNTIMED_MAX_BYTES)
         return add_untimed(import, target) && add_item(import, item, buf_bytes(&import->text));
     keep_untimed(import, &item, buf_bytes(&import->text));
     return true;
 }
 
-static enum err defer(struct import *import, struct bytes text, struct target *target, struct why *why)
+static enum err defer(struct import *import, struct bytes text, struct import_target *target, struct why *why)
 {
-    struct deferreds *list = target == NULL ? &import->settings : &target->worker->limits;
-    struct deferred one = {.line = import->line, .target = target};
+    struct deferred_settings *list = target == NULL ? &import->settings : &target->worker->limits;
+    struct deferred_setting one = {.line = import->line, .target = target};
     enum err err = jtree_parse(text, &one.json, why);
     if (err == OK) {
         list->items = alloc_grow(list->items, list->count, &list->capacity, sizeof(one));
@@ -829,7 +834,7 @@ static enum err defer(struct import *import, struct bytes text, struct target *t
  * the hold is not set. */
 static bool take_hold(struct import *import, struct bytes text)
 {
-    struct deferred one = {.line = import->line};
+    struct deferred_setting one = {.line = import->line};
     struct ctl_setting setting = {.client = import->ctl->client, .is_dry_run = import->ctl->flags.is_dry_run};
     struct why why = {0};
     int code = CTL_LOCAL;
@@ -838,10 +843,10 @@ static bool take_hold(struct import *import, struct bytes text)
         code = ctl_import_setting(&setting);
     }
     if (code == CTL_OK) {
-        count(import, one.line, setting.is_known ? KNOWN : OTHER_STORED);
+        import_count(import, one.line, setting.is_known ? KNOWN : OTHER_STORED);
     } else {
-        fail_lines(import, one.line, one.line, code, why.err != OK ? why.text : buf_string(&setting.problem));
-        stop_all(import, ctl_fail(code, "the import stops, because held messages could expire without their hold"));
+        import_fail_lines(import, one.line, one.line, code, why.err != OK ? why.text : buf_string(&setting.problem));
+        import_stop(import, ctl_fail(code, "the import stops, because held messages could expire without their hold"));
     }
     json_decref(one.json);
     buf_done(&setting.problem);
@@ -859,7 +864,7 @@ static bool is_setting(const struct jvalue *line, const char *member)
 static bool take_line(struct import *import, struct bytes text)
 {
     const struct jvalue *line = NULL;
-    struct target *target = NULL;
+    struct import_target *target = NULL;
     struct why why = {0};
     arena_clear(&import->arena);
     if (text.len > LINE_MAX_BYTES)
@@ -879,7 +884,7 @@ static bool take_line(struct import *import, struct bytes text)
     if (why.err != OK && target == NULL)
         import->stray_line = import->line;
     if (why.err != OK)
-        fail_lines(import, import->line, import->line, CTL_LOCAL, why.text);
+        import_fail_lines(import, import->line, import->line, CTL_LOCAL, why.text);
     return true;
 }
 
@@ -891,7 +896,7 @@ static bool hand_over_all(struct import *import)
     return ret;
 }
 
-static void read_all(struct import *import)
+static void import_read_all(struct import *import)
 {
     char *raw = NULL;
     size_t raw_size = 0;
@@ -908,9 +913,9 @@ static void read_all(struct import *import)
             break;
     }
     if (len < 0 && !feof(import->in))
-        stop_all(import, ctl_fail(CTL_LOCAL, "cannot read: %s", strerror(errno)));
-    report_held(import);
-    for (struct target *target = import->last_target; target != NULL; target = target->next)
+        import_stop(import, ctl_fail(CTL_LOCAL, "cannot read: %s", strerror(errno)));
+    report_unsent(import);
+    for (struct import_target *target = import->last_target; target != NULL; target = target->next)
         add_untimed(import, target);
     hand_over_all(import);
     free(raw);
@@ -921,22 +926,22 @@ static void read_all(struct import *import)
 static void start_workers(struct import *import, size_t count)
 {
     while (import->workers_count < count) {
-        struct worker *worker = &import->workers[import->workers_count++];
+        struct import_worker *worker = &import->workers[import->workers_count++];
         worker->import = import;
         worker->client = client_access_connect(&import->ctl->access);
-        worker->filling = alloc_zero(sizeof(struct batch));
-        worker->spare = alloc_zero(sizeof(struct batch));
+        worker->filling = alloc_zero(sizeof(struct import_batch));
+        worker->spare = alloc_zero(sizeof(struct import_batch));
         worker->sent_max = BATCH_MAX_MESSAGES;
         client_reply_init(&worker->reply);
         arena_init(&worker->arena);
-        if (thread_start(&worker->thread, "import", run_worker, worker) != OK) {
-            stop_all(import, ctl_fail(CTL_LOCAL, "cannot start a thread"));
+        if (thread_start(&worker->thread, "import", import_run_worker, worker) != OK) {
+            import_stop(import, ctl_fail(CTL_LOCAL, "cannot start a thread"));
             break;
         }
     }
 }
 
-static void free_deferreds(struct deferreds *list)
+static void free_settings(struct deferred_settings *list)
 {
     for (size_t i = 0; i < list->count; i++)
         json_decref(list->items[i].json);
@@ -945,7 +950,7 @@ static void free_deferreds(struct deferreds *list)
 
 static void free_target(void *target)
 {
-    drop_stored(target);
+    import_drop_stored(target);
     free(target);
 }
 
@@ -955,16 +960,16 @@ static void end_workers(struct import *import)
     import->is_closed = true;
     cond_broadcast(&import->changed);
     mutex_unlock(&import->mutex);
-    for (struct worker *worker = import->workers; worker < import->workers + import->workers_count; worker++) {
+    for (struct import_worker *worker = import->workers; worker < import->workers + import->workers_count; worker++) {
         thread_join(&worker->thread);
-        struct batch *batches[] = {worker->filling, worker->waiting, worker->spare};
+        struct import_batch *batches[] = {worker->filling, worker->waiting, worker->spare};
         for (size_t i = 0; i < ARRAY_LEN(batches); i++) {
             if (batches[i] == NULL)
                 continue;
             buf_done(&batches[i]->text);
             free(batches[i]);
         }
-        free_deferreds(&worker->limits);
+        free_settings(&worker->limits);
         client_free(worker->client);
         client_reply_done(&worker->reply);
         arena_done(&worker->arena);
@@ -973,7 +978,7 @@ static void end_workers(struct import *import)
     }
 }
 
-static int report(struct import *import, uint64_t started_ms)
+static int import_report(struct import *import, uint64_t started_ms)
 {
     char stored[CLIENT_COUNT_SIZE], rate[CLIENT_COUNT_SIZE];
     const uint64_t *counts = import->counts;
@@ -1037,17 +1042,17 @@ static int run(struct import *import)
     if (import->ctl->flags.is_dry_run)
         import->blocks = ctl_import_blocks(import->ctl);
     start_workers(import, import->fixed != NULL ? 1 : import->ctl->flags.connections);
-    read_all(import);
+    import_read_all(import);
     end_workers(import);
-    apply_settings(import, import->ctl->client, &import->settings, import->counts[FAILED] > 0);
+    import_apply_settings(import, import->ctl->client, &import->settings, import->counts[FAILED] > 0);
     client_progress_end(&import->progress, progress_of(import));
-    int code = report(import, started_ms);
+    int code = import_report(import, started_ms);
     cond_done(&import->changed);
     mutex_done(&import->mutex);
     arena_done(&import->arena);
     map_free(import->targets, free_target);
     map_free(import->blocks, NULL);
-    free_deferreds(&import->settings);
+    free_settings(&import->settings);
     buf_done(&import->text);
     return code;
 }
