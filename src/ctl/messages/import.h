@@ -1,0 +1,196 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Private to the command `import`: the state that its files share. import.c says how an import works. */
+#ifndef CTL_IMPORT_H
+#define CTL_IMPORT_H
+
+#include "base/map.h"
+#include "base/message.h"
+#include "client/json.h"
+#include "client/progress.h"
+#include "ctl/common/command.h"
+#include "sys/thread.h"
+
+#include <stdio.h>
+
+enum {
+    BATCH_MAX_BYTES = 4 * 1024 * 1024,
+    BATCH_MAX_MESSAGES = 1024,
+    LINE_MAX_BYTES = 8 * 1024 * 1024,
+    UNTIMED_MAX_BYTES = 64 * 1024 * 1024,
+    PAGE_MESSAGES = 1000,
+    WORKERS_MAX = 64,
+    RETRIES_MAX = 60,
+    RETRY_MS = 200,
+    FLUSH_EVERY_LINES = 65536 /* partly filled batches are sent after this many input lines */
+};
+
+/* Hashes that identify a message regardless of its seq and time. */
+struct fingerprint {
+    uint64_t name; /* hash of sender and client_msg_no; 0 without a client_msg_no */
+    uint64_t text; /* hash of sender and payload */
+};
+
+/* An input line with a message, or with a hole: a range of deleted or skipped seqs. */
+struct import_item {
+    uint64_t line;
+    struct import_target *target;
+    struct range text; /* offsets in the batch; the end is exclusive */
+    struct range seqs; /* start is 0 if the line has no seq */
+    struct import_position import_position;
+    struct fingerprint fingerprint;
+    uint64_t time_ms; /* 0: none */
+    bool is_hole, is_retimed;
+    bool is_blocked; /* the sender is blocked; set only in a dry run */
+    bool is_settled; /* the line's outcome has been counted */
+};
+
+/* A line without a timestamp that comes before the first line of its channel that has one. It is kept back until
+ * that line is read, and then gets the same timestamp. */
+struct untimed_line {
+    struct untimed_line *next;
+    struct import_item item;
+    size_t len;
+    char text[]; /* the JSON object, without its closing brace */
+};
+
+/* A channel of the input. */
+struct import_target {
+    struct ctl_channel channel;
+    struct import_worker *worker;
+    /* Used only by the main thread: */
+    struct import_target *next;
+    uint64_t last_seq; /* the last seq so far, assuming that the channel was empty before the import */
+    struct import_position import_position;
+    struct untimed_line *untimed, *last_untimed; /* owned */
+    bool has_begun;                              /* `untimed` has been flushed; later lines go straight to the batch */
+    /* The number of a failed line whose channel is unknown, and so may be this one. No further lines of this channel
+     * are sent. 0: none. */
+    uint64_t stopped_by;
+    /* Used only by the worker's thread: */
+    uint64_t failed_line; /* the channel's first line that failed; 0: none */
+    struct map *stored;   /* owned; the server's messages, to compare lines with (add_stored). NULL: not fetched */
+    /* The end of the channel on the server: its last seq, last timestamp and import position. It is fetched before
+     * `stored`, so that `stored` has all messages up to this end. A dry run advances last_seq as if it had stored
+     * the lines. */
+    struct {
+        bool is_read;
+        uint64_t last_seq, last_ms;
+        struct import_position import_position;
+    } end;
+    char id[];
+};
+
+struct import_batch {
+    struct buf text;
+    struct import_item items[BATCH_MAX_MESSAGES];
+    size_t count;
+};
+
+/* A line with a setting, kept until the messages are stored. */
+struct deferred_setting {
+    uint64_t line;
+    struct import_target *target; /* NULL: the setting is for the whole cluster */
+    json_t *json;                 /* owned */
+};
+
+struct deferred_settings {
+    struct deferred_setting *items;
+    uint32_t count, capacity;
+};
+
+/* The outcome of a line. STORED: a new message. OTHER_STORED: a new hole or setting. KNOWN: the server already had
+ * the line. The array `notes` in import_results.c explains RETIMED to BLOCKED. A RETIMED line is also counted as STORED, and a
+ * DIFFERENT line as KNOWN. */
+enum outcome { STORED, OTHER_STORED, KNOWN, FAILED, RETIMED, DIFFERENT, DELETED, BLOCKED, OUTCOMES };
+
+struct import_worker {
+    struct import *import; /* borrowed */
+    struct thread thread;
+    struct client *client;                /* owned */
+    struct import_batch *filling;         /* owned; the batch that the main thread is filling */
+    struct import_batch *waiting, *spare; /* owned; under import->mutex */
+    /* The lines with retention limits for this worker's channels. The main thread fills the list; the worker applies
+     * it after import->is_closed is set. */
+    struct deferred_settings limits;
+    /* Used only by the worker's thread: */
+    struct import_item *sent[BATCH_MAX_MESSAGES]; /* the items of the current request */
+    size_t sent_count, sent_max;
+    struct buf body, problem;
+    struct client_reply reply;
+    struct arena arena;
+};
+
+struct import {
+    struct ctl *ctl;  /* borrowed */
+    const char *path; /* the URL path to which batches are sent */
+    struct import_worker workers[WORKERS_MAX];
+    size_t workers_count;
+    struct client_progress progress;
+    /* Used only by the main thread: */
+    FILE *in;
+    uint64_t line, bytes;              /* read so far */
+    struct map *targets;               /* owned; type and id -> struct import_target */
+    struct import_target *last_target; /* head of the list of all targets */
+    const struct ctl_channel *fixed;   /* the channel given by --channel, or NULL */
+    struct map *blocks;                /* owned; in a dry run, the blocked users */
+    size_t untimed_bytes;
+    struct deferred_settings settings;
+    uint64_t stray_line; /* the last failed line whose channel is unknown; 0: none */
+    /* Consecutive lines that were not sent because the line `stopped_by` has failed (see target.stopped_by), and that are
+     * not reported yet. start 0: none. */
+    struct range unsent;
+    uint64_t stopped_by;
+    struct buf text;
+    struct arena arena;
+
+    struct mutex mutex;
+    struct cond changed;
+    bool is_closed, is_broken;
+    int code;
+    uint64_t counts[OUTCOMES];
+};
+
+static inline uint64_t progress_of(const struct import *import)
+{
+    return import->progress.total != 0 ? import->bytes : import->line;
+}
+
+/* ---- import_results.c ---------------------------------------------------------------------- */
+
+void import_stop(struct import *import, int code);
+bool import_is_broken(struct import *import);
+void import_count(struct import *import, uint64_t line, enum outcome outcome);
+/* Counts the lines from first to last as failed, and prints the reason. */
+void import_fail_lines(struct import *import, uint64_t first, uint64_t last, int code, const char *text);
+/* Sleeps before a retry. After RETRIES_MAX attempts, stops the import instead. */
+void import_pause_or_stop(struct import *import, unsigned tries, uint64_t line, const char *problem);
+/* Whether a request that failed with this HTTP status should be retried. Status 0 means that there was no reply. */
+bool import_is_transient(int status);
+int import_report(struct import *import, uint64_t started_ms);
+
+/* ---- import_compare.c ---------------------------------------------------------------------- */
+
+/* Computes the fingerprint of an input line, or of a message fetched from the server. */
+struct fingerprint import_fingerprint(const struct jvalue *message, struct arena *arena);
+void import_drop_stored(struct import_target *target);
+/* Reads target->end from the server. Returns false if the import has stopped. */
+bool import_read_end(struct import_worker *worker, const struct import_item *item);
+void import_settle(struct import_worker *worker, struct import_item *item, enum outcome outcome);
+/* Decides the outcome of a line that the server has skipped because of its import position. The outcome is KNOWN or
+ * DIFFERENT if a stored message matches. Otherwise it is DELETED: a deleted message leaves nothing to compare with. */
+void import_settle_old(struct import_worker *worker, struct import_item *item);
+void import_settle_new(struct import_worker *worker, struct import_item *item, bool is_blocked, uint64_t stored_ms);
+/* In a dry run, predicts and counts the outcome of a line whose form the server has accepted. */
+void import_predict(struct import_worker *worker, struct import_item *item);
+
+/* ---- import_worker.c ----------------------------------------------------------------------- */
+
+void import_apply_settings(struct import *import, struct client *client, const struct deferred_settings *list,
+                           bool must_wait);
+void import_run_worker(void *arg);
+
+/* ---- import_input.c ------------------------------------------------------------------------ */
+
+void import_read_all(struct import *import);
+
+#endif

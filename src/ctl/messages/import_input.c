@@ -1,0 +1,308 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reads the lines of an import, gives them their times and import positions, and hands them to the workers in
+ * batches. Thread: main. */
+#include "ctl/messages/import.h"
+
+#include "base/alloc.h"
+#include "client/json.h"
+#include "ctl/messages/settings.h"
+#include "sys/clock.h"
+#include "text/jwrite.h"
+#include "text/times.h"
+#include "text/words.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* Passes the collected batch to the worker's thread, after waiting until that thread has finished the previous
+ * batch. Returns false if the import has stopped. */
+static bool hand_over(struct import *import, struct import_worker *worker)
+{
+    mutex_lock(&import->mutex);
+    while (worker->filling->count > 0 && worker->waiting != NULL && !import->is_broken)
+        cond_wait(&import->changed, &import->mutex);
+    bool ret = !import->is_broken;
+    if (ret && worker->filling->count > 0) {
+        worker->waiting = worker->filling;
+        worker->filling = worker->spare;
+        worker->spare = NULL;
+        cond_broadcast(&import->changed);
+    }
+    mutex_unlock(&import->mutex);
+    client_progress_set(&import->progress, progress_of(import));
+    return ret;
+}
+
+/* Returns the target for the line's channel, and creates it on first use. Returns NULL if the line names no valid
+ * channel. */
+static struct import_target *target_of(struct import *import, const struct jvalue *line, struct why *why)
+{
+    const struct ctl_channel *fixed = import->fixed;
+    const struct jvalue *id = jvalue_find(line, "channel_id");
+    uint64_t type = fixed != NULL ? fixed->type : client_json_u64(line, "channel_type", UINT64_MAX);
+    struct channel channel = {(uint8_t)type, fixed != NULL ? bytes_of_string(fixed->id) : client_json_text_of(id)};
+    if (fixed == NULL && id == NULL)
+        why_set(why, ERR_BAD_CHANNEL, "no channel_id: use --channel TYPE/ID");
+    else if (type > UINT8_MAX)
+        why_set(why, ERR_BAD_CHANNEL, "'channel_type' must be a whole number from 0 to 255");
+    if (why->err != OK || channel_check(channel, why) != OK)
+        return NULL;
+    uint8_t key[1 + CHANNEL_ID_MAX_BYTES] = {channel.type};
+    memcpy(key + 1, channel.id.data, channel.id.len);
+    struct import_target *target = map_find(import->targets, bytes_of(key, 1 + channel.id.len));
+    if (target == NULL) {
+        target = alloc_zero(sizeof(*target) + channel.id.len + 1);
+        memcpy(target->id, channel.id.data, channel.id.len);
+        target->channel = (struct ctl_channel){channel.type, target->id};
+        target->worker = &import->workers[map_count(import->targets) % import->workers_count];
+        target->next = import->last_target;
+        import->last_target = target;
+        map_put(import->targets, bytes_of(key, 1 + channel.id.len), target);
+    }
+    return target;
+}
+
+/* Writes the line's JSON object for the request, without the closing brace, and adds its import position. Omits the
+ * members that an export has but a request may not (message_id and an empty client_msg_no), and those for which the
+ * import supplies its own value. */
+static void write_members(struct import *import, const struct jvalue *line, const struct import_item *item,
+                          struct buf *out)
+{
+    buf_append_string(out, "{");
+    JSON_EACH (member, line) {
+        if (words_has("message_id", member->key) ||
+            (words_has("client_msg_no", member->key) && member->kind == JVALUE_STRING && member->string.len == 0) ||
+            (words_has("timestamp", member->key) && (item->is_retimed || member->kind == JVALUE_NULL)) ||
+            (words_has("import_position", member->key) && item->seqs.start == 0) ||
+            (import->fixed != NULL && words_has("channel_type channel_id", member->key)))
+            continue;
+        jwrite_comma(out);
+        jwrite_string(out, member->key);
+        buf_append_string(out, ":");
+        if (item->is_retimed && words_has("edited_at", member->key) && member->is_integer)
+            jwrite_u64(out, MAX(client_json_u64(line, "edited_at", 0), item->time_ms));
+        else
+            buf_append_bytes(out, member->raw);
+    }
+    if (item->seqs.start == 0 && !item->is_hole)
+        buf_printf(out, "%s\"import_position\":{\"timestamp\":%llu,\"count\":%llu}", out->len > 1 ? "," : "",
+                   (unsigned long long)item->import_position.time_ms, (unsigned long long)item->import_position.count);
+}
+
+static void report_unsent(struct import *import)
+{
+    char text[128];
+    if (import->unsent.start == 0)
+        return;
+    snprintf(text, sizeof(text), "not stored, because line %llu has failed, and may be of the same channel",
+             (unsigned long long)import->stopped_by);
+    import_fail_lines(import, import->unsent.start, import->unsent.end, CTL_REFUSED, text);
+    import->unsent.start = 0;
+}
+
+static void leave_unsent(struct import *import, const struct import_target *target)
+{
+    if (import->unsent.end + 1 != import->line || import->stopped_by != target->stopped_by)
+        report_unsent(import);
+    import->unsent = (struct range){import->unsent.start != 0 ? import->unsent.start : import->line, import->line};
+    import->stopped_by = target->stopped_by;
+}
+
+/* Adds a line to its worker's batch. text is the JSON object without its closing brace. Returns false if the import
+ * has stopped. */
+static bool add_item(struct import *import, struct import_item item, struct bytes text)
+{
+    struct import_worker *worker = item.target->worker;
+    bool is_full =
+        worker->filling->count == import->ctl->flags.batch || worker->filling->text.len + text.len > BATCH_MAX_BYTES;
+    if (is_full && !hand_over(import, worker))
+        return false;
+    struct import_batch *batch = worker->filling;
+    item.text.start = batch->text.len;
+    buf_append_bytes(&batch->text, text);
+    if (item.is_retimed && item.time_ms != 0)
+        jwrite_member_u64(&batch->text, "timestamp", item.time_ms);
+    buf_append_string(&batch->text, "}\n");
+    item.text.end = batch->text.len;
+    batch->items[batch->count++] = item;
+    return true;
+}
+
+/* Adds the lines that wait in target->untimed to the batch. They get the channel's first timestamp, if it has one.
+ * Returns false if the import has stopped. */
+static bool add_untimed(struct import *import, struct import_target *target)
+{
+    bool ret = true;
+    target->has_begun = true;
+    while (target->untimed != NULL) {
+        struct untimed_line *one = target->untimed;
+        one->item.time_ms = one->item.is_retimed ? target->import_position.time_ms : 0;
+        ret = ret && add_item(import, one->item, bytes_of(one->text, one->len));
+        import->untimed_bytes -= sizeof(*one) + one->len;
+        target->untimed = one->next;
+        free(one);
+    }
+    return ret;
+}
+
+static void keep_untimed(struct import *import, const struct import_item *item, struct bytes text)
+{
+    struct import_target *target = item->target;
+    struct untimed_line *one = alloc_zero(sizeof(*one) + text.len);
+    one->item = *item;
+    one->len = text.len;
+    memcpy(one->text, text.data, text.len);
+    *(target->untimed == NULL ? &target->untimed : &target->last_untimed->next) = one;
+    target->last_untimed = one;
+    import->untimed_bytes += sizeof(*one) + text.len;
+}
+
+/* Sets the item's time and import position. An invalid timestamp stays in the line, so that the server reports it. */
+static void set_import_position(const struct import *import, const struct jvalue *line, struct import_item *item)
+{
+    struct import_position *position = &item->target->import_position;
+    const struct jvalue *time = jvalue_find(line, "timestamp");
+    bool is_missing = time == NULL || time->kind == JVALUE_NULL;
+    if (!is_missing && !(time->is_integer && times_parse(time->raw, 0, &item->time_ms)))
+        item->time_ms = 0;
+    if (item->time_ms > position->time_ms && !(import->ctl->flags.is_dry_run && item->time_ms > clock_wall_ms()))
+        *position = (struct import_position){item->time_ms, 0};
+    position->count += !item->is_hole;
+    item->import_position = *position;
+    item->is_retimed = is_missing ? !item->is_hole : item->time_ms != 0 && item->time_ms < position->time_ms;
+    if (item->is_retimed)
+        item->time_ms = position->time_ms;
+}
+
+/* Queues a line with a message or a hole. Returns false if the import has stopped. */
+static bool take_message(struct import *import, const struct jvalue *line, struct import_target *target)
+{
+    const struct jvalue *hole = jvalue_find(line, "deleted");
+    hole = hole != NULL ? hole : jvalue_find(line, "skipped");
+    uint64_t seq = client_json_u64(line, "message_seq", 0);
+    struct import_item item = {.line = import->line, .target = target, .seqs = {seq, seq}, .is_hole = hole != NULL};
+    if (item.is_hole && jvalue_parse(hole->raw, 1, &import->arena, &hole, NULL) == OK)
+        item.seqs = (struct range){client_json_u64(hole, "start_seq", 0), client_json_u64(hole, "end_seq", 0)};
+    target->last_seq = item.seqs.end != 0 ? item.seqs.end : target->last_seq + 1;
+    if (target->stopped_by == 0 && item.seqs.start == 0 && !import->ctl->flags.is_dry_run)
+        target->stopped_by = import->stray_line;
+    if (target->stopped_by != 0) {
+        leave_unsent(import, target);
+        return true;
+    }
+    set_import_position(import, line, &item);
+    item.fingerprint = import_fingerprint(line, &import->arena);
+    item.is_blocked =
+        import->blocks != NULL && map_find(import->blocks, client_json_text_of(jvalue_find(line, "from_uid"))) != NULL;
+    buf_clear(&import->text);
+    write_members(import, line, &item, &import->text);
+    if (target->import_position.time_ms != 0 || target->has_begun || import->untimed_bytes > UNTIMED_MAX_BYTES)
+        return add_untimed(import, target) && add_item(import, item, buf_bytes(&import->text));
+    keep_untimed(import, &item, buf_bytes(&import->text));
+    return true;
+}
+
+static enum err defer(struct import *import, struct bytes text, struct import_target *target, struct why *why)
+{
+    struct deferred_settings *list = target == NULL ? &import->settings : &target->worker->limits;
+    struct deferred_setting one = {.line = import->line, .target = target};
+    enum err err = jtree_parse(text, &one.json, why);
+    if (err == OK) {
+        list->items = alloc_grow(list->items, list->count, &list->capacity, sizeof(one));
+        list->items[list->count++] = one;
+    }
+    return err;
+}
+
+/* Sets a legal hold before the lines that follow it, whose ttls may have passed. Returns false, and stops the import, if
+ * the hold is not set. */
+static bool take_hold(struct import *import, struct bytes text)
+{
+    struct deferred_setting one = {.line = import->line};
+    struct ctl_setting setting = {.client = import->ctl->client, .is_dry_run = import->ctl->flags.is_dry_run};
+    struct why why = {0};
+    int code = CTL_LOCAL;
+    if (jtree_parse(text, &one.json, &why) == OK) {
+        setting.line = one.json;
+        code = ctl_import_setting(&setting);
+    }
+    if (code == CTL_OK) {
+        import_count(import, one.line, setting.is_known ? KNOWN : OTHER_STORED);
+    } else {
+        import_fail_lines(import, one.line, one.line, code, why.err != OK ? why.text : buf_string(&setting.problem));
+        import_stop(import, ctl_fail(code, "the import stops, because held messages could expire without their hold"));
+    }
+    json_decref(one.json);
+    buf_done(&setting.problem);
+    return code == CTL_OK;
+}
+
+/* Whether the line is a setting: it has `member` and no payload. A line with both is treated as a message. The
+ * server will refuse it, but it advances target->last_seq like any message. */
+static bool is_setting(const struct jvalue *line, const char *member)
+{
+    return jvalue_find(line, member) != NULL && jvalue_find(line, "payload") == NULL;
+}
+
+/* Parses one input line and queues it, or reports why it is invalid. Returns false if the import has stopped. */
+static bool take_line(struct import *import, struct bytes text)
+{
+    const struct jvalue *line = NULL;
+    struct import_target *target = NULL;
+    struct why why = {0};
+    arena_clear(&import->arena);
+    if (text.len > LINE_MAX_BYTES)
+        why_set(&why, ERR_TOO_LARGE, "longer than 8 MiB");
+    else if (jvalue_parse(text, 1, &import->arena, &line, &why) != OK)
+        why_wrap(&why, "not JSON");
+    else if (line->kind != JVALUE_OBJECT)
+        why_set(&why, ERR_BAD_JSON, "not a JSON object");
+    else if (is_setting(line, "hold"))
+        return take_hold(import, text);
+    else if (is_setting(line, "block") || is_setting(line, "rule"))
+        defer(import, text, NULL, &why);
+    else if ((target = target_of(import, line, &why)) != NULL && is_setting(line, "retention"))
+        defer(import, text, target, &why);
+    else if (target != NULL)
+        return take_message(import, line, target);
+    if (why.err != OK && target == NULL)
+        import->stray_line = import->line;
+    if (why.err != OK)
+        import_fail_lines(import, import->line, import->line, CTL_LOCAL, why.text);
+    return true;
+}
+
+static bool hand_over_all(struct import *import)
+{
+    bool ret = true;
+    for (size_t i = 0; ret && i < import->workers_count; i++)
+        ret = hand_over(import, &import->workers[i]);
+    return ret;
+}
+
+void import_read_all(struct import *import)
+{
+    char *raw = NULL;
+    size_t raw_size = 0;
+    ssize_t len;
+    while ((len = getline(&raw, &raw_size, import->in)) >= 0) {
+        size_t start = import->line == 0 && strncmp(raw, "\xef\xbb\xbf", 3) == 0 ? 3 : 0; /* a byte order mark */
+        start += strspn(raw + start, " \t\r\n");
+        import->line++;
+        import->bytes += (uint64_t)len;
+        if (start < (size_t)len &&
+            !take_line(import, bytes_of(raw + start, (size_t)len - start - (raw[len - 1] == '\n'))))
+            break;
+        if (import->line % FLUSH_EVERY_LINES == 0 && !hand_over_all(import))
+            break;
+    }
+    if (len < 0 && !feof(import->in))
+        import_stop(import, ctl_fail(CTL_LOCAL, "cannot read: %s", strerror(errno)));
+    report_unsent(import);
+    for (struct import_target *target = import->last_target; target != NULL; target = target->next)
+        add_untimed(import, target);
+    hand_over_all(import);
+    free(raw);
+}
