@@ -107,7 +107,7 @@ static int run(struct import *import)
     arena_init(&import->arena);
     mutex_init(&import->mutex);
     cond_init(&import->changed);
-    if (import->ctl->flags.is_dry_run)
+    if (import_is_dry_run(import))
         import->blocks = ctl_import_blocks(import->ctl);
     start_workers(import, import->fixed != NULL ? 1 : import->ctl->flags.connections);
     import_read_all(import);

@@ -150,6 +150,16 @@ struct import {
     uint64_t counts[OUTCOMES];
 };
 
+static inline bool import_has_seq(const struct import_item *item)
+{
+    return item->seqs.start != 0;
+}
+
+static inline bool import_is_dry_run(const struct import *import)
+{
+    return import->ctl->flags.is_dry_run;
+}
+
 static inline uint64_t progress_of(const struct import *import)
 {
     return import->progress.total != 0 ? import->bytes : import->line;
@@ -157,6 +167,7 @@ static inline uint64_t progress_of(const struct import *import)
 
 /* ---- import_results.c ---------------------------------------------------------------------- */
 
+/* Stops all threads of the import. code becomes the exit code, unless an earlier failure has set one. */
 void import_stop(struct import *import, int code);
 bool import_is_broken(struct import *import);
 void import_count(struct import *import, uint64_t line, enum outcome outcome);
@@ -166,6 +177,7 @@ void import_fail_lines(struct import *import, uint64_t first, uint64_t last, int
 void import_pause_or_stop(struct import *import, unsigned tries, uint64_t line, const char *problem);
 /* Whether a request that failed with this HTTP status should be retried. Status 0 means that there was no reply. */
 bool import_is_transient(int status);
+/* Prints the totals after the workers have ended. Returns the exit code. */
 int import_report(struct import *import, uint64_t started_ms);
 
 /* ---- import_compare.c ---------------------------------------------------------------------- */
@@ -175,22 +187,27 @@ struct fingerprint import_fingerprint(const struct jvalue *message, struct arena
 void import_drop_stored(struct import_target *target);
 /* Reads target->end from the server. Returns false if the import has stopped. */
 bool import_read_end(struct import_worker *worker, const struct import_item *item);
+/* Counts the outcome of a line, which is then not sent again. */
 void import_settle(struct import_worker *worker, struct import_item *item, enum outcome outcome);
 /* Decides the outcome of a line that the server has skipped because of its import position. The outcome is KNOWN or
  * DIFFERENT if a stored message matches. Otherwise it is DELETED: a deleted message leaves nothing to compare with. */
 void import_settle_old(struct import_worker *worker, struct import_item *item);
+/* Decides the outcome of a line that was new to the server. stored_ms: the time that its message has there. */
 void import_settle_new(struct import_worker *worker, struct import_item *item, bool is_blocked, uint64_t stored_ms);
 /* In a dry run, predicts and counts the outcome of a line whose form the server has accepted. */
 void import_predict(struct import_worker *worker, struct import_item *item);
 
 /* ---- import_worker.c ----------------------------------------------------------------------- */
 
+/* Applies the settings, with retries, and counts their outcomes, unless the import has stopped.
+ * must_wait: see struct ctl_setting. */
 void import_apply_settings(struct import *import, struct client *client, const struct deferred_settings *list,
                            bool must_wait);
-void import_run_worker(void *arg);
+void import_run_worker(void *arg); /* the function of a worker's thread; arg is its struct import_worker */
 
 /* ---- import_input.c ------------------------------------------------------------------------ */
 
+/* Reads the input until it ends or the import stops, and hands all its lines to the workers. */
 void import_read_all(struct import *import);
 
 #endif

@@ -9,15 +9,26 @@
 #include "ctl/common/show.h"
 #include "sys/clock.h"
 
-struct fingerprint import_fingerprint(const struct jvalue *message, struct arena *arena)
+/* Returns the payload in a form that does not depend on the spaces in its JSON. */
+static struct bytes payload_text(const struct jvalue *message, struct arena *arena)
 {
     const struct jvalue *payload = client_json_find(message, "payload");
-    struct bytes no = client_json_text_of(client_json_find(message, "client_msg_no"));
+    if (payload == NULL)
+        return BYTES_NONE;
+    if (payload->kind == JVALUE_STRING)
+        return payload->string;
+    return jvalue_compact(payload->raw, arena);
+}
+
+struct fingerprint import_fingerprint(const struct jvalue *message, struct arena *arena)
+{
+    struct bytes client_msg_no = client_json_text_of(client_json_find(message, "client_msg_no"));
     uint64_t sender = hash64_of(client_json_text_of(client_json_find(message, "from_uid")), 0);
-    struct bytes text = payload == NULL                  ? BYTES_NONE
-                        : payload->kind == JVALUE_STRING ? payload->string
-                                                         : jvalue_compact(payload->raw, arena);
-    return (struct fingerprint){no.len > 0 ? hash64_of_pair(sender, no) | 1 : 0, hash64_of_pair(~sender, text) | 1};
+    /* The lowest bit is set, because 0 means none. */
+    struct fingerprint ret = {.text = hash64_of_pair(~sender, payload_text(message, arena)) | 1};
+    if (client_msg_no.len > 0)
+        ret.name = hash64_of_pair(sender, client_msg_no) | 1;
+    return ret;
 }
 
 /* Sends a GET request, with retries, and frees path. Returns the parsed reply, or NULL if the import has stopped.
@@ -75,7 +86,8 @@ void import_drop_stored(struct import_target *target)
 static bool read_stored(struct import_worker *worker, const struct import_item *item)
 {
     item->target->stored = map_new();
-    for (uint64_t from_seq = 1, more = true; more;) {
+    uint64_t from_seq = 1;
+    for (bool more = true; more;) {
         struct buf path = BUF_INIT;
         ctl_channel_path(&item->target->channel, "/messages", &path);
         client_url_append_query_u64(&path, "start_seq", from_seq);
@@ -116,62 +128,101 @@ void import_settle(struct import_worker *worker, struct import_item *item, enum 
     import_count(worker->import, item->line, outcome);
 }
 
+/* Looks for a line's message among the stored ones (add_stored). A stored message without a client_msg_no matches
+ * only one line. */
+static enum outcome match_stored(struct map *stored, struct fingerprint line)
+{
+    if (line.name != 0) {
+        uintptr_t stored_text = (uintptr_t)map_find_u64(stored, line.name);
+        if (stored_text == 0)
+            return DELETED;
+        return stored_text == (uintptr_t)line.text ? KNOWN : DIFFERENT;
+    }
+    uintptr_t unmatched = (uintptr_t)map_find_u64(stored, line.text);
+    if (unmatched == 0)
+        return DELETED;
+    if (unmatched == 1)
+        map_remove_u64(stored, line.text);
+    else
+        map_put_u64(stored, line.text, (void *)(unmatched - 1));
+    return KNOWN;
+}
+
 void import_settle_old(struct import_worker *worker, struct import_item *item)
 {
     struct import_target *target = item->target;
-    if (!worker->import->ctl->flags.is_dry_run &&
-        import_position_is_after(item->import_position, target->end.import_position)) {
+    bool is_beyond_known_end = import_position_is_after(item->import_position, target->end.import_position);
+    if (is_beyond_known_end && !import_is_dry_run(worker->import)) {
         import_drop_stored(target); /* it may be stale: a request whose reply was lost may have stored this line */
         if (!import_read_end(worker, item))
             return;
     }
     if (target->stored == NULL && !read_stored(worker, item))
         return;
-    struct map *stored = target->stored;
-    struct fingerprint it = item->fingerprint;
-    uintptr_t found = (uintptr_t)map_find_u64(stored, it.name != 0 ? it.name : it.text);
-    if (it.name == 0 && found > 1)
-        map_put_u64(stored, it.text, (void *)(found - 1));
-    else if (it.name == 0)
-        map_remove_u64(stored, it.text);
-    import_settle(worker, item, found == 0 ? DELETED : it.name == 0 || found == (uintptr_t)it.text ? KNOWN : DIFFERENT);
+    import_settle(worker, item, match_stored(target->stored, item->fingerprint));
+}
+
+static enum outcome outcome_of_new(const struct import_item *item, bool is_blocked, uint64_t stored_ms)
+{
+    if (item->is_hole)
+        return OTHER_STORED;
+    if (is_blocked)
+        return BLOCKED;
+    if (item->is_retimed || stored_ms != item->time_ms)
+        return RETIMED;
+    return STORED;
 }
 
 void import_settle_new(struct import_worker *worker, struct import_item *item, bool is_blocked, uint64_t stored_ms)
 {
     import_drop_stored(item->target);
-    import_settle(worker, item,
-                  item->is_hole                                    ? OTHER_STORED
-                  : is_blocked                                     ? BLOCKED
-                  : item->is_retimed || stored_ms != item->time_ms ? RETIMED
-                                                                   : STORED);
+    import_settle(worker, item, outcome_of_new(item, is_blocked, stored_ms));
+}
+
+/* Whether the line comes after the end of its channel on the server. */
+static bool is_new(const struct import_item *item)
+{
+    const struct import_target *target = item->target;
+    if (import_has_seq(item))
+        return item->seqs.end > target->end.last_seq;
+    return import_position_is_after(item->import_position, target->end.import_position);
+}
+
+/* Returns why the server would refuse a new line, or NULL. */
+static const char *predict_refusal(const struct import_item *item)
+{
+    const struct import_target *target = item->target;
+    if (item->seqs.start > target->end.last_seq + 1)
+        return "its seq is not the next one";
+    if (item->time_ms > clock_wall_ms())
+        return "'timestamp' is in the future";
+    bool goes_back_in_time = item->time_ms != 0 && item->time_ms < target->end.last_ms;
+    if (goes_back_in_time && import_has_seq(item))
+        return "'timestamp' is before that of the last message of the channel";
+    return NULL;
+}
+
+static void predict_new(struct import_worker *worker, struct import_item *item)
+{
+    struct import_target *target = item->target;
+    const char *refusal = predict_refusal(item);
+    target->end.last_seq = import_has_seq(item) ? item->seqs.end : target->end.last_seq + 1;
+    if (refusal != NULL) {
+        item->is_settled = true;
+        import_fail_lines(worker->import, item->line, item->line, CTL_REFUSED, refusal);
+        return;
+    }
+    import_settle_new(worker, item, item->is_blocked, MAX(item->time_ms, target->end.last_ms));
 }
 
 void import_predict(struct import_worker *worker, struct import_item *item)
 {
-    struct import_target *target = item->target;
-    const char *problem = NULL;
-    if (!target->end.is_read && !import_read_end(worker, item))
+    if (!item->target->end.is_read && !import_read_end(worker, item))
         return;
-    bool has_seq = item->seqs.start != 0;
-    if (has_seq ? item->seqs.end <= target->end.last_seq
-                : !import_position_is_after(item->import_position, target->end.import_position)) {
-        if (item->is_hole)
-            import_settle(worker, item, KNOWN);
-        else
-            import_settle_old(worker, item);
-        return;
-    }
-    if (item->seqs.start > target->end.last_seq + 1)
-        problem = "its seq is not the next one";
-    else if (item->time_ms > clock_wall_ms())
-        problem = "'timestamp' is in the future";
-    else if (has_seq && item->time_ms != 0 && item->time_ms < target->end.last_ms)
-        problem = "'timestamp' is before that of the last message of the channel";
-    target->end.last_seq = has_seq ? item->seqs.end : target->end.last_seq + 1;
-    item->is_settled = true;
-    if (problem != NULL)
-        import_fail_lines(worker->import, item->line, item->line, CTL_REFUSED, problem);
+    if (is_new(item))
+        predict_new(worker, item);
+    else if (item->is_hole)
+        import_settle(worker, item, KNOWN);
     else
-        import_settle_new(worker, item, item->is_blocked, MAX(item->time_ms, target->end.last_ms));
+        import_settle_old(worker, item);
 }

@@ -35,19 +35,30 @@ static bool hand_over(struct import *import, struct import_worker *worker)
     return ret;
 }
 
+/* Reads the channel of a line, unless --channel has given it. */
+static enum err read_channel(const struct import *import, const struct jvalue *line, struct channel *ret,
+                             struct why *why)
+{
+    if (import->fixed != NULL) {
+        *ret = (struct channel){import->fixed->type, bytes_of_string(import->fixed->id)};
+        return channel_check(*ret, why);
+    }
+    const struct jvalue *id = jvalue_find(line, "channel_id");
+    uint64_t type = client_json_u64(line, "channel_type", UINT64_MAX);
+    *ret = (struct channel){(uint8_t)type, client_json_text_of(id)};
+    if (id == NULL)
+        return why_set(why, ERR_BAD_CHANNEL, "no channel_id: use --channel TYPE/ID");
+    if (type > UINT8_MAX)
+        return why_set(why, ERR_BAD_CHANNEL, "'channel_type' must be a whole number from 0 to 255");
+    return channel_check(*ret, why);
+}
+
 /* Returns the target for the line's channel, and creates it on first use. Returns NULL if the line names no valid
  * channel. */
 static struct import_target *target_of(struct import *import, const struct jvalue *line, struct why *why)
 {
-    const struct ctl_channel *fixed = import->fixed;
-    const struct jvalue *id = jvalue_find(line, "channel_id");
-    uint64_t type = fixed != NULL ? fixed->type : client_json_u64(line, "channel_type", UINT64_MAX);
-    struct channel channel = {(uint8_t)type, fixed != NULL ? bytes_of_string(fixed->id) : client_json_text_of(id)};
-    if (fixed == NULL && id == NULL)
-        why_set(why, ERR_BAD_CHANNEL, "no channel_id: use --channel TYPE/ID");
-    else if (type > UINT8_MAX)
-        why_set(why, ERR_BAD_CHANNEL, "'channel_type' must be a whole number from 0 to 255");
-    if (why->err != OK || channel_check(channel, why) != OK)
+    struct channel channel;
+    if (read_channel(import, line, &channel, why) != OK)
         return NULL;
     uint8_t key[1 + CHANNEL_ID_MAX_BYTES] = {channel.type};
     memcpy(key + 1, channel.id.data, channel.id.len);
@@ -64,29 +75,41 @@ static struct import_target *target_of(struct import *import, const struct jvalu
     return target;
 }
 
-/* Writes the line's JSON object for the request, without the closing brace, and adds its import position. Omits the
- * members that an export has but a request may not (message_id and an empty client_msg_no), and those for which the
- * import supplies its own value. */
+/* Whether a member of a line stays out of the request. An export has members that a request may not have, and for
+ * others the import supplies its own value. */
+static bool is_omitted(const struct import *import, const struct import_item *item, const struct jvalue *member)
+{
+    if (words_has("message_id", member->key))
+        return true;
+    if (words_has("client_msg_no", member->key))
+        return member->kind == JVALUE_STRING && member->string.len == 0;
+    if (words_has("timestamp", member->key))
+        return item->is_retimed || member->kind == JVALUE_NULL;
+    if (words_has("import_position", member->key))
+        return !import_has_seq(item);
+    if (words_has("channel_type channel_id", member->key))
+        return import->fixed != NULL;
+    return false;
+}
+
+/* Writes the line's JSON object for the request, without the closing brace, and adds its import position. */
 static void write_members(struct import *import, const struct jvalue *line, const struct import_item *item,
                           struct buf *out)
 {
     buf_append_string(out, "{");
     JSON_EACH (member, line) {
-        if (words_has("message_id", member->key) ||
-            (words_has("client_msg_no", member->key) && member->kind == JVALUE_STRING && member->string.len == 0) ||
-            (words_has("timestamp", member->key) && (item->is_retimed || member->kind == JVALUE_NULL)) ||
-            (words_has("import_position", member->key) && item->seqs.start == 0) ||
-            (import->fixed != NULL && words_has("channel_type channel_id", member->key)))
+        if (is_omitted(import, item, member))
             continue;
         jwrite_comma(out);
         jwrite_string(out, member->key);
         buf_append_string(out, ":");
-        if (item->is_retimed && words_has("edited_at", member->key) && member->is_integer)
+        bool is_edit_time = words_has("edited_at", member->key) && member->is_integer;
+        if (is_edit_time && item->is_retimed) /* an edit cannot come before its message */
             jwrite_u64(out, MAX(client_json_u64(line, "edited_at", 0), item->time_ms));
         else
             buf_append_bytes(out, member->raw);
     }
-    if (item->seqs.start == 0 && !item->is_hole)
+    if (!import_has_seq(item) && !item->is_hole)
         buf_printf(out, "%s\"import_position\":{\"timestamp\":%llu,\"count\":%llu}", out->len > 1 ? "," : "",
                    (unsigned long long)item->import_position.time_ms, (unsigned long long)item->import_position.count);
 }
@@ -102,11 +125,15 @@ static void report_unsent(struct import *import)
     import->unsent.start = 0;
 }
 
+/* Adds the current line to those that report_unsent will report. */
 static void leave_unsent(struct import *import, const struct import_target *target)
 {
-    if (import->unsent.end + 1 != import->line || import->stopped_by != target->stopped_by)
+    bool extends_range = import->unsent.end + 1 == import->line && import->stopped_by == target->stopped_by;
+    if (!extends_range)
         report_unsent(import);
-    import->unsent = (struct range){import->unsent.start != 0 ? import->unsent.start : import->line, import->line};
+    if (import->unsent.start == 0)
+        import->unsent.start = import->line;
+    import->unsent.end = import->line;
     import->stopped_by = target->stopped_by;
 }
 
@@ -154,39 +181,82 @@ static void keep_untimed(struct import *import, const struct import_item *item, 
     one->item = *item;
     one->len = text.len;
     memcpy(one->text, text.data, text.len);
-    *(target->untimed == NULL ? &target->untimed : &target->last_untimed->next) = one;
+    if (target->untimed == NULL)
+        target->untimed = one;
+    else
+        target->last_untimed->next = one;
     target->last_untimed = one;
     import->untimed_bytes += sizeof(*one) + text.len;
+}
+
+/* Returns the time of a line's member `timestamp`, or 0 if it is not valid. */
+static uint64_t read_time(const struct jvalue *time)
+{
+    uint64_t time_ms = 0;
+    if (!time->is_integer || !times_parse(time->raw, 0, &time_ms))
+        return 0;
+    return time_ms;
 }
 
 /* Sets the item's time and import position. An invalid timestamp stays in the line, so that the server reports it. */
 static void set_import_position(const struct import *import, const struct jvalue *line, struct import_item *item)
 {
-    struct import_position *position = &item->target->import_position;
+    struct import_position *reached = &item->target->import_position;
     const struct jvalue *time = jvalue_find(line, "timestamp");
-    bool is_missing = time == NULL || time->kind == JVALUE_NULL;
-    if (!is_missing && !(time->is_integer && times_parse(time->raw, 0, &item->time_ms)))
-        item->time_ms = 0;
-    if (item->time_ms > position->time_ms && !(import->ctl->flags.is_dry_run && item->time_ms > clock_wall_ms()))
-        *position = (struct import_position){item->time_ms, 0};
-    position->count += !item->is_hole;
-    item->import_position = *position;
-    item->is_retimed = is_missing ? !item->is_hole : item->time_ms != 0 && item->time_ms < position->time_ms;
+    bool has_time = time != NULL && time->kind != JVALUE_NULL;
+    if (has_time)
+        item->time_ms = read_time(time);
+    /* A dry run reports a time in the future, and judges the later lines as if it had been corrected. */
+    bool is_ignored = import_is_dry_run(import) && item->time_ms > clock_wall_ms();
+    if (item->time_ms > reached->time_ms && !is_ignored)
+        *reached = (struct import_position){item->time_ms, 0};
+    if (!item->is_hole)
+        reached->count++;
+    item->import_position = *reached;
+
+    bool needs_time = !has_time && !item->is_hole;
+    bool goes_back_in_time = item->time_ms != 0 && item->time_ms < reached->time_ms;
+    item->is_retimed = needs_time || goes_back_in_time;
     if (item->is_retimed)
-        item->time_ms = position->time_ms;
+        item->time_ms = reached->time_ms;
+}
+
+/* Returns the item for the current line, with its seqs if it has any. */
+static struct import_item begin_item(struct import *import, const struct jvalue *line, struct import_target *target)
+{
+    const struct jvalue *hole = jvalue_find(line, "deleted");
+    if (hole == NULL)
+        hole = jvalue_find(line, "skipped");
+    uint64_t seq = client_json_u64(line, "message_seq", 0);
+    struct import_item item = {.line = import->line, .target = target, .seqs = {seq, seq}, .is_hole = hole != NULL};
+    if (item.is_hole && jvalue_parse(hole->raw, 1, &import->arena, &hole, NULL) == OK)
+        item.seqs = (struct range){client_json_u64(hole, "start_seq", 0), client_json_u64(hole, "end_seq", 0)};
+    return item;
+}
+
+static bool is_sender_blocked(const struct import *import, const struct jvalue *line)
+{
+    if (import->blocks == NULL)
+        return false;
+    return map_find(import->blocks, client_json_text_of(jvalue_find(line, "from_uid"))) != NULL;
+}
+
+/* Whether a line of this channel is kept back until the channel's first timestamp is read (struct untimed_line). */
+static bool waits_for_time(const struct import *import, const struct import_target *target)
+{
+    if (target->import_position.time_ms != 0 || target->has_begun)
+        return false;
+    return import->untimed_bytes <= UNTIMED_MAX_BYTES;
 }
 
 /* Queues a line with a message or a hole. Returns false if the import has stopped. */
 static bool take_message(struct import *import, const struct jvalue *line, struct import_target *target)
 {
-    const struct jvalue *hole = jvalue_find(line, "deleted");
-    hole = hole != NULL ? hole : jvalue_find(line, "skipped");
-    uint64_t seq = client_json_u64(line, "message_seq", 0);
-    struct import_item item = {.line = import->line, .target = target, .seqs = {seq, seq}, .is_hole = hole != NULL};
-    if (item.is_hole && jvalue_parse(hole->raw, 1, &import->arena, &hole, NULL) == OK)
-        item.seqs = (struct range){client_json_u64(hole, "start_seq", 0), client_json_u64(hole, "end_seq", 0)};
+    struct import_item item = begin_item(import, line, target);
     target->last_seq = item.seqs.end != 0 ? item.seqs.end : target->last_seq + 1;
-    if (target->stopped_by == 0 && item.seqs.start == 0 && !import->ctl->flags.is_dry_run)
+    /* Storing this line would move the import position past a failed line that may be of this channel. */
+    bool could_pass_stray_line = !import_has_seq(&item) && !import_is_dry_run(import);
+    if (could_pass_stray_line && target->stopped_by == 0)
         target->stopped_by = import->stray_line;
     if (target->stopped_by != 0) {
         leave_unsent(import, target);
@@ -194,26 +264,36 @@ static bool take_message(struct import *import, const struct jvalue *line, struc
     }
     set_import_position(import, line, &item);
     item.fingerprint = import_fingerprint(line, &import->arena);
-    item.is_blocked =
-        import->blocks != NULL && map_find(import->blocks, client_json_text_of(jvalue_find(line, "from_uid"))) != NULL;
+    item.is_blocked = is_sender_blocked(import, line);
     buf_clear(&import->text);
     write_members(import, line, &item, &import->text);
-    if (target->import_position.time_ms != 0 || target->has_begun || import->untimed_bytes > UNTIMED_MAX_BYTES)
-        return add_untimed(import, target) && add_item(import, item, buf_bytes(&import->text));
-    keep_untimed(import, &item, buf_bytes(&import->text));
-    return true;
+    if (waits_for_time(import, target)) {
+        keep_untimed(import, &item, buf_bytes(&import->text));
+        return true;
+    }
+    return add_untimed(import, target) && add_item(import, item, buf_bytes(&import->text));
 }
 
-static enum err defer(struct import *import, struct bytes text, struct import_target *target, struct why *why)
+/* Reports that the current line is invalid. target: its channel, or NULL if that is unknown. */
+static void refuse_line(struct import *import, const struct import_target *target, const struct why *why)
+{
+    if (target == NULL)
+        import->stray_line = import->line;
+    import_fail_lines(import, import->line, import->line, CTL_LOCAL, why->text);
+}
+
+/* Keeps a setting until the messages are stored. target: NULL for a setting of the whole cluster. */
+static void defer(struct import *import, struct bytes text, struct import_target *target)
 {
     struct deferred_settings *list = target == NULL ? &import->settings : &target->worker->limits;
     struct deferred_setting one = {.line = import->line, .target = target};
-    enum err err = jtree_parse(text, &one.json, why);
-    if (err == OK) {
-        list->items = alloc_grow(list->items, list->count, &list->capacity, sizeof(one));
-        list->items[list->count++] = one;
+    struct why why = {0};
+    if (jtree_parse(text, &one.json, &why) != OK) {
+        refuse_line(import, target, &why);
+        return;
     }
-    return err;
+    list->items = alloc_grow(list->items, list->count, &list->capacity, sizeof(one));
+    list->items[list->count++] = one;
 }
 
 /* Sets a legal hold before the lines that follow it, whose ttls may have passed. Returns false, and stops the import, if
@@ -221,7 +301,7 @@ static enum err defer(struct import *import, struct bytes text, struct import_ta
 static bool take_hold(struct import *import, struct bytes text)
 {
     struct deferred_setting one = {.line = import->line};
-    struct ctl_setting setting = {.client = import->ctl->client, .is_dry_run = import->ctl->flags.is_dry_run};
+    struct ctl_setting setting = {.client = import->ctl->client, .is_dry_run = import_is_dry_run(import)};
     struct why why = {0};
     int code = CTL_LOCAL;
     if (jtree_parse(text, &one.json, &why) == OK) {
@@ -246,32 +326,51 @@ static bool is_setting(const struct jvalue *line, const char *member)
     return jvalue_find(line, member) != NULL && jvalue_find(line, "payload") == NULL;
 }
 
+/* Returns the JSON object of a line, in import->arena, or NULL if the line is none. */
+static const struct jvalue *parse_line(struct import *import, struct bytes text, struct why *why)
+{
+    const struct jvalue *line = NULL;
+    arena_clear(&import->arena);
+    if (text.len > LINE_MAX_BYTES) {
+        why_set(why, ERR_TOO_LARGE, "longer than 8 MiB");
+        return NULL;
+    }
+    if (jvalue_parse(text, 1, &import->arena, &line, why) != OK) {
+        why_wrap(why, "not JSON");
+        return NULL;
+    }
+    if (line->kind != JVALUE_OBJECT) {
+        why_set(why, ERR_BAD_JSON, "not a JSON object");
+        return NULL;
+    }
+    return line;
+}
+
 /* Parses one input line and queues it, or reports why it is invalid. Returns false if the import has stopped. */
 static bool take_line(struct import *import, struct bytes text)
 {
-    const struct jvalue *line = NULL;
-    struct import_target *target = NULL;
     struct why why = {0};
-    arena_clear(&import->arena);
-    if (text.len > LINE_MAX_BYTES)
-        why_set(&why, ERR_TOO_LARGE, "longer than 8 MiB");
-    else if (jvalue_parse(text, 1, &import->arena, &line, &why) != OK)
-        why_wrap(&why, "not JSON");
-    else if (line->kind != JVALUE_OBJECT)
-        why_set(&why, ERR_BAD_JSON, "not a JSON object");
-    else if (is_setting(line, "hold"))
+    const struct jvalue *line = parse_line(import, text, &why);
+    if (line == NULL) {
+        refuse_line(import, NULL, &why);
+        return true;
+    }
+    if (is_setting(line, "hold"))
         return take_hold(import, text);
-    else if (is_setting(line, "block") || is_setting(line, "rule"))
-        defer(import, text, NULL, &why);
-    else if ((target = target_of(import, line, &why)) != NULL && is_setting(line, "retention"))
-        defer(import, text, target, &why);
-    else if (target != NULL)
-        return take_message(import, line, target);
-    if (why.err != OK && target == NULL)
-        import->stray_line = import->line;
-    if (why.err != OK)
-        import_fail_lines(import, import->line, import->line, CTL_LOCAL, why.text);
-    return true;
+    if (is_setting(line, "block") || is_setting(line, "rule")) {
+        defer(import, text, NULL);
+        return true;
+    }
+    struct import_target *target = target_of(import, line, &why);
+    if (target == NULL) {
+        refuse_line(import, NULL, &why);
+        return true;
+    }
+    if (is_setting(line, "retention")) {
+        defer(import, text, target);
+        return true;
+    }
+    return take_message(import, line, target);
 }
 
 static bool hand_over_all(struct import *import)
@@ -282,18 +381,28 @@ static bool hand_over_all(struct import *import)
     return ret;
 }
 
+/* Returns a line from getline without its leading spaces and its newline. The first line may have a byte order mark. */
+static struct bytes trim_line(const char *raw, size_t len, bool is_first)
+{
+    bool has_byte_order_mark = is_first && strncmp(raw, "\xef\xbb\xbf", 3) == 0;
+    size_t start = has_byte_order_mark ? 3 : 0;
+    start += strspn(raw + start, " \t\r\n");
+    if (start == len)
+        return BYTES_NONE;
+    size_t end = raw[len - 1] == '\n' ? len - 1 : len;
+    return bytes_of(raw + start, end - start);
+}
+
 void import_read_all(struct import *import)
 {
     char *raw = NULL;
     size_t raw_size = 0;
     ssize_t len;
     while ((len = getline(&raw, &raw_size, import->in)) >= 0) {
-        size_t start = import->line == 0 && strncmp(raw, "\xef\xbb\xbf", 3) == 0 ? 3 : 0; /* a byte order mark */
-        start += strspn(raw + start, " \t\r\n");
         import->line++;
         import->bytes += (uint64_t)len;
-        if (start < (size_t)len &&
-            !take_line(import, bytes_of(raw + start, (size_t)len - start - (raw[len - 1] == '\n'))))
+        struct bytes text = trim_line(raw, (size_t)len, import->line == 1);
+        if (text.len > 0 && !take_line(import, text))
             break;
         if (import->line % FLUSH_EVERY_LINES == 0 && !hand_over_all(import))
             break;

@@ -38,7 +38,7 @@ void import_count(struct import *import, uint64_t line, enum outcome outcome)
     import->counts[outcome]++;
     import->counts[STORED] += outcome == RETIMED;
     import->counts[KNOWN] += outcome == DIFFERENT;
-    if (import->ctl->flags.is_dry_run && notes[outcome] != NULL)
+    if (import_is_dry_run(import) && notes[outcome] != NULL)
         fprintf(stderr, "line %llu would be %s\n", (unsigned long long)line, notes[outcome]);
     mutex_unlock(&import->mutex);
 }
@@ -70,42 +70,61 @@ bool import_is_transient(int status)
     return status == 0 || status == 429 || status == 500 || status == 503 || status == 504 || status == 507;
 }
 
+static int write_totals_json(const struct import *import, uint64_t elapsed_ms)
+{
+    const uint64_t *counts = import->counts;
+    struct buf out = BUF_INIT;
+    jtree_append_take(
+        &out,
+        JTREE_OBJECT({"stored", jtree_u64(counts[STORED])}, {"holes_and_settings", jtree_u64(counts[OTHER_STORED])},
+                     {"duplicates", jtree_u64(counts[KNOWN])}, {"deleted", jtree_u64(counts[DELETED])},
+                     {"blocked", jtree_u64(counts[BLOCKED])}, {"failed", jtree_u64(counts[FAILED])},
+                     {"other_time", jtree_u64(counts[RETIMED])}, {"other_text", jtree_u64(counts[DIFFERENT])},
+                     {"elapsed_ms", jtree_u64(elapsed_ms)}));
+    int code = ctl_write_json(import->ctl, buf_bytes(&out), NULL);
+    buf_done(&out);
+    return code;
+}
+
+static int write_totals_text(const struct import *import, uint64_t elapsed_ms)
+{
+    char others[CLIENT_COUNT_SIZE], rate[CLIENT_COUNT_SIZE];
+    const uint64_t *counts = import->counts;
+    struct buf out = BUF_INIT;
+    buf_printf(&out, "%s %s", import_is_dry_run(import) ? "dry run: would store" : "stored",
+               client_plural(counts[STORED], "message").text);
+    if (counts[OTHER_STORED] > 0)
+        buf_printf(&out, " and %s %s", client_count_text(counts[OTHER_STORED], others),
+                   counts[OTHER_STORED] == 1 ? "hole or setting" : "holes and settings");
+    buf_printf(&out, " in %.1f s (%s/s), %llu already existed, %llu failed\n", (double)elapsed_ms / 1000,
+               client_count_text(counts[STORED] * 1000 / elapsed_ms, rate), (unsigned long long)counts[KNOWN],
+               (unsigned long long)counts[FAILED]);
+    return ctl_write_take(&out);
+}
+
+static void print_notes(const struct import *import)
+{
+    for (enum outcome outcome = RETIMED; outcome < OUTCOMES; outcome++) {
+        uint64_t count = import->counts[outcome];
+        if (count == 0)
+            continue;
+        const char *verb = count == 1 ? "was" : "were";
+        if (import_is_dry_run(import))
+            verb = "would be";
+        fprintf(stderr, "%s %s %s\n", client_plural(count, "message").text, verb, notes[outcome]);
+    }
+}
+
 int import_report(struct import *import, uint64_t started_ms)
 {
-    char stored[CLIENT_COUNT_SIZE], rate[CLIENT_COUNT_SIZE];
-    const uint64_t *counts = import->counts;
     uint64_t elapsed_ms = clock_mono_ms() - started_ms + 1;
-    struct buf out = BUF_INIT;
-    if (import->ctl->is_json) {
-        jtree_append_take(
-            &out,
-            JTREE_OBJECT({"stored", jtree_u64(counts[STORED])}, {"holes_and_settings", jtree_u64(counts[OTHER_STORED])},
-                         {"duplicates", jtree_u64(counts[KNOWN])}, {"deleted", jtree_u64(counts[DELETED])},
-                         {"blocked", jtree_u64(counts[BLOCKED])}, {"failed", jtree_u64(counts[FAILED])},
-                         {"other_time", jtree_u64(counts[RETIMED])}, {"other_text", jtree_u64(counts[DIFFERENT])},
-                         {"elapsed_ms", jtree_u64(elapsed_ms)}));
-    } else {
-        buf_printf(&out, "%s %s", import->ctl->flags.is_dry_run ? "dry run: would store" : "stored",
-                   client_plural(counts[STORED], "message").text);
-        if (counts[OTHER_STORED] > 0)
-            buf_printf(&out, " and %s %s", client_count_text(counts[OTHER_STORED], stored),
-                       counts[OTHER_STORED] == 1 ? "hole or setting" : "holes and settings");
-        buf_printf(&out, " in %.1f s (%s/s), %llu already existed, %llu failed\n", (double)elapsed_ms / 1000,
-                   client_count_text(counts[STORED] * 1000 / elapsed_ms, rate), (unsigned long long)counts[KNOWN],
-                   (unsigned long long)counts[FAILED]);
-    }
-    int code = import->ctl->is_json ? ctl_write_json(import->ctl, buf_bytes(&out), NULL) : ctl_write(buf_bytes(&out));
-    buf_done(&out);
-    for (enum outcome outcome = RETIMED; outcome < OUTCOMES; outcome++)
-        if (counts[outcome] > 0)
-            fprintf(stderr, "%s %s %s\n", client_plural(counts[outcome], "message").text,
-                    import->ctl->flags.is_dry_run ? "would be"
-                    : counts[outcome] == 1        ? "was"
-                                                  : "were",
-                    notes[outcome]);
-    if (counts[DELETED] + counts[BLOCKED] > 0)
-        code = CTL_REFUSED;
+    int written = import->ctl->is_json ? write_totals_json(import, elapsed_ms) : write_totals_text(import, elapsed_ms);
+    print_notes(import);
     if (import->is_broken)
         ctl_fail(import->code, "stopped; to continue, repeat the command");
-    return import->code != CTL_OK ? import->code : code;
+    if (import->code != CTL_OK)
+        return import->code;
+    if (import->counts[DELETED] > 0 || import->counts[BLOCKED] > 0)
+        return CTL_REFUSED;
+    return written;
 }

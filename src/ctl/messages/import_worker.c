@@ -17,10 +17,15 @@ static void fail_item(struct import_worker *worker, struct import_item *item, in
     client_print_problem(status, problem, &worker->problem);
     import_fail_lines(worker->import, item->line, item->line, CTL_REFUSED, buf_string(&worker->problem));
     item->is_settled = true;
-    if (!worker->import->ctl->flags.is_dry_run)
+    if (!import_is_dry_run(worker->import)) {
         target->failed_line = item->line;
-    else if (item->seqs.start != 0 && (target->end.is_read || import_read_end(worker, item)))
-        target->end.last_seq = MAX(target->end.last_seq, item->seqs.end);
+        return;
+    }
+    if (!import_has_seq(item))
+        return;
+    if (!target->end.is_read && !import_read_end(worker, item))
+        return;
+    target->end.last_seq = MAX(target->end.last_seq, item->seqs.end);
 }
 
 static bool is_stopped(const struct import_item *item)
@@ -28,22 +33,31 @@ static bool is_stopped(const struct import_item *item)
     return !item->is_settled && item->target->failed_line != 0;
 }
 
+/* Whether `next` is the line after `item`, in the input and in its channel. */
+static bool is_next_line(const struct import_item *item, const struct import_item *next)
+{
+    return next->target == item->target && next->line == item->line + 1;
+}
+
 /* Fails the remaining lines of each channel in which a line has failed. */
 static void fail_stopped(struct import_worker *worker, struct import_batch *batch)
 {
-    for (struct import_item *item = batch->items, *end = item + batch->count; item < end; item++) {
-        uint64_t first = item->line;
+    uint64_t first = 0; /* the first of the consecutive lines that get one report; 0: none */
+    for (size_t i = 0; i < batch->count; i++) {
+        struct import_item *item = &batch->items[i], *next = item + 1;
         if (!is_stopped(item))
             continue;
-        for (;
-             item + 1 < end && is_stopped(item + 1) && item[1].target == item->target && item[1].line == item->line + 1;
-             item++)
-            item->is_settled = true;
         item->is_settled = true;
+        if (first == 0)
+            first = item->line;
+        bool has_next = i + 1 < batch->count;
+        if (has_next && is_stopped(next) && is_next_line(item, next))
+            continue;
         buf_clear(&worker->problem);
         buf_printf(&worker->problem, "not stored, because line %llu of the same channel has failed",
                    (unsigned long long)item->target->failed_line);
         import_fail_lines(worker->import, first, item->line, CTL_REFUSED, buf_string(&worker->problem));
+        first = 0;
     }
 }
 
@@ -60,7 +74,7 @@ static struct bytes next_line(struct bytes *rest)
 static void take_result(struct import_worker *worker, struct import_item *item, const struct jvalue *result)
 {
     bool is_deleted = client_json_bool(result, "deleted", false);
-    if (worker->import->ctl->flags.is_dry_run)
+    if (import_is_dry_run(worker->import))
         import_predict(worker, item);
     else if (!client_json_bool(result, "duplicate", false))
         import_settle_new(worker, item, is_deleted, client_json_u64(result, "timestamp", 0));
@@ -70,60 +84,79 @@ static void take_result(struct import_worker *worker, struct import_item *item, 
         import_settle(worker, item, is_deleted ? DELETED : KNOWN);
 }
 
+/* Processes the line of a reply that belongs to item. */
+static void take_result_line(struct import_worker *worker, struct import_item *item, struct bytes line)
+{
+    const struct jvalue *result = NULL;
+    int status = 0;
+    arena_clear(&worker->arena);
+    if (jvalue_parse(line, 1, &worker->arena, &result, NULL) == OK)
+        status = (int)client_json_u64(result, "status", 0);
+    if (status == 200 || status == 201) {
+        take_result(worker, item, result);
+        return;
+    }
+    if (import_is_transient(status)) {
+        buf_clear(&worker->problem);
+        client_print_problem(status, line, &worker->problem);
+        return;
+    }
+    if (is_stopped(item)) /* fail_stopped reports it */
+        return;
+    if (words_has("batch_failed", client_json_text_of(jvalue_find(result, "code")))) /* another line is at fault */
+        return;
+    fail_item(worker, item, status, line);
+}
+
 /* Processes the reply to a batch, which has one result per line. Lines without a final result will be sent again. */
 static void take_results(struct import_worker *worker)
 {
     struct bytes rest = buf_bytes(&worker->reply.body);
-    for (size_t i = 0; i < worker->sent_count && !import_is_broken(worker->import); i++) {
-        struct import_item *item = worker->sent[i];
-        struct bytes line = next_line(&rest);
-        const struct jvalue *result = NULL;
-        arena_clear(&worker->arena);
-        int status =
-            jvalue_parse(line, 1, &worker->arena, &result, NULL) == OK ? (int)client_json_u64(result, "status", 0) : 0;
-        if (status == 200 || status == 201) {
-            take_result(worker, item, result);
-        } else if (import_is_transient(status)) {
-            buf_clear(&worker->problem);
-            client_print_problem(status, line, &worker->problem);
-        } else if (!is_stopped(item) && !words_has("batch_failed", client_json_text_of(jvalue_find(result, "code")))) {
-            fail_item(worker, item, status, line);
-        }
+    for (size_t i = 0; i < worker->sent_count && !import_is_broken(worker->import); i++)
+        take_result_line(worker, worker->sent[i], next_line(&rest));
+}
+
+/* Handles a request that the server has refused as a whole. worker->problem has the reason. */
+static void take_refusal(struct import_worker *worker)
+{
+    const struct client_reply *reply = &worker->reply;
+    bool may_be_one_line = reply->status == 400 || reply->status == 413;
+    if (!may_be_one_line) {
+        import_stop(worker->import, ctl_fail(CTL_REFUSED, "%s", buf_string(&worker->problem)));
+        return;
     }
+    if (worker->sent_count == 1) {
+        fail_item(worker, worker->sent[0], reply->status, buf_bytes(&reply->body));
+        return;
+    }
+    /* Halve the request until the bad line is alone. */
+    worker->sent_max = worker->sent_count / 2;
+    worker->sent_count = 0; /* retry at once with the smaller request */
 }
 
 static void send_items(struct import_worker *worker)
 {
-    struct import *import = worker->import;
     struct client_reply *reply = &worker->reply;
     struct why why = {0};
     struct client_request request = {.method = CLIENT_POST,
-                                     .path = import->path,
+                                     .path = worker->import->path,
                                      .content_type = "application/x-ndjson",
                                      .accept = "application/x-ndjson",
                                      .body = buf_bytes(&worker->body),
                                      .may_repeat = true};
-    enum err err = client_call(worker->client, &request, reply, &why);
-    int status = err == OK ? reply->status : 0;
     buf_clear(&worker->problem);
-    if (err != OK)
+    if (client_call(worker->client, &request, reply, &why) != OK) {
         buf_append_string(&worker->problem, why.text);
-    else if (status != 200)
-        client_print_problem(status, buf_bytes(&reply->body), &worker->problem);
-    if (status == 200) {
+        return;
+    }
+    if (reply->status == 200) {
         take_results(worker);
         worker->sent_max = MIN(2 * worker->sent_max, (size_t)BATCH_MAX_MESSAGES);
-    } else if (import_is_transient(status)) {
         return;
-    } else if (status != 400 && status != 413) {
-        import_stop(import, ctl_fail(CTL_REFUSED, "%s", buf_string(&worker->problem)));
-    } else if (worker->sent_count == 1) {
-        fail_item(worker, worker->sent[0], status, buf_bytes(&reply->body));
-    } else {
-        /* One bad line can cause a 400 or 413: halve the request until that line is alone. */
-        worker->sent_max = worker->sent_count / 2;
-        worker->sent_count = 0; /* retry at once with the smaller request */
     }
+    client_print_problem(reply->status, buf_bytes(&reply->body), &worker->problem);
+    if (!import_is_transient(reply->status))
+        take_refusal(worker);
 }
 
 /* Builds the next request from the batch's lines that have no result yet. Returns false if there are none. */
@@ -145,26 +178,34 @@ static void send_batch(struct import_worker *worker, struct import_batch *batch)
 {
     for (unsigned tries = 0; !import_is_broken(worker->import) && select_items(worker, batch);) {
         send_items(worker);
-        if (worker->sent_count == 0 || worker->sent[0]->is_settled)
+        bool has_advanced = worker->sent_count == 0 || worker->sent[0]->is_settled;
+        if (has_advanced)
             tries = 0;
         else if (!import_is_broken(worker->import))
             import_pause_or_stop(worker->import, ++tries, worker->sent[0]->line, buf_string(&worker->problem));
     }
 }
 
+/* target: NULL for a setting of the whole cluster. */
+static bool has_failed_lines(const struct import_target *target)
+{
+    if (target == NULL)
+        return false;
+    return target->failed_line != 0 || target->stopped_by != 0;
+}
+
 void import_apply_settings(struct import *import, struct client *client, const struct deferred_settings *list,
                            bool must_wait)
 {
     struct ctl_setting setting = {
-        .client = client, .may_delete = import->ctl->flags.is_yes, .is_dry_run = import->ctl->flags.is_dry_run};
+        .client = client, .may_delete = import->ctl->flags.is_yes, .is_dry_run = import_is_dry_run(import)};
     unsigned tries = 0;
     for (size_t i = 0; i < list->count && !import_is_broken(import);) {
         const struct deferred_setting *one = &list->items[i];
         setting.line = one->json;
         setting.channel = one->target == NULL ? NULL : &one->target->channel;
         setting.last_seq = one->target == NULL ? 0 : one->target->last_seq;
-        setting.must_wait =
-            must_wait || (one->target != NULL && one->target->failed_line + one->target->stopped_by != 0);
+        setting.must_wait = must_wait || has_failed_lines(one->target);
         int code = ctl_import_setting(&setting);
         if (code == CTL_UNREACHABLE) {
             import_pause_or_stop(import, ++tries, one->line, buf_string(&setting.problem));
@@ -181,30 +222,38 @@ void import_apply_settings(struct import *import, struct client *client, const s
     buf_done(&setting.problem);
 }
 
+/* Waits for the next batch. Returns NULL if the input has ended, or the import has stopped. */
+static struct import_batch *wait_for_batch(struct import_worker *worker)
+{
+    struct import *import = worker->import;
+    mutex_lock(&import->mutex);
+    while (worker->waiting == NULL && !import->is_closed && !import->is_broken)
+        cond_wait(&import->changed, &import->mutex);
+    struct import_batch *batch = import->is_broken ? NULL : worker->waiting;
+    mutex_unlock(&import->mutex);
+    return batch;
+}
+
+/* Empties the batch that was sent, and gives it back to the main thread. */
+static void return_batch(struct import_worker *worker, struct import_batch *batch)
+{
+    struct import *import = worker->import;
+    buf_clear(&batch->text);
+    batch->count = 0;
+    mutex_lock(&import->mutex);
+    worker->waiting = NULL;
+    worker->spare = batch;
+    cond_broadcast(&import->changed);
+    mutex_unlock(&import->mutex);
+}
+
 void import_run_worker(void *arg)
 {
     struct import_worker *worker = arg;
-    struct import *import = worker->import;
-    mutex_lock(&import->mutex);
-    while (!import->is_broken && (worker->waiting != NULL || !import->is_closed)) {
-        if (worker->waiting == NULL) {
-            cond_wait(&import->changed, &import->mutex);
-            continue;
-        }
-        struct import_batch *batch = worker->waiting;
-        mutex_unlock(&import->mutex);
+    struct import_batch *batch;
+    while ((batch = wait_for_batch(worker)) != NULL) {
         send_batch(worker, batch);
-        mutex_lock(&import->mutex);
-        if (import->is_broken)
-            break;
-        buf_clear(&batch->text);
-        batch->count = 0;
-        worker->waiting = NULL;
-        worker->spare = batch;
-        cond_broadcast(&import->changed);
+        return_batch(worker, batch);
     }
-    bool is_done = !import->is_broken;
-    mutex_unlock(&import->mutex);
-    if (is_done)
-        import_apply_settings(import, worker->client, &worker->limits, false);
+    import_apply_settings(worker->import, worker->client, &worker->limits, false);
 }
