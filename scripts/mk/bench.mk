@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Benchmarks. peer-bench is the load generator for the other systems of a comparison.
 PEER_BENCH_OBJECTS := $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/bench/peers/*.c))
-$(BUILD)/bin/peer-bench: $(PEER_BENCH_OBJECTS) $(call archives,bench $(NEED_bench))
-	$(call link,bench $(NEED_bench))
+$(BUILD)/bin/peer-bench: $(PEER_BENCH_OBJECTS) $(call archives,load $(NEED_load))
+	$(call link,load $(NEED_load))
 
 $(BUILD)/tools/slow-reads.so: tests/bench/slow_reads.c
 	@mkdir -p $(@D)
