@@ -27,6 +27,8 @@ sanitized-programs: $(UNIT_MODULES:%=$(BUILD)/unit/%) fuzz-programs fuzz-api-pro
                     $(addprefix $(BUILD)/sim/,scenario sim-core sim-node)
 threaded-programs: $(addprefix $(BUILD)/unit/,$(THREADED_MODULES) $(patsubst %/,%,$(dir $(THREADED_SUITES))))
 test-programs: all cluster-tools man $(UNIT_MODULES:%=$(BUILD)/unit/%) $(addprefix $(BUILD)/sim/,scenario sim-core sim-node)
+# No test runs these. They are built so that a change cannot break them unnoticed.
+test-programs: $(BUILD)/bin/peer-bench $(BUILD)/bin/bench-raft
 
 # The numbers are small, because more of the same finds little: `make soak` runs more. The unit tests run with
 # sanitizers only; `make check` runs them without. They share the machine with the cluster tests, so they get more time.
