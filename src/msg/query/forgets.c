@@ -15,7 +15,7 @@ struct channel_to_forget {
     bool has_more;
 };
 
-struct planner {
+struct forget_planner {
     const struct msg_forgets_query *query;
     struct view view;
     struct arena *arena;
@@ -33,7 +33,7 @@ static struct bytes name_key(struct channel channel, struct buf *space)
     return buf_bytes(space);
 }
 
-static enum err consider(struct planner *planner, struct channel channel, const struct row_channel *row,
+static enum err consider(struct forget_planner *planner, struct channel channel, const struct row_channel *row,
                          struct why *why)
 {
     const struct msg_forgets_query *query = planner->query;
@@ -54,7 +54,7 @@ static enum err consider(struct planner *planner, struct channel channel, const 
     return OK;
 }
 
-static enum err find_channels(struct planner *planner, struct msg_forgets *ret, struct why *why)
+static enum err find_channels(struct forget_planner *planner, struct msg_forgets *ret, struct why *why)
 {
     const struct view *view = &planner->view;
     const struct selection *selection = &planner->query->selection;
@@ -77,7 +77,7 @@ static enum err find_channels(struct planner *planner, struct msg_forgets *ret, 
 /*
  * Finds the candidates through the user rows of the selected users, so that it does not read all channels of the slot.
  */
-static enum err find_channels_of_users(struct planner *planner, struct msg_forgets *ret, struct why *why)
+static enum err find_channels_of_users(struct forget_planner *planner, struct msg_forgets *ret, struct why *why)
 {
     struct view *view = &planner->view;
     const struct msg_selection_query query = {.slot = view->slot,
@@ -120,7 +120,7 @@ static bool is_selected(const struct selection *selection, struct bytes from_uid
     return false;
 }
 
-static enum err find_users(struct planner *planner, struct why *why)
+static enum err find_users(struct forget_planner *planner, struct why *why)
 {
     const struct view *view = &planner->view;
     struct buf key = BUF_INIT;
@@ -148,7 +148,7 @@ static enum err find_users(struct planner *planner, struct why *why)
  * Makes a command for each candidate. If a channel needs several commands, the row of the selected user is left for the
  * last one, because the next plan finds the channel through this row.
  */
-static void make_commands(const struct planner *planner, struct msg_forgets *ret)
+static void make_commands(const struct forget_planner *planner, struct msg_forgets *ret)
 {
     struct command_forget *commands = arena_zero(planner->arena, map_count(planner->by_name) * sizeof(*commands) + 1);
     ret->commands = commands;
@@ -169,7 +169,7 @@ static void make_commands(const struct planner *planner, struct msg_forgets *ret
     }
 }
 
-static enum err read_slot(struct planner *planner, struct why *why)
+static enum err read_slot(struct forget_planner *planner, struct why *why)
 {
     struct view *view = &planner->view;
     struct slot_state state;
@@ -186,7 +186,7 @@ static enum err read_slot(struct planner *planner, struct why *why)
 enum err msg_plan_forgets(struct msg *msg, const struct msg_forgets_query *query, struct arena *arena,
                           struct msg_forgets *ret, struct why *why)
 {
-    struct planner planner = {
+    struct forget_planner planner = {
         .query = query,
         .view = {.store = msg->store, .snapshot = store_snapshot_new(msg->store), .slot = query->slot},
         .arena = arena,
