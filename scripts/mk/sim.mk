@@ -40,7 +40,7 @@ $(BUILD)/sim/sim-founding: $(call sim_objs,sim_founding founding_backend $(SIM_S
 sim-founding: $(BUILD)/sim/sim-founding
 	$(Q)$< --seed $(SEED) --count $(N) --out $(BUILD)/found
 
-sim-node: $(BUILD)/sim/sim-node
+sim-node: $(BUILD)/sim/sim-node ## run only the simulator of whole nodes (SEED= N=)
 	$(Q)$< --seed $(SEED) --count $(N) --out $(BUILD)/found
 
 # The same seeds with RocksDB instead of the store for tests. A crash is a close here, and disks do not
