@@ -126,7 +126,7 @@ struct row_delete_job {
     uint8_t state;          /* enum delete_job_state */
     struct bytes job;       /* the job's id, the same in all slots */
     /* Which messages the job deletes. When the job ends, the user id and channel id are removed from it
-     * (delete_job_withhold), and so is the channel prefix if the job forgets channels. The user id stays while
+     * (job_withhold), and so is the channel prefix if the job forgets channels. The user id stays while
      * `blocks` is set. */
     struct selection selection;
     bool blocks;      /* new messages from the job's single user are refused */
@@ -138,7 +138,7 @@ struct row_delete_job {
     uint64_t ended_ms;   /* of the entry at ended_index */
     uint64_t changed_ms; /* of the entry at changed_index */
     /* Number of deletes, number of deleted messages, and log index of the last delete. While the job runs they can
-     * lag behind the delete log; see delete_job_counted. */
+     * lag behind the delete log; see job_counted_index. */
     uint64_t deletes, messages, last_index;
     uint64_t held_messages; /* DELETE_JOB_HELD: the selected messages that it had to leave */
 };

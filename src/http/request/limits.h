@@ -60,8 +60,8 @@ enum {
     HTTP_LIST_MAX_ITEMS = 10000,
     HTTP_LIST_SLOTS_AT_ONCE = 64,      /* slots that a list reads at the same time */
     HTTP_OPERATION_SLOTS_AT_ONCE = 16, /* slots that an admin request works on at the same time */
-    /* Commands in flight when one request writes to all slots. Far below `limits.submit_queue`, so that the request
-     * does not fill the node's queue. */
+    /* Commands in flight when one request writes to all slots. Far below `node.queue_max_commands`, so that the
+     * request does not fill the node's queue. */
     HTTP_COMMAND_SLOTS_AT_ONCE = 128,
 
     HTTP_PREFIX_MAX_BYTES = 63, /* prefix of metric names */
