@@ -22,152 +22,152 @@
 #define KEY_PROOF 0x4c65746865507266ull
 
 /* The bytes to be hashed for one row. */
-struct run {
+struct hash_input {
     size_t len;
     uint8_t data[256 + 2 * FIELDS_MAX * 24]; /* the fixed numbers, plus two lists of fields at 24 bytes each */
 };
 
-static void add_number(struct run *run, uint64_t value)
+static void add_number(struct hash_input *input, uint64_t value)
 {
-    assert(run->len + 8 <= sizeof(run->data));
+    assert(input->len + 8 <= sizeof(input->data));
     for (int i = 0; i < 8; i++)
-        run->data[run->len++] = (uint8_t)(value >> (8 * i));
+        input->data[input->len++] = (uint8_t)(value >> (8 * i));
 }
 
-static void add_hash(struct run *run, struct hash128 hash)
+static void add_hash(struct hash_input *input, struct hash128 hash)
 {
-    add_number(run, hash.low);
-    add_number(run, hash.high);
+    add_number(input, hash.low);
+    add_number(input, hash.high);
 }
 
-static void add_slice(struct run *run, struct bytes bytes)
+static void add_slice(struct hash_input *input, struct bytes bytes)
 {
-    add_number(run, bytes.len);
-    add_hash(run, bytes.len == 0 ? (struct hash128){0, 0} : hash128_of(bytes, KEY_SLICE));
+    add_number(input, bytes.len);
+    add_hash(input, bytes.len == 0 ? (struct hash128){0, 0} : hash128_of(bytes, KEY_SLICE));
 }
 
-FIELDS_INLINE void add_fields(struct run *run, struct fields fields)
+FIELDS_INLINE void add_fields(struct hash_input *input, struct fields fields)
 {
     uint32_t present = fields_present(fields);
-    add_number(run, present);
+    add_number(input, present);
     FIELDS_EACH (i, fields) {
         if ((present >> i & 1) == 0)
             continue;
         if (fields.table[i].type == FIELD_NUMBER)
-            add_number(run, fields_number(fields, i));
+            add_number(input, fields_number(fields, i));
         else
-            add_slice(run, fields_content(fields, i));
+            add_slice(input, fields_content(fields, i));
     }
 }
 
-static void add_totals(struct run *run, const struct totals *totals)
+static void add_totals(struct hash_input *input, const struct totals *totals)
 {
-    add_number(run, totals->bytes);
-    add_hash(run, totals->digest);
+    add_number(input, totals->bytes);
+    add_hash(input, totals->digest);
 }
 
-static void begin(struct run *run, uint32_t slot, struct channel channel)
+static void begin(struct hash_input *input, uint32_t slot, struct channel channel)
 {
-    run->len = 0;
-    add_number(run, (uint64_t)slot << 8 | channel.type);
-    add_slice(run, channel.id);
+    input->len = 0;
+    add_number(input, (uint64_t)slot << 8 | channel.type);
+    add_slice(input, channel.id);
 }
 
-static struct hash128 end(const struct run *run, uint64_t key)
+static struct hash128 end(const struct hash_input *input, uint64_t key)
 {
-    return hash128_of(bytes_of(run->data, run->len), key);
+    return hash128_of(bytes_of(input->data, input->len), key);
 }
 
 struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t seq, const struct row_message *row)
 {
-    struct run run;
-    begin(&run, slot, channel);
-    add_number(&run, seq);
-    add_number(&run, row->message_id);
-    add_number(&run, row->timestamp_ms);
-    add_fields(&run, message_fields(&row->body));
+    struct hash_input input;
+    begin(&input, slot, channel);
+    add_number(&input, seq);
+    add_number(&input, row->message_id);
+    add_number(&input, row->timestamp_ms);
+    add_fields(&input, message_fields(&row->body));
     if (row->edit.log_index != 0)
-        add_number(&run, row->edit.log_index);
-    return end(&run, KEY_MESSAGE);
+        add_number(&input, row->edit.log_index);
+    return end(&input, KEY_MESSAGE);
 }
 
 struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const struct row_channel *row)
 {
-    struct run run;
-    begin(&run, slot, channel);
-    add_number(&run, row->log_index);
-    add_number(&run, row->created_ms);
-    add_number(&run, row->last_seq);
-    add_number(&run, row->last_timestamp_ms);
-    add_totals(&run, &row->totals_at_last);
-    add_number(&run, row->deleted_count);
-    add_number(&run, row->deleted_bytes);
-    add_number(&run, row->delete_version);
-    add_number(&run, row->number);
-    add_slice(&run, row->retention);
-    add_slice(&run, row->skipped);
-    add_number(&run, row->edited_count);
-    add_number(&run, row->import_position.time_ms);
-    add_number(&run, row->import_position.count);
-    add_number(&run, row->first_deleted_end);
-    add_number(&run, row->longest_deleted.start);
-    add_number(&run, row->longest_deleted.end);
-    add_number(&run, row->forgotten.record_index);
-    add_number(&run, row->forgotten.generation);
-    add_number(&run, row->forgotten.id.low);
-    add_number(&run, row->forgotten.id.high);
-    return end(&run, KEY_CHANNEL);
+    struct hash_input input;
+    begin(&input, slot, channel);
+    add_number(&input, row->log_index);
+    add_number(&input, row->created_ms);
+    add_number(&input, row->last_seq);
+    add_number(&input, row->last_timestamp_ms);
+    add_totals(&input, &row->totals_at_last);
+    add_number(&input, row->deleted_count);
+    add_number(&input, row->deleted_bytes);
+    add_number(&input, row->delete_version);
+    add_number(&input, row->number);
+    add_slice(&input, row->retention);
+    add_slice(&input, row->skipped);
+    add_number(&input, row->edited_count);
+    add_number(&input, row->import_position.time_ms);
+    add_number(&input, row->import_position.count);
+    add_number(&input, row->first_deleted_end);
+    add_number(&input, row->longest_deleted.start);
+    add_number(&input, row->longest_deleted.end);
+    add_number(&input, row->forgotten.record_index);
+    add_number(&input, row->forgotten.generation);
+    add_number(&input, row->forgotten.id.low);
+    add_number(&input, row->forgotten.id.high);
+    return end(&input, KEY_CHANNEL);
 }
 
 struct hash128 row_deleted_hash(uint32_t slot, struct channel channel, const struct row_deleted *row)
 {
-    struct run run;
-    begin(&run, slot, channel);
-    add_number(&run, row->start);
-    add_number(&run, row->end);
-    add_totals(&run, &row->before_start);
-    add_totals(&run, &row->at_end);
-    return end(&run, KEY_DELETED);
+    struct hash_input input;
+    begin(&input, slot, channel);
+    add_number(&input, row->start);
+    add_number(&input, row->end);
+    add_totals(&input, &row->before_start);
+    add_totals(&input, &row->at_end);
+    return end(&input, KEY_DELETED);
 }
 
 struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_record *row)
 {
-    struct run run;
-    begin(&run, slot, row->channel);
-    add_number(&run, row->log_index);
-    add_number(&run, row->deleted_at_ms);
-    add_number(&run, row->deleted_count);
-    add_number(&run, row->already_deleted);
-    add_fields(&run, delete_origin_fields(&row->origin));
-    add_number(&run, row->ranges_count);
+    struct hash_input input;
+    begin(&input, slot, row->channel);
+    add_number(&input, row->log_index);
+    add_number(&input, row->deleted_at_ms);
+    add_number(&input, row->deleted_count);
+    add_number(&input, row->already_deleted);
+    add_fields(&input, delete_origin_fields(&row->origin));
+    add_number(&input, row->ranges_count);
     if (row->channel.id.len == 0) {
-        add_number(&run, row->trace.number);
-        add_number(&run, row->trace.is_last);
-        add_slice(&run, row->trace.token_prefix);
+        add_number(&input, row->trace.number);
+        add_number(&input, row->trace.is_last);
+        add_slice(&input, row->trace.token_prefix);
     }
     /* Chains the hashes of the ranges, because their number varies. */
     struct hash128 chain = {0, 0};
     for (uint32_t i = 0; i < row->ranges_count; i++) {
-        struct run link;
+        struct hash_input link;
         link.len = 0;
         add_hash(&link, chain);
         add_number(&link, row->ranges[i].start);
         add_number(&link, row->ranges[i].end);
         chain = end(&link, KEY_DELETE_RECORD);
     }
-    add_hash(&run, chain);
-    return end(&run, KEY_DELETE_RECORD);
+    add_hash(&input, chain);
+    return end(&input, KEY_DELETE_RECORD);
 }
 
 /* Uses SHA-256, because XXH3 of a short text can be inverted, and because a sender could craft an XXH3 collision
  * with another sender's id. */
 struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struct bytes client_msg_no)
 {
-    struct run run = {0};
-    add_number(&run, channel.type);
-    add_number(&run, channel.id.len);
-    add_number(&run, from_uid.len);
-    const struct bytes parts[] = {bytes_of(run.data, run.len), channel.id, from_uid, client_msg_no};
+    struct hash_input input = {0};
+    add_number(&input, channel.type);
+    add_number(&input, channel.id.len);
+    add_number(&input, from_uid.len);
+    const struct bytes parts[] = {bytes_of(input.data, input.len), channel.id, from_uid, client_msg_no};
     uint8_t digest[SHA256_DIGEST_LENGTH];
     SHA256_CTX sha;
     SHA256_Init(&sha);
@@ -182,59 +182,59 @@ struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struc
 struct hash128 row_dedup_hash(uint32_t slot, uint64_t generation, struct channel channel, struct hash128 id,
                               const struct row_dedup *row)
 {
-    struct run run;
-    begin(&run, slot, channel);
-    add_number(&run, generation);
-    add_hash(&run, id);
-    add_number(&run, row->seq);
-    add_number(&run, row->log_index);
-    add_number(&run, row->timestamp_ms);
-    add_number(&run, row->position);
-    return end(&run, KEY_DEDUP);
+    struct hash_input input;
+    begin(&input, slot, channel);
+    add_number(&input, generation);
+    add_hash(&input, id);
+    add_number(&input, row->seq);
+    add_number(&input, row->log_index);
+    add_number(&input, row->timestamp_ms);
+    add_number(&input, row->position);
+    return end(&input, KEY_DEDUP);
 }
 
 struct hash128 row_user_channel_hash(uint32_t slot, struct channel channel, struct bytes from_uid,
                                      const struct row_user_channel *row)
 {
-    struct run run;
-    begin(&run, slot, channel);
-    add_slice(&run, from_uid);
-    add_number(&run, row->log_index);
-    add_number(&run, row->first_seq);
-    return end(&run, KEY_USER_CHANNEL);
+    struct hash_input input;
+    begin(&input, slot, channel);
+    add_slice(&input, from_uid);
+    add_number(&input, row->log_index);
+    add_number(&input, row->first_seq);
+    return end(&input, KEY_USER_CHANNEL);
 }
 
 struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *row)
 {
-    struct run run;
-    begin(&run, slot, (struct channel){0});
-    add_number(&run, row->log_index);
-    add_number(&run, row->changed_index);
-    add_number(&run, row->ended_index);
-    add_slice(&run, row->job);
-    add_fields(&run, selection_fields(&row->selection));
-    add_fields(&run, delete_origin_fields(&row->origin));
-    add_number(&run, (uint64_t)row->state | (uint64_t)row->blocks << 8 | (uint64_t)row->erases << 16 |
-                         (uint64_t)row->has_blocked << 24);
-    add_number(&run, row->began_ms);
-    add_number(&run, row->ended_ms);
-    add_number(&run, row->deletes);
-    add_number(&run, row->messages);
-    add_number(&run, row->last_index);
-    add_number(&run, row->changed_ms);
-    add_number(&run, row->is_partial);
-    add_number(&run, row->held_messages);
-    return end(&run, KEY_DELETE_JOB);
+    struct hash_input input;
+    begin(&input, slot, (struct channel){0});
+    add_number(&input, row->log_index);
+    add_number(&input, row->changed_index);
+    add_number(&input, row->ended_index);
+    add_slice(&input, row->job);
+    add_fields(&input, selection_fields(&row->selection));
+    add_fields(&input, delete_origin_fields(&row->origin));
+    add_number(&input, (uint64_t)row->state | (uint64_t)row->blocks << 8 | (uint64_t)row->erases << 16 |
+                           (uint64_t)row->has_blocked << 24);
+    add_number(&input, row->began_ms);
+    add_number(&input, row->ended_ms);
+    add_number(&input, row->deletes);
+    add_number(&input, row->messages);
+    add_number(&input, row->last_index);
+    add_number(&input, row->changed_ms);
+    add_number(&input, row->is_partial);
+    add_number(&input, row->held_messages);
+    return end(&input, KEY_DELETE_JOB);
 }
 
 struct hash128 row_proof_hash(uint32_t slot, const struct row_proof *row)
 {
-    struct run run;
-    begin(&run, slot, (struct channel){0});
-    add_number(&run, row->purged);
-    add_number(&run, row->log_index);
-    add_number(&run, row->time_ms);
+    struct hash_input input;
+    begin(&input, slot, (struct channel){0});
+    add_number(&input, row->purged);
+    add_number(&input, row->log_index);
+    add_number(&input, row->time_ms);
     for (uint32_t i = 0; i < row->replicas.count; i++)
-        add_number(&run, row->replicas.ids[i]);
-    return end(&run, KEY_PROOF);
+        add_number(&input, row->replicas.ids[i]);
+    return end(&input, KEY_PROOF);
 }
