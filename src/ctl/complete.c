@@ -52,7 +52,7 @@ int ctl_complete(const struct ctl_flag_table *table, int count, char **words)
         ctl_flags_select(table, command != NULL ? command->flags : "", CTL_COMMON_FLAGS);
     const struct flag *before = last > 0 ? flags_find(flags.rows, flags.count, bytes_of_string(words[last - 1])) : NULL;
     /* the last word is the value of a flag */
-    if (before != NULL && before->kind != FLAG_SWITCH && before->kind != FLAG_MAY_TIME) {
+    if (before != NULL && before->kind != FLAG_SWITCH && before->kind != FLAG_OPTIONAL_TIME) {
         if (strcmp(before->name, "output") == 0)
             buf_printf(&out, "table\njson\nndjson\n%s", command != NULL && command->has_csv ? "csv\n" : "");
     } else if (words[last][0] == '-') {

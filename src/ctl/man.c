@@ -26,7 +26,7 @@ static void add_flag(const struct flag *flag, struct buf *out)
     append(flag->name, out);
     buf_append_string(out, "\\fR");
     if (flag->kind != FLAG_SWITCH) {
-        bool may_be_missing = flag->kind == FLAG_MAY_TIME;
+        bool may_be_missing = flag->kind == FLAG_OPTIONAL_TIME;
         buf_append_string(out, may_be_missing ? "[=\\fI" : " \\fI");
         append(flag->value, out);
         buf_append_string(out, may_be_missing ? "\\fR]" : "\\fR");

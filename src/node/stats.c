@@ -200,7 +200,7 @@ static void stats_view(struct group *group, struct node_slot *view)
         view->replicas_count = 0;
 }
 
-static void publish_gauges(struct node *node, struct node_metrics *ret)
+static void fill_gauges(struct node *node, struct node_metrics *ret)
 {
     ret->unapplied_entries = ret->slots_full = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -243,7 +243,7 @@ void stats_publish(struct node *node)
     publish_groups(node);
     mutex_lock(&node->view_lock);
     node->driver->views->readiness = readiness;
-    publish_gauges(node, &node->driver->views->gauges);
+    fill_gauges(node, &node->driver->views->gauges);
     node->driver->views->moved_ms = node->disk->in_flight != NULL ? node->disk->in_flight_since_ms : node->now_ms;
     mutex_unlock(&node->view_lock);
 }

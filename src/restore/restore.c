@@ -296,33 +296,33 @@ static enum err purge(struct store *store, struct store_purge *slots, struct why
 
 /* Makes the node the only voter of each slot, with an empty log after the applied position. Also stores the identity
  * of the old cluster, which tells the node to add the other nodes as they appear (node/members/grow.c). */
-static enum err found_cluster(const struct restore *restore, struct store *store, const struct restore_target *target,
-                              struct why *why)
+static enum err start_new_cluster(const struct restore *restore, struct store *store,
+                                  const struct restore_target *target, struct why *why)
 {
     const struct raft_config alone = {.voters_count = 1, .voters = {target->node_id}};
-    const struct members none = {0};
-    struct buf config = BUF_INIT, own = BUF_INIT, old = BUF_INIT;
+    const struct members no_members = {0};
+    struct buf config = BUF_INIT, new_identity = BUF_INIT, old_identity = BUF_INIT;
     struct store_batch *batch = store_batch_new(store);
     wire_config_encode(&config, &alone);
     const struct cluster_identity identity = cluster_identity_after(&restore->plan.cluster, &target->cluster);
-    cluster_identity_encode_row(&own, &identity, &none);
-    cluster_identity_encode_row(&old, &restore->plan.cluster, &none);
-    store_put_slot_value(batch, 0, STORE_SLOT_CLUSTER, buf_bytes(&own));
-    store_put_slot_value(batch, 0, STORE_SLOT_PREDECESSOR, buf_bytes(&old));
+    cluster_identity_encode_row(&new_identity, &identity, &no_members);
+    cluster_identity_encode_row(&old_identity, &restore->plan.cluster, &no_members);
+    store_put_slot_value(batch, 0, STORE_SLOT_CLUSTER, buf_bytes(&new_identity));
+    store_put_slot_value(batch, 0, STORE_SLOT_PREDECESSOR, buf_bytes(&old_identity));
     for (uint32_t slot = 0; slot < restore->plan.slot_count; slot++) {
         struct row_applied applied;
         store_last_applied(store, slot, &applied);
         assert(applied.index >= RESTORE_INDEX_GAP); /* fill_slot has written every slot */
         store_reset_log(batch, slot, applied.index, applied.term);
-        store_put_hard_state(batch, slot, &(struct raftlog_state){applied.term, 0, applied.index});
+        store_put_hard_state(batch, slot, &(struct raftlog_state){.term = applied.term, .commit = applied.index});
         store_put_config(batch, slot, applied.index, applied.term, buf_bytes(&config));
         store_put_slot_value(batch, slot, STORE_SLOT_RESTORED, bytes_of_string("1"));
     }
     enum err err = store_write(store, batch, true, why);
     store_batch_free(batch);
     buf_done(&config);
-    buf_done(&own);
-    buf_done(&old);
+    buf_done(&new_identity);
+    buf_done(&old_identity);
     return err;
 }
 
@@ -371,7 +371,7 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
     if (err == OK)
         err = msg_spread(stores->result, known_ms, target->cluster.began_ms, &ret->spread, why);
     if (err == OK)
-        err = found_cluster(restore, stores->result, target, why);
+        err = start_new_cluster(restore, stores->result, target, why);
     if (err == OK)
         err = store_flush(stores->result, why);
     if (err == OK)

@@ -89,7 +89,7 @@ static enum err set_value(const struct flag *flag, const char *text, struct why 
     case FLAG_TIME:
         err = set_time(flag, text, why);
         break;
-    case FLAG_MAY_TIME:
+    case FLAG_OPTIONAL_TIME:
         err = text != NULL ? set_time(flag, text, why) : OK;
         break;
     case FLAG_LIST:
@@ -144,17 +144,25 @@ static enum err unknown_flag(const struct flag *flags, size_t count, const char 
     return ERR_BAD_PARAMETER;
 }
 
+/* A list that has only commas is empty, too. */
+static bool is_empty(const struct flag *flag, const char *value)
+{
+    size_t commas = flag->kind == FLAG_LIST ? strspn(value, ",") : 0;
+    return value[commas] == '\0';
+}
+
 enum err flags_parse(const struct flag *flags, size_t count, int argc, char *const *argv, struct flag_words *words,
                      struct why *why)
 {
-    bool only_words = false;
+    bool flags_have_ended = false;
     for (int i = 0; i < argc; i++) {
         const char *word = argv[i];
-        if (!only_words && strcmp(word, "--") == 0) {
-            only_words = true;
+        if (!flags_have_ended && strcmp(word, "--") == 0) {
+            flags_have_ended = true;
             continue;
         }
-        if (only_words || word[0] != '-' || word[1] == '\0') {
+        bool is_flag = !flags_have_ended && word[0] == '-' && word[1] != '\0'; /* "-" alone is an argument */
+        if (!is_flag) {
             if (words == NULL || words->count == words->max)
                 return why_set(why, ERR_BAD_PARAMETER, "unexpected argument '%.60s'; see --help", word);
             words->items[words->count++] = word;
@@ -167,19 +175,18 @@ enum err flags_parse(const struct flag *flags, size_t count, int argc, char *con
         const char *value = word[len] == '=' ? word + len + 1 : NULL;
         if (value == NULL && flag->kind == FLAG_SWITCH) {
             value = "true";
-        } else if (value == NULL && flag->kind != FLAG_MAY_TIME) {
+        } else if (value == NULL && flag->kind != FLAG_OPTIONAL_TIME) {
             if (i + 1 >= argc)
                 return why_set(why, ERR_BAD_PARAMETER, "--%s needs a value", flag->name);
             value = argv[++i];
         } else if (value == NULL && i + 1 < argc && is_time(argv[i + 1])) {
-            /* It would become an argument, such as the user whose messages are erased. */
+            /* In `erase --wait 10s`, 10s would be an argument: the user whose messages are erased. */
             return why_set(why, ERR_BAD_PARAMETER, "write --%s=%.60s, or put the argument before --%s", flag->name,
                            argv[i + 1], flag->name);
         }
-        bool is_empty = value != NULL && value[strspn(value, flag->kind == FLAG_LIST ? "," : "")] == '\0';
-        if (is_empty && flag->set == NULL)
+        if (value != NULL && is_empty(flag, value) && flag->set == NULL)
             return why_set(why, ERR_BAD_PARAMETER, "--%s is empty: give it a value, or leave it out", flag->name);
-        enum err err = (flag->set != NULL ? flag->set : set_value)(flag, value, why);
+        enum err err = flag->set != NULL ? flag->set(flag, value, why) : set_value(flag, value, why);
         if (err != OK)
             return err;
         if (flag->is_given != NULL)
@@ -197,7 +204,7 @@ void flags_help(const struct flag *flags, size_t count, struct buf *out)
         else
             buf_printf(out, "  --%s", flag->name);
         if (flag->kind != FLAG_SWITCH)
-            buf_printf(out, flag->kind == FLAG_MAY_TIME ? "[=%s]" : " %s", flag->value);
+            buf_printf(out, flag->kind == FLAG_OPTIONAL_TIME ? "[=%s]" : " %s", flag->value);
         size_t column = out->len - start;
         /* scripts/tools/help-to-man finds the description by the two spaces before it. */
         buf_printf(out, "%*s  %s\n", column < HELP_COLUMN ? (int)(HELP_COLUMN - column) : 0, "", flag->help);

@@ -8,12 +8,12 @@
 #include "base/why.h"
 
 enum flag_kind {
-    FLAG_SWITCH,   /* bool; without a value: true */
-    FLAG_TEXT,     /* const char *, borrowed from argv */
-    FLAG_NUMBER,   /* uint64_t, from min to max */
-    FLAG_TIME,     /* uint64_t, milliseconds: 250ms, 10s, 5m, 2h */
-    FLAG_MAY_TIME, /* the same with an optional value: --wait or --wait=10s */
-    FLAG_LIST      /* struct flag_list: comma-separated, may be repeated */
+    FLAG_SWITCH,        /* bool; without a value: true */
+    FLAG_TEXT,          /* const char *, borrowed from argv */
+    FLAG_NUMBER,        /* uint64_t, from min to max */
+    FLAG_TIME,          /* uint64_t, milliseconds: 250ms, 10s, 5m, 2h */
+    FLAG_OPTIONAL_TIME, /* the same with an optional value: --wait or --wait=10s */
+    FLAG_LIST           /* struct flag_list: comma-separated, may be repeated */
 };
 
 enum { FLAG_LIST_MAX = 64 };

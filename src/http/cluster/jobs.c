@@ -59,16 +59,15 @@ static json_t *summary_json(const struct job_view *job)
     uint64_t thousandths = job->done * 1000 / job->total; /* rounded down, so that 1 means finished */
     bool has_detail = job->detail != NULL && job->detail[0] != '\0';
     bool has_ended = job->state != NODE_JOB_QUEUED && job->state != NODE_JOB_RUNNING;
+    bool is_cancellable = job->cancel == JOB_CANCEL_ALLOWED || (job->cancel == JOB_CANCEL_UNTIL_ENDED && !has_ended);
     json_t *json = JTREE_OBJECT(
         {"id", jtree_text(job->id)}, {"kind", jtree_text(job->kind)},
         {"state", jtree_text(node_job_state_slug(job->state))}, {"node", jtree_nonzero(job->node)},
         {"slot", jtree_known(job->slot >= 0, (uint64_t)job->slot)},
         {"progress", jtree_real((double)thousandths / 1000, 3)}, {"eta_ms", jtree_nonzero(job->eta_ms)},
-        {"cancellable",
-         json_boolean(job->cancel == JOB_CANCEL_UNTIL_ENDED ? !has_ended : job->cancel == JOB_CANCEL_ALLOWED)},
-        {"created_at", jtree_nonzero(job->created_ms)}, {"started_at", jtree_nonzero(job->started_ms)},
-        {"ended_at", jtree_nonzero(job->ended_ms)}, {"detail", has_detail ? jtree_text(job->detail) : NULL},
-        {"items_count", jtree_u64(job->items_count)});
+        {"cancellable", json_boolean(is_cancellable)}, {"created_at", jtree_nonzero(job->created_ms)},
+        {"started_at", jtree_nonzero(job->started_ms)}, {"ended_at", jtree_nonzero(job->ended_ms)},
+        {"detail", has_detail ? jtree_text(job->detail) : NULL}, {"items_count", jtree_u64(job->items_count)});
     if (job->details != NULL)
         json_object_update_new(json, job->details);
     return json;

@@ -117,7 +117,7 @@ static enum stream_next tail_more(struct request *req)
     bool waits;
     if (http_is_stopping(req->http))
         return STREAM_ENDS;
-    if (!source->is_asked)
+    if (!source->is_calling)
         source->queries_count = now_ms >= tail->head_ms ? 2 : 1;
     enum err err = stream_query_read(req, source, &waits, &why);
     if (waits)

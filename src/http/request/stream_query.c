@@ -14,7 +14,7 @@ static enum node_consistency consistency_of(const struct stream_query *reader)
     return reader->confirms ? NODE_LINEARIZABLE : NODE_LEADER;
 }
 
-static void ask(struct request *req, struct stream_query *reader)
+static void start_call(struct request *req, struct stream_query *reader)
 {
     struct node_call *call = &req->call;
     request_prepare_read(req, call, req->slot, consistency_of(reader));
@@ -22,7 +22,7 @@ static void ask(struct request *req, struct stream_query *reader)
     call->read.queries_count = reader->queries_count;
     call->deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
     request_wait_calls(req, call, 1, NULL);
-    reader->is_asked = true;
+    reader->is_calling = true;
 }
 
 /* Runs the queries on this node's store. On an event loop, fails with ERR_WOULD_WAIT instead of waiting for the
@@ -37,24 +37,33 @@ static enum err read_here(struct request *req, struct stream_query *reader, stru
     return err;
 }
 
-static enum err take(struct request *req, struct stream_query *reader, struct why *why)
+static enum err decode_answers(struct request *req, struct stream_query *reader, struct why *why)
 {
-    struct exchange *ex = exchange_of(req);
-    struct node_call *call = &req->call;
-    reader->is_asked = false;
-    if (call->err != OK)
-        return why_set(why, call->err, "%s", call->why.text);
-    ex->part_answer = call->answer;
-    enum err err = call->answer == NULL ? read_here(req, reader, why) : OK;
-    for (uint32_t i = 0; err == OK && call->answer != NULL && i < reader->queries_count; i++)
-        err = node_answer(http_node(req->http), call, i, &ex->part, &reader->answers[i], why);
-    call->answer = NULL;
-    reader->served_by = call->served_by;
-    reader->by_call = ex->part_answer != NULL; /* after a local answer, the next part needs no call */
+    enum err err = OK;
+    for (uint32_t i = 0; err == OK && i < reader->queries_count; i++)
+        err = node_answer(http_node(req->http), &req->call, i, &exchange_of(req)->part, &reader->answers[i], why);
     return err;
 }
 
-/* An idle tail has none, so it can continue to report that its node has no leader. */
+/* Gets the answers after the READ call has ended. Either another node has sent them, or the call has only confirmed
+ * that this node may read its own store. */
+static enum err finish_call(struct request *req, struct stream_query *reader, struct why *why)
+{
+    struct exchange *ex = exchange_of(req);
+    struct node_call *call = &req->call;
+    reader->is_calling = false;
+    if (call->err != OK)
+        return why_set(why, call->err, "%s", call->why.text);
+    bool is_remote = call->answer != NULL;
+    ex->part_answer = call->answer;
+    enum err err = is_remote ? decode_answers(req, reader, why) : read_here(req, reader, why);
+    call->answer = NULL; /* ex owns it now */
+    reader->served_by = call->served_by;
+    reader->by_call = is_remote; /* after a local answer, the next part needs no call */
+    return err;
+}
+
+/* An idle tail has no payloads, so it can continue to report that its node has no leader. */
 static bool may_have_payloads(const struct stream_query *reader)
 {
     if (reader->queries[0].kind != MSG_QUERY_CHANGES)
@@ -67,8 +76,8 @@ enum err stream_query_read(struct request *req, struct stream_query *reader, boo
 {
     enum err err = OK;
     *ret_waits = false;
-    if (reader->is_asked) {
-        err = take(req, reader, why);
+    if (reader->is_calling) {
+        err = finish_call(req, reader, why);
     } else {
         if (!reader->by_call) {
             bool is_current = node_is_current(http_node(req->http), req->slot);
@@ -78,9 +87,9 @@ enum err stream_query_read(struct request *req, struct stream_query *reader, boo
             reader->by_call = may_be_deleted || (err == ERR_UNREADY && reader->may_forward);
         }
         if (reader->by_call)
-            ask(req, reader);
+            start_call(req, reader);
     }
     exchange_of(req)->needs_disk = err == ERR_WOULD_WAIT;
-    *ret_waits = reader->is_asked || err == ERR_WOULD_WAIT;
+    *ret_waits = reader->is_calling || err == ERR_WOULD_WAIT;
     return *ret_waits ? OK : err;
 }

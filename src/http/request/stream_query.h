@@ -17,8 +17,8 @@ struct stream_query {
     struct msg_query queries[STREAM_QUERIES_MAX];
     uint32_t queries_count;
     struct msg_answer answers[STREAM_QUERIES_MAX]; /* valid until the stream's `more` returns */
-    /* by_call: parts are read with READ calls, not directly from this node's store. is_asked: such a call is running */
-    bool by_call, is_asked;
+    bool by_call;      /* parts are read with READ calls, not directly from this node's store */
+    bool is_calling;   /* such a call is running */
     node_id served_by; /* the node whose store was read last */
 };
 

@@ -32,7 +32,7 @@ struct subscription {
     atomic_uint_fast64_t wanted_until_ms;
     bool is_active;       /* readers wait, and this node does not follow the slot */
     node_id source;       /* the node that should send the notifications; 0: none */
-    node_id backup;       /* another replica, asked until `source` answers; 0: none */
+    node_id fallback;     /* another replica, asked until `source` answers; 0: none */
     uint64_t answered_ms; /* when the last answer came, or the wait for one began */
     /* The loop changes these under the lock. `ring` has all changes of the entries in (after, heard]. */
     raft_index after, heard;
@@ -116,15 +116,15 @@ void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
     }
 }
 
-/* Returns the next replica after slot->backup that is up and is not asked already, or 0. */
-static node_id next_backup(const struct group *group, const struct subscription *slot)
+/* Returns the next replica after slot->fallback that is up and is not asked already, or 0. */
+static node_id next_fallback(const struct group *group, const struct subscription *slot)
 {
     node_id first = 0;
     for (uint8_t i = 0; i < group->place.count; i++) {
         node_id id = group->place.ids[i]; /* ascending */
         if (id == group->node->options.id || id == slot->source || !node_peer_is_up(group->node, id))
             continue;
-        if (id > slot->backup)
+        if (id > slot->fallback)
             return id;
         first = first == 0 ? id : first;
     }
@@ -144,10 +144,10 @@ static bool choose_sources(struct node *node)
         ret |= source != slot->source;
         slot->source = source;
         if (!slot->is_active || !was_active) {
-            slot->backup = 0;
+            slot->fallback = 0;
             slot->answered_ms = node->now_ms;
         } else if (node->now_ms - slot->answered_ms >= NODE_SUBSCRIPTION_SILENT_MS) {
-            slot->backup = next_backup(group, slot);
+            slot->fallback = next_fallback(group, slot);
             slot->answered_ms = node->now_ms;
             ret = true;
         }
@@ -168,7 +168,7 @@ static void subscribe(struct node *node)
         struct wire_notification notification = {.is_subscription = true, .slots = slots};
         for (slot_id i = 0; i < node->groups_count; i++) {
             const struct subscription *slot = &node->subscriptions->slots[i];
-            if (slot->source == node->peers[p].member.id || slot->backup == node->peers[p].member.id)
+            if (slot->source == node->peers[p].member.id || slot->fallback == node->peers[p].member.id)
                 slots[notification.slots_count++] =
                     (struct wire_slot_notification){i, slot->heard, .through = slot->heard};
         }
@@ -185,28 +185,31 @@ static void add_change(struct subscription *slot, struct wire_change change)
     *oldest = change;
 }
 
+/* Records which channels another node reports as changed, and wakes their readers. */
 static void take_notification(struct node *node, node_id from, const struct wire_slot_notification *notification)
 {
     struct subscription *slot = &node->subscriptions->slots[notification->slot];
-    raft_index before = slot->heard;
+    raft_index heard_before = slot->heard;
     slot->answered_ms = node->now_ms;
     if (from == slot->source)
-        slot->backup = 0;
-    if (!slot->is_active || notification->through <= before)
+        slot->fallback = 0;
+    if (!slot->is_active || notification->through <= heard_before)
         return;
-    if (notification->after > before) { /* a frame was lost */
+    if (notification->after > heard_before) { /* a frame was lost: subscribe again */
         atomic_store(&node->subscriptions->is_due, true);
         return;
     }
     mutex_lock(&node->subscriptions->lock);
     for (uint32_t i = 0; i < notification->changes_count; i++)
-        if (notification->changes[i].index > before)
+        if (notification->changes[i].index > heard_before)
             add_change(slot, notification->changes[i]);
-    slot->after = notification->is_listed ? slot->after : notification->through;
+    if (!notification->is_listed)
+        slot->after = notification->through; /* the ring lacks the changes up to here */
     slot->heard = notification->through;
     mutex_unlock(&node->subscriptions->lock);
-    notifications_add(node,
-                      (struct node_notification){notification->slot, before, notification->through, .is_remote = true});
+    const struct node_notification changed = {
+        .slot = notification->slot, .after = heard_before, .through = notification->through, .is_remote = true};
+    notifications_add(node, changed);
 }
 
 raft_index subscriptions_heard(struct node *node, slot_id slot)

@@ -16,20 +16,23 @@ struct targets {
 
 static enum err parse(struct targets *to, char **argv, const char **words, size_t *words_count, struct why *why)
 {
-    const struct flag flags[] = {
-        {.name = "on", .letter = 'o', .kind = FLAG_SWITCH, .target = &to->is_on},
-        {.name = "text", .kind = FLAG_TEXT, .target = &to->text},
-        {.name = "number",
-         .letter = 'n',
-         .kind = FLAG_NUMBER,
-         .target = &to->number,
-         .min = 1,
-         .max = 100,
-         .is_given = &to->has_number},
-        {.name = "time", .kind = FLAG_TIME, .target = &to->time_ms},
-        FLAG("time-zone", 0, TEXT, &to->text, "ZONE", ""),
-        {.name = "list", .kind = FLAG_LIST, .target = &to->list},
-        {.name = "maybe", .letter = 'm', .kind = FLAG_MAY_TIME, .target = &to->maybe_ms, .is_given = &to->has_maybe}};
+    const struct flag flags[] = {{.name = "on", .letter = 'o', .kind = FLAG_SWITCH, .target = &to->is_on},
+                                 {.name = "text", .kind = FLAG_TEXT, .target = &to->text},
+                                 {.name = "number",
+                                  .letter = 'n',
+                                  .kind = FLAG_NUMBER,
+                                  .target = &to->number,
+                                  .min = 1,
+                                  .max = 100,
+                                  .is_given = &to->has_number},
+                                 {.name = "time", .kind = FLAG_TIME, .target = &to->time_ms},
+                                 FLAG("time-zone", 0, TEXT, &to->text, "ZONE", ""),
+                                 {.name = "list", .kind = FLAG_LIST, .target = &to->list},
+                                 {.name = "maybe",
+                                  .letter = 'm',
+                                  .kind = FLAG_OPTIONAL_TIME,
+                                  .target = &to->maybe_ms,
+                                  .is_given = &to->has_maybe}};
     int argc = 0;
     while (argv[argc] != NULL)
         argc++;
