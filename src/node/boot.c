@@ -10,7 +10,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "node/catchup/marker.h"
+#include "wire/marker.h"
 #include "node/disk/space.h"
 #include "node/internal.h"
 #include "node/notifications/notifications.h"

@@ -8,7 +8,7 @@
 
 #include "base/alloc.h"
 #include "msg/install/installing.h"
-#include "node/catchup/marker.h"
+#include "wire/marker.h"
 #include "tests/unit/wire/probe.h"
 #include "wire/config.h"
 

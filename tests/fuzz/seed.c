@@ -6,7 +6,7 @@
 #include "msg/remote.h"
 #include "node/calls/admin_codec.h"
 #include "node/calls/state.h"
-#include "node/catchup/marker.h"
+#include "wire/marker.h"
 #include "node/jobs/jobs.h"
 #include "node/members/placement.h"
 #include "store/internal.h"

@@ -6,7 +6,7 @@
 
 #include "msg/install.h"
 #include "node/catchup/catchup.h"
-#include "node/catchup/marker.h"
+#include "wire/marker.h"
 #include "node/limits.h"
 #include "node/state/node_state.h"
 

@@ -22,7 +22,7 @@
 #include "base/alloc.h"
 #include "node/calls/calls.h"
 #include "node/catchup/catchup.h"
-#include "node/catchup/marker.h"
+#include "wire/marker.h"
 #include "node/checks/checks.h"
 #include "node/disk/disk.h"
 #include "node/erasure/erasure.h"

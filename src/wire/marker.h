@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The marker that is stored while an install is unfinished. As long as a slot has a marker, its rows are not a
  * consistent state. The marker has what the Raft core must know after a restart. Thread: any. */
-#ifndef NODE_MARKER_H
-#define NODE_MARKER_H
+#ifndef WIRE_MARKER_H
+#define WIRE_MARKER_H
 
 #include "base/buf.h"
 #include "base/why.h"
