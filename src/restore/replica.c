@@ -8,6 +8,7 @@
 #include <inttypes.h>
 
 #include "msg/install.h"
+#include "wire/marker.h"
 
 /* ---- what the replica has -------------------------------------------------------------------------- */
 
@@ -18,6 +19,16 @@ static enum err has_mark(struct store *store, uint32_t slot, enum store_slot_key
     struct bytes bytes;
     enum err err = store_get_slot_value(store, NULL, slot, key, value, &bytes);
     *ret = err == OK;
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+/* Reads the marker of an unfinished install. *ret stays as it is if there is none. */
+static enum err read_marker(struct store *store, uint32_t slot, struct store_value *value, struct marker *ret)
+{
+    struct bytes bytes;
+    enum err err = store_get_slot_value(store, NULL, slot, STORE_SLOT_INSTALLING, value, &bytes);
+    if (err == OK)
+        return marker_decode(bytes, ret, NULL);
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
@@ -36,9 +47,10 @@ static enum err walk_log(struct store *store, struct replica *replica, uint64_t 
 }
 
 enum replica_condition {
-    REPLICA_ABSENT,     /* the node has none, or an install or a removal did not finish */
+    REPLICA_ABSENT,     /* the node has none, or has removed it */
     REPLICA_WHOLE,      /* it is usable, even if the end of its log is lost */
     REPLICA_LACKS_ROWS, /* its rows end before its log begins */
+    REPLICA_INSTALLING, /* an install has begun to change its rows, and did not finish */
 };
 
 /* Fills in the log positions of *replica. Leaves *ret unchanged if the replica is absent. */
@@ -50,7 +62,7 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
     struct row_current current;
     struct raftlog_state hard = {0};
     uint64_t base, base_term, end;
-    bool is_installing = false;
+    struct marker marker = {0};
     enum err err = store_get_hard_state(store, slot, &hard);
     if (err == OK || err == ERR_NOT_FOUND)
         err = store_get_applied(store, NULL, slot, &applied);
@@ -59,8 +71,8 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
     if (err == OK)
         err = store_log_bounds(store, slot, &base, &base_term, &end);
     if (err == OK)
-        err = has_mark(store, slot, STORE_SLOT_INSTALLING, value, &is_installing);
-    if (err != OK || is_installing)
+        err = read_marker(store, slot, value, &marker);
+    if (err != OK || marker_is_removed(&marker))
         return err;
     bool lacks_rows = applied.index < base;
     replica->applied = (struct raft_pos){.term = applied.term, .index = applied.index};
@@ -68,6 +80,12 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
     replica->committed = replica->last;
     if (end > replica->last.index)
         err = walk_log(store, replica, end, MAX(hard.commit, current.log_index));
+    if (marker.install.kind != RAFT_INSTALL_NONE) { /* its target is committed, even if the log does not reach it */
+        if (pos_is_newer(marker.install.target, replica->last))
+            replica->last = marker.install.target;
+        *ret = REPLICA_INSTALLING;
+        return err;
+    }
     /* The node has recorded that every write acknowledged before current.time_ms has an index up to
      * current.log_index. That time holds for this replica only if its log can be read that far. */
     if (replica->last.index >= current.log_index)
@@ -99,6 +117,8 @@ enum err replica_survey(const struct restore_source *source, uint32_t slot, stru
         return why_set(why, ERR_CORRUPT,
                        "its disk has lost the rows between log index %" PRIu64 " and the beginning of its log",
                        ret->applied.index);
+    if (condition == REPLICA_INSTALLING)
+        return why_set(why, ERR_CORRUPT, "its node has stopped in the middle of a catch-up");
     if (is_quarantined)
         return why_set(why, ERR_CORRUPT, "its node has found wrong rows, and has quarantined it");
     assert(ret->applied.index <= ret->committed.index);

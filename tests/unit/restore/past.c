@@ -230,6 +230,15 @@ struct source past_backup(struct past *past, const struct source *full)
     return ret;
 }
 
+void past_put_marker(struct store_batch *batch, uint32_t slot, struct marker marker)
+{
+    struct buf encoded = BUF_INIT;
+    marker.install.config = (struct raft_config){.voters_count = 1, .voters = {1}};
+    marker_encode(&encoded, &marker);
+    store_put_slot_value(batch, slot, STORE_SLOT_INSTALLING, buf_bytes(&encoded));
+    buf_done(&encoded);
+}
+
 static void put_log(const struct past *past, uint32_t slot, const struct holding *holding, struct store_batch *batch)
 {
     const struct past_log *log = &past->logs[slot];
@@ -246,7 +255,7 @@ static void put_log(const struct past *past, uint32_t slot, const struct holding
             batch, slot,
             (struct row_current){holding->committed, entry_at(past, slot, holding->committed)->time_ms + 1});
     if (!holding->is_whole)
-        store_put_slot_value(batch, slot, STORE_SLOT_INSTALLING, bytes_of_string("marker"));
+        past_put_marker(batch, slot, marker_of_removed(&(struct raft_config){0}));
 }
 
 void past_make_directory(const struct past *past, struct source *directory)

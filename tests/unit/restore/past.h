@@ -8,6 +8,7 @@
 #include "memrestore.h"
 #include "unit.h"
 #include "wire/command.h"
+#include "wire/marker.h"
 
 enum { SLOTS = 3, ENTRIES_MAX = 2000, STEP_MS = 100, MARGIN = 1000 };
 
@@ -92,6 +93,8 @@ void past_add_slot(struct past *past, struct source *snapshot, bool is_broken);
 /* Returns a backup without slots: a differential one since `full`, or a full one if that is NULL. */
 struct source past_begin_backup(const struct source *full);
 struct source past_backup(struct past *past, const struct source *full); /* likewise, with all slots */
+/* Stores the marker of an unfinished install, with a valid configuration. */
+void past_put_marker(struct store_batch *batch, uint32_t slot, struct marker marker);
 /* Sets directory->disk to what directory->slots describes. */
 void past_make_directory(const struct past *past, struct source *directory);
 /* A directory whose rows and log are up to date. */

@@ -284,6 +284,37 @@ START_TEST(a_replica_whose_rows_end_before_its_log_is_a_loss)
 }
 END_TEST
 
+/* A delete is missing from the backup. The replica knows of it from the target of its install, or from its log. */
+START_TEST(a_replica_in_the_middle_of_an_install_is_a_loss)
+{
+    for (int is_in_log = 0; is_in_log < 2; is_in_log++) {
+        begin();
+        send_some(2);
+        sources[1] = past_backup(past, NULL);
+        struct raft_pos before = past->logs[0].last;
+        if (!is_in_log)
+            sources[0] = past_directory(past);
+        delete_one(2, "op");
+        if (is_in_log)
+            sources[0] = past_directory(past);
+        struct raft_install install = {1, RAFT_FULL, .target = is_in_log ? before : past->logs[0].last};
+        struct store *store = memrestore_open(sources[0].disk, "test", 1, SLOTS);
+        struct store_batch *batch = store_batch_new(store);
+        store_put_applied(batch, 0, &(struct row_applied){0});
+        past_put_marker(batch, 0, (struct marker){.install = install, .from = 2});
+        ck_assert_ok(store_write(store, batch, true, why));
+        store_batch_free(batch);
+        store_close(store);
+        ck_assert(restore(2) == OK && result.report.messages == 2);
+        ck_assert_uint_eq(result.report.outdated_count, 1);
+        ck_assert(has_warning("'source 1': slot 0 is not used: its node has stopped in the middle"));
+        sources[2] = past_backup(past, NULL);
+        ck_assert(restore(3) == OK && !restore_has_losses(&result.report));
+        end();
+    }
+}
+END_TEST
+
 /* The node has lost a deleted range without a wrong checksum, and then makes a differential backup. */
 START_TEST(a_differential_backup_must_have_all_deleted_ranges)
 {
@@ -561,6 +592,7 @@ Suite *suite_cases(void)
                       an_older_source_supplies_what_a_damaged_one_lacks, frames_in_a_payload_are_not_read,
                       a_missing_frame_is_found, sources_of_two_clusters_are_refused, a_damaged_replica_is_left_out,
                       a_replica_with_an_unknown_position_is_a_loss, a_replica_whose_rows_end_before_its_log_is_a_loss,
+                      a_replica_in_the_middle_of_an_install_is_a_loss,
                       a_differential_backup_must_have_all_deleted_ranges, a_lost_log_takes_back_the_time,
                       the_time_is_that_of_the_oldest_slot, a_backup_counts_beside_an_old_copy,
                       other_messages_under_the_same_seqs_are_refused, an_undo_needs_the_delete_log_since_its_source,
